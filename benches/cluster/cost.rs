@@ -1,5 +1,4 @@
-//! Measures the cost of a cluster: CPU, memory and Raft log entries when idle, and the time to
-//! build a replica.
+//! Measures a cluster's idle cost (CPU, memory, Raft log entries) and its replica build time.
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
@@ -15,8 +14,7 @@ const IDLE: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Number of rows in the replica build's table, about 1 GiB on disk.
 const BIG_ROWS: u32 = 950_000;
-/// Advances the permanent slots as their consumers would. It writes nothing if there are no such
-/// slots.
+/// Advances the permanent slots as their consumers would. It writes nothing if there are none.
 const CONSUME: &str = "WITH moved AS (INSERT INTO acked SELECT 0, 0 FROM pg_replication_slots \
         WHERE slot_name LIKE 'tool%' LIMIT 1 RETURNING id) \
     SELECT pg_replication_slot_advance(slot_name, pg_current_wal_flush_lsn()) \
@@ -95,8 +93,7 @@ fn pss_kib(pid: i32) -> u64 {
     line.and_then(|line| line.trim().trim_end_matches(" kB").trim().parse().ok()).unwrap_or(0)
 }
 
-/// Measures the rebuild of a wiped member, compared with a plain pg_basebackup run before and after
-/// it.
+/// Measures the rebuild of a wiped member against a plain pg_basebackup run before and after it.
 pub fn replica_build(cluster: &mut Cluster) -> String {
     let leader = cluster.leader();
     let member = cluster.others(leader)[0];

@@ -21,7 +21,6 @@ pub struct Load {
     clients: Vec<JoinHandle<Vec<Commit>>>,
 }
 
-/// Commit statistics over all clients.
 pub struct Statistics {
     pub per_second: f64,
     pub median: Duration,
@@ -42,8 +41,7 @@ impl Load {
         Load { stop, clients }
     }
 
-    /// Stops the clients and returns their statistics, excluding commits from the initial `warm_up`
-    /// period.
+    /// Stops the clients and returns their statistics, excluding commits during `warm_up`.
     pub fn stop(self, warm_up: Duration) -> Statistics {
         self.stop.store(true, SeqCst);
         let all: Vec<Commit> = self

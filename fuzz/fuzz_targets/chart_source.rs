@@ -1,4 +1,3 @@
-//! Checks that any text parses to a chart that can be rendered and executed, or to a list of
-//! errors.
+//! Checks that any text parses to a renderable, executable chart or to a list of errors.
 #![no_main]
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::sim::fuzz::chart::source(bytes));

@@ -15,8 +15,7 @@ use surus_pure::config::{Config, Fault, fingerprint};
 /// How long a waiting command tolerates getting no response before it fails.
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
 
-/// Tracks how long a waiting command has had no response. Short outages are tolerated because a
-/// daemon may be restarting.
+/// Times a waiting command's outage. Short outages are tolerated, as a daemon may be restarting.
 #[derive(Default)]
 pub struct OutageTimer(Option<Instant>);
 
@@ -76,8 +75,7 @@ fn address(url: &str) -> Outcome<(String, Option<String>)> {
     Ok((endpoint, Some(fingerprint(pin).ok_or(invalid)?)))
 }
 
-/// Loads the configuration. Only the default file may be missing, in which case only the
-/// environment is used.
+/// Loads the configuration. Only the default file may be missing; the environment is then used.
 fn load(path: Option<&Path>) -> Outcome<Option<Config>> {
     let path = match path {
         Some(path) => path.to_owned(),

@@ -36,8 +36,7 @@ pub fn confirm(question: &str) -> Outcome {
     if yes(question)? { Ok(()) } else { Err(Stop::Aborted) }
 }
 
-/// Prompts for confirmation. Unless the answer is yes, the command fails with `declined`, Patroni's
-/// message for that case.
+/// Prompts for confirmation. Any answer but yes fails with `declined`, Patroni's message.
 pub fn confirm_or_fail(question: &str, declined: &str) -> Outcome {
     if yes(question)? { Ok(()) } else { Err(Stop::Error(declined.to_owned())) }
 }

@@ -6,8 +6,7 @@ use jiff::{SignedDuration, Timestamp, Zoned};
 use super::{Outcome, prompt};
 use surus_pure::patroni::admin::schedule::{isoformat, read};
 
-/// Returns the given time as ISO 8601 with an offset, prompting for it if it is missing. `None`
-/// means now.
+/// Returns the time as ISO 8601 with an offset, prompting if it is missing. `None` means now.
 pub fn given_or_prompted(
     given: Option<&str>,
     action: &str,
@@ -48,8 +47,7 @@ fn parse(text: &str, zone: &TimeZone, now: Timestamp) -> Outcome<Option<String>>
         None => civil.to_zoned(zone.clone()),
     };
     let zoned = zoned.map_err(|_| invalid())?;
-    // The members check whether the time is in the past. patronictl prints their rejection and
-    // exits with 0.
+    // The members reject a time in the past. patronictl prints their rejection and exits with 0.
     Ok(Some(isoformat(zoned.datetime(), zoned.offset())))
 }
 

@@ -11,7 +11,6 @@ use super::render::table::{self, line};
 /// One member of the listing.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// Name of the member.
     pub name: String,
     /// Base URL of the member's REST API, `http://host:port`.
     pub base: String,
@@ -19,8 +18,7 @@ pub struct Member {
     pub row: Value,
 }
 
-/// Returns the cluster name and the `/cluster` response, or an error if the command names a
-/// different cluster.
+/// Returns the cluster name and the `/cluster` response. Fails if `named` is another cluster.
 pub fn cluster(client: &Client, named: Option<&str>) -> Outcome<(String, Value)> {
     let body = client.cluster()?;
     let scope = client.scope(&body);
@@ -30,8 +28,7 @@ pub fn cluster(client: &Client, named: Option<&str>) -> Outcome<(String, Value)>
     }
 }
 
-/// Returns Patroni's error message followed by a hint. A member name given on its own is parsed as
-/// the cluster name.
+/// Returns Patroni's error message and a hint. A lone member name is parsed as the cluster name.
 fn unknown_cluster(named: &str, scope: &str, body: &Value) -> String {
     let hint = match all(body).iter().any(|member| member.name == named) {
         true => {
@@ -85,9 +82,8 @@ pub fn role_name(role: RoleChoice) -> &'static str {
     }
 }
 
-/// Returns the named members (all members if `names` is empty) that have the role. Unknown names
-/// are reported and are a failure under `--strict`. The remaining members are still processed, as
-/// with patronictl.
+/// Returns the named members (all if `names` is empty) that have the role. Unknown names are
+/// reported, and fail under `--strict`. The other members are still processed, as with patronictl.
 pub fn choose(
     scope: &str,
     body: &Value,
@@ -159,8 +155,7 @@ mod tests {
         assert!(unknown_cluster("y", "x", &body()).ends_with("this cluster is named x"));
     }
 
-    /// A standby leader is switched over like any leader, and a restart of the replicas does not
-    /// include it.
+    /// A standby leader is switched over like any leader, and a restart of the replicas skips it.
     #[test]
     fn standby_leader_matches_leader_but_not_primary() {
         let row = json!({"name": "a", "role": "standby_leader"});

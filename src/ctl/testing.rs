@@ -6,9 +6,8 @@ use serde_json::{Value, json};
 
 use super::client::Client;
 
-/// Returns a client connected to a fake member that passes the text of each request to `answer`. An
-/// array result is the list of members or events, an object is the complete body, and `None` sends
-/// no response.
+/// Returns a client of a fake member that passes each request's text to `answer`. An array result
+/// is the list of members or events, an object is the complete body, and `None` sends no response.
 pub fn client(mut answer: impl FnMut(&str) -> Option<Value> + Send + 'static) -> Client {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let endpoint =

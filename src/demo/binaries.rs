@@ -1,5 +1,4 @@
-//! Finds the PostgreSQL binaries for the demo, in the same way as a daemon with the demo's
-//! configuration would.
+//! Finds the PostgreSQL binaries as a daemon with the demo's configuration would.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -13,7 +12,6 @@ use surus_pure::postgres::version::MANAGED;
 /// A directory with a complete set of PostgreSQL binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binaries {
-    /// Directory that contains the binaries.
     pub dir: PathBuf,
     /// Major version of the server.
     pub major: u32,

@@ -6,20 +6,16 @@ use super::daemons::DaemonView;
 use super::plan::Plan;
 use super::watch::{Build, Member, PollResult};
 
-/// One line of the table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row {
-    /// Name of the node.
     pub name: String,
     /// The node's PostgreSQL port.
     pub port: u16,
-    /// State of the node's daemon.
     pub daemon: DaemonView,
     /// The node's role; empty before the first response.
     pub role: String,
     /// State of PostgreSQL, or the reason why it is unavailable.
     pub state: String,
-    /// Timeline, or `None` if unknown.
     pub timeline: Option<u64>,
     /// Replication lag in bytes; `None` for the leader or if unknown.
     pub lag_bytes: Option<u64>,
@@ -68,8 +64,7 @@ impl Picture {
             .map(|_| format!("{leader} is now the leader{on}."))
     }
 
-    /// Returns the writable node: one that reports itself as a running primary and as the leader in
-    /// its view of the cluster.
+    /// Returns the writable node, which reports itself as both a running primary and the leader.
     pub fn leader(&self) -> Option<&str> {
         let is_leader = |poll: &&PollResult| {
             let name = &self.names[poll.node];

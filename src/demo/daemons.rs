@@ -1,5 +1,4 @@
-//! Runs the daemons as child processes: starts them, restarts them when they exit, and stops them
-//! together.
+//! Runs the daemons as child processes, restarts them when they exit, and stops them together.
 //!
 //! Each daemon has a separate process group, so that Ctrl-C reaches only the demo, which then shuts
 //! the daemons down gracefully. If the demo itself is killed, the kernel sends SIGTERM to each
@@ -24,7 +23,6 @@ const STABLE_UPTIME: Duration = Duration::from_secs(30);
 /// A log file larger than this at startup is rotated to `surus.log.1`.
 const LOG_BYTES_MAX: u64 = 16 << 20;
 
-/// One node's daemon.
 struct Daemon {
     node: String,
     config: PathBuf,
@@ -43,7 +41,6 @@ pub enum DaemonView {
     StartsIn { seconds: u64 },
 }
 
-/// All daemons of the demo.
 pub struct Fleet {
     program: PathBuf,
     daemons: Vec<Daemon>,
@@ -82,8 +79,7 @@ impl Fleet {
         found.map(|daemon| daemon.node.as_str())
     }
 
-    /// Reaps exited daemons and starts those that are due. Returns a message for each event to
-    /// report.
+    /// Reaps exited daemons and starts those that are due. Returns the messages to report.
     pub fn supervise(&mut self, now: Instant) -> Vec<String> {
         let program = &self.program;
         let supervise = |daemon: &mut Daemon| match daemon.reap() {
@@ -207,8 +203,7 @@ fn open_log(log: &Path) -> std::io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(0o600).open(log)
 }
 
-/// Describes how a daemon exited: `was killed (signal 9)`, or the exit code and the last line of
-/// its log.
+/// Describes a daemon's exit: `was killed (signal 9)`, or the exit code and its last log line.
 fn describe_exit(status: ExitStatus, log: &Path) -> String {
     match (status.signal(), status.code()) {
         (Some(signal), _) => format!("was killed (signal {signal})"),

@@ -24,8 +24,7 @@ use files::{create_files, remove_cluster};
 const MARKER: &str = ".surus-demo";
 const PASSWORDS: &str = "passwords.json";
 
-/// Minimum free disk space for the demo to start. Three new data directories with some WAL need
-/// about 200 MiB.
+/// Minimum free disk space to start. Three new data directories with some WAL need about 200 MiB.
 const FREE_BYTES_MIN: u64 = 500 << 20;
 
 /// Contents of the marker file, written at the first start.
@@ -76,8 +75,7 @@ impl DemoDir {
         Ok(DemoDir { plan, notes, default_dir: args.dir.is_none(), _lock: lock })
     }
 
-    /// Returns the `surus demo` argument that selects this directory, or an empty string for the
-    /// default directory.
+    /// Returns the `surus demo` argument that selects this directory; empty for the default.
     pub fn dir_argument(&self) -> String {
         let dir = self.plan.dir.display();
         if self.default_dir { String::new() } else { format!(" --dir {dir}") }
@@ -112,8 +110,7 @@ fn default_dir() -> Result<PathBuf> {
         .context("neither XDG_STATE_HOME nor HOME is set; specify a directory with --dir")
 }
 
-/// Locks and reads the marker file of an earlier demo. Returns `None` for a missing or empty
-/// directory.
+/// Locks and reads an earlier demo's marker. Returns `None` for a missing or empty directory.
 fn existing(dir: &Path) -> Result<Option<(File, Marker)>> {
     let path = dir.join(MARKER);
     match OpenOptions::new().read(true).write(true).open(&path) {
@@ -150,8 +147,7 @@ fn postgres_os_user() -> Result<Option<Account>> {
     root.then(|| Account::by_name("postgres").map_err(Error::msg)).transpose()
 }
 
-/// Checks that the directory is writable, has enough free space, and is accessible to the OS user
-/// that runs PostgreSQL.
+/// Checks that the directory is writable, has enough space, and admits PostgreSQL's OS user.
 fn check_directory(dir: &Path, owner: Option<&Account>) -> Result<()> {
     let existing_dir = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
     ensure!(
@@ -234,8 +230,7 @@ fn plan(args: &DemoArgs, dir: &Path, stored: Option<&Marker>) -> Result<Plan> {
     Ok(plan)
 }
 
-/// Stops the daemons of an earlier demo, and also its PostgreSQL servers if their data will be
-/// removed.
+/// Stops an earlier demo's daemons, and its PostgreSQL servers if their data will be removed.
 fn stop_previous_demo(plan: &Plan, marker: &Marker, fresh: bool) -> Vec<String> {
     let earlier = Plan { nodes: marker.nodes.max(plan.nodes), ..plan.clone() };
     let mut notes: Vec<String> = orphans::stop_daemons(&earlier).into_iter().collect();

@@ -1,5 +1,4 @@
-//! Finds and stops orphaned processes of the demo directory that an earlier demo or a killed daemon
-//! left running.
+//! Stops the demo directory's processes that an earlier demo or a killed daemon left running.
 //!
 //! Processes are never matched by name alone. A daemon is identified by the configuration file in
 //! its arguments, and a postmaster by its working directory.
@@ -52,8 +51,7 @@ pub fn postmaster(data: &Path) -> Option<Pid> {
     (cwd == data.canonicalize().ok()?).then(|| Pid::from_raw(pid)).flatten()
 }
 
-/// Stops every PostgreSQL server whose daemon is no longer running. Returns a message for each
-/// server.
+/// Stops every PostgreSQL server whose daemon has exited. Returns a message for each server.
 pub fn stop_servers(plan: &Plan) -> Vec<String> {
     let names = plan.names();
     let alive = names.iter().filter_map(|node| Some((node, postmaster(&plan.data(node))?)));

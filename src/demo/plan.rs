@@ -49,10 +49,8 @@ pub struct Passwords {
     pub raft: String,
 }
 
-/// A complete description of the demo cluster.
 #[derive(Clone)]
 pub struct Plan {
-    /// The demo directory.
     pub dir: PathBuf,
     /// Number of nodes, 1 to [`NODES_MAX`].
     pub nodes: u16,
@@ -154,8 +152,7 @@ impl Plan {
                 "replication": login("replicator", &self.passwords.replication),
                 "rewind": login("rewinder", &self.passwords.rewind),
             },
-            // This OS user may not have access to the distribution's socket directory, and TCP is
-            // sufficient for the demo.
+            // The distribution's socket directory may be inaccessible, and the demo needs only TCP.
             "parameters": { "unix_socket_directories": "" },
         });
         if let Some(dir) = &self.bin_dir {
@@ -165,8 +162,7 @@ impl Plan {
     }
 }
 
-/// Returns the path by which this program was invoked, because `scripts/demo` does not install it
-/// on PATH.
+/// Returns the path by which this program was run, because `scripts/demo` does not put it on PATH.
 pub fn program() -> String {
     std::env::args().next().unwrap_or_else(|| "surus".into())
 }
@@ -175,8 +171,7 @@ fn login(username: &str, password: &str) -> Value {
     json!({ "username": username, "password": password })
 }
 
-/// Returns the `bootstrap` section. It keeps the default timings, so that the demo behaves like any
-/// other cluster.
+/// Returns the `bootstrap` section, with default timings so that the demo behaves like any cluster.
 fn bootstrap() -> Value {
     json!({
         "dcs": {

@@ -1,5 +1,4 @@
-//! Renders the demo's output: progress bars while the nodes start, and then a continuously updated
-//! table.
+//! Renders the demo's output: progress bars while the nodes start, and then a live table.
 //!
 //! On a terminal, both are redrawn in place. Otherwise a line or a table is printed whenever a
 //! role, state, timeline or phase changes.

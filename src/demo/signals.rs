@@ -12,8 +12,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Installs the handlers, so that these signals no longer terminate the process. Requires a
-    /// tokio runtime.
+    /// Installs the handlers, so these signals no longer end the process. Requires a tokio runtime.
     pub fn listen() -> Result<Signals> {
         let on = |kind| signal(kind).context("could not install the signal handlers");
         Ok(Signals {

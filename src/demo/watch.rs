@@ -14,7 +14,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Size limit for a response. The `/cluster` response for nine members is about 4 kB.
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 
-/// The result of polling one node once.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PollResult {
     /// Zero-based index of the node in the plan.
@@ -32,7 +31,6 @@ pub struct NodeStatus {
     pub state: String,
     /// The node's role, in Patroni's terms.
     pub role: String,
-    /// Timeline, or `None` if unknown.
     pub timeline: Option<u64>,
     /// `streaming` or `in archive recovery`; `None` on a primary or if neither applies.
     pub replication_state: Option<String>,
@@ -44,7 +42,6 @@ pub struct NodeStatus {
     pub build: Option<Build>,
 }
 
-/// Progress of a replica build.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Build {
     /// Name of the replica creation method.
@@ -62,13 +59,11 @@ pub struct Build {
 /// A member in `GET /cluster`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Member {
-    /// Name of the member.
     pub name: String,
     /// The member's role, in Patroni's terms.
     pub role: String,
     /// The member's state, in Patroni's terms.
     pub state: String,
-    /// Timeline, or `None` if unknown.
     pub timeline: Option<u64>,
     /// Replication lag in bytes; `None` for a leader or if unknown.
     pub lag_bytes: Option<u64>,

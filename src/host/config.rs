@@ -41,8 +41,7 @@ pub fn load_file(path: &Path) -> Result<Config, Vec<Fault>> {
     reading.config.ok_or(reading.faults)
 }
 
-/// Like [`load_file`], for a client of the cluster. Reads only the settings that a client needs,
-/// and they may be missing.
+/// Like [`load_file`], but reads only the settings that a client needs, which may be missing.
 pub fn load_for_client(path: &Path) -> Result<Config, Vec<Fault>> {
     let reading = examine_as(path, read_for_client);
     reading.config.ok_or(reading.faults)
@@ -120,8 +119,7 @@ pub fn whole(path: &Path) -> Option<Value> {
     config::whole(&path, &parts, &env)
 }
 
-/// A configuration's name for messages, its texts, and the environment variables that override
-/// them.
+/// A configuration's display name, its texts, and the environment variables that override them.
 type Sources = (PathBuf, Vec<(String, String)>, BTreeMap<String, String>);
 
 fn sources(path: &Path, env: BTreeMap<String, String>) -> Result<Sources, Fault> {
@@ -272,8 +270,7 @@ mod tests {
         assert_eq!(left.into_keys().collect::<Vec<_>>(), ["HOME"]);
     }
 
-    /// Otherwise `surus ctl` in a container would not find the cluster of the daemon in that
-    /// container.
+    /// Otherwise `surus ctl` would not find the cluster of the daemon in the same container.
     #[test]
     fn clients_read_configuration_variable() {
         let address = |env: &[(&str, &str)]| {

@@ -1,5 +1,4 @@
-//! Runs consensus and the lease on a dedicated thread, so that they are never blocked by a flow,
-//! SQL or a disk.
+//! Runs consensus and the lease on a dedicated thread, so that no flow, SQL or disk blocks them.
 //!
 //! Passes inputs from peers, the Raft log and the node to [`consensus::Consensus`] and executes its
 //! outputs in order. The guard's deadline is updated with a plain store to shared memory.
@@ -54,8 +53,7 @@ pub const FOUNDING_WRITE_BASE: u64 = 1 << 62;
 /// The write number used for the node's keys. Nothing blocks on that write.
 pub const KEYS_WRITTEN: u64 = FOUNDING_WRITE_BASE;
 
-/// Interval at which the core is given the wall-clock time, which is used only in texts for
-/// operators.
+/// Interval at which the core gets the wall-clock time, used only in texts for operators.
 const WALL_EVERY_MS: Millis = 100;
 
 /// Maximum time that an exiting daemon waits for the guard of an earlier run to be found.
@@ -69,13 +67,10 @@ pub enum NodeRequest {
     AskFresh(u64),
 }
 
-/// The actor that runs this node's consensus.
 pub struct Consensus {
     /// The pure state machine that makes the decisions.
     pub core: consensus::Consensus,
-    /// Connections to the other nodes.
     pub peers: Peers,
-    /// Thread that writes the Raft log.
     pub writer: LogWriter,
     /// Results of founding record writes.
     pub kept: std::sync::mpsc::Receiver<std::io::Result<Duration>>,
@@ -89,13 +84,11 @@ pub struct Consensus {
     pub words: mpsc::UnboundedSender<NodeRequest>,
     /// Callers that are waiting for an outcome, keyed by ticket.
     pub receipts: BTreeMap<u64, oneshot::Sender<Result<Outcome, Problem>>>,
-    /// The most recently issued ticket. Each daemon run starts at a different number, because a
-    /// proposal of the previous run may be committed only now and would be mistaken for the result
-    /// of a proposal of this run.
+    /// The last issued ticket. Each daemon run starts at a different number, because a late commit
+    /// of the previous run's proposal would be mistaken for the result of a proposal of this run.
     pub next_ticket: u64,
     /// Number of founding records written since the daemon started.
     pub keeps: u64,
-    /// This node's keys.
     pub keyring: Keyring,
     /// Raft IDs of the connected peers, keyed by each address at which they respond.
     pub connected: BTreeMap<String, u64>,
@@ -189,8 +182,7 @@ impl Consensus {
         if changed {
             self.publish();
         }
-        // Respond only after publishing, because a client may look for the change as soon as it has
-        // its response.
+        // Respond after publishing, because a client may then look for the change immediately.
         for (ticket, outcome) in receipts {
             self.send_receipt(ticket, outcome);
         }
@@ -225,8 +217,7 @@ impl Consensus {
         }
     }
 
-    /// Writes the founding record durably before returning. This happens only a few times in a
-    /// node's lifetime.
+    /// Writes the founding record durably before returning. A node does this only a few times.
     ///
     /// # Errors
     /// Returns an error if the write fails or the Raft log writer thread has exited.
@@ -266,8 +257,7 @@ impl Consensus {
         let incompatible =
             shared.watchdog.take_if(|watchdog| is_fed && !watchdog.follow_ttl(ttl_ms));
         incompatible.into_iter().for_each(Watchdog::disarm);
-        // A watchdog that was opened, closed or changed since the renewal was sent shifts the
-        // resulting deadline.
+        // Opening, closing or changing the watchdog since the renewal was sent shifts the deadline.
         let reserve_ms = shared.watchdog.as_ref().map_or(0, Watchdog::reserve_ms);
         let own = self.core.reserve(reserve_ms);
         let deadline = deadline.map(|at| own.unwrap_or(at));

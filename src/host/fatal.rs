@@ -63,8 +63,7 @@ mod tests {
         }
     }
 
-    /// The service manager restarts the daemon unless the exit code indicates that a restart will
-    /// not help.
+    /// The service manager restarts the daemon unless the exit code says that this will not help.
     #[test]
     fn exit_code_indicates_whether_restart_may_help() {
         let code = |end: &str| {

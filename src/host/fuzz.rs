@@ -1,5 +1,4 @@
-//! Fuzz targets for text and messages that only the host layer parses. The other targets are in
-//! `src/sim/fuzz`.
+//! Fuzz targets for input that only the host layer parses. The others are in `src/sim/fuzz`.
 mod consensus;
 
 use super::peer::Hello;

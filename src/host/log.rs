@@ -129,8 +129,7 @@ fn open(config: &Log) -> Result<Queue, Problem> {
     Queue::to(sink(config)?).context("log")
 }
 
-/// Opens an additional line-oriented log file. It is rotated at `bytes_max`, and one old file is
-/// kept.
+/// Opens an additional line-oriented log file. It rotates at `bytes_max` and keeps one old file.
 ///
 /// # Errors
 /// Returns an error that names the file if it is not writable.
@@ -151,8 +150,7 @@ fn sink(config: &Log) -> Result<Sink, Problem> {
 mod tests {
     use super::*;
 
-    /// Operators will look in the new directory, because the reload reported that the change took
-    /// effect.
+    /// Operators will look in the new directory, because the reload reported the change as applied.
     #[test]
     fn reload_changes_log_directory_and_level() {
         let temp_dir = tempfile::tempdir().expect("a directory");

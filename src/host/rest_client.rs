@@ -47,7 +47,6 @@ pub const ACTION_WAIT: Duration = Duration::from_secs(600);
 /// A node's HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
-    /// HTTP status code.
     pub code: u16,
     /// The body as text. For an error page, only its message.
     pub body: String,
@@ -64,14 +63,12 @@ pub struct Client {
     pub config: Option<Config>,
     /// Base URLs (`http://host:port`) in the order in which they are tried.
     endpoints: Vec<String>,
-    /// Whether to use TLS for all members, because the first URL uses `https` although the
-    /// configuration does not require it. Every member also accepts TLS at the address that it
-    /// publishes as `http`.
+    /// Whether to use TLS for all members, because the first URL uses `https` although that is not
+    /// required. Every member also accepts TLS at the address that it publishes as `http`.
     encrypts: bool,
     /// Fingerprints of the members' self-signed certificates.
     pins: Arc<Pins>,
-    /// Whether the operator specified the address, in which case no address of the configured
-    /// cluster may be tried.
+    /// Whether the operator gave the address, so that no configured address may be tried.
     has_explicit_target: bool,
 }
 
@@ -82,8 +79,7 @@ impl Client {
         Client::new(Some(config), endpoints)
     }
 
-    /// Creates a client that tries these addresses in order. Credentials come from the
-    /// configuration.
+    /// Creates a client that tries these addresses in order, with credentials from `config`.
     pub fn new(config: Option<Config>, endpoints: Vec<String>) -> Client {
         Client::pinned(config, endpoints, None)
     }

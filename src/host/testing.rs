@@ -2,8 +2,7 @@
 #[path = "../../tests/common/prerequisite.rs"]
 pub(crate) mod prerequisite;
 
-/// Returns the arguments that make the test binary run only the test `name`. `module` is the
-/// caller's `module_path!()`.
+/// Returns test binary arguments that run only `name`. `module` is the caller's `module_path!()`.
 pub(crate) fn only_test(module: &str, name: &str) -> [String; 2] {
     let (_crate_name, module) = module.split_once("::").expect("the test is in a module");
     [format!("{module}::{name}"), String::from("--exact")]

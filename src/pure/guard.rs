@@ -6,15 +6,13 @@
 use super::cluster::{Millis, NEVER};
 use super::problem::{Problem, problem};
 
-/// A deadline uses the low 42 bits (139 years in milliseconds). The low 22 bits of the epoch are
-/// stored above it.
+/// A deadline uses the low 42 bits (139 years in ms). The epoch's low 22 bits are stored above it.
 const DEADLINE_BITS: u32 = 42;
 const DEADLINE_MASK: u64 = (1 << DEADLINE_BITS) - 1;
 const _: () = assert!(NEVER == DEADLINE_MASK);
 
 /// The epoch of the lease under which PostgreSQL may accept writes, and its deadline in ms on the
-/// host's clock. Both are packed into one word, so that a deadline is never read together with the
-/// wrong epoch.
+/// host's clock. Both share one word, so that a deadline is never read with the wrong epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Grant(u64);
 
@@ -49,14 +47,12 @@ impl Grant {
         self.is_armed() && self.0 >> DEADLINE_BITS == epoch << DEADLINE_BITS >> DEADLINE_BITS
     }
 
-    /// Returns true if the guard is armed with a deadline that can expire, which is not the case
-    /// during a pause.
+    /// Returns true if the guard is armed with a deadline that can expire, unlike during a pause.
     pub fn can_expire(self) -> bool {
         self.is_armed() && self.deadline() != NEVER
     }
 
-    /// Returns true if the guard is armed and its deadline has passed, so that PostgreSQL must be
-    /// stopped.
+    /// Returns true if the guard is armed and past its deadline, so PostgreSQL must be stopped.
     pub fn is_expired(self, now: Millis) -> bool {
         self.is_armed() && now >= self.deadline()
     }
@@ -67,8 +63,7 @@ impl Grant {
         self.is_of(epoch).then(|| Grant::new(epoch, deadline))
     }
 
-    /// Returns a grant for `epoch` until `deadline`. `armed_epoch` is the full epoch of the current
-    /// grant.
+    /// Returns a grant for `epoch` until `deadline`. `armed_epoch` is the current full epoch.
     ///
     /// # Errors
     /// Returns an error if the deadline has passed or the guard is armed for a later epoch.
@@ -89,15 +84,13 @@ impl Grant {
     }
 }
 
-/// Returns true if a guard that is `armed` with this epoch and deadline still allows writes under
-/// `epoch`.
+/// Returns true if a guard `armed` with this epoch and deadline still allows writes under `epoch`.
 pub fn covers(armed: Option<(u64, Millis)>, epoch: u64, now: Millis) -> bool {
     armed.is_some_and(|(of, deadline)| of == epoch && deadline > now)
 }
 
-/// Returns true while a promotion should wait for its lease. A restarted daemon does not know its
-/// lease before the first acknowledged renewal (`epoch` is 0), while the existing `armed` guard
-/// still lets PostgreSQL run.
+/// Returns true while a promotion should wait for its lease. Until a restarted daemon's first
+/// acknowledged renewal, `epoch` is 0, while the existing `armed` guard still lets PostgreSQL run.
 pub fn awaits_lease(armed: Option<(u64, Millis)>, epoch: u64, now: Millis) -> bool {
     epoch == 0 && armed.is_some_and(|(_, deadline)| deadline > now)
 }

@@ -1,5 +1,4 @@
-//! The TCP keepalive settings with which every connection detects a peer that has lost power or
-//! rebooted.
+//! The TCP keepalive settings with which every connection detects a powered-off or rebooted peer.
 //!
 //! Such a peer sends neither FIN nor RST, so with the kernel's defaults an idle connection lasts
 //! for more than two hours. The daemon applies these settings to its sockets and passes them to

@@ -14,13 +14,11 @@ mod report;
 pub use flow_input::{FlowInput, Method, ReinitOptions, RejoinRules, Release};
 pub use report::{Inspection, Ran, Report, StartFault};
 
-/// The timeout in ms for [`Operation::GiveUpVote`]. The arbiter may be lost in the meantime, and
-/// electing the next one takes up to 5 s. A node that stops while it is still a voter may cost the
-/// cluster its majority.
+/// The timeout in ms for [`Operation::GiveUpVote`]. The arbiter may be lost meanwhile, and an
+/// election takes up to 5 s. A node that stops as a voter may cost the cluster its majority.
 pub const VOTE_MS_MAX: Millis = 10_000;
 
-/// An action on the node's environment. Every operation is idempotent, because it is restarted
-/// after a crash.
+/// An action on the node's environment. It must be idempotent, because it is rerun after a crash.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Operation {
     /// Inspects the data directory and its postmaster, and terminates external commands that an
@@ -46,21 +44,16 @@ pub enum Operation {
     },
     /// Checks that a custom method produced a complete cluster of the expected version, with
     /// everything needed to start it.
-    VerifyRestored {
-        /// The name of the method.
-        method: String,
-    },
+    VerifyRestored { method: String },
     /// Waits until a restored cluster has left recovery, and reports its progress meanwhile.
     AwaitRecovery,
     /// Compares the end of recovery with the configured recovery target.
     CheckTarget,
-    /// Sets the superuser's name and password from the configuration, using a connection that needs
-    /// no password.
+    /// Sets the configured superuser name and password, using a passwordless connection.
     CreateSuperuser,
     /// Marks the creation as finished. From then on the data directory is considered complete.
     SealCluster,
-    /// Writes the configuration files and starts PostgreSQL. Completes when the server accepts
-    /// connections.
+    /// Writes the configuration files, starts PostgreSQL, and waits until it accepts connections.
     StartPostgres {
         /// The role to start in.
         start_as: StartAs,
@@ -71,8 +64,7 @@ pub enum Operation {
         /// The initial shutdown mode.
         mode: StopMode,
     },
-    /// Leaves recovery and starts a new timeline, which it reports. Completes when the server
-    /// accepts writes.
+    /// Leaves recovery and reports the new timeline. Completes when the server accepts writes.
     ///
     /// A node that has already been the leader under the same lease is left unchanged and reports
     /// that instead. Another leader may have used the reserved timeline, and the Raft log may rely
@@ -92,14 +84,12 @@ pub enum Operation {
     /// Checks that this replica method can run and that the source belongs to this cluster. Changes
     /// nothing.
     CheckMethod {
-        /// The name of the method.
         method: String,
         /// The server to copy from, or `None` if the method needs none.
         source: Option<Source>,
     },
     /// Populates the data directory from one source, using one replica method.
     CopyCluster {
-        /// The name of the method.
         method: String,
         /// The server to copy from, or `None` if the method needs none.
         source: Option<Source>,
@@ -115,9 +105,8 @@ pub enum Operation {
     },
     /// Waits until the new replica is streaming.
     WatchReplay,
-    /// Determines whether the copied data is the reason why PostgreSQL does not run. Each
-    /// PostgreSQL exit is evaluated once, so a repeated examination does not attribute the same
-    /// exit to the data again.
+    /// Determines whether the copied data keeps PostgreSQL from running. Each exit is evaluated
+    /// once, so a repeated examination does not attribute the same exit to the data again.
     ExamineCopy,
     /// Compares the local WAL with the history of the source. If it has diverged, the number of
     /// commits that the source lacks is recorded in the log.
@@ -137,15 +126,10 @@ pub enum Operation {
         source: Option<Source>,
     },
     /// Stops following any upstream. Completes when no more WAL is received and this node's
-    /// published position covers everything that it has acknowledged. Fails if no standby is
-    /// running.
+    /// published position covers everything it has acknowledged. Fails if no standby is running.
     StopStreaming,
-    /// Starts or finds the guard for this lease. Completes when the guard is running with a
-    /// deadline in the future.
-    ArmGuard {
-        /// The epoch of the lease.
-        epoch: u64,
-    },
+    /// Starts or finds this lease's guard, and waits until it runs with a future deadline.
+    ArmGuard { epoch: u64 },
     /// Terminates the guard. Fails while the local PostgreSQL could still accept writes.
     DisarmGuard,
     /// Proposes a command to the Raft log. Completes when the command is applied, and fails if it
@@ -189,8 +173,7 @@ pub enum Operation {
     AwaitReady {
         /// The name of the preferred member, or `None` for any member.
         member: Option<String>,
-        /// The timeline and LSN of the checkpoint before the shutdown, or `None` if the checkpoint
-        /// failed.
+        /// The timeline and LSN of the checkpoint before the shutdown, or `None` if it failed.
         checkpoint: Option<(u32, Lsn)>,
     },
 }
@@ -223,7 +206,6 @@ pub struct Source {
     pub member: String,
     /// The host. For a remote, this may be a comma-separated list.
     pub host: String,
-    /// The port.
     pub port: u16,
     /// The slot on the source that retains WAL for this node, or `None` if slots are not used.
     pub slot: Option<String>,
@@ -232,7 +214,6 @@ pub struct Source {
 /// A server from which a base backup can be taken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
-    /// The server.
     pub source: Source,
     /// The server's role, which determines whether a build prefers or avoids it.
     pub kind: OfferKind,

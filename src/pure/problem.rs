@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 pub struct Problem(String);
 
 impl Problem {
-    /// Creates a problem with the given message.
     pub fn new(sentence: impl Into<String>) -> Problem {
         Problem(sentence.into())
     }

@@ -1,5 +1,4 @@
-//! A node's view of itself and its cluster. REST, `ctl`, metrics and `dump` all read this one
-//! value.
+//! A node's view of itself and its cluster. REST, `ctl`, metrics and `dump` all read it.
 //!
 //! The consensus thread and the node's actor assemble the view. Reading it never waits for Raft.
 mod promises;
@@ -23,27 +22,22 @@ pub use reports::Reports;
 pub struct View {
     /// This node's CLOCK_BOOTTIME when the view was created.
     pub now: Millis,
-    /// This node's Raft ID.
     pub own_id: RaftId,
-    /// This node's configured `name`.
     pub own_name: String,
     /// The replicated state as applied on this node.
     pub cluster: ClusterState,
-    /// This node's Raft status.
     pub raft: RaftView,
     /// The lease, as this node knows it.
     pub lease: LeaseView,
     /// The latest facts of every member that has sent any, including this node, by Raft ID.
     pub facts: BTreeMap<RaftId, ReceivedFacts>,
-    /// A description of what prevents this node from joining a cluster, or `None` once it has
-    /// joined.
+    /// What prevents this node from joining a cluster, or `None` once it has joined.
     pub joining: Option<String>,
     /// Whether this node holds the lease without accepting writes while another member could take
     /// over, according to the latest facts.
     #[serde(default)]
     pub another_can_lead: bool,
-    /// Whether this node has just restarted and may not yet know what was committed in the
-    /// meantime.
+    /// Whether this node has just restarted and may not yet know what was committed meanwhile.
     #[serde(default)]
     pub is_returning: bool,
 }
@@ -92,8 +86,7 @@ pub fn absent(
     cluster.members.keys().filter(|id| **id != own && !is_reachable(id)).copied().collect()
 }
 
-/// Returns the latest facts of the other members, if they are recent enough to be used for
-/// decisions.
+/// Returns the other members' latest facts, if they are recent enough for decisions.
 pub fn others(
     own: RaftId,
     facts: &BTreeMap<RaftId, ReceivedFacts>,
@@ -104,17 +97,14 @@ pub fn others(
     fresh.filter(|(id, _)| **id != own).map(|(_, report)| &*report.facts).collect()
 }
 
-/// The Raft status as this node sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct RaftView {
     /// The Raft cluster ID, which is generated when the cluster is formed; empty before that.
     pub cluster_id: String,
-    /// This node's Raft ID.
     pub id: RaftId,
     /// The Raft role: `leader`, `follower`, `candidate`, `pre_candidate`, or `outside` if the node
     /// is not in a Raft cluster yet.
     pub role: String,
-    /// The current term.
     pub term: u64,
     /// The arbiter's ID, or 0 if it is unknown.
     pub leader: RaftId,
@@ -129,7 +119,6 @@ pub struct RaftView {
     /// The term of the last log entry.
     #[serde(default)]
     pub last_term: u64,
-    /// IDs of the voting members.
     pub voters: Vec<RaftId>,
     /// IDs of the non-voting members.
     pub learners: Vec<RaftId>,
@@ -137,8 +126,7 @@ pub struct RaftView {
     pub peers: Vec<PeerView>,
     /// Whether, as far as this node knows, a majority confirmed the arbiter within the last `ttl`.
     pub quorum: bool,
-    /// The last time at which this node had evidence of a quorum, on the local clock, or 0 if it
-    /// never had.
+    /// The last local time at which this node had evidence of a quorum, or 0 if it never had.
     pub quorum_at: Millis,
     /// `quorum_at` as wall-clock seconds since the Unix epoch (Patroni's `dcs_last_seen`), or 0 if
     /// there never was a quorum.
@@ -157,9 +145,7 @@ pub struct RaftView {
 /// Another member's Raft status as this node sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PeerView {
-    /// The peer's Raft ID.
     pub id: RaftId,
-    /// The peer's configured `name`.
     pub name: String,
     /// The peer's Raft address as `host:port`.
     pub addr: String,
@@ -179,7 +165,6 @@ impl RaftView {
     }
 }
 
-/// The leader lease, as this node knows it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct LeaseView {
     /// Whether this node is the holder, its deadline has not passed, and it has applied all earlier
@@ -193,9 +178,8 @@ pub struct LeaseView {
     /// The earliest time on the local clock at which the lease may be declared expired; `None`
     /// unless this node is the arbiter.
     pub not_before: Option<Millis>,
-    /// Whether this node takes part in failsafe mode, as the leader or as a member that has
-    /// promised. In that mode no arbiter responds, and the leader continues on the promises of all
-    /// potential leaders.
+    /// Whether this node takes part in failsafe mode, as the leader or by a promise. In that mode
+    /// no arbiter responds, and the leader continues on the promises of all potential leaders.
     #[serde(default)]
     pub failsafe: bool,
     /// The promises that this leader holds while no arbiter responds. It is `None` if an arbiter
@@ -216,8 +200,7 @@ pub struct LocalView {
     /// The kernel watchdog that backs up the guard.
     #[serde(default)]
     pub watchdog: WatchdogView,
-    /// Patroni's name for the running restart, reinitialization or other long task, or `None` if
-    /// there is none.
+    /// Patroni's name for the running restart, reinitialization or other long task, if any.
     pub busy: Option<String>,
     /// The last second, since the Unix epoch, at which the REST API's certificate is valid, or
     /// `None` if it has no certificate.
@@ -225,7 +208,6 @@ pub struct LocalView {
     pub rest_certificate_ends_at: Option<i64>,
 }
 
-/// The guard process.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct GuardView {
     /// The guard's PID, or `None` if it is not running.
@@ -247,10 +229,8 @@ pub struct GuardView {
 pub struct WatchdogView {
     /// `off`, `automatic` or `required`.
     pub mode: String,
-    /// Path of the device.
     pub device: String,
-    /// Seconds after the last renewal at which the host is reset, or `None` if the device is not
-    /// open.
+    /// Seconds from the last renewal to the host's reset, or `None` if the device is not open.
     pub timeout_s: Option<i64>,
     /// The time on the local clock at which the device was last fed, or `None` if it is not open.
     pub fed_at: Option<Millis>,
@@ -261,9 +241,7 @@ pub struct WatchdogView {
 /// The machine of one running flow.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MachineView {
-    /// ID of the flow's chart.
     pub flow: String,
-    /// Name of the current state.
     pub state: String,
     /// Time of the last transition, on the local clock.
     pub since: Millis,
@@ -271,8 +249,7 @@ pub struct MachineView {
     pub since_wall: String,
     /// The running operation, or the events that would cause a transition.
     pub waiting_for: String,
-    /// The time on the local clock at which the current delay expires, or `None` if no delay is
-    /// running.
+    /// The local time at which the current delay expires, or `None` if no delay is running.
     pub until: Option<Millis>,
     /// The flow's data, as JSON.
     pub knowledge: serde_json::Value,
@@ -280,7 +257,6 @@ pub struct MachineView {
     pub transitions: Vec<TransitionView>,
 }
 
-/// One transition of a machine.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TransitionView {
     /// The record's sequence number, which starts at 1 in each run of the flow.
@@ -291,7 +267,6 @@ pub struct TransitionView {
     pub at_wall: String,
     /// Name of the source state; empty for the first record.
     pub from: String,
-    /// Name of the target state.
     pub to: String,
     /// A short description of the event, delay or report that caused the transition.
     pub cause: String,

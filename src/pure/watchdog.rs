@@ -1,6 +1,5 @@
-//! Computes the timing of the watchdog device that backs up the guard: its timeout, when it is fed,
-//! and how long before a reset PostgreSQL must be stopped. The configuration section and the
-//! arithmetic follow Patroni.
+//! Computes the timing of the watchdog that backs up the guard: its timeout, when it is fed, and
+//! how long before a reset PostgreSQL must stop. The configuration and arithmetic follow Patroni.
 //!
 //! The daemon and the simulator both use these values, but only the daemon has a kernel device.
 use super::cluster::{Millis, NEVER};
@@ -8,7 +7,6 @@ use super::config;
 use super::consensus::lease::{MARGIN_MS, renew_every_with_watchdog};
 use super::problem::{Problem, problem};
 
-/// The configured watchdog mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Off,
@@ -56,14 +54,12 @@ const STOP_MS: Millis = 1_500;
 /// The shortest `ttl`, in seconds, that leaves time for the renewals and the stop.
 const SHORTEST_TTL_S: u64 = 5;
 
-/// Returns the shortest timeout in ms that does not reset a healthy host: three renewals followed
-/// by an orderly stop.
+/// Returns the shortest timeout that spares a healthy host: three renewals and an orderly stop.
 fn least_ms(ttl_ms: Millis) -> Millis {
     3 * renew_every_with_watchdog(ttl_ms) + RENEWAL_MS + STOP_MS
 }
 
-/// Checks that the timeout is long enough for a healthy host and expires before the lease does
-/// (WD-10).
+/// Checks that the timeout suffices for a healthy host and expires before the lease does (WD-10).
 ///
 /// # Errors
 /// Returns an error that states the violated limit and its values.
@@ -91,8 +87,7 @@ fn in_ms(timeout_s: i64) -> Millis {
     u64::try_from(timeout_s).unwrap_or(0) * 1000
 }
 
-/// Default safety margin in seconds. With a short `ttl`, the margin is a third of `ttl`, rounded
-/// up.
+/// Default safety margin in seconds. With a short `ttl`, it is a third of `ttl`, rounded up.
 const MARGIN_S_MAX: i64 = 5;
 
 /// Returns the seconds without a renewal after which the host is reset, which is ttl −
@@ -136,13 +131,11 @@ impl Countdown {
         Ok(Countdown { ttl_ms, timeout_s })
     }
 
-    /// Returns the timeout in ms.
     pub fn timeout_ms(&self) -> Millis {
         in_ms(self.timeout_s)
     }
 
-    /// Returns true if the timeout expires before a lease of this `ttl` and does not reset a
-    /// healthy host.
+    /// Returns true if the timeout expires before a lease of this `ttl` and spares a healthy host.
     pub fn fits(&self, ttl_ms: Millis) -> bool {
         check_timeout(self.timeout_s, ttl_ms).is_ok()
     }

@@ -1,5 +1,4 @@
-//! The plan of a run: the cluster's size and settings, the quality of its links, and the scheduled
-//! faults.
+//! The plan of a run: the cluster's size and settings, its link quality, and the scheduled faults.
 pub mod config_changes;
 pub(crate) mod correlated;
 pub(crate) mod mutate;
@@ -34,7 +33,6 @@ pub struct PlanConstraints {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Adopts {
-    /// No data.
     #[default]
     Nothing,
     /// A stopped primary on n0.
@@ -71,7 +69,6 @@ pub struct Plan {
     /// Whether the cluster follows another site. It takes over once all faults have ended.
     #[serde(skip)]
     pub standby: bool,
-    /// The value of `use_pg_rewind`.
     pub use_pg_rewind: bool,
     /// Whether a script runs before every promotion. It fails at the same rate as operations.
     pub pre_promote: bool,
@@ -84,8 +81,7 @@ pub struct Plan {
     /// Whether the state and data directories share one disk. If that disk is stuck, commits wait
     /// and the node reports it, as the daemon does.
     pub one_disk: bool,
-    /// Whether a host that loses power sends no FIN or RST, so that its peers keep their
-    /// connections open.
+    /// Whether a host that loses power sends no FIN or RST, so that its peers stay connected.
     pub silent_power_cuts: bool,
     /// The number of witnesses, which vote but have no PostgreSQL. They are the last nodes.
     pub witnesses: usize,
@@ -104,7 +100,6 @@ pub struct Plan {
     pub wal_flush_ms_max: Millis,
     /// The drift of each node's clock, in parts per million.
     pub ppm: Vec<i64>,
-    /// The quality of the links between hosts.
     #[serde(alias = "weather")]
     pub link_profile: LinkProfile,
     /// The number of operations per thousand that fail randomly.
@@ -123,8 +118,7 @@ pub struct Plan {
     /// The node names. Missing names default to n0, n1, …
     #[serde(skip)]
     pub names: Vec<String>,
-    /// The faults, each with its start in ms of real time. A scenario file lists them under
-    /// `story`.
+    /// The faults, with their start in ms of real time. Scenario files list them under `story`.
     #[serde(skip)]
     pub faults: Vec<(Millis, Fault)>,
     /// The real time at which all faults end, in ms.
@@ -181,7 +175,6 @@ impl Plan {
         }
     }
 
-    /// Returns the name of a node.
     pub fn name_of(&self, node: usize) -> String {
         self.names.get(node).cloned().unwrap_or_else(|| format!("n{node}"))
     }

@@ -44,7 +44,6 @@ pub struct Server {
     pub generation: u64,
     /// Whether the server is a standby or is otherwise in recovery.
     pub in_recovery: bool,
-    /// Whether the server accepts connections.
     pub accepts: bool,
     /// Whether a shutdown is in progress, so that no new commit is accepted.
     pub stopping: bool,
@@ -58,8 +57,7 @@ pub struct Server {
     pub reported_at: Millis,
     /// The standbys that have reported, by node.
     pub senders: BTreeMap<usize, Sender>,
-    /// The commits that wait for their flush or a synchronous standby, as (record index,
-    /// transaction).
+    /// The commits awaiting a flush or synchronous standby, as (record index, transaction).
     pub waiting: VecDeque<(usize, u64)>,
     /// The number of records that a standby has replayed.
     pub replayed: usize,
@@ -67,13 +65,10 @@ pub struct Server {
     pub next_timeline: u32,
     /// Whether promotion was requested, so that the server may accept writes at any moment.
     pub is_promoted: bool,
-    /// The number of records that a primary has flushed to disk. A standby has always flushed all
-    /// records.
+    /// The number of records that a primary has flushed. A standby has always flushed all records.
     pub flushed: usize,
-    /// Whether a WAL flush is scheduled.
     pub flush_is_due: bool,
-    /// Whether commits wait for synchronous standbys, because the checkpointer has read a nonempty
-    /// setting.
+    /// Whether commits wait for standbys, because the checkpointer has read a nonempty setting.
     pub waits: bool,
     /// Whether the server started as a primary or has acknowledged a commit since its promotion.
     pub has_acknowledged: bool,
@@ -88,12 +83,10 @@ pub struct Server {
 /// A data directory and the server that runs in it.
 #[derive(Clone, Debug)]
 pub struct Postgres {
-    /// The content of the data directory.
     pub data: Data,
     /// The postmaster, or `None` if no process is left.
     pub server: Option<Server>,
-    /// Whether the data is a copy made by this node on which no server has been seen running. It
-    /// may be removed.
+    /// Whether the data is this node's copy on which no server was seen running. It may be removed.
     pub unproven: bool,
     /// Whether a server has run on the copy but its build is not finished. Only the build may
     /// remove it.
@@ -117,7 +110,6 @@ impl Default for Postgres {
 }
 
 impl Postgres {
-    /// Creates an empty data directory without a server.
     pub fn new() -> Postgres {
         Postgres {
             data: Data::Empty,
@@ -181,8 +173,7 @@ impl Postgres {
         self.server.as_ref().is_some_and(|server| !server.in_recovery)
     }
 
-    /// Returns true for a primary that an operator promoted during a pause. No promise covers its
-    /// commits.
+    /// Returns true for a primary promoted manually during a pause. No promise covers its commits.
     pub fn is_manually_promoted(&self) -> bool {
         self.server.as_ref().is_some_and(|server| server.by_hand.is_some())
     }
@@ -197,7 +188,6 @@ impl Postgres {
         self.server.as_ref().is_some_and(|s| s.accepts && !s.stopping)
     }
 
-    /// Returns true if clients can write.
     pub fn accepts_writes(&self) -> bool {
         self.is_writable() && self.responds()
     }
@@ -265,8 +255,7 @@ impl Postgres {
         }
     }
 
-    /// Receives WAL from upstream, and flushes and replays it immediately. Returns the new number
-    /// of records.
+    /// Receives WAL, and flushes and replays it immediately. Returns the new number of records.
     pub fn receive(&mut self, records: Vec<Record>, now: Millis) -> usize {
         let Some(cluster) = self.cluster_mut() else { return 0 };
         cluster.wal.receive(records);
@@ -300,8 +289,7 @@ impl Postgres {
         }
     }
 
-    /// Terminates all server processes. Files that were removed while the server was running
-    /// disappear now.
+    /// Terminates all server processes. Files that were removed while they ran disappear now.
     pub fn terminate(&mut self, clean: bool) {
         self.server = None;
         if std::mem::take(&mut self.removed) {
@@ -312,13 +300,11 @@ impl Postgres {
         }
     }
 
-    /// Removes the content of the data directory.
     pub fn empty(&mut self) {
         (self.data, self.unproven, self.on_trial) = (Data::Empty, false, false);
         (self.has_read, self.is_put_back) = (false, false);
     }
 
-    /// Moves the content of the data directory aside.
     pub fn move_aside(&mut self) {
         (self.unproven, self.on_trial) = (false, false);
         if let Data::Present(cluster) = std::mem::replace(&mut self.data, Data::Empty) {

@@ -451,8 +451,7 @@ fn no_failure_path_bypasses_required_step() {
     }
 }
 
-/// A record's cause is explained by the name that it starts with, regardless of any error output
-/// that follows.
+/// A record's cause is explained by its leading name, regardless of any error output that follows.
 #[test]
 fn cause_is_explained_by_leading_name() {
     let named = |cause| cause_description("rejoin", cause).map(|(name, _)| name);

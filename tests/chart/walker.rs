@@ -143,8 +143,7 @@ impl ChartBuilder<'_> {
     }
 }
 
-/// The reference implementation: lists all candidate transitions, sorts them, and returns the
-/// first.
+/// The reference implementation: sorts all candidate transitions and returns the first.
 fn expected(chart: &Chart, from: usize, trigger: Trigger, bits: &Bits) -> Option<usize> {
     let mut candidates: Vec<(usize, usize)> = vec![];
     for (index, edge) in chart.edges.iter().enumerate() {

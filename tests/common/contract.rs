@@ -1,6 +1,5 @@
-//! The contract of a node's operations: the preconditions and effects of each. Both the simulated
-//! and the real operations must satisfy it, because no simulation run can detect a difference
-//! between the two.
+//! The contract of a node's operations: their preconditions and effects. Both the simulated and the
+//! real operations must satisfy it, because no simulation can detect a difference between them.
 use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::operation::{
     Inspection, Operation, Report, StartAs, StartFault, StopMode, WipePermission,

@@ -43,8 +43,7 @@ impl Loop {
 }
 
 impl Loop {
-    /// Freezes the file system until the result is dropped. Processes that write to it block and
-    /// cannot be killed.
+    /// Freezes the file system until the result is dropped. Writers block and cannot be killed.
     pub fn freeze(&self) -> Result<Frozen<'_>, String> {
         self.stall()?;
         Ok(Frozen(self))
@@ -73,8 +72,7 @@ impl Loop {
         }
     }
 
-    /// Remounts the file system with only what reached the disk. Kill the processes that use it
-    /// first.
+    /// Remounts the file system with only what reached the disk. Kill processes using it first.
     pub fn restore_power(&self) -> Result<(), String> {
         let started = Instant::now();
         while let Err(error) = run("umount", &[text(&self.mount)]) {

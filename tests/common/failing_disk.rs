@@ -18,8 +18,7 @@ pub enum How {
     /// This call and every later call that needs disk space fail with ENOSPC. If this call is a
     /// write, half of its bytes are still written.
     IsFull = 3,
-    /// The call fails with EMFILE. Only calls that open a file are counted, including opens for
-    /// reading.
+    /// The call fails with EMFILE. Only calls that open a file count, including read-only opens.
     NoDescriptor = 4,
 }
 
@@ -96,8 +95,7 @@ impl FailingDisk {
         i64::from_ne_bytes(bytes[16..24].try_into().expect("eight bytes"))
     }
 
-    /// Returns the first failed call since the reset, with its path, or an empty string if there
-    /// was none.
+    /// Returns the first failed call since the reset, with its path, or an empty string if none.
     pub fn failed_call(&self) -> String {
         let bytes = fs::read(&self.page).expect("read the page file");
         let description =

@@ -10,7 +10,6 @@ use std::sync::Mutex;
 
 use rustix::rand::{GetRandomFlags, getrandom};
 
-/// Number of ports in one block.
 const BLOCK: u16 = 100;
 /// The first port of the first block. The blocks are below the ephemeral port range (from 32768)
 /// and below the fixed ports that some tests use.

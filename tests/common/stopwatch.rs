@@ -26,8 +26,7 @@ pub struct Stopwatch {
 }
 
 impl Stopwatch {
-    /// Starts a stopwatch that excludes the time in which a normal-priority thread is not
-    /// scheduled.
+    /// Starts a stopwatch that excludes the scheduling delays of a normal-priority thread.
     pub fn start() -> Stopwatch {
         Stopwatch::with(|| ())
     }
@@ -62,12 +61,10 @@ impl Stopwatch {
         all.saturating_sub(Duration::from_millis(self.stalled_ms()))
     }
 
-    /// Returns the total stall time in milliseconds.
     pub fn stalled_ms(&self) -> u64 {
         self.stalls().all.load(SeqCst)
     }
 
-    /// Returns the longest single stall.
     pub fn longest(&self) -> Duration {
         Duration::from_millis(self.stalls().longest.load(SeqCst))
     }

@@ -1,5 +1,4 @@
-//! Stops a process with ptrace, as a debugger does. SIGSTOP does not work on a guard, which has the
-//! kernel resume it.
+//! Stops a process with ptrace. SIGSTOP does not work on a guard, which has the kernel resume it.
 
 /// A process that stays stopped until this value is dropped. Drop it on the thread that created it.
 pub struct Traced(i32);

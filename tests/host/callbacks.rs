@@ -32,8 +32,7 @@ async fn newer_callback_kills_older_except_on_reload() {
     until(|| !alive(&reload)).await;
 }
 
-/// A daemon or delayed job that a script starts is not part of the script. Patroni leaves it
-/// running.
+/// A daemon or delayed job that a script starts is not part of it. Patroni leaves it running.
 #[tokio::test]
 async fn background_process_outlives_callback_and_can_write_output() {
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -86,8 +86,7 @@ fn doctor_works_without_ctl_prefix() {
     assert!(result.out.starts_with("UNKNOWN: "), "{}{}", result.out, result.err);
 }
 
-/// After a migration from Patroni, scripts, systemd units and replica methods call Surus through
-/// symlinks with these names.
+/// After a migration, scripts, systemd units and replica methods call Surus by these symlink names.
 #[test]
 fn patroni_symlink_names_accept_patroni_arguments() {
     for (name, arg, expected) in [
@@ -122,8 +121,7 @@ fn ctl_accepts_partial_configuration() {
     );
 }
 
-/// systemd passes the credential with `LoadCredential=` and sets an environment variable to its
-/// directory.
+/// systemd passes the credential with `LoadCredential=` and exports its directory.
 #[test]
 fn password_is_read_from_systemd_credential() {
     let dir = temp_dir();

@@ -23,8 +23,7 @@ const ROLE: &str = "SURUS_CRASH_WRITER";
 const WRITES: &str = "SURUS_CRASH_WRITES";
 const AT_ONCE: &str = "SURUS_CRASH_AT_ONCE";
 
-/// Not a real test: the child process that writes until it is killed or has made the requested
-/// number of writes.
+/// Not a test: the child process that writes until it is killed or has made the requested writes.
 #[test]
 fn writer() {
     let Some(home) = std::env::var_os(ROLE).map(PathBuf::from) else { return };
@@ -129,22 +128,19 @@ fn kill_9_loses_no_acknowledged_write() {
 }
 
 /// Injects a fault at each system call that modifies the stores: the writer dies, the call fails,
-/// or the disk is full. Each open call is also made to fail for lack of file descriptors.
-/// Promise P6.
+/// or the disk is full. Each open call also fails for lack of file descriptors (P6).
 #[test]
 fn failed_syscall_loses_no_acknowledged_write() {
     fail_each_call(0);
 }
 
-/// When the stores are reopened, they are repaired and their snapshots are written.
-/// Promise P6.
+/// Reopening the stores repairs them and writes their snapshots. Promise P6.
 #[test]
 fn failed_syscall_during_reopen_loses_nothing() {
     fail_each_call(2);
 }
 
-/// Not a real test: the child process that writes to both stores concurrently, as the daemon does,
-/// until one of them fails.
+/// Not a test: the child that writes to both stores concurrently, like the daemon, until one fails.
 #[test]
 fn writer_at_once() {
     let Some(home) = std::env::var_os(AT_ONCE).map(PathBuf::from) else { return };
@@ -167,9 +163,8 @@ fn write_until_error(mut write: impl FnMut(u64) -> io::Result<()>) {
     }
 }
 
-/// If one store's write fails while the other store is about to write, both could wait for the same
-/// lock and the daemon would hang during shutdown.
-/// Promise P6.
+/// If one store's write fails while the other is about to write, both could wait for the same lock
+/// and the daemon would hang during shutdown (P6).
 #[test]
 fn failed_write_does_not_deadlock_with_other_store() {
     let dir = TempDir::new().expect("a directory");
@@ -191,9 +186,8 @@ fn failed_write_does_not_deadlock_with_other_store() {
     }
 }
 
-/// Data written by a killed process may exist only in the page cache. If a vote were read from
-/// there, acted on, and then lost in a power failure, the node could vote twice.
-/// Promise P6.
+/// A killed process's writes may exist only in the page cache. If a vote were read from there,
+/// acted on, and then lost in a power failure, the node could vote twice (P6).
 #[test]
 fn data_from_previous_run_is_flushed_before_read() {
     let dir = TempDir::new().expect("a directory");
@@ -233,9 +227,8 @@ fn new_log_syncs_directory_entries_and_counter() {
     assert!(flushed.is_some() && flushed < last("fsync /log"), "{calls:?}");
 }
 
-/// Otherwise a power failure could lose a vote that other nodes have counted, or the log would
-/// appear corrupt because its counter is ahead of its data.
-/// Promise P6.
+/// Otherwise a power failure could lose a vote that peers have counted, or the log would appear
+/// corrupt because its counter is ahead of its data (P6).
 #[test]
 fn each_write_is_flushed_before_counter_update() {
     let calls = calls_of_writes("3");
@@ -251,8 +244,7 @@ fn each_write_is_flushed_before_counter_update() {
     }
 }
 
-/// Runs a writer for `writes` writes and returns its last acknowledged write, or 0 if there was
-/// none.
+/// Runs a writer for `writes` writes and returns its last acknowledged write, or 0 if none.
 fn write_times(writes: u64, home: &Path, disk: &[(&'static str, PathBuf)]) -> u64 {
     let variables = [disk, &[(WRITES, PathBuf::from(writes.to_string()))]].concat();
     let (mut child, mut pipe) = start_writer_with(home, &variables);
@@ -261,8 +253,7 @@ fn write_times(writes: u64, home: &Path, disk: &[(&'static str, PathBuf)]) -> u6
     acknowledged
 }
 
-/// Injects a fault at every system call in turn. `earlier` is the number of writes made by a
-/// previous writer.
+/// Injects a fault at each system call in turn. `earlier` counts a previous writer's writes.
 fn fail_each_call(earlier: u64) {
     let dir = TempDir::new().expect("a directory");
     let disk = FailingDisk::make(dir.path());
@@ -278,11 +269,9 @@ fn fail_each_call(earlier: u64) {
     }
 }
 
-/// Injects a fault at call number `at`. Returns false if the writer exited before it reached that
-/// call.
+/// Injects a fault at call number `at`. Returns false if the writer exited before that call.
 fn fail_one_call(disk: &FailingDisk, at: i64, how: How, (before, earlier): (&Path, u64)) -> bool {
-    // Use tmpfs, because several hundred writers flush their files and each flush is slow on a busy
-    // disk.
+    // Use tmpfs, because several hundred writers flush their files, which is slow on a busy disk.
     let home = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("a directory");
     run("cp", &["-a", text(&before.join(".")), text(home.path())]).expect("cp succeeds");
     disk.fail_call(at, how);
@@ -311,13 +300,11 @@ fn power_loss_loses_no_acknowledged_write() {
     for round in 0..6 {
         let stores = disk.mount.join(format!("round{round}"));
         fs::create_dir(&stores).expect("the directory can be created");
-        // The administrator, not the store, is responsible for making the parent directory entry
-        // durable.
+        // The administrator, not the store, must make the parent directory entry durable.
         run("sync", &["-f", text(&disk.mount)]).expect("sync succeeds");
         let (mut child, mut pipe) = start_writer(&stores);
         let first = read_numbers(&mut pipe, 5 + round * 20);
-        // Freeze the writer and then copy the disk image without a sync or unmount, so that dirty
-        // pages are lost.
+        // Freeze the writer and copy the disk image without a sync or unmount, losing dirty pages.
         rustix::process::kill_process(pid(&child), rustix::process::Signal::STOP).expect("stops");
         std::thread::sleep(Duration::from_millis(20));
         let after = home.path().join(format!("after{round}"));

@@ -144,8 +144,7 @@ fn check_failed_starts_leave_no_files(fixture: &Fixture) {
     assert!(foreign.join("initdb").exists());
 }
 
-/// Checks that a resumed demo keeps its ports, passwords and files. Nodes can be added but not
-/// removed.
+/// Checks that a resumed demo keeps its ports, passwords and files. Nodes can only be added.
 fn check_resume(fixture: &Fixture) {
     let config =
         || fs::read_to_string(fixture.dir().join("n1/surus.yml")).expect("the file exists");

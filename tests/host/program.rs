@@ -34,8 +34,7 @@ pub async fn until(done: impl Fn() -> bool) {
 }
 
 pub fn alive(pid: &str) -> bool {
-    // A zombie has an empty command line. So does, briefly, a process that is executing another
-    // program.
+    // A zombie has an empty command line. So does, briefly, a process in `exec`.
     !std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty()
 }
 
@@ -59,8 +58,7 @@ async fn error_contains_exit_code_and_output() {
     assert_eq!(killed.expect("an exit status").code, -9);
 }
 
-/// A signal sent to the daemon's process group to reload or stop it is not meant for a running
-/// command.
+/// A reload or stop signal to the daemon's process group is not meant for a running command.
 #[tokio::test]
 async fn command_runs_in_separate_process_group() {
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -1,5 +1,4 @@
-//! Tests `surus recover` on the files of a stopped node, with a fake listener in place of another
-//! survivor.
+//! Tests `surus recover` on a stopped node's files, with a fake listener as another survivor.
 use std::fs;
 use std::io::Write;
 use std::net::TcpListener;
@@ -16,8 +15,7 @@ use surus::pure::cluster::state::{ClusterState, Initialize, Member};
 use surus::pure::consensus::recovery::snapshot_file::{Saved, Voucher};
 use surus::tools::quorum_loss::{Prepared, prepare};
 
-/// Writes the log of node 7, whose cluster was restored from a snapshot. One entry follows the
-/// snapshot.
+/// Writes the log of node 7, whose cluster was restored from a snapshot that one entry follows.
 fn write_log(path: &Path) -> Identity {
     let initialize = Initialize::Done { system_identifier: "77".into() };
     let state = ClusterState { initialize, ..ClusterState::default() };
@@ -95,8 +93,7 @@ fn rejoin_keeps_state_when_no_member_responds() {
     assert!(log.join("db").exists(), "{output:?}");
 }
 
-/// The old entries belong to a history that has ended. Root runs the recovery, whereas another OS
-/// user runs the daemon.
+/// The old entries' history has ended. Root runs the recovery, but another OS user runs the daemon.
 #[test]
 fn recovered_log_is_compacted_and_owned_by_daemon_user() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -117,8 +114,7 @@ fn recovered_log_is_compacted_and_owned_by_daemon_user() {
     assert!(loaded.entries.is_empty(), "{:?}", loaded.entries);
 }
 
-/// The survivor may be more up to date. The voucher, which identifies this node outside its
-/// cluster, is preserved.
+/// The survivor may be more up to date. The voucher (this node's external identity) is preserved.
 #[test]
 fn recover_requires_give_up_for_listening_survivor() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -146,8 +142,7 @@ fn recover_requires_give_up_for_listening_survivor() {
     assert_eq!(identity.voucher, before.voucher);
 }
 
-/// An inaccessible log is a different error from a wrong `raft.data_dir` and has a different
-/// remedy.
+/// An inaccessible log and a wrong `raft.data_dir` are different errors with different remedies.
 #[test]
 fn inaccessible_log_is_not_reported_as_missing() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -1,6 +1,5 @@
-//! Runs each file operation once for every system call that can fail. Afterwards every file must
-//! have its old or its new contents, an operation that reported success must be complete, and a
-//! retry must succeed.
+//! Runs each file operation once per fallible system call. Afterwards every file must have its old
+//! or new contents, an operation that reported success must be complete, and a retry must succeed.
 //!
 //! The faults are injected into this test binary, which is re-executed with environment variables
 //! that name the operation and the directory.
@@ -81,8 +80,7 @@ fn crash_or_full_disk_leaves_each_file_old_or_new() {
 fn fail_every_call(each: [How; 2]) {
     let temp_dir = tempfile::tempdir().expect("a directory");
     let disk = FailingDisk::make(temp_dir.path());
-    // Use tmpfs, because several hundred processes flush their files and each flush is slow on a
-    // busy disk.
+    // Use tmpfs, because several hundred processes flush their files, which is slow on a busy disk.
     let memory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
     let home = memory.as_ref().expect("a directory").path().join("home");
     for how in each {
@@ -91,8 +89,7 @@ fn fail_every_call(each: [How; 2]) {
             fail_each_call(&disk, &home, how);
             continue;
         }
-        // Use one process for all cases, because starting a process takes longer than any of the
-        // operations.
+        // Use one process for all cases, because starting one takes longer than any operation.
         let mut survivor = reexec("survivor", &home);
         let ended = survivor.env(HOW, format!("{how:?}")).envs(disk.variables(&home)).status();
         assert!(

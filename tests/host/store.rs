@@ -220,8 +220,7 @@ fn concurrent_open_and_outdated_file_are_detected() {
     assert!(e.to_string().contains("1 acknowledged writes are missing"), "{e}");
 }
 
-/// Without the count of acknowledged writes, an outdated log cannot be distinguished from a
-/// complete one.
+/// Without the count of acknowledged writes, an outdated log looks like a complete one.
 #[test]
 fn log_with_missing_or_truncated_write_count_is_rejected() {
     let temp_dir = TempDir::new().expect("a directory");
@@ -293,8 +292,7 @@ fn damaged_journal_is_moved_aside() {
     assert_eq!(entries, 2, "the damaged journal is kept");
 }
 
-/// A journal that is in use or temporarily cannot be opened still records what its flows have
-/// started.
+/// A journal that is in use or temporarily inaccessible still records what its flows started.
 #[test]
 fn locked_journal_is_not_moved_aside() {
     let temp_dir = TempDir::new().expect("a directory");

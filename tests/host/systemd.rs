@@ -31,8 +31,7 @@ fn write_file(dir: &Path, ports: &[u16], more: &str) {
     fs::write(dir.join("surus.yml"), text).expect("written");
 }
 
-/// Returns the command that runs the daemon with that configuration file, and the socket that
-/// receives its notifications.
+/// Returns the command that runs the daemon with that configuration, and its notification socket.
 fn service(dir: &Path) -> (Command, UnixDatagram) {
     let socket = dir.join("notify");
     let receiver = UnixDatagram::bind(&socket).expect("a socket");
@@ -66,8 +65,7 @@ fn service_sends_ready_and_watchdog_notifications() {
     assert_eq!(exit_status.code(), Some(0));
 }
 
-/// A thread that is blocked on a disk cannot be terminated, and that same disk may be the reason
-/// for rebooting the host.
+/// A thread blocked on a disk cannot be terminated, and that disk may be the reason for the reboot.
 #[test]
 fn daemon_exits_despite_hung_thread() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -80,8 +78,7 @@ fn daemon_exits_despite_hung_thread() {
     let ready = next_notification(&receiver);
     write_file(dir.path(), &ports, &format!("{partners}, token_file: {}", fifo.display()));
     kill_process(Pid::from_child(&daemon), Signal::HUP).expect("send SIGHUP");
-    // Opening the FIFO succeeds once a thread is reading it. That thread then blocks waiting for
-    // data.
+    // Opening the FIFO succeeds once a thread is reading it. That thread then waits for data.
     let mut writer = File::options();
     writer.write(true).custom_flags(libc::O_NONBLOCK);
     let read = poll_until(|| writer.open(&fifo).ok());

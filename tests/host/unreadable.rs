@@ -1,5 +1,4 @@
-//! Tests that an unreadable file is not treated as absent: it is not overwritten, removed or
-//! assumed to be new.
+//! Tests that an unreadable file is not treated as absent and overwritten, removed or assumed new.
 //!
 //! A symlink that points to itself stands in for every such failure, because even root cannot read
 //! it.
@@ -93,8 +92,7 @@ fn unreadable_base_configuration_is_preserved() {
     assert!(is_untouched(&base));
 }
 
-/// A pg_controldata that is killed or runs out of file descriptors proves nothing about the data
-/// directory.
+/// A pg_controldata that is killed or runs out of file descriptors proves nothing about the data.
 #[tokio::test]
 async fn failed_inspection_does_not_mark_data_as_broken() {
     let dir = tempfile::tempdir().expect("a directory");

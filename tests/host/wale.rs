@@ -1,6 +1,5 @@
 //! Tests `surus wale-restore`: how it invokes WAL-E, when it restores, and its exit codes. A script
-//! simulates WAL-E by replaying recorded output. The cluster tests build a replica with the real
-//! WAL-E.
+//! replays recorded WAL-E output. The cluster tests build a replica with the real WAL-E.
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};

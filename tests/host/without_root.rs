@@ -12,8 +12,7 @@ use crate::ports::free_ports;
 use crate::prerequisite::has_root;
 
 /// Starts a daemon with this state directory, waits for its REST API, and returns the result of
-/// `inspect` on its /proc directory. The daemon starts with a low locked-memory limit, as in most
-/// shells.
+/// `inspect` on its /proc directory. The daemon has a low locked-memory limit, as in most shells.
 fn inspect_daemon<T>(dir: &Path, state: &Path, inspect: impl FnOnce(&Path) -> T) -> T {
     let ports = free_ports(2);
     let text = format!(
@@ -50,8 +49,7 @@ fn uid(process: &Path) -> Option<u64> {
     number(&process.join("status"), "Uid:")
 }
 
-/// Returns true if root may raise resource limits and protect a process from the OOM killer
-/// (CAP_SYS_RESOURCE).
+/// Returns true if root may raise resource limits and grant OOM protection (CAP_SYS_RESOURCE).
 fn may_raise_limits() -> bool {
     let script = "ulimit -l 65536 && echo -900 > /proc/self/oom_score_adj";
     let status = Command::new("sh").args(["-c", script]).stderr(Stdio::null()).status();

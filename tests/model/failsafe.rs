@@ -142,8 +142,7 @@ impl FailsafeModel {
         act(&ctx, &mut node.holder)
     }
 
-    /// Node 1 renews its lease. No arbiter responds, so it requests promises from the members and
-    /// then updates its guard.
+    /// Node 1 renews its lease. No arbiter responds, so it requests promises and updates its guard.
     fn renew(&self, world: &mut ModelState) {
         let request = self.node(world, true, |ctx, holder| {
             let mut out = Outbox::default();
@@ -283,8 +282,7 @@ impl Model for FailsafeModel {
             promise: None,
             arbiter,
         };
-        // The arbiter acknowledges node 1's renewal for the last time, and node 1's PostgreSQL
-        // starts writing.
+        // The arbiter acknowledges node 1's last renewal, and its PostgreSQL starts writing.
         self.node(&mut world, true, |ctx, holder| {
             let mut out = Outbox::default();
             let renewal = holder.follow(ctx, &mut out).expect("a renewal is due");
@@ -348,8 +346,7 @@ impl Model for FailsafeModel {
 const PROMISE: &str = "at most one node writes at a time";
 
 impl FailsafeModel {
-    /// Returns true until the guard has stopped PostgreSQL, which may take the entire margin on
-    /// node 1.
+    /// Returns true until the guard stops PostgreSQL, which may take node 1's entire margin.
     fn may_write(&self, world: &ModelState, first: bool) -> bool {
         let (node, margin) = if first { (&world.first, MARGIN_MS) } else { (&world.second, 0) };
         node.guard.is_armed() && self.clock(world, first) < node.guard.deadline() + margin

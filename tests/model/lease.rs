@@ -56,7 +56,6 @@ enum Mutation {
     StaleExpiryApplied,
 }
 
-/// A Raft log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Entry {
     Configure { ttl: u64 },
@@ -82,7 +81,6 @@ struct ModelState {
     arbiter: Arbiter,
     /// The holder's pending proposal: a change of the lease's ttl or the end of a pause.
     proposed: Option<Entry>,
-    /// Whether the holder's daemon has restarted.
     restarted: bool,
     /// The end of the lease, if it is proposed but not yet committed.
     ending: Option<Entry>,
@@ -99,14 +97,12 @@ enum Action {
     Answer,
     /// The guard receives the effective deadline, which is earlier than its current one.
     Bind,
-    /// Another node becomes the arbiter. The previous arbiter's proposal is either in the new
-    /// arbiter's log or lost.
+    /// Another node becomes the arbiter. Its predecessor's proposal is either in its log or lost.
     Elect {
         keeps: bool,
     },
     ProposeEnd,
     CommitEnd,
-    /// The operator changes the ttl.
     Configure,
     ProposeTtl,
     /// The holder's proposal is committed.

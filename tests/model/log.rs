@@ -39,8 +39,7 @@ impl<E: Clone + Eq + Hash> Log<E> {
         self.entries.iter().filter(|entry| is_wanted(entry)).count()
     }
 
-    /// Commits an entry. If the entry is rejected, it is not appended and the function returns
-    /// false.
+    /// Commits an entry. Returns false, without appending it, if the entry is rejected.
     pub fn commit(&mut self, entry: E, command: Command) -> bool {
         let mut entries = Vec::clone(&self.entries);
         entries.push(entry);

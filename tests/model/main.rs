@@ -1,5 +1,4 @@
-//! Model checking: explores every history of small models that are built from the production
-//! decision types.
+//! Model checking: explores every history of small models built from the production decision types.
 //!
 //! Random simulation finds the likely failures, whereas these tests cover everything within their
 //! bounds. Each model includes mutations that must violate its promise, which shows that the model

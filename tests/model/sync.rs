@@ -86,8 +86,7 @@ impl SyncModel {
             }
         };
         receive_reports(&mut gossip, &world.look.standbys);
-        // Replay the poll that first showed these names, which recorded since when commits wait for
-        // them.
+        // Replay the first poll with these names, which recorded since when commits wait for them.
         let first = Look { wal: world.look.waits_since, ..world.look.clone() };
         gossip.describe(&ctx, first.leader(), false);
         receive_reports(&mut gossip, &world.standbys);
@@ -360,8 +359,7 @@ fn node_in(state: &str, sync_settled: bool, publishes: Option<Option<Sync>>) -> 
     Machine::resume(Record { to: state.to_owned(), ..step.record }).0
 }
 
-/// Acknowledges the commits that the standbys have flushed, or all commits if PostgreSQL waits for
-/// no standby.
+/// Acknowledges the commits that the standbys have flushed, or all if PostgreSQL waits for none.
 fn acknowledge(world: &mut ModelState) {
     let flushed = match (world.waits, sync_standby_names::read(&world.names)) {
         (false, _) => world.wal,
@@ -496,8 +494,7 @@ impl SyncModel {
 
 const PROMISE: &str = "every eligible member has all acknowledged commits";
 
-/// The property that no commit is lost, whether the leader dies now or resumes after another leader
-/// was chosen.
+/// No commit is lost, whether the leader dies now or resumes after another leader was chosen.
 fn promise() -> Property<SyncModel> {
     Property::always(PROMISE, |model: &SyncModel, world: &ModelState| {
         !model.lacks_a_commit(world) && !model.resumed_leader_loses_commit(world)

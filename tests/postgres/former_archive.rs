@@ -1,5 +1,4 @@
-//! Tests that a promoted standby cluster replays the WAL that exists only in the other site's
-//! archive.
+//! Tests that a promoted standby cluster replays WAL found only in the other site's archive.
 use std::process::Command as Program;
 use std::sync::Arc;
 use std::time::Duration;

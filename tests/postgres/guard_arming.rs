@@ -11,8 +11,7 @@ use crate::contract::Site;
 use crate::harness::{Fixture, kill};
 use crate::operations::RealNode;
 
-/// Returns a daemon without a PostgreSQL server, and the epoch of the lease for which its guard is
-/// armed.
+/// Returns a daemon without a server, and the epoch of the lease for which its guard is armed.
 pub async fn armed(fixture: &Fixture) -> (RealNode, u64) {
     let mut daemon = RealNode::new(fixture.dir.path(), "").await;
     let epoch = daemon.epoch();
@@ -36,8 +35,7 @@ async fn guard_is_not_armed_if_lease_expires_while_arming() {
             tokio::task::yield_now().await;
         }
     };
-    // The consensus module sets the deadline again on every renewal, occasionally during the
-    // attempt. Retry in that case.
+    // Every renewal sets the deadline again, occasionally during the attempt. Retry in that case.
     let mut refused = None;
     for _ in 0..20 {
         guard::disarm_guard(&daemon.0).await.expect("no server is accepting writes");

@@ -24,8 +24,7 @@ use crate::harness::{Fixture, LONG};
 use crate::operations::RealNode;
 use crate::slow_start::{bootstrapped_node, execute_ok, primary, standby, stop};
 
-/// The consensus module updates the deadline only on its next renewal, so the old deadline would
-/// apply until then.
+/// Consensus updates the deadline only on its next renewal, so the old one would apply until then.
 #[actix::test]
 async fn adopted_guard_gets_current_lease_deadline() {
     let Some(fixture) = Fixture::new() else { return };
@@ -58,8 +57,7 @@ async fn promotion_restart_requires_armed_guard() {
     assert!(refused.says("the guard is not armed"), "{refused}");
 }
 
-/// If the search for a guard fails, a guard may exist and be armed with an unknown deadline
-/// (promise P1).
+/// If the search fails, a guard may exist and be armed with an unknown deadline (promise P1).
 #[actix::test]
 async fn failed_guard_search_leaves_guard_state_unknown() {
     let Some(fixture) = Fixture::new() else { return };
@@ -176,8 +174,7 @@ async fn concurrent_arm_requests_start_one_guard() {
     assert_eq!(running.count(), 1);
 }
 
-/// A lot of I/O happens between the first check of the guard and the command that makes the server
-/// writable (promise P1).
+/// Much I/O separates the first guard check from the command that makes the server writable (P1).
 #[actix::test]
 async fn server_does_not_become_writable_if_guard_just_died() {
     let Some(fixture) = Fixture::new() else { return };
@@ -228,9 +225,8 @@ fn block_control_reads(daemon: &RealNode, fixture: &Fixture) -> PathBuf {
     hold
 }
 
-/// The thread of a canceled return to the standby role keeps running briefly. It could give the
-/// next primary the configuration files of a standby, so that its commits would wait for no replica
-/// (promise P2).
+/// The thread of a canceled return to standby keeps running briefly. It could give the next primary
+/// a standby's configuration files, so that its commits would wait for no replica (promise P2).
 #[actix::test]
 async fn config_file_writes_are_serialized() {
     let Some(fixture) = Fixture::new() else { return };

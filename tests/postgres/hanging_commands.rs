@@ -120,8 +120,7 @@ async fn promoted_server_has_primary_settings_immediately() {
     done(&mut daemon, Operation::StopPostgres { mode: StopMode::Immediate }).await;
 }
 
-/// Promotes a standby whose `recovery_end_command` records each run and then executes `end`. Checks
-/// that the command ran once.
+/// Promotes a standby whose `recovery_end_command` executes `end`, and checks that it ran once.
 async fn assert_promoted_after_one_run(end: &str) {
     let Some(fixture) = Fixture::new() else { return };
     let run_log = fixture.dir.path().join("data/ran");

@@ -104,8 +104,7 @@ impl Fixture {
         server
     }
 
-    /// Returns a primary, a standby with paused replay, and the LSN up to which the standby has
-    /// received WAL.
+    /// Returns a primary, a standby with paused replay, and the standby's receive LSN.
     pub async fn lagging_standby(&mut self) -> (Server, Server, Lsn) {
         let primary = self.primary("one").await;
         let replica = self.replica("two", &primary).await;

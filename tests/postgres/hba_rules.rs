@@ -25,16 +25,14 @@ async fn hba_rule_validation_matches_postgres() {
     std::fs::write(&path, original).expect("written");
 }
 
-/// Surus predicts the outcome of its login from the rules as the server does, whichever rule
-/// matches.
+/// Surus predicts its login's outcome from the rules as the server does, whichever matches.
 #[tokio::test]
 async fn hba_login_evaluation_matches_postgres() {
     let Some(mut fixture) = Fixture::new() else { return };
     let server = fixture.primary("one").await;
     let mut by_socket = server.connection.clone();
     by_socket.host = server.state_dir.display().to_string();
-    // A new session inherits the load time from the postmaster, which has reloaded the rules by
-    // then.
+    // A new session inherits the postmaster's load time, and the rules are reloaded by then.
     let read_at = async || {
         let session = Session::open(&by_socket, "test").await.expect("a session");
         session.value("SELECT pg_conf_load_time()::text").await.expect("the query succeeds")

@@ -40,8 +40,7 @@ use surus::host::postgres::postmaster::start::Ready;
 
 use harness::*;
 
-/// Not a test: the helper process that the next test kills. It starts the server specified by its
-/// environment variables.
+/// Not a test: the helper that the next test kills. It starts the server given in its environment.
 #[tokio::test]
 async fn daemon_that_is_killed() {
     let Some(home) = std::env::var_os("DAEMON_DIR") else { return };

@@ -1,5 +1,4 @@
-//! Tests a real node without its flows: what it reports, what it keeps and what it leaves
-//! untouched.
+//! Tests a real node without its flows: what it reports, keeps and leaves untouched.
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
@@ -42,8 +41,7 @@ async fn server_that_rejects_surus_login_is_reported_as_running() {
     assert_eq!(reported(Some(SqlFailure::default())), PgState::Running);
 }
 
-/// Any client that may change the cluster configuration can set the callbacks, and the daemon may
-/// run as root.
+/// Any client that may change the configuration can set callbacks, and the daemon may run as root.
 #[actix::test]
 async fn callbacks_run_as_postgres_os_user() {
     let Some(fixture) = Fixture::new() else { return };
@@ -74,8 +72,7 @@ async fn healthy_guard_is_not_replaced() {
     assert_eq!(known(&daemon), first);
 }
 
-/// PostgreSQL may be starting at that moment. A flow that stops PostgreSQL disarms the guard
-/// itself.
+/// PostgreSQL may be starting at that moment. A flow that stops it disarms the guard itself.
 #[actix::test]
 async fn guard_that_dies_before_start_is_replaced_and_armed() {
     let Some(fixture) = Fixture::new() else { return };
@@ -103,8 +100,7 @@ async fn guard_that_dies_before_start_is_replaced_and_armed() {
     guard::must_be_armed(&daemon.0, epoch).expect("a start may proceed");
 }
 
-/// Periodic maintenance would replace a dead guard only seconds later. PostgreSQL would accept
-/// writes unguarded until then.
+/// Periodic maintenance would replace a dead guard seconds later, leaving writes unguarded.
 #[actix::test]
 async fn dead_guard_is_replaced_immediately() {
     let Some(fixture) = Fixture::new() else { return };
@@ -199,8 +195,7 @@ async fn pending_wal_is_archived_before_data_is_moved_or_removed() {
     }
 }
 
-/// If the port is in use, the start would fail only after initdb has completed. An earlier restore
-/// may have taken hours.
+/// With the port in use, the start would fail only after initdb. A restore may have taken hours.
 #[actix::test]
 async fn bootstrap_checks_port_and_keeps_restored_data() {
     let Some(fixture) = Fixture::new() else { return };
@@ -217,8 +212,7 @@ async fn bootstrap_checks_port_and_keeps_restored_data() {
     drop(taken);
 }
 
-/// Returns a node whose bootstrap method `pitr` restores a cluster, with `rules` in
-/// `bootstrap.pg_hba`.
+/// Returns a node with the restore method `pitr` and with `rules` in `bootstrap.pg_hba`.
 async fn node_with_restore_method(fixture: &Fixture, rules: &str) -> RealNode {
     let bin_dir =
         Server::find_bin_dir(None, None).expect("the PostgreSQL binaries were found earlier");
@@ -235,8 +229,7 @@ async fn node_with_restore_method(fixture: &Fixture, rules: &str) -> RealNode {
     RealNode::new(fixture.dir.path(), &more).await
 }
 
-/// The new cluster's replicas connect from different addresses than the replicas of the backed-up
-/// cluster.
+/// The new cluster's replicas connect from different addresses than the backed-up cluster's.
 #[actix::test]
 async fn configured_hba_rules_are_appended_to_restored_rules() {
     let Some(fixture) = Fixture::new() else { return };
@@ -370,8 +363,7 @@ async fn data_is_not_removed_when_newer_copy_is_not_attested() {
     assert!(version.exists());
 }
 
-/// PostgreSQL keeps running while unarchived WAL fills the disk. Only its statistics reveal the
-/// problem.
+/// PostgreSQL keeps running while unarchived WAL fills the disk. Only its statistics reveal this.
 #[actix::test]
 async fn archiving_failure_is_reported_until_archiving_succeeds() {
     let Some(fixture) = Fixture::new() else { return };

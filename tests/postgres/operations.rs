@@ -76,8 +76,7 @@ impl Site for RealNode {
         let started = Instant::now();
         loop {
             eprintln!("{operation:?}"); // printed if the contract is violated
-            // Box this large future, because an unoptimized build keeps a copy on the stack for
-            // each operation in a test.
+            // Box this large future, because a debug build keeps a stack copy for each operation.
             let work = Box::pin(execute(self.0.clone(), operation.clone()));
             let done = tokio::time::timeout(LONG, work).await;
             let done = done.map_err(|_| String::from("the operation timed out"))?;

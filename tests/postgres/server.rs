@@ -182,8 +182,7 @@ async fn replica_is_copied_streams_and_is_promoted() {
     );
 }
 
-/// PostgreSQL ignores a promotion request while `restore_command` is running, and exits if that
-/// command is killed.
+/// PostgreSQL ignores a promotion request during `restore_command`, and exits if that is killed.
 #[tokio::test]
 async fn hung_restore_command_is_detected_and_bypassed() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -247,8 +246,7 @@ async fn promotion_does_not_wait_for_conflicting_standby_queries() {
     assert!(reader.run("SELECT 1").await.is_err(), "the conflicting session was terminated");
 }
 
-/// PostgreSQL treats the highest reserved timeline ID as the latest timeline and would refuse to
-/// start.
+/// PostgreSQL treats the highest reserved timeline ID as the latest and would refuse to start.
 #[tokio::test]
 async fn standby_restarts_after_abandoned_promotion() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -261,8 +259,7 @@ async fn standby_restarts_after_abandoned_promotion() {
     facts_when(&replica, |f| f.replication_state.as_deref() == Some("streaming")).await;
 }
 
-/// The received WAL decides which standby becomes the next leader. The control file is updated only
-/// later.
+/// The received WAL decides which standby leads next. The control file is updated only later.
 #[tokio::test]
 async fn disconnected_standby_reports_its_timeline() {
     let Some(mut fixture) = Fixture::new() else { return };

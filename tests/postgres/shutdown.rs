@@ -53,8 +53,7 @@ async fn hung_archive_command_does_not_block_stop() {
     }
 }
 
-/// The client's walsender waits for space in the socket buffer, and the shutdown checkpoint waits
-/// for the walsender.
+/// The client's walsender waits for socket buffer space, which blocks the shutdown checkpoint.
 #[tokio::test]
 async fn frozen_logical_decoding_client_does_not_block_stop() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -112,8 +111,7 @@ async fn frozen_pg_receivewal_does_not_block_stop() {
     sql(&server, "CREATE TABLE bulk (x text)").await;
     sql(&server, "INSERT INTO bulk SELECT repeat('x', 1000) FROM generate_series(1, 50000)").await;
     let stopped = server.stop(StopMode::Fast, Some(LONG / 2)).await.expect("stop");
-    // Once the shutdown checkpoint is written, the remaining processes may be terminated by any
-    // means.
+    // After the shutdown checkpoint, the remaining processes may be terminated by any means.
     assert!(stopped.clean && stopped.by < StoppedBy::Kill, "{stopped:?}");
     client.kill().expect("killed");
     client.wait().expect("reaped");

@@ -67,16 +67,14 @@ async fn start_without_leader_does_not_wait_for_hung_archive() {
     let kept = server.preserved_files().expect("read");
     let still_waiting = server.waiting_for_archive().expect("read");
     assert!(waiting.iter().all(|name| kept.contains(name) || still_waiting.contains(name)));
-    // A start that took at most five seconds has finished both the archiving attempt and the
-    // copies.
+    // A start that took at most five seconds has finished the archiving attempt and copies.
     assert!(
         kept == waiting || elapsed > Duration::from_secs(5),
         "the segments are kept for periodic maintenance to archive"
     );
 }
 
-/// Otherwise an unavailable archive, and the disk that filled up as a result, would keep the
-/// cluster down.
+/// Otherwise an unavailable archive and the resulting full disk would keep the cluster down.
 #[actix::test]
 async fn start_without_leader_needs_no_space_for_pending_wal() {
     let Some(fixture) = Fixture::new() else { return };
@@ -94,8 +92,7 @@ async fn start_without_leader_needs_no_space_for_pending_wal() {
     );
 }
 
-/// A standby leaves archiving to its leader, which treats all the WAL that it received as already
-/// archived.
+/// A standby leaves archiving to its leader, which treats all received WAL as already archived.
 #[actix::test]
 async fn former_primary_archives_pending_wal_before_following() {
     let Some(fixture) = Fixture::new() else { return };
@@ -210,8 +207,7 @@ async fn standby_starts_despite_killed_restore_command() {
     execute_ok(&mut daemon, stop(StopMode::Fast)).await;
 }
 
-/// If the daemon restarts while the leader's server is in recovery, the server must not be treated
-/// as writable yet.
+/// After a daemon restart, a leader's server that is in recovery must not count as writable yet.
 #[actix::test]
 async fn resumed_start_waits_for_end_of_recovery() {
     let Some(fixture) = Fixture::new() else { return };
@@ -235,8 +231,7 @@ async fn resumed_start_waits_for_end_of_recovery() {
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
 }
 
-/// Otherwise a base backup that may have taken hours would be discarded and repeated for as long as
-/// the port is in use.
+/// Otherwise an hours-long base backup could be discarded and repeated while the port is in use.
 #[actix::test]
 async fn port_in_use_is_not_blamed_on_data() {
     let Some(fixture) = Fixture::new() else { return };

@@ -1,5 +1,4 @@
-//! Tests how `synchronous_standby_names` takes effect in PostgreSQL and how a restarted daemon
-//! recovers it.
+//! Tests how `synchronous_standby_names` takes effect and how a restarted daemon recovers it.
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -72,8 +71,7 @@ async fn strict_mode_blocks_first_commit_of_new_leader() {
     let answer = tokio::time::timeout(Duration::from_secs(1), commit).await;
     assert!(answer.is_err(), "the commit must wait because there is no standby: {answer:?}");
 
-    // That commit is waiting, so it has not finished. A commit that opts out of waiting does
-    // finish.
+    // That commit is waiting, so it has not finished. A commit that opts out does finish.
     let from_the_start = |daemon: &RealNode| {
         let sql = daemon.0.seen.borrow().server.sql.clone().expect("the server has SQL facts");
         sql.names_from_the_start
@@ -136,8 +134,7 @@ async fn sync_names_are_confirmed_only_when_effective_and_persist() {
     let text = files.postgresql_conf.expect("postgresql.conf is generated");
     assert!(text.contains("synchronous_standby_names = 'n2'"), "{text}");
 
-    // Another member leads for a while. When this node leads again, commits must not wait for its
-    // former standbys.
+    // Another member leads for a while. Afterwards commits must not wait for the former standbys.
     execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
     execute_ok(&mut daemon, standby()).await;
     let files = config_files::files(&daemon.0, &server, None).await.expect("files");
@@ -145,8 +142,7 @@ async fn sync_names_are_confirmed_only_when_effective_and_persist() {
     assert!(!text.contains("synchronous_standby_names = 'n2'"), "{text}");
 }
 
-/// Committing a prepared transaction is quick and may be acknowledged before the next check
-/// (promise P2).
+/// A prepared transaction commits quickly and may be acknowledged before the next check (P2).
 #[tokio::test]
 async fn prepared_transaction_is_treated_as_finished() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -160,8 +156,7 @@ async fn prepared_transaction_is_treated_as_finished() {
         .await_commits_wait(LONG, None)
         .await
         .expect("commits wait because no standby confirms them");
-    // Take a transaction ID after that of the commit that was observed waiting, which may finish
-    // only now.
+    // Take a transaction ID after that of the commit seen waiting, which may finish only now.
     let next = "SET synchronous_commit TO local; SELECT pg_catalog.txid_current() + 1";
     let first = sql(&server, next).await.and_then(|next| next.parse().ok());
     assert_eq!(server.await_commits_wait(LONG, first).await, Ok(true));
@@ -171,8 +166,7 @@ async fn prepared_transaction_is_treated_as_finished() {
     assert_eq!(server.await_commits_wait(LONG, first).await, Ok(false));
 }
 
-/// Otherwise clients would hang for seconds after a leader change, until the standby's next
-/// periodic status report.
+/// Otherwise clients would hang for seconds after a leader change, until the next standby report.
 #[tokio::test]
 async fn waiting_commit_is_released_when_new_standby_already_has_it() {
     let Some(mut fixture) = Fixture::new() else { return };

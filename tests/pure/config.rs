@@ -64,8 +64,7 @@ fn ineffective_settings_warn_with_line_number() {
     }
 }
 
-/// Without a Unix socket, Surus connects from 127.0.0.1, which the sample's pg_hba rules do not
-/// admit.
+/// Without a Unix socket, Surus connects from 127.0.0.1, which the sample's pg_hba rules reject.
 #[test]
 fn pg_hba_that_locks_out_surus_warns_with_line_number() {
     let warned = |text: &str, start: &str| {

@@ -70,8 +70,7 @@ impl<F: Flow> Journal<F> for MemoryJournal<F> {
     }
 }
 
-/// A pending input, with the number of the state entry that requested it (as counted by the
-/// environment).
+/// A pending input, with the environment's number for the state entry that requested it.
 struct PendingInput<F: Flow> {
     input: Input<F>,
     requested_by: Option<u64>,

@@ -98,8 +98,7 @@ const RECORD: &str = r#"{"voted_for": 1, "genesis": {"cluster_id": "c", "voters"
     "cluster_id": "c", "cluster_epoch": 1, "relinquished_epoch": 3,
     "promise": {"epoch": 4, "ttl_ms": 3000}}"#;
 
-/// Returns a fixture from the older version and the result of parsing and reserializing it with
-/// this version.
+/// Returns a fixture from the older version and the result of its round trip through this version.
 fn round_trip<T: Serialize + DeserializeOwned>(before: &str) -> [Value; 2] {
     let before = before.replace("MEMBER", MEMBER).replace("KEY", KEY);
     let read = serde_json::from_str::<T>(&before);

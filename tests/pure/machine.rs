@@ -1,5 +1,4 @@
-//! Tests the contract of the state machine: what is persisted, when, and which results are still
-//! accepted.
+//! Tests the state machine's contract: what is persisted, when, and which results are accepted.
 //!
 //! The flow tests check the same contract over complete runs. Here each rule is tested in
 //! isolation, using `replica_build`.
@@ -227,8 +226,7 @@ fn machine_reports_what_it_waits_for() {
 }
 
 /// A flow whose chart has a targetless transition, which `replica_build` lacks. The chart is
-/// interpreted at run time, and its names are written here manually as the build script would
-/// generate them.
+/// interpreted at run time, and its names are written here as the build script would.
 mod stays {
     use std::borrow::Cow;
     use std::fmt;

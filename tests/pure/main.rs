@@ -1,5 +1,4 @@
-//! Tests of the decision logic (configuration, flows, state machines and consensus) with fake
-//! inputs.
+//! Tests the decision logic (configuration, flows, state machines, consensus) with fake inputs.
 mod config;
 mod consensus;
 mod flows;

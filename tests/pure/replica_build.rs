@@ -257,8 +257,7 @@ fn keep_data_method_never_clears_even_after_failures() {
         assert_eq!(build.failed("the repository is away"), State::BackingOff);
         build.elapsed(Delay::RetryDelay);
     }
-    // The next method without keep_data clears the directory, using the operator's one-time
-    // permission.
+    // The next method without keep_data clears the directory, using the one-time permission.
     let mut build = Build::for_reinit(vec![delta, method("basebackup")]);
     build.situation_changed(Some("lead"), &offers());
     build.done();
@@ -369,9 +368,8 @@ fn build_survives_leader_change_and_follows_new_leader() {
     assert_eq!(build.situation_changed(Some("lead"), &offers()), State::Copied);
 }
 
-/// PostgreSQL follows the upstream that it was started with, even if another leader is announced in
-/// the meantime. Otherwise the build would wait for replication from no upstream (simulator seed
-/// 206).
+/// PostgreSQL follows the upstream that it was started with, even if another leader is announced
+/// meanwhile. Otherwise the build would wait for replication from no upstream (simulator seed 206).
 #[test]
 fn leader_announced_during_start_is_not_yet_upstream() {
     let mut build = started(&["basebackup"]);

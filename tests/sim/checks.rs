@@ -17,8 +17,7 @@ fn truncate_other_wals(world: &mut World, at: usize, records: usize) {
         .for_each(|copy| copy.wal.truncate(records));
 }
 
-/// I-QC-2: the Raft log lists the standby as synchronous, so it would be promoted if the leader
-/// died now.
+/// I-QC-2: the Raft log lists the standby as synchronous, so a failover now would promote it.
 #[test]
 fn sync_standby_missing_commit_is_detected() {
     let synchronous_mode = Some(Mode::Is(true));

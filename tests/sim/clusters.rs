@@ -34,8 +34,7 @@ fn fingerprint(outcome: &seeds::Outcome) -> Result<(u64, u64), String> {
     outcome.as_ref().map(|s| (s.fingerprint, s.events)).map_err(|f| f.to_string())
 }
 
-/// Runs every seed, with one thread per core. Returns the successful runs and the failures, sorted
-/// by seed.
+/// Runs every seed, with one thread per core. Returns the successes and failures, sorted by seed.
 fn run_all(
     seeds: std::ops::Range<u64>,
     plan: &(dyn Fn(u64) -> Plan + Sync),

@@ -35,7 +35,6 @@ fn corpus(target: &str) -> Corpus {
     all
 }
 
-/// One mutation of an input.
 #[derive(Clone, Debug)]
 enum Change {
     Set(Index, u8),

@@ -37,8 +37,7 @@ enum Act {
     },
 }
 
-/// An operation with the times of its request and response. An operation without a response may or
-/// may not have taken effect.
+/// An operation with its request and response times. Without a response, it may have taken effect.
 #[derive(Clone, Copy, Debug)]
 struct Operation {
     node: usize,
@@ -48,8 +47,7 @@ struct Operation {
 }
 
 impl Operation {
-    /// Returns the value after this operation, or `None` if the operation is inconsistent with
-    /// `value`.
+    /// Returns the value after this operation, or `None` if it is inconsistent with `value`.
     fn after(&self, value: u64) -> Option<u64> {
         match self.act {
             Act::Swapped { from, to } => (value == from).then_some(to),
@@ -84,12 +82,10 @@ const CLIENTS: usize = 4;
 /// Time after which a client stops waiting for a response and starts another operation.
 const RESPONSE_TIMEOUT_MS: u64 = 4000;
 
-/// How reads are served.
 #[derive(Clone, Copy, PartialEq)]
 enum Reads {
     ThroughTheLog,
-    /// A mutation that must be detected: reads return the node's locally applied state without
-    /// consulting other nodes.
+    /// A mutation that must be detected: reads return the local state without consulting peers.
     FromLocalState,
 }
 
@@ -111,8 +107,7 @@ struct Run {
 fn history(seed: u64, reads: Reads) -> Vec<Operation> {
     let mut plan = Plan::generate(seed);
     plan.link_profile.doubled = 0; // a connection never duplicates messages
-    // Compare-and-swap uses the configuration version, which an operator's change would also
-    // increment.
+    // Compare-and-swap uses the configuration version, which operator changes also increment.
     let changes =
         |fault: &Fault| matches!(fault, Fault::Patch(_) | Fault::Pause { .. } | Fault::Resume);
     plan.faults.retain(|(_, fault)| !changes(fault));

@@ -10,8 +10,7 @@ use crate::contract::{Site, check_contract};
 struct Simulated(World);
 
 impl Simulated {
-    /// Runs until the only node holds the lease, and then removes its flows so that no other
-    /// operation runs on it.
+    /// Runs until the only node holds the lease, then removes its flows so that nothing else runs.
     fn new(seed: u64) -> Simulated {
         let mut world = World::new(Plan { heal_at: 1 << 40, ..Plan::quiet(seed, 1) });
         while world.holder().is_none() {

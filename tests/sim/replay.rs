@@ -1,5 +1,4 @@
-//! Tests replay of recorded transitions: the current code makes the same decisions, and differences
-//! are reported.
+//! Tests replay: the current code repeats the recorded decisions, and differences are reported.
 use serde_json::{Value, json};
 use surus::pure::replay::Outcome;
 use surus::pure::replay::history::History;
@@ -126,8 +125,7 @@ fn diff_finds_first_divergent_transition() {
     assert_eq!(one.first_difference(&read(&other)), Some(5));
 }
 
-/// The dump of a running node and the dump of a stopped node's journal contain the same data in
-/// different formats.
+/// Dumps of a running node and of a stopped node's journal hold the same data in different formats.
 #[test]
 fn dumps_parse_as_histories() {
     let file = recorded(3);

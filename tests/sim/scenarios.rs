@@ -115,8 +115,7 @@ fn member_regains_vote_when_novote_tag_is_removed() {
     }
 }
 
-/// Changes two settings together and then reverts one. Each setting applies from the log entry that
-/// contains it.
+/// Changes two settings together and then reverts one. Each setting applies from its log entry.
 #[test]
 fn commits_wait_for_standby_while_strict_mode_is_on() {
     let synchronous_mode = Some(Mode::Is(true));
@@ -189,8 +188,7 @@ fn strict_leader_that_stops_waiting_is_detected() {
     assert_eq!(violation.promise, "I-QC", "{violation}");
 }
 
-/// I-PA: during a pause, neither the leader's server nor a standby's is stopped unless an operator
-/// requests it.
+/// I-PA: during a pause, no leader's or standby's server is stopped unless an operator requests it.
 #[test]
 fn server_stop_during_pause_is_detected() {
     let mut world = cluster_with_fault(Fault::Pause { ms: 3_000_000 });
@@ -259,8 +257,7 @@ fn cluster_with_watchdog(ttl_s: u64) -> World {
     World::new(plan)
 }
 
-/// On a suspended host the guard is suspended too. On a partitioned host the guard stops
-/// PostgreSQL.
+/// A suspended host's guard is suspended too. A partitioned host's guard stops PostgreSQL.
 #[test]
 fn watchdog_resets_suspended_but_not_partitioned_leader() {
     let (target, ms) = (Target::Holder, 60_000);
@@ -312,8 +309,7 @@ fn ttl_too_short_for_watchdog_only_closes_device() {
     assert_eq!(observe(&world), (Some(leader), generation, false), "{}", world.describe_state());
 }
 
-/// Runs every file under `tests/scenario`. `surus sim --scenario FILE --verbose` shows one scenario
-/// in full.
+/// Runs every file under `tests/scenario`. `surus sim --scenario FILE --verbose` shows one in full.
 #[test]
 fn scenario_files_meet_their_expectations() {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenario");

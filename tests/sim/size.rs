@@ -1,5 +1,4 @@
-//! Tests at scale: a Raft log that is compacted many times, hundreds of timelines, and many
-//! members.
+//! Tests at scale: many Raft log compactions, hundreds of timelines, and many members.
 use serde_json::json;
 use surus::pure::cluster::state::command::Command;
 use surus::sim::driver::consensus::propose;

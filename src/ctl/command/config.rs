@@ -159,8 +159,7 @@ fn set(config: &mut Value, setting: &str, prefix: &str) -> Outcome {
     Ok(())
 }
 
-/// Returns true if the text contains a PostgreSQL placeholder (`%m`) and has no YAML quotes or type
-/// tag (`!!str 1`).
+/// Returns true if the text has a PostgreSQL placeholder (`%m`) and no YAML quotes or type tag.
 fn is_plain(text: &str) -> bool {
     let text = text.trim_start();
     text.contains('%') && !text.starts_with(['\'', '"']) && !text.starts_with("!!")
@@ -188,8 +187,7 @@ fn put(config: &mut Value, keys: &[&str], value: Value) {
     }
 }
 
-/// Opens the configuration in an editor. An editor set in EDITOR does not require a terminal,
-/// because it may be a script.
+/// Opens the configuration in an editor. EDITOR may be a script, so it needs no terminal.
 fn edited(before: &Value) -> Outcome<Value> {
     if named_editor().is_none() && !io::stdin().is_terminal() {
         return Err(

@@ -82,8 +82,7 @@ fn parse_findings(answer: &Value) -> Result<Vec<Finding>, Problem> {
         .context("could not parse the member's findings")
 }
 
-/// Returns the finding for a member that could not be queried. Such a member must not be reported
-/// as healthy.
+/// Returns the finding for a member that could not be queried, so that it never appears healthy.
 fn query_failed(member: &str, error: &str) -> Finding {
     let remedy = "fix the reported error; if the member does not respond, start its daemon or restore \
          connectivity to restapi.connect_address";
@@ -175,8 +174,7 @@ fn describe(finding: &Finding) -> String {
     }
 }
 
-/// Formats the findings as text. Every host has some informational findings, so they are only
-/// counted unless `all` is set.
+/// Formats the findings. Every host has informational ones, which are only counted unless `all`.
 fn text(found: &[Finding], all: bool) -> String {
     let is_listed = |one: &&Finding| all || one.severity < Severity::Info;
     let mut lines: Vec<String> = found.iter().filter(is_listed).map(format_finding).collect();

@@ -1,5 +1,4 @@
-//! `patroni --generate-config`: generates a configuration from a running PostgreSQL server that is
-//! not yet managed.
+//! `patroni --generate-config`: generates a configuration from a running, unmanaged server.
 use std::env;
 use std::path::Path;
 
@@ -34,8 +33,7 @@ const NODE_LOCAL_PARAMETERS: [&str; 6] = [
     "unix_socket_directories",
 ];
 
-/// Queries the server at `dsn` (or libpq's defaults if it is empty) and returns the generated
-/// configuration file.
+/// Generates a configuration file from the server at `dsn` (libpq's defaults if it is empty).
 ///
 /// # Errors
 /// Returns an error if the server does not respond or the user is not a superuser.
@@ -43,8 +41,7 @@ pub fn generate(dsn: &str) -> Result<String, Problem> {
     let to = connection(dsn)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let response = runtime.context("could not start the async runtime")?.block_on(async {
-        // The settings that Surus applies to its internal sessions would mask the values from the
-        // configuration files.
+        // The settings of Surus's internal sessions would mask the configuration files' values.
         let session = Session::open_for_user(&to, "Surus configuration").await?;
         session.run("SET search_path = pg_catalog, pg_temp").await?;
         session.value(SERVER_QUERY).await
@@ -126,8 +123,7 @@ fn rules(text: &str) -> Vec<String> {
     lines.map(str::to_owned).collect()
 }
 
-/// Returns true if the rules admit `user` over the Unix socket but not over TCP, which Surus uses
-/// by default.
+/// Returns true if the rules admit `user` over the Unix socket but not TCP, Surus's default.
 fn admits_socket_only(rules: &[String], user: &str) -> bool {
     let refuses =
         |way: Origin| refusal(rules, &Login { way, database: Some("postgres"), user }).is_some();
@@ -152,8 +148,7 @@ mod tests {
         assert!(!uses_socket("host all app 10.0.0.0/8 md5"), "neither connection type is admitted");
     }
 
-    /// Debian keeps the configuration files under /etc. Without `config_dir`, its pg_ident.conf
-    /// would no longer apply.
+    /// Without `config_dir`, the pg_ident.conf that Debian keeps under /etc would no longer apply.
     #[test]
     fn external_config_directory_is_preserved() {
         let location = |file: &str| {

@@ -12,7 +12,6 @@ use crate::ctl::render::row::{Layout, row};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::tree::tree;
 
-/// Index of the first optional column.
 const FIRST_OPTIONAL_COLUMN: usize = 10;
 /// A column that patronictl does not have. It is shown only while a replica is being built.
 const BUILD: &str = "Build";
@@ -90,8 +89,7 @@ pub fn now() -> String {
     Zoned::now().strftime("%Y-%m-%d %H:%M:%S.%6f").to_string()
 }
 
-/// Returns the local time to the second, as printed by `list --timestamp` and in the error rows of
-/// `query`.
+/// Returns the local time to the second, for `list --timestamp` and the error rows of `query`.
 pub fn now_s() -> String {
     Zoned::now().strftime("%Y-%m-%d %H:%M:%S").to_string()
 }

@@ -17,8 +17,7 @@ use crate::ctl::{Outcome, Stop, select};
 const POLL: Duration = Duration::from_millis(100);
 /// Minimum timeout for all members to apply the change.
 const WAIT: Duration = Duration::from_secs(10);
-/// The timeout without `--wait`, after which the members that have not applied the change are
-/// listed.
+/// The timeout without `--wait`, after which members that have not applied the change are listed.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
 /// Members whose last contact is older than this many seconds are not waited for.
 const LAST_CONTACT_MAX_S: u64 = 10;
@@ -133,8 +132,7 @@ fn await_all(client: &Client, paused: bool, timeout: Duration) -> Option<String>
     }
 }
 
-/// Returns the reachable members that have not applied the change yet, and the leader that a resume
-/// is waiting for.
+/// Returns the reachable members that have yet to apply the change, and the leader a resume awaits.
 fn pending_members(body: &Value, paused: bool) -> Vec<String> {
     let surus = &body["surus"];
     let waited = surus["resume_waits_for"].as_str();

@@ -101,9 +101,8 @@ fn sqlstate_of(problem: &Problem) -> String {
 }
 
 /// Returns a session to the first matching member that responds and whose recovery state matches
-/// its role. The cached session is reused if its member still qualifies. If no connection succeeds,
-/// the reasons go to standard error, because patronictl's output, which scripts parse, does not
-/// include them.
+/// its role. Reuses the cached session if its member still qualifies. If no connection succeeds,
+/// the reasons go to standard error, because patronictl's output, which scripts parse, omits them.
 async fn session(
     all: &[Member],
     task: &Query,

@@ -15,7 +15,6 @@ use crate::ctl::{Outcome, prompt};
 use surus_pure::problem::Problem;
 
 const POLL: Duration = Duration::from_millis(500);
-/// How long to wait for an accepted build to start.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn reinit(client: &Client, task: &Reinit) -> Outcome {
@@ -72,8 +71,7 @@ fn cancel(client: &Client, member: &Member) -> Outcome {
     }
 }
 
-/// Builds the request body. Options that were not given are omitted, so that the member's
-/// configuration applies.
+/// Builds the request body. Unset options are omitted, so the member's configuration applies.
 fn request(task: &Reinit, force: bool) -> Value {
     let mut body = json!({"force": force, "from_leader": task.from_leader});
     if let Some(method) = &task.method {
@@ -135,8 +133,7 @@ fn last_transition(build: &Value) -> Option<(u64, u64)> {
     Some((last["seq"].as_u64()?, last["at"].as_u64().unwrap_or_default()))
 }
 
-/// Determines the stage of a build. The last argument is true if an earlier poll observed the build
-/// running.
+/// Determines the stage of a build. `has_started` is true if an earlier poll saw it running.
 fn stage(build: &Value, before: Option<&Value>, has_started: bool) -> Stage {
     let state = build["state"].as_str().unwrap_or_default();
     let machine = build["machine"]["state"].as_str().unwrap_or_default();

@@ -95,8 +95,7 @@ fn duration(text: &str) -> Outcome<Duration> {
     Ok(Duration::from_millis(ms))
 }
 
-/// Returns Patroni's final line, for example `2026-11-22 10:00:00 cluster is successfully
-/// promoted`.
+/// Returns Patroni's final line, e.g. `2026-11-22 10:00:00 cluster is successfully promoted`.
 fn successfully(what: &str) -> String {
     format!("{} cluster is successfully {what}", Zoned::now().strftime("%Y-%m-%d %H:%M:%S"))
 }
@@ -193,8 +192,7 @@ mod tests {
     use crate::ctl::args::{Arguments, Task};
     use crate::ctl::testing;
 
-    /// Returns the request body that this command sends to a cluster whose leader has the given
-    /// role.
+    /// Returns the request body that this command sends to a cluster whose leader has `role`.
     fn sent(args: &str, role: &'static str) -> Value {
         let args = format!("ctl {args} --force --timeout 0");
         let read = Arguments::try_parse_from(args.split_whitespace()).expect("valid arguments");

@@ -11,7 +11,6 @@ use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, prompt};
 use surus_pure::config::{SynchronousMode, Tags};
 
-/// The request that both commands send.
 #[derive(Default)]
 struct SwitchRequest {
     action: &'static str,
@@ -49,8 +48,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     }
     let mut force = task.force;
     if !task.force {
-        // Print a notice instead of a separate prompt, because scripts answer patronictl's prompts
-        // in sequence.
+        // Print a notice, not another prompt, because scripts answer patronictl's prompts in order.
         if let Some(lost) =
             slot_loss_warning(&body, &all, candidate.as_deref()).filter(|_| at.is_none())
         {
@@ -84,8 +82,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
 }
 
 /// Returns a warning with the number of logical slots whose consumers would have to resynchronize
-/// on the candidate, or on the best candidate if none is named. Returns `None` if there are no such
-/// slots.
+/// on the candidate (by default the best one). Returns `None` if there are no such slots.
 fn slot_loss_warning(body: &Value, all: &[Member], candidate: Option<&str>) -> Option<String> {
     let may_lead = |member: &&Member| {
         let is_selected = candidate.is_none_or(|name| name == member.name);
@@ -233,12 +230,10 @@ fn send_request(client: &Client, scope: &str, request: &SwitchRequest) -> Outcom
     let answer = answer?;
     line(&report(request.action, &answer));
     if let Some(hint) = hint_for(&answer) {
-        // Print the hint to standard error, because scripts read the last line of standard output
-        // as the reason.
+        // Use standard error, because scripts read the last line of standard output as the reason.
         eprintln!("{hint}");
     }
-    // After a rejection no table is printed, so that the reason is the last line, as with
-    // patronictl.
+    // No table follows a rejection, so that the reason is the last line, as in patronictl.
     if matches!(answer.code, 200 | 202)
         && let Ok(body) = client.cluster()
     {

@@ -7,8 +7,7 @@ use surus_host::config::{
 };
 use surus_pure::config::redact::redacted;
 
-/// Prints every error and warning with its key and line. Returns the exit code: 1 if there are
-/// errors, otherwise 0.
+/// Prints every error and warning with its key and line. Returns exit code 1 on errors, else 0.
 ///
 /// `ignore_listen_port` skips the port check, for a node that is already running. `print` also
 /// prints a valid configuration, merged from all its files and the environment, with secrets

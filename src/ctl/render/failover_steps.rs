@@ -13,8 +13,7 @@ const POLL: Duration = Duration::from_millis(200);
 pub struct Steps(Arc<AtomicBool>);
 
 impl Steps {
-    /// Starts printing on a separate thread, so that an unresponsive member does not block the
-    /// command.
+    /// Starts printing on its own thread, so that an unresponsive member cannot block the command.
     pub fn show(client: &Client) -> Steps {
         let stopped = Arc::new(AtomicBool::new(!io::stderr().is_terminal()));
         let thread_client = client.clone();

@@ -79,8 +79,7 @@ fn leader_change(switchover: &Value) -> Option<String> {
     Some(format!(" Leader change: {step}{}", since.unwrap_or_default()))
 }
 
-/// Formats the time of a scheduled switchover, with the old and the new leader right-aligned below
-/// it.
+/// Formats the time of a scheduled switchover, with the old and new leader right-aligned below it.
 fn scheduled(switchover: &Value) -> Vec<String> {
     let Some(at) = switchover["at"].as_str() else {
         return Vec::new();
@@ -104,8 +103,7 @@ fn failed_bootstrap(failure: &Value) -> Option<String> {
     Some(format!(" Bootstrap failed on {node} (attempt {attempt}, {at}): {reason}"))
 }
 
-/// Formats the state of a standby cluster: problems with the remote primary, a pending promotion
-/// and the handover token.
+/// Formats a standby cluster's remote primary problems, pending promotion and handover token.
 fn remote(surus: &Value) -> Vec<String> {
     let problems = surus["problems"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let mut lines: Vec<String> = problems.map(|text| format!(" Remote: {text}")).collect();

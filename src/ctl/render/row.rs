@@ -5,10 +5,8 @@ use super::progress;
 use super::table::{self, Row};
 use crate::ctl::args::Format;
 
-/// The format and column options of a listing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Layout {
-    /// Output format.
     pub format: Format,
     /// Whether to show optional columns even if they are empty.
     pub extended: bool,
@@ -48,8 +46,7 @@ pub fn row(cluster: &str, member: &Value, all: &[Value], layout: Layout) -> Row 
     row
 }
 
-/// Returns the host, with the port if several members share the host or any member uses a
-/// non-default port.
+/// Returns the host, with the port if members share the host or any uses a non-default port.
 fn host(member: &Value, all: &[Value]) -> String {
     let host = member["host"].as_str().unwrap_or_default();
     let same = all.iter().filter(|other| other["host"] == member["host"]).count();

@@ -16,7 +16,6 @@ pub struct Column<'a> {
     pub key: &'a str,
     /// Heading in the pretty format.
     pub heading: &'a str,
-    /// Whether the column is right-aligned.
     pub right: bool,
 }
 
@@ -52,7 +51,6 @@ pub fn record_failure() {
     REFUSED.set(true);
 }
 
-/// Returns true if a failure was recorded.
 pub fn has_failed() -> bool {
     REFUSED.get()
 }
@@ -101,8 +99,7 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// Formats a value as block-style YAML. Long strings are never folded, because users search the
-/// output line by line.
+/// Formats a value as block YAML. Strings are never folded, because users search line by line.
 pub fn yaml(value: &Value) -> String {
     let options = serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX };
     let text = serde_saphyr::to_string_with_options(value, options);

@@ -31,8 +31,7 @@ fn remove(path: &Path) -> Result<()> {
     }
 }
 
-/// Creates any missing files. If the first start in a directory fails, the files that it created
-/// are removed.
+/// Creates any missing files. If the first start in a directory fails, its files are removed.
 pub fn create_files(
     plan: &Plan,
     locked_marker: Option<File>,

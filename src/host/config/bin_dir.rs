@@ -18,8 +18,7 @@ use surus_pure::postgres::connection_security::unknown_to;
 use surus_pure::postgres::version::{MANAGED, Version};
 use surus_pure::problem::{Problem, problem};
 
-/// Binaries without which Surus does not start. `check_prerequisites` reports any other missing
-/// binary.
+/// Binaries that Surus needs to start. `check_prerequisites` reports any other missing binary.
 pub const PROGRAMS: [&str; 6] =
     ["postgres", "pg_ctl", "initdb", "pg_controldata", "pg_basebackup", "pg_isready"];
 
@@ -38,8 +37,7 @@ pub fn find_bin_dir(postgresql: &Postgresql) -> Result<PathBuf, Problem> {
     require_complete(postgresql, select_bin_dir(postgresql)?)
 }
 
-/// Like [`find_bin_dir`], for the given major version regardless of the current contents of the
-/// data directory.
+/// Like [`find_bin_dir`], for the given major version, whatever the data directory contains.
 pub fn find_bin_dir_of(postgresql: &Postgresql, major: u32) -> Result<PathBuf, Problem> {
     require_complete(postgresql, select(postgresql, Some(major))?)
 }
@@ -165,8 +163,7 @@ fn as_owner(program: &Path) -> std::io::Result<Command> {
     Ok(command)
 }
 
-/// Returns the standard output of a command that prints little. Kills the command if it runs longer
-/// than `at_most`.
+/// Returns the standard output of a command that prints little. Kills the command after `at_most`.
 fn stdout_of(command: &mut Command, at_most: Duration) -> std::io::Result<Vec<u8>> {
     let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let (mut child, started) = (command.spawn()?, Instant::now());
@@ -247,8 +244,7 @@ mod tests {
         assert_eq!(missing(", bin_name: {pg_ctl: pg_ctl17}"), "");
     }
 
-    /// The daemon must start, and `surus validate` must finish, even if the disk with the binaries
-    /// hangs.
+    /// The daemon must start, and `surus validate` must finish, even if the binaries' disk hangs.
     #[test]
     fn hung_binary_times_out() {
         let answer = stdout_of(Command::new("sleep").arg("5"), Duration::from_millis(20));

@@ -18,8 +18,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 const PGPASS: &str = "postgresql.pgpass";
 const CONFIG_DIR: &str = "postgresql.config_dir";
 
-/// Creates missing directories and returns the dynamic configuration from the file's `bootstrap`
-/// section.
+/// Creates missing directories and returns the dynamic configuration in the `bootstrap` section.
 ///
 /// # Errors
 /// Returns an error if a directory cannot be created or is not writable by PostgreSQL's OS user.
@@ -204,8 +203,7 @@ mod tests {
         use super::*;
         use crate::testing::prerequisite::has_root;
 
-        /// `raft.data_dir` may be the parent of a cluster's directory, or a symlink may lead there
-        /// (P4).
+        /// `raft.data_dir` may be the parent of a cluster's directory, directly or by symlink (P4).
         #[test]
         fn cluster_in_place_of_state_directory_is_untouched() {
             if !has_root() {
@@ -226,8 +224,7 @@ mod tests {
             }
         }
 
-        /// PostgreSQL's OS user may have created links there, and root would take ownership of their
-        /// targets.
+        /// PostgreSQL's OS user may have created links there, and root would chown their targets.
         #[test]
         fn state_directory_is_reclaimed_without_links() {
             if !has_root() {

@@ -108,8 +108,7 @@ pub fn raft_pki_at_start(config: &Config) -> Result<Pki, Fault> {
     Ok(pki)
 }
 
-/// Returns the certificates and the result of checking the validity period of this node's
-/// certificate.
+/// Returns the certificates and the result of the validity period check on this node's own.
 fn read_pki(config: &Config) -> Result<(Pki, Result<(), Fault>), Fault> {
     // The message already contains the configuration key.
     let fault = |key: &str, why: Problem| Fault::new(&HostCheck::new(config).place(key), "", why);
@@ -202,8 +201,7 @@ fn check_programs(host: &mut HostCheck, postgresql: &Postgresql) {
     }
 }
 
-/// Checks that the data directory is absent, empty, or complete and of the same major version as
-/// the PostgreSQL binaries.
+/// Checks that the data directory is absent, empty, or complete with the binaries' major version.
 fn check_data_dir(host: &mut HostCheck, postgresql: &Postgresql) {
     let key = "postgresql.data_dir";
     let dir = &postgresql.data_dir;

@@ -40,8 +40,7 @@ pub fn proxy_url(config: &Postgresql) -> Option<String> {
     Some(format!("postgres://{address}/{}", config.database))
 }
 
-/// Returns the URL scheme of the REST API for this configuration, which is also assumed for
-/// similarly configured nodes.
+/// Returns the REST API's URL scheme, which is also assumed for similarly configured nodes.
 pub fn scheme(config: &Config) -> &'static str {
     if config.restapi.tls.is_some() { "https://" } else { "http://" }
 }

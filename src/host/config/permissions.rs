@@ -18,8 +18,7 @@ pub fn exposure(file: &Path) -> Option<String> {
         .then(|| format!("every OS user on this host can read the passwords in {name}: chmod o-r"))
 }
 
-/// Like [`exposure`], for a file that contains only a secret. `what` names the kind of secret, for
-/// example "password".
+/// Like [`exposure`], for a file with only a secret. `what` is its kind, such as "password".
 pub fn exposed_secret(file: &Path, what: &str) -> Option<String> {
     let mode = std::fs::metadata(file).ok()?.permissions().mode();
     let name = file.display();

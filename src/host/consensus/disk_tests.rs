@@ -61,8 +61,7 @@ impl LogStore for Full {
     }
 }
 
-/// Otherwise, after a restart, the promise could be given to another node that is forming a
-/// cluster.
+/// Otherwise a restarted node could give the promise to another node that is forming a cluster.
 #[tokio::test]
 async fn failed_founding_record_write_returns_error() {
     let mut node = node_on(Full).await;
@@ -71,8 +70,7 @@ async fn failed_founding_record_write_returns_error() {
 
 const ROLE: &str = "SURUS_TEST_PROMISE";
 
-/// Helper process, not a test. Acts as a daemon that must record that a cluster exists, on a disk
-/// that rejects all writes.
+/// Helper process, not a test: a daemon that must record that a cluster exists but cannot write.
 #[tokio::test]
 async fn daemon() {
     if std::env::var_os(ROLE).is_some() {

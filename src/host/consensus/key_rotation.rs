@@ -14,8 +14,7 @@ use crate::storage::raft_log::{LogWrite, PrivateKey};
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Requests a new key. The reply contains the key once it is on disk. The Raft log records it
-/// shortly afterwards.
+/// Requests a new key. The reply carries it once it is on disk; the Raft log records it soon after.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Rekey(pub oneshot::Sender<Result<NodeKey, Problem>>);

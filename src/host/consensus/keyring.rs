@@ -8,7 +8,6 @@ use surus_pure::problem::Problem;
 /// The pending keys and the channel on which the caller waits for them.
 pub type Next = (Vec<PrivateKey>, oneshot::Sender<Result<NodeKey, Problem>>);
 
-/// The keys of this node.
 pub struct Keyring {
     /// The current key, followed by earlier keys that are still used for authentication.
     pub keys: Vec<PrivateKey>,

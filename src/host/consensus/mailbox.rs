@@ -20,12 +20,10 @@ use surus_pure::problem::Problem;
 #[rtype(result = "Duration")]
 pub struct Tick;
 
-/// One input for the core.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct CoreInput(pub Input);
 
-/// An event on a peer connection.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct PeerNotification(pub PeerEvent);
@@ -46,14 +44,12 @@ pub struct Propose(pub Command, pub oneshot::Sender<Result<Outcome, Problem>>);
 #[rtype(result = "()")]
 pub struct GiveUpVote(pub oneshot::Sender<Result<Outcome, Problem>>);
 
-/// Reports that a watchdog device was opened as a backstop for the guard. The current deadline must
-/// leave time for it.
+/// Reports that a watchdog was opened to back up the guard. The deadline must leave time for it.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct WatchdogOpened;
 
-/// Sent after a configuration reload: this node's member record, and the peer admission rule if it
-/// changed.
+/// Sent after a reload: this node's member record, and the peer admission rule if it changed.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SetMember(pub surus_pure::cluster::state::Member, pub Option<Access>);

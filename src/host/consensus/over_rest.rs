@@ -23,7 +23,6 @@ use surus_pure::consensus::message::PeerMessage;
 use surus_pure::patroni::failsafe::{self, PromiseRequest};
 use surus_pure::problem::Problem;
 
-/// Timeout for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The node's current configuration, which is replaced on each reload.
@@ -34,8 +33,7 @@ pub type SharedConfig = Arc<RwLock<Arc<Config>>>;
 #[rtype(result = "()")]
 pub struct AskOverRest(pub SharedConfig);
 
-/// A leader's request for a promise, received over REST. The response is the promised duration in
-/// ms.
+/// A leader's promise request, received over REST. The response is the promised duration in ms.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct PromiseOverRest(pub PromiseRequest, pub oneshot::Sender<Result<Millis, Problem>>);
@@ -45,11 +43,9 @@ pub struct PromiseOverRest(pub PromiseRequest, pub oneshot::Sender<Result<Millis
 #[rtype(result = "()")]
 struct Answered(RaftId, Renewal, Result<Value, Problem>);
 
-/// State of the REST fallback.
 #[derive(Default)]
 pub struct OverRest {
-    /// The node's configuration and the recipient of responses; `None` while the fallback is
-    /// disabled.
+    /// The node's configuration and the recipient of responses; `None` while the fallback is off.
     route: Option<(SharedConfig, Addr<Consensus>)>,
     /// The members whose promise for the last request arrived on the Raft port.
     heard: BTreeSet<RaftId>,

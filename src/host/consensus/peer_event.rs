@@ -35,8 +35,7 @@ impl Consensus {
             PeerEvent::Refused { addr, reason, is_partner: true } => {
                 self.handle_input(Input::Refused { addr, reason });
             }
-            // The connection layer has already logged this with a rate limit, because any client
-            // can trigger it.
+            // Any client can trigger this, so the connection layer has logged it with a rate limit.
             PeerEvent::Refused { addr, reason, .. } => tracing::debug!(addr, %reason, "refused"),
             PeerEvent::TurnedAway { by, reason } => {
                 let message = PeerMessage::JoinRefused { reason: reason.into(), is_running: false };
@@ -98,8 +97,7 @@ fn parse<T>(parser: impl FnOnce() -> Result<T, Problem>) -> Result<T, Problem> {
     catch("a peer message", parser).unwrap_or_else(|| Err("the message parser panicked".into()))
 }
 
-/// Returns the message restricted to what its sender has authenticated, or `None` if it must be
-/// ignored.
+/// Restricts the message to what its sender has authenticated. `None` means it must be ignored.
 fn authenticated(
     message: PeerMessage,
     (from, token): (u64, Option<NodeKey>),
@@ -109,14 +107,12 @@ fn authenticated(
     is_allowed.then(|| message.with_verified_token(from, token))
 }
 
-/// Builds the greeting for a handshake, or returns `None` if there is no outgoing connection to the
-/// sender. An address belongs to the node that responds at it, not to every node that claims it in
-/// a handshake.
+/// Builds the greeting for a handshake, or `None` without an outgoing connection to the sender. An
+/// address belongs to the node that responds at it, not to every node that claims it.
 fn greeting(hello: &Hello, connected: &BTreeMap<String, u64>) -> Option<Greeting> {
     let of_sender = connected.iter().filter(|(_, id)| **id == hello.raft_id);
     let mut addrs: Vec<String> = of_sender.map(|(addr, _)| addr.clone()).collect();
-    // Prefer the advertised address, because an address found only in this node's configuration may
-    // lead elsewhere next time.
+    // Prefer the advertised address. A locally configured one may lead elsewhere next time.
     addrs.sort_by_key(|addr| *addr != hello.raft_addr);
     let mut addrs = addrs.into_iter();
     Some(Greeting {

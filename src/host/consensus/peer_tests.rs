@@ -1,5 +1,4 @@
-//! Tests the effects of peers and callers on a node's consensus. No process runs at the other end
-//! of the connections.
+//! Tests how peers and callers affect a node's consensus. No process is behind the connections.
 use std::io;
 use std::process::{Command, Stdio};
 
@@ -137,8 +136,7 @@ async fn connections(id: u64) -> (Peers, mpsc::Receiver<PeerEvent>) {
     Peers::spawn(&bind, hello, Access::Loopback).await.expect("a port")
 }
 
-/// A peer's host name may be unresolvable for a while, but its votes and renewals must still be
-/// delivered.
+/// A peer's host name may not resolve for a while, but its votes and renewals must still arrive.
 #[tokio::test]
 async fn peer_is_reached_through_alternate_address() {
     let mut node = node().await;
@@ -300,9 +298,8 @@ fn node_left_behind_by_recovery_exits() {
     assert_eq!(exit_code("left behind"), Some(HALTED));
 }
 
-/// The daemon was restarted during a pause, in which the guard has no deadline. Without the daemon
-/// or a deadline, PostgreSQL would keep accepting writes concurrently with the leader of the
-/// recovered cluster (P1).
+/// The daemon restarted during a pause, in which the guard has no deadline. Without the daemon or a
+/// deadline, PostgreSQL would keep accepting writes alongside the recovered cluster's leader (P1).
 #[test]
 fn left_behind_leader_waits_for_guard_before_exiting() {
     assert_eq!(exit_code(LEADS), Some(STILL_WAITING));

@@ -34,7 +34,6 @@ use surus_pure::view::View;
 /// Results of durable writes, tagged with the write number.
 type WriteResults = mpsc::UnboundedReceiver<(u64, io::Result<Duration>)>;
 
-/// The inputs from which consensus is built.
 pub struct Parts {
     /// Raft ID of this node, generated once per state directory.
     pub id: u64,
@@ -54,8 +53,7 @@ pub struct Parts {
 
 #[cfg(test)]
 impl Parts {
-    /// Returns the parts of a test node with its Raft log in `dir`. Nothing reads what it
-    /// publishes.
+    /// Returns a test node's parts, with its Raft log in `dir`. Nothing reads what it publishes.
     pub fn for_test(id: u64, config: Config, dir: &std::path::Path) -> Parts {
         let (log, loaded) = SledLog::open(dir).expect("the log opens");
         let (view, words) = (watch::channel(Arc::default()).0, mpsc::unbounded_channel().0);

@@ -12,8 +12,7 @@ use surus_pure::cluster::state::Member;
 use surus_pure::config::load;
 use surus_pure::consensus::message::Genesis;
 
-/// Returns the parts of the first of two members, with its Raft log in `dir`. `more` adds keys to
-/// the `raft` section.
+/// Returns the parts of member 1 of 2, with its Raft log in `dir`. `more` adds `raft` keys.
 fn parts(dir: &Path, more: &str) -> Parts {
     let member =
         |id: u64| (id, Member { raft_addr: format!("127.0.0.1:{id}"), ..Member::default() });
@@ -83,8 +82,7 @@ async fn consensus_runs_on_dedicated_thread() {
     );
 }
 
-/// Otherwise a proposal from one daemon run that is committed in the next would be mistaken for the
-/// result of another proposal.
+/// Otherwise a proposal that is committed in the next daemon run would be mistaken for another.
 #[actix::test]
 async fn each_daemon_run_uses_different_tickets() {
     let mut last = Vec::new();
@@ -96,8 +94,7 @@ async fn each_daemon_run_uses_different_tickets() {
     assert_ne!(last[0], last[1]);
 }
 
-/// The connection layer is otherwise notified only of changes, so a member without a password would
-/// not be admitted.
+/// Otherwise the connection layer learns only of changes and rejects a member without a password.
 #[actix::test]
 async fn restarted_node_knows_members() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -105,7 +102,6 @@ async fn restarted_node_knows_members() {
     assert!(consensus.send(Knows(2)).await.expect("the actor is running"));
 }
 
-/// Queries the applied index.
 #[derive(Message)]
 #[rtype(result = "u64")]
 struct Applied;
@@ -136,8 +132,7 @@ async fn restarted_node_applies_raft_log_immediately() {
     assert_eq!(consensus.send(Applied).await.expect("the actor is running"), 2);
 }
 
-/// After the join, the members authenticate the node by its key, and the token may have been
-/// deleted.
+/// After the join, the node is authenticated by its key, and the token may have been deleted.
 #[actix::test]
 async fn joined_node_starts_without_token() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -145,8 +140,7 @@ async fn joined_node_starts_without_token() {
     assert!(start::start(parts).await.is_ok());
 }
 
-/// Otherwise the node would neither present nor request a certificate until its configuration is
-/// reloaded.
+/// Otherwise the node would neither present nor request a certificate until the next reload.
 #[actix::test]
 async fn peer_certificate_is_loaded_at_startup() {
     let dir = tempfile::tempdir().expect("a directory");

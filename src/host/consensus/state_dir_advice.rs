@@ -8,8 +8,7 @@ use serde_json::Value;
 use crate::rest_client::Client;
 use surus_pure::config::Config;
 
-/// Returns advice about this node's `raft.data_dir`. Queries the other nodes over REST, which can
-/// take several seconds.
+/// Returns advice about `raft.data_dir`. Queries the other nodes over REST, which can take seconds.
 pub fn advice(config: &Config) -> String {
     let client = Client::of(config.clone());
     let endpoints = client.endpoints().join(", ");

@@ -319,8 +319,7 @@ mod tests {
         postgresql:\n  listen: 127.0.0.1:5432\n  data_dir: DIR/data\n  pgpass: DIR/pgpass\n  \
         authentication: {superuser: {username: boss}, replication: {username: rep}}\n";
 
-    /// As the unprivileged user, the daemon would fail to start or would become leader without its
-    /// watchdog (SEC-30).
+    /// Without root, the daemon would fail to start or would lead without its watchdog (SEC-30).
     #[test]
     fn daemon_that_needs_root_stays_root() {
         let Ok(account) = Account::by_name("nobody") else { return };

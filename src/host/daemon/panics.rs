@@ -34,8 +34,7 @@ thread_local! {
 static CONTAINED: AtomicU64 = AtomicU64::new(0);
 static LOGGED: LazyLock<Mutex<LogRateLimiter>> = LazyLock::new(Mutex::default);
 
-/// Makes every panic abort the process, except while a connection is served. `before_abort` may
-/// print additional context.
+/// Makes panics abort the process, except in a connection. `before_abort` may print more context.
 pub fn install_hook(before_abort: fn()) {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -61,8 +60,7 @@ fn begin_unwinding(panic: &PanicHookInfo<'_>) -> bool {
     recorded.unwrap_or(false)
 }
 
-/// Describes a panic. A formatted message is omitted, because it may quote a password from the
-/// request.
+/// Describes a panic. Omits a formatted message, which may quote a password from the request.
 fn describe(panic: &PanicHookInfo<'_>) -> String {
     let location = panic.location().map(ToString::to_string).unwrap_or_default();
     match panic.payload().downcast_ref::<&str>() {
@@ -102,7 +100,6 @@ pub(crate) fn contained() -> u64 {
     CONTAINED.load(Ordering::Relaxed)
 }
 
-/// The future returned by [`contain`].
 pub(crate) struct Contained<F> {
     subject: &'static str,
     /// `None` only during the drop.

@@ -10,7 +10,6 @@ use std::process::{Command, ExitStatus};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
-/// Signals that are forwarded to the daemon.
 const FORWARDED_SIGNALS: [Signal; 6] =
     [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
 
@@ -27,8 +26,7 @@ pub fn run() -> i32 {
     let mut arguments = std::env::args_os();
     let mut command = Command::new("/proc/self/exe");
     command.arg0(arguments.next().unwrap_or_default()).args(arguments);
-    // The daemon unblocks these signals once its handlers are installed. An earlier signal must not
-    // terminate it.
+    // These signals must not terminate the daemon, which unblocks them once it has handlers.
     let blocked_at_start = set(FORWARDED_SIGNALS.into_iter().take(3));
     // SAFETY: one async-signal-safe call on memory prepared before the fork.
     unsafe {

@@ -68,8 +68,7 @@ pub fn run(path: &Path) -> i32 {
     code
 }
 
-/// Reads the configuration file and applies its process-wide settings: logging, the descriptor
-/// limit and secret redaction.
+/// Reads the configuration file and sets up logging, the descriptor limit and secret redaction.
 fn initialize(path: &Path) -> Result<Config, Problem> {
     let config = config::load_file(path)
         .map_err(|faults| faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))?;
@@ -257,8 +256,7 @@ mod tests {
         assert!(node.context.seen.borrow().upkeep.certificates != ExpiryWarnings::default());
     }
 
-    /// Not a real test: another test runs it as a subprocess that plays a starting daemon with a
-    /// low descriptor limit.
+    /// Helper process, not a test. Acts as a starting daemon with a low descriptor limit.
     #[test]
     fn daemon() {
         let Some(file) = std::env::var_os(ROLE) else { return };

@@ -19,14 +19,12 @@ pub struct Signals {
 
 /// Interval between requests to systemd to extend the stop timeout.
 const EXTEND_INTERVAL: Duration = Duration::from_secs(5);
-/// Maximum shutdown time that is requested from systemd. It covers PostgreSQL's shutdown and the
-/// steps after it.
+/// Maximum shutdown time requested from systemd, for PostgreSQL's shutdown and the steps after it.
 const STOP_MAX: Duration = Duration::from_secs(180);
 
 const HANDLED_SIGNALS: [libc::c_int; 3] = [libc::SIGHUP, libc::SIGTERM, libc::SIGINT];
 
-/// Blocks the signals until [`Signals::open`] has installed the handlers. Call this at the start of
-/// the program.
+/// Blocks the signals until [`Signals::open`] has installed the handlers. Call this at startup.
 pub fn block_until_ready() {
     // If this fails, an early signal terminates the program, as it would have before this call.
     mask(libc::SIG_BLOCK).ok();
@@ -162,8 +160,7 @@ mod tests {
     /// Serializes the tests, because a signal reaches every listening test in this process.
     static SIGNAL_LOCK: Mutex<()> = Mutex::const_new(());
 
-    /// Returns the first line of the next message to systemd, or `None` if none arrives within
-    /// `ms`.
+    /// Returns the first line of the next message to systemd, or `None` if none arrives in `ms`.
     async fn receive(at: &UnixDatagram, ms: u64) -> Option<String> {
         let mut message = [0; 200];
         let received = tokio::time::timeout(Duration::from_millis(ms), at.recv(&mut message));

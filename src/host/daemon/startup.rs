@@ -207,8 +207,7 @@ mod tests {
     use super::*;
     use surus_pure::config::load;
 
-    /// The new Raft log has lower indexes, so the node would follow no leader until the log has as
-    /// many entries as the old one.
+    /// The new Raft log has lower indexes, so the node would follow no leader until they catch up.
     #[test]
     fn journal_is_reset_when_raft_log_is_new() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -162,8 +162,7 @@ fn raft(bytes: &[u8], from: u64) -> Option<Input> {
     Some(Input::Raft { from, message: Box::new(message) })
 }
 
-/// Builds a Raft message with mostly small numbers, so that its terms and indexes match those in
-/// the log.
+/// Builds a Raft message with mostly small numbers, so that its terms and indexes match the log.
 fn message(choices: &mut Choices, from: u64) -> Message {
     use protobuf::ProtobufEnum;
     let kind = MessageType::from_i32((choices.byte() % 20) as i32).unwrap_or_default();
@@ -203,8 +202,7 @@ fn snapshot(choices: &mut Choices) -> Snapshot {
     snapshot
 }
 
-/// Fuzzes a stored Raft log as another version might have written it: hard state, snapshot, genesis
-/// and entries.
+/// Fuzzes a Raft log as another version might store it: hard state, snapshot, genesis and entries.
 pub fn stored_log(bytes: &[u8]) {
     let mut choices = Choices(bytes);
     let state = HardState {

@@ -13,16 +13,13 @@ pub struct Deadline {
     pub epoch: u64,
     /// Time until which PostgreSQL may accept writes (CLOCK_BOOTTIME, ms); `None` if it may not.
     pub deadline: Option<Millis>,
-    /// Handle through which consensus updates the guard's deadline; `None` if the guard is not
-    /// armed.
+    /// Consensus's handle for updating the guard's deadline; `None` if the guard is not armed.
     pub guard: Option<GuardHandle>,
-    /// True if this daemon knows every armed guard, because the search for a previous run's guard
-    /// is complete.
+    /// True once the search for a previous run's guard is complete, so every armed guard is known.
     pub knows_guard: bool,
     /// The kernel watchdog, fed on every acknowledged renewal; `None` if none is open.
     pub watchdog: Option<Watchdog>,
-    /// Why the last attempt to open the watchdog failed; `None` if it succeeded or there was no
-    /// attempt.
+    /// Why the last attempt to open the watchdog failed; `None` if it succeeded or none was made.
     pub watchdog_problem: Option<String>,
 }
 
@@ -32,9 +29,8 @@ impl Deadline {
         self.deadline.filter(|_| self.epoch == epoch)
     }
 
-    /// Updates the guard's deadline. Returns true if no guard allows PostgreSQL to write beyond it.
-    /// A guard that is armed for another epoch, or has not been found yet, keeps its previous
-    /// deadline.
+    /// Updates the guard's deadline. Returns true if no guard lets PostgreSQL write beyond it. A
+    /// guard that is armed for another epoch, or not yet found, keeps its previous deadline.
     pub fn binds_guard(&self, epoch: u64, deadline: Millis) -> bool {
         let follows = self.guard.as_ref().is_none_or(|guard| guard.set_deadline(epoch, deadline));
         follows && self.knows_guard
@@ -57,8 +53,7 @@ impl Deadline {
 /// The deadline shared by consensus and the node. The node installs its guard's handle here.
 pub type SharedDeadline = Arc<Mutex<Deadline>>;
 
-/// Locks the deadline. Never hold the lock across an await, because consensus needs it for every
-/// renewal.
+/// Locks the deadline. Never hold the lock across an await, because every renewal needs it.
 pub fn lock(deadline: &SharedDeadline) -> std::sync::MutexGuard<'_, Deadline> {
     deadline.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
 }
@@ -103,8 +98,7 @@ mod tests {
         assert!(!awaits(false, Some(8)) && !awaits(false, Some(NEVER)) && !awaits(false, None));
     }
 
-    /// Otherwise a guard that was merely hung would fence a healthy PostgreSQL at the old deadline
-    /// when it resumes.
+    /// Otherwise a hung guard would resume and fence a healthy PostgreSQL at the old deadline.
     #[test]
     fn known_guard_is_updated_during_search_for_earlier_guard() {
         let guard = Guard::without_process(5, 7);

@@ -100,14 +100,12 @@ impl ExitSignal {
         changes
     }
 
-    /// Returns false if no signal may be sent when this process is the last to exit. Does not
-    /// allocate.
+    /// Returns false if no signal may be sent when this process exits last. Does not allocate.
     pub fn works(&self) -> bool {
         self.ends.is_some() && !self.is_refused.load(SeqCst)
     }
 
-    /// Applies an fcntl command to both ends. ESRCH is ignored, because a process that has exited
-    /// needs no signal.
+    /// Applies an fcntl command to both ends. Ignores ESRCH, as an exited process needs no signal.
     fn set(&self, command: c_int, value: c_int) {
         for end in self.ends.iter().flatten() {
             // SAFETY: a plain system call on a descriptor that this value owns. These commands take
@@ -121,8 +119,7 @@ impl ExitSignal {
 }
 
 impl Drop for ExitSignal {
-    /// Disables the signal, because the daemon keeps running after it drops a guard that has
-    /// exited.
+    /// Disables the signal, because the daemon keeps running after it drops an exited guard.
     fn drop(&mut self) {
         self.set(libc::F_SETFL, 0);
     }
@@ -138,8 +135,7 @@ fn open_end(path: &str, writes: bool) -> io::Result<OwnedFd> {
     Ok(options.open(path)?.into())
 }
 
-/// Returns true if this kernel release, as printed by `uname -r`, signals only when the last reader
-/// or writer is closed.
+/// Returns true if this kernel (`uname -r`) signals only when the last reader or writer closes.
 fn signals_at_last_close(release: &str) -> bool {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse::<u32>);
     let mut next = || numbers.next().and_then(Result::ok).unwrap_or(0);

@@ -45,8 +45,7 @@ pub fn find(pid_file: &Path) -> io::Result<Option<Guard>> {
     };
     let Some(pid) = Pid::from_raw(recorded.pid) else { return Ok(None) };
     let pidfd = pidfd_open(pid, PidfdFlags::empty());
-    // The pidfd is opened before the identity check, so that it is known to refer to the checked
-    // process.
+    // Open the pidfd before the identity check, so that it surely refers to the checked process.
     if identity(recorded.pid).map_err(io::Error::other)?.as_deref() != Some(&recorded.identity) {
         return Ok(None);
     }
@@ -212,8 +211,7 @@ fn spawn(binary: &Path, data_dir: &Path, [page, pipe]: [&OwnedFd; 2]) -> io::Res
     let pipe = rustix::io::fcntl_dupfd_cloexec(pipe, PIPE_FD + 1)?;
     let mut command = Command::new(binary);
     command.arg0("surus").arg("guard").arg(data_dir).current_dir("/");
-    // The guard keeps the variables that identify the daemon's processes. Only daemon-only
-    // variables are removed.
+    // Remove only daemon-only variables, and keep those that identify the daemon's processes.
     for (name, _) in std::env::vars_os() {
         if is_withheld(&name.to_string_lossy()) {
             command.env_remove(&name);
@@ -300,8 +298,7 @@ impl Guard {
         self.page.fenced_count.fetch_add(1, SeqCst);
     }
 
-    /// Returns the PID of the postmaster that the daemon has passed to the guard, or 0 if there is
-    /// none.
+    /// Returns the postmaster PID that the daemon has passed to the guard, or 0 if there is none.
     pub fn watched_pid(&self) -> u32 {
         self.page.server().0
     }

@@ -1,5 +1,4 @@
-//! Replaces a guard that Surus 0.1.0 started. Its page has layout 1, and its PID file is in another
-//! directory.
+//! Replaces a guard that Surus 0.1.0 started. Its page has layout 1, and its PID file is elsewhere.
 //!
 //! Such a guard outlives its daemon, and after its deadline it kills every PostgreSQL that is
 //! started. It is killed only when another guard enforces the same deadline, or when no server is

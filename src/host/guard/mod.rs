@@ -49,7 +49,6 @@ const GUARD_FD: i32 = 3;
 const PIPE_FD: i32 = 4;
 /// Heartbeat age at which a guard is considered hung. The guard polls at least twice a second.
 const HEARTBEAT_MAX_MS: Millis = 2_000;
-/// Timeout for the guard to acknowledge a change.
 const ACKNOWLEDGE_MAX: Duration = Duration::from_secs(1);
 /// Interval between asynchronous checks for an acknowledgment.
 const ACK_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -86,8 +85,7 @@ impl GuardHandle {
         is_moved
     }
 
-    /// Returns the time until which PostgreSQL may write (CLOCK_BOOTTIME, ms), or `None` if the
-    /// guard is disarmed.
+    /// Returns until when PostgreSQL may write (CLOCK_BOOTTIME, ms), or `None` if disarmed.
     pub fn deadline(&self) -> Option<Millis> {
         let grant = self.0.grant();
         grant.is_armed().then(|| grant.deadline())
@@ -261,7 +259,6 @@ impl Guard {
         Ok(rustix::io::fcntl_dupfd_cloexec(&self.pidfd, 0)?)
     }
 
-    /// Returns the PID of the guard.
     pub fn pid(&self) -> u32 {
         self.pid
     }

@@ -1,16 +1,13 @@
-//! A process that the guard tracks by pidfd, so that a later process with the same PID is not
-//! mistaken for it.
+//! A process that the guard tracks by pidfd, so that PID reuse cannot cause a mismatch.
 use std::os::fd::OwnedFd;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-/// A tracked process, or none. A process for which no pidfd could be opened is not considered to
-/// have exited.
+/// A tracked process, or none. A process whose pidfd could not be opened never counts as exited.
 #[derive(Default)]
 pub struct Watched {
-    /// PID of the process, or 0 if there is none.
     pub pid: u32,
     pidfd: Option<OwnedFd>,
     gone: bool,

@@ -29,8 +29,7 @@ const QUIT_MS: Millis = 300;
 const FENCING_INTERVAL: Duration = Duration::from_millis(20);
 /// Poll interval once everything is stopped and no daemon is left that could start a server.
 const FENCED_INTERVAL: Duration = Duration::from_millis(100);
-/// Poll interval while armed, in ms. This is also the longest delay before a moved deadline is
-/// noticed.
+/// Poll interval while armed. This is also the longest delay before a moved deadline is noticed.
 const ARMED_INTERVAL_MS: Millis = 100;
 /// Poll interval while disarmed. A change to the page wakes the guard earlier.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,7 +37,6 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const SEARCH_MS: Millis = 1_000;
 
 /// Entry point of `surus guard`. The daemon starts it with the shared page as file descriptor 3.
-/// Never returns.
 pub fn main(_arguments: impl Iterator<Item = OsString>) -> ! {
     let code = match Guard::new() {
         Ok(mut guard) => {
@@ -54,8 +52,7 @@ pub fn main(_arguments: impl Iterator<Item = OsString>) -> ! {
     std::process::exit(code)
 }
 
-/// Leaves the daemon's session, ignores signals and locks the process's memory. Each step is best
-/// effort.
+/// Leaves the daemon's session, ignores signals and locks memory. Each step is best effort.
 fn detach_and_harden() {
     // With autogroup scheduling, a nice value applies only within a session, and each PostgreSQL
     // process has its own session. Source: sched(7), "The autogroup feature".
@@ -177,8 +174,7 @@ impl Guard {
         }
     }
 
-    /// Tracks the same postmaster as the daemon, starting with the first poll, and follows its
-    /// working directory.
+    /// Tracks the daemon's postmaster from the first poll on, and follows its working directory.
     fn follow_server(&mut self) {
         let (server_pid, start) = self.page.server();
         let is_new =
@@ -204,8 +200,7 @@ impl Guard {
         self.page.postmaster_pid.store(self.postmaster.pid, SeqCst);
     }
 
-    /// Checks the deadline once and returns the time to sleep. A stop that has started is always
-    /// completed.
+    /// Checks the deadline once and returns the time to sleep. A started stop always completes.
     fn check_deadline(&mut self, grant: Grant, now: Millis) -> Duration {
         if let Some(Fence { deadline, finished: false, .. }) = self.fence {
             return self.fence(deadline, now);
@@ -222,15 +217,13 @@ impl Guard {
         Duration::from_millis((grant.deadline() - now).min(ARMED_INTERVAL_MS))
     }
 
-    /// Stops PostgreSQL with an immediate shutdown, followed by SIGKILL. Processes that appear
-    /// later are killed immediately. Once everything is stopped, scans are skipped until a new
-    /// process starts.
+    /// Stops PostgreSQL with an immediate shutdown, then SIGKILL. Processes that appear later are
+    /// killed at once. When everything is stopped, scans are skipped until a new process starts.
     fn fence(&mut self, deadline: Millis, now: Millis) -> Duration {
         let fresh = Fence { deadline, started: now, found: false, finished: false, quiet: None };
         let fence = self.fence.get_or_insert(fresh);
         let idle_interval = if self.daemon.is_gone() { FENCED_INTERVAL } else { FENCING_INTERVAL };
-        // Read this before the scan, so that a process that starts during the scan triggers another
-        // one.
+        // Read this before the scan, so that a process that starts during it triggers another scan.
         let newest = self.scan.newest_process();
         if fence.quiet.is_some_and(|quiet| quiet.is_still_valid(newest, now))
             && self.postmaster.is_gone()

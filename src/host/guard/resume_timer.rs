@@ -1,6 +1,5 @@
-//! A kernel timer that resumes the guard after it was stopped, for example by `pkill -STOP surus`.
-//! SIGSTOP cannot be ignored, but SIGCONT from any sender resumes the process. Source: signal(7),
-//! timer_create(2).
+//! A kernel timer that resumes a stopped guard, as after `pkill -STOP surus`. SIGSTOP cannot be
+//! ignored, but SIGCONT from any sender resumes the process. Source: signal(7), timer_create(2).
 use std::time::Duration;
 
 /// How late a poll may be before the signal is sent. Also the interval between signals.
@@ -32,8 +31,7 @@ impl ResumeTimer {
         self.0.is_some()
     }
 
-    /// Arranges for SIGCONT to be sent unless this is called again shortly after `pause` has
-    /// elapsed. Does not allocate.
+    /// Schedules SIGCONT for shortly after `pause`, unless this is called again. Does not allocate.
     pub fn expect_within(&self, pause: Duration) {
         let Some(timer) = self.0 else { return };
         let times =

@@ -29,17 +29,14 @@ const DELETED: &[u8] = b" (deleted)";
 pub struct Scan {
     proc: OwnedFd,
     root: Option<DirId>,
-    /// Identity of the watched postmaster's working directory, regardless of what the path refers
-    /// to now.
+    /// Identity of the watched postmaster's working directory, whatever the path refers to now.
     dir: Cell<Option<DirId>>,
     path: [u8; PATH_BYTES_MAX],
     path_bytes: usize,
 }
 
-/// Result of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// Number of processes found.
     pub count: usize,
     /// False if a process could not be read and may therefore belong to the data directory.
     pub sure: bool,
@@ -108,8 +105,7 @@ impl Scan {
         self.visit(|scan, pid| scan.signal(pid, signal))
     }
 
-    /// Returns the postmaster: the process of the data directory whose parent does not belong to
-    /// it.
+    /// Returns the postmaster: the data directory's process whose parent does not belong to it.
     pub fn postmaster(&self) -> Option<Pid> {
         let mut postmaster = None;
         self.visit(|scan, pid| {
@@ -150,8 +146,7 @@ impl Scan {
         }
     }
 
-    /// Checks the process name. If no descriptor is available to read it, checks the executable
-    /// instead.
+    /// Checks the process name, or the executable if no descriptor is available to read the name.
     fn is_server(&self, pid: Pid) -> Match {
         let mut buffer = [0; 64];
         match self.read(pid, "comm", &mut buffer) {
@@ -219,8 +214,7 @@ impl Scan {
     fn number_in_stat(&self, pid: Pid, field: usize) -> Option<u64> {
         let mut buffer = [0; 512];
         let stat = self.read(pid, "stat", &mut buffer).ok()?;
-        // The name in parentheses may contain any character, so the fields start after the last
-        // parenthesis.
+        // The name in parentheses may contain any character, so the fields follow the last `)`.
         let close = stat.iter().rposition(|byte| *byte == b')')?;
         let field = stat.get(close + 1..)?.split(|byte| *byte == b' ').nth(field)?;
         std::str::from_utf8(field).ok()?.parse().ok()
@@ -285,8 +279,7 @@ mod tests {
             found
         };
         let found = scan_pids();
-        // A server runs in `/` until it changes to its data directory, and so do unrelated
-        // processes.
+        // Like unrelated processes, a server runs in `/` until it enters its data directory.
         let starting = Server { data_dir: "/".into(), ..Server::example(&real.join("third")) };
         let starting = Process::start(&starting, "postgres", "");
         scan.follow(Pid::from_raw(starting.pid()).expect("the PID is valid"));

@@ -20,12 +20,10 @@ use surus_pure::guard::Grant;
 
 /// Magic number in the first word of the page.
 const MAGIC: u64 = u64::from_be_bytes(*b"surusgrd");
-/// Layout version of the page. A guard with another layout is replaced, and the replacing daemon
-/// reads its grant. From layout 2 on, fields may therefore only be appended, and none may move or
-/// change its meaning.
+/// Layout version. A daemon replaces a guard with another layout and reads its grant. From layout 2
+/// on, fields may therefore only be appended, and none may move or change its meaning.
 const VERSION: u32 = 2;
 const VERSION_MIN: u32 = 2;
-/// Size of the page in bytes.
 pub const SIZE: usize = 4096;
 /// Maximum length of the data directory path, in bytes.
 pub const PATH_BYTES_MAX: usize = 2048;
@@ -66,8 +64,7 @@ pub struct Page {
     /// its start time in clock ticks since boot. Written by the daemon.
     server_pid: AtomicU32,
     server_start: AtomicU64,
-    /// Random number generated when the page is created. It distinguishes this guard from every
-    /// other process.
+    /// Random number generated with the page. It distinguishes this guard from every other process.
     pub nonce: AtomicU64,
     path_bytes: AtomicU32,
     path: [AtomicU8; PATH_BYTES_MAX],
@@ -163,7 +160,6 @@ impl Page {
         length
     }
 
-    /// Returns the data directory path.
     pub fn path(&self) -> Vec<u8> {
         let mut path = [0; PATH_BYTES_MAX];
         let length = self.read_path(&mut path);

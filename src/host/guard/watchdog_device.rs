@@ -20,8 +20,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::WatchdogView;
 use surus_pure::watchdog::{Countdown, Mode};
 
-/// `_IOWR('W', 6, int)`: sets the timeout in seconds. The driver returns the value that it actually
-/// uses.
+/// `_IOWR('W', 6, int)`: sets the timeout in seconds. The driver returns the effective value.
 const WDIOC_SETTIMEOUT: libc::c_ulong = 0xC004_5706;
 
 /// The sysfs directory with one subdirectory of attributes per watchdog device.
@@ -29,10 +28,8 @@ const SYSFS_DIR: &str = "/sys/class/watchdog";
 /// The `bootstatus` bit (WDIOF_CARDRESET) that indicates that the device caused the last reset.
 const HAS_RESET: u32 = 0x20;
 
-/// An open, running watchdog device.
 pub struct Watchdog {
     device: File,
-    /// The `watchdog` section of the configuration.
     config: config::Watchdog,
     /// The timeout that the device accepted.
     countdown: Countdown,
@@ -87,8 +84,7 @@ impl Watchdog {
         self.accept(seconds, took)
     }
 
-    /// Rejects a timeout that is longer than requested, and restores the previous timeout if that
-    /// was shorter.
+    /// Rejects a longer timeout than requested, and restores the previous one if it was shorter.
     fn accept(&mut self, seconds: i64, took: i64) -> Result<(), Problem> {
         let kept = self.countdown.effective_s(seconds, took);
         self.countdown.timeout_s = kept;
@@ -105,8 +101,7 @@ impl Watchdog {
         ))
     }
 
-    /// Sets the device's timeout, which also feeds it. Returns the timeout that the device
-    /// accepted, in seconds.
+    /// Sets the timeout, which also feeds the device. Returns the accepted timeout in seconds.
     fn set_timeout(&mut self, seconds: i64) -> io::Result<i64> {
         let mut value = i32::try_from(seconds).unwrap_or(i32::MAX);
         if is_pipe(&self.config) {
@@ -235,8 +230,7 @@ fn is_active(device: &Path, attributes_dir: &Path) -> bool {
     read_attribute(device, attributes_dir, "state").trim() == "active"
 }
 
-/// Returns whether the device keeps running after the magic close, or `None` if sysfs does not
-/// report that.
+/// Returns whether the device keeps running after the magic close, if sysfs reports that.
 pub(crate) fn has_nowayout(config: &config::Watchdog) -> Option<bool> {
     let flag = read_attribute(&config.device, &attributes_dir(config), "nowayout");
     flag.trim().parse::<u8>().ok().map(|flag| flag != 0)
@@ -253,8 +247,7 @@ fn is_pipe(config: &config::Watchdog) -> bool {
     config.driver == "testing"
 }
 
-/// Returns the published state of the watchdog: the open device, if any, or the reason why it could
-/// not be opened.
+/// Returns the watchdog's published state: the open device, if any, or why it could not be opened.
 pub fn view(
     config: &config::Watchdog,
     open: Option<&Watchdog>,

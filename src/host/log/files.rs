@@ -1,5 +1,4 @@
-//! Rotating log files: `surus.log`, then `surus.log.1` and so on. A line is never split across
-//! files.
+//! Rotating log files: `surus.log`, `surus.log.1` and so on. A line never spans two files.
 //!
 //! Other tools may rotate files in the same directory, as Debian's logrotate does in
 //! /var/log/postgresql. The directory contents are therefore never cached, and a failed rotation
@@ -12,15 +11,12 @@ use std::path::{Path, PathBuf};
 use surus_pure::config::Log;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// A rotating log file such as `surus.log`. It has the permissions in `log.mode` regardless of the
-/// umask.
+/// A rotating log file such as `surus.log`. Its permissions are `log.mode` regardless of umask.
 pub struct Files {
     file: File,
     path: PathBuf,
     mode: Option<u32>,
-    /// Size in bytes above which the file is rotated.
     bytes_max: u64,
-    /// Number of rotated files to keep.
     kept: usize,
 }
 
@@ -59,8 +55,7 @@ impl Files {
         name.into()
     }
 
-    /// Rotates the current file and opens a new one. If the current file was already moved away,
-    /// only opens a new one.
+    /// Rotates the current file, unless it was already moved away, and opens a new one.
     fn rotate(&mut self) -> io::Result<()> {
         if fs::symlink_metadata(&self.path).is_ok() {
             for number in (1..self.kept).rev() {
@@ -110,8 +105,7 @@ fn rename(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// Opens a file for appending and sets its mode explicitly, because the umask may have cleared some
-/// bits.
+/// Opens a file for appending and sets its mode explicitly, because the umask may clear some bits.
 fn open(path: &Path, mode: Option<u32>) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.create(true).append(true).custom_flags(libc::O_NOFOLLOW);

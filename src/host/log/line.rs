@@ -13,14 +13,12 @@ use tracing_subscriber::registry::LookupSpan;
 
 use surus_pure::config::{Log, LogField, LogFormat};
 
-/// Target for errors after which the daemon exits. Python has a CRITICAL level, but `tracing` does
-/// not.
+/// Target for errors after which the daemon exits. `tracing` lacks Python's CRITICAL level.
 pub const CRITICAL: &str = "surus::critical";
 
 /// The JSON keys whose values come from the event, and the static fields of every line.
 type Keys = (Vec<(String, LogField)>, Map<String, Value>);
 
-/// The configured line format.
 pub struct Line {
     format: LogFormat,
     /// The keys of a JSON line, or `None` for plain text.

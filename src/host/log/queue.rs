@@ -18,8 +18,7 @@ const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The destination of log lines.
 pub type Sink = Box<dyn Write + Send>;
 
-/// A handle to a log destination. The writer thread exits once the last clone is dropped and the
-/// queue has drained.
+/// A handle to a log destination. The writer thread drains the queue and exits after the last drop.
 #[derive(Clone)]
 pub struct Queue {
     to: SyncSender<Vec<u8>>,

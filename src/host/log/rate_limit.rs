@@ -1,6 +1,5 @@
 //! Rate-limits log messages that other hosts can trigger at will, so that they cannot fill the
-//! disk. Each message is logged once per minute, and at most ten different messages are logged per
-//! minute.
+//! disk. Each message is logged once per minute, with at most ten different messages per minute.
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

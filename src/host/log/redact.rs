@@ -14,8 +14,7 @@ const KEY_CHARS_MIN: usize = 40;
 
 static KNOWN: RwLock<Vec<String>> = RwLock::new(Vec::new());
 
-/// Registers the secrets in a configuration and in the environment. Previously registered secrets
-/// are kept.
+/// Adds the secrets in a configuration and in the environment to those already registered.
 pub fn register(config: &Config) {
     let environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -69,8 +68,7 @@ fn external_command_secrets(
     found.filter(looks_random).collect()
 }
 
-/// Returns a line of command output with its secrets redacted, or `None` if the line quotes an SQL
-/// statement.
+/// Redacts the secrets in a line of command output. Returns `None` if it quotes an SQL statement.
 pub fn redact(line: &str) -> Option<String> {
     if quotes_statement(line) {
         return None;
@@ -83,8 +81,7 @@ pub fn redact(line: &str) -> Option<String> {
     Some(text)
 }
 
-/// Returns true for the lines in which psql and the server quote a failed statement, including its
-/// literals.
+/// Returns true for lines in which psql or the server quotes a failed statement with its literals.
 fn quotes_statement(line: &str) -> bool {
     let words = ["STATEMENT:", "QUERY:", "CONTEXT:"];
     let begins = line.trim_start().starts_with("LINE ");
@@ -138,9 +135,8 @@ fn verifier(word: &str) -> Option<usize> {
     word.find("SCRAM-SHA-256$").or_else(|| word.find("md5").filter(is_md5))
 }
 
-/// Truncates the line at a literal that an error quotes, as in `syntax error at or near "'…'"`. If
-/// the preceding keyword is missing or misspelled, that literal is the password. Other locales use
-/// other quotation marks.
+/// Truncates the line at a literal quoted by an error (`syntax error at or near "'…'"`). After a
+/// missing or misspelled keyword, that literal is the password. Quotation marks vary by locale.
 fn hide_quoted_literal(line: &str) -> String {
     let is_literal = |text: &str| {
         let name = text.strip_prefix('"').and_then(|name| name.chars().next());
@@ -193,8 +189,7 @@ fn hide_literals(line: &str) -> String {
     out
 }
 
-/// Returns the length in bytes up to and including the closing quote. Doubled and escaped quotes do
-/// not close the literal.
+/// Returns the length in bytes through the closing quote, skipping doubled and escaped quotes.
 fn literal_length(text: &str) -> usize {
     let mut chars = text.char_indices().peekable();
     while let Some((index, c)) = chars.next() {

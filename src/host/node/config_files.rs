@@ -60,8 +60,7 @@ pub async fn files(
     Ok(files)
 }
 
-/// The parameter that lists the slots that logical decoding consumers wait for (PostgreSQL 17 and
-/// later).
+/// The parameter that lists the slots that logical decoding consumers wait for (PostgreSQL 17+).
 pub const AWAITED_SLOTS: &str = "synchronized_standby_slots";
 
 /// Sets [`AWAITED_SLOTS`] in the files of a primary. A value set by the operator in any file takes
@@ -80,8 +79,7 @@ async fn files_in_role(
     standby: Option<&Option<Source>>,
     role: Role,
 ) -> Result<ConfFiles, Problem> {
-    // Take the sequence number first, so that files with a higher number are based on state that is
-    // at least as recent.
+    // Take the sequence number first, so that a higher number never reflects older state.
     let number = server.held.next_conf_generation();
     let config = context.postgresql()?;
     let version = server.version().await?;
@@ -179,8 +177,7 @@ async fn has_logical_slots(server: &Server) -> Result<bool, Problem> {
     blocking(move || server.has_logical_slots()).await?
 }
 
-/// Returns the contents of the control file, or defaults if a base backup in progress has no
-/// control file yet.
+/// Reads the control file, or returns defaults if a base backup in progress has none yet.
 async fn control(server: &Server) -> Result<Control, Problem> {
     match server.control().await {
         Err(_) if !server.files().exists(&server.data_dir.join("global/pg_control"))? => {
@@ -190,8 +187,7 @@ async fn control(server: &Server) -> Result<Control, Problem> {
     }
 }
 
-/// Returns the lines of `bootstrap.pg_hba`, or none if hba_file points to a file that the operator
-/// manages.
+/// Returns the lines of `bootstrap.pg_hba`, or none if hba_file names an operator-managed file.
 pub fn bootstrap_hba(context: &NodeContext, settings: &PostgresSettings) -> Vec<String> {
     if settings.parameter("hba_file").is_some() {
         return Vec::new();
@@ -208,8 +204,7 @@ pub async fn write_standby_files(
 ) -> Result<(), Problem> {
     let files = files(context, server, Some(&Some(source.clone()))).await?;
     let (writer, files) = (server.clone(), ConfFiles { signal: Signal::Keep, ..files });
-    // Serialize the write. A late write would replace the files of a primary that was started in
-    // the meantime.
+    // Serialize the write. A late write would replace the files of a primary started meanwhile.
     server.held.changing(move || writer.write_conf_files(&files)).await?.map(|_| ())
 }
 
@@ -219,8 +214,7 @@ pub async fn prevalidate(context: &NodeContext, server: &Server, source: &Source
     files(context, server, Some(&Some(source.clone()))).await.ok();
 }
 
-/// Adds Surus's defaults to the settings: a replica that has lost its upstream retries twice per
-/// second.
+/// Adds Surus's default settings: a replica that has lost its upstream retries twice per second.
 fn with_defaults(mut settings: PostgresSettings) -> PostgresSettings {
     let retry = "wal_retrieve_retry_interval";
     if settings.parameter(retry).is_none() {

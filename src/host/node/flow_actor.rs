@@ -47,7 +47,6 @@ struct ChildEnded(Answer);
 /// Called once, with the result of the flow.
 pub type OnEnd = Box<dyn FnOnce(Result<Report, Problem>)>;
 
-/// The actor that runs one flow.
 pub struct FlowActor {
     frame: Frame,
     first: Vec<Order>,

@@ -127,9 +127,8 @@ async fn run_housekeeping(context: &Rc<NodeContext>) {
     context.log_status();
 }
 
-/// Returns the primaries other than the leader, if that set has changed since the last call. While
-/// the cluster is paused Surus does not act on a manually promoted member, so an operator must be
-/// informed.
+/// Returns the primaries other than the leader, if they have changed since the last call. During a
+/// pause Surus does not act on a manually promoted member, so an operator must be informed.
 fn new_second_primaries(context: &NodeContext) -> Option<String> {
     let found = context.with_snapshot(|snapshot| {
         let found: Vec<_> = second_primaries(snapshot).iter().map(ToString::to_string).collect();
@@ -229,8 +228,7 @@ fn was_restarted(context: &NodeContext, schedule: &serde_json::Value) -> bool {
     schedule[STARTED].as_str().zip(now).is_some_and(|(then, now)| then != now)
 }
 
-/// Returns the milliseconds until the scheduled restart, 0 if it is overdue, or `None` if no
-/// restart is scheduled.
+/// Returns the time until the scheduled restart, 0 if it is overdue, or `None` if there is none.
 fn restart_due_in_ms(context: &NodeContext) -> Option<u64> {
     let schedule = context.asked.scheduled_restart.borrow();
     let (at, now) = (time_of(schedule.get()?)?, Timestamp::now());

@@ -1,5 +1,4 @@
-//! A node of the cluster: the state that its flows share, and the tasks that run concurrently with
-//! them.
+//! A cluster node: the state that its flows share, and the tasks that run concurrently with them.
 //!
 //! Everything in this module runs on the flows' thread. The consensus runs on a separate thread and
 //! is only reached through messages. The flows run in `flow_actor`, and their operations are

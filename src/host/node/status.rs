@@ -1,5 +1,4 @@
-//! Reports this node's state: facts for the other members, and views and status messages for the
-//! REST API.
+//! Reports this node's state: facts for other members, and views and messages for the REST API.
 use std::sync::Arc;
 
 use crate::config::local_member;
@@ -32,8 +31,7 @@ fn declined(seen: &LocalState, ttl_ms: u64) -> Option<String> {
 }
 
 impl NodeContext {
-    /// Returns true if the node is tagged `nofailover` or has failover priority 0, so that it never
-    /// becomes leader.
+    /// Returns true if the node is tagged `nofailover` or has failover priority 0.
     pub fn never_leads(&self) -> bool {
         self.facts(0).nofailover()
     }
@@ -103,8 +101,7 @@ impl NodeContext {
         machines.get(Node::ID).map_or(0, |(_, view)| clock::now().saturating_sub(view.since))
     }
 
-    /// Returns true if the pause is in effect on this node and, if the node is the leader, its
-    /// guard has no deadline.
+    /// Returns true if the pause is in effect here and, on the leader, the guard has no deadline.
     fn acts_as_paused(&self) -> bool {
         let view = self.view();
         let leads = view.cluster.lease.as_ref().is_some_and(|lease| lease.holder == self.id);
@@ -122,8 +119,7 @@ impl NodeContext {
             (None, true, None) => PgState::Starting,
             (None, false, _) if seen.phase() == Phase::Building => PgState::CreatingReplica,
             (None, false, _) => match seen.shown.rest {
-                // During a pause, assume that an operator stopped the server. Patroni reports the
-                // same.
+                // During a pause, assume that an operator stopped the server, as Patroni does.
                 PgState::Crashed if self.view().cluster.is_paused() => PgState::Stopped,
                 rest => rest,
             },

@@ -145,8 +145,7 @@ impl FakeNode {
         std::fs::write(state_dir.join("state"), "active\n").expect("written");
     }
 
-    /// Puts a cluster with an unreadable control file into the data directory, and returns the path
-    /// of its PG_VERSION.
+    /// Creates a cluster with an unreadable control file. Returns the path of its PG_VERSION.
     pub fn has_data(&self) -> PathBuf {
         self.install("pg_controldata", "exit 1");
         let version = self.dir.path().join("data/PG_VERSION");
@@ -229,8 +228,7 @@ impl FakeNode {
             data_dir;
     }
 
-    /// Installs fake binaries that report a version, a control file and rejected settings, and
-    /// start nothing.
+    /// Installs fake binaries that only report a version, a control file and rejected settings.
     pub fn install_programs(&self) {
         self.install("postgres", POSTGRES);
         self.install("pg_controldata", &control_data("shut down"));

@@ -1,5 +1,4 @@
-//! Handles the side effects of flow transitions on this node: callbacks, responses to operators,
-//! and warnings.
+//! Handles the side effects of flow transitions: callbacks, responses to operators, and warnings.
 use std::time::Instant;
 
 use jiff::Timestamp;
@@ -20,8 +19,7 @@ use surus_pure::node::requests;
 use surus_pure::node::status::{self, why_blocked};
 use surus_pure::postgres::state::PgState;
 
-/// Handles the side effects of a transition of `flow`. The transition has already been written to
-/// the journal.
+/// Handles the side effects of a transition of `flow`, which is already in the journal.
 pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &str) {
     if flow == Node::ID {
         return on_node_transition(context, from, to, cause);
@@ -44,8 +42,7 @@ pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, ca
     if creation == Some(cluster_init::State::Initialised) {
         callbacks::created(context);
     }
-    // These states clean up the failed attempt. Log its cause now, because the cleanup replaces it
-    // as the latest cause.
+    // These states clean up the failed attempt. Log its cause now, before the cleanup replaces it.
     if let Some(cluster_init::State::Quarantining | cluster_init::State::Stopping) = creation {
         let why = cause.split_once(": ").map_or(cause, |(_, why)| why);
         context.warn_once(&format!("could not bootstrap the cluster: {why}"));
@@ -86,8 +83,7 @@ fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) 
         callbacks::became_standby_leader(context);
     }
     if to == State::ReleasingLease {
-        // Coming from any other state, the cause is uninformative and any earlier failure is
-        // obsolete.
+        // From any other state, the cause is uninformative and any earlier failure is obsolete.
         let failing = [State::Promoting, State::Withdrawing, State::Recovering].map(Some);
         let why = if failing.contains(&from) { cause } else { "" };
         context.seen.borrow_mut().shown.failure = why.to_owned();

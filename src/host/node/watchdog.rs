@@ -46,8 +46,7 @@ pub fn maintain_watchdog(context: &NodeContext, again: bool) {
         (lacks, step(shared.deadline) == Step::Close, shared.watchdog_problem.is_some())
     };
     if lacks && is_suspended {
-        // If the pause started while no daemon was running, the previous run's watchdog has not
-        // been closed.
+        // If the pause began while no daemon ran, the previous run's watchdog is still open.
         return disarm_stale(&context.config().watchdog);
     }
     if lacks
@@ -114,8 +113,7 @@ mod tests {
         assert!(!opens(None) && opens(Some(3)));
     }
 
-    /// Otherwise the watchdog that was just closed would be reopened and count down during the
-    /// pause.
+    /// Otherwise the just closed watchdog would be reopened and count down during the pause.
     #[actix::test]
     async fn watchdog_closed_by_pause_stays_closed() {
         let node = FakeNode::with_watchdog();
@@ -162,8 +160,7 @@ mod tests {
         assert_eq!(written, "Ctimeout=25\nVCtimeout=25\n");
     }
 
-    /// The device of the previous daemon run keeps counting down, and resets the host unless it is
-    /// fed again.
+    /// The previous daemon run's device keeps counting down, and resets the host unless it is fed.
     #[actix::test]
     async fn leader_without_watchdog_opens_it() {
         let node = FakeNode::with_watchdog();

@@ -1,5 +1,4 @@
-//! Bootstraps a cluster: runs initdb or a custom restore method, performs recovery, and creates the
-//! initial roles.
+//! Bootstraps a cluster: runs initdb or a custom restore, recovers, and creates the initial roles.
 pub mod retry;
 
 use std::rc::Rc;
@@ -41,9 +40,8 @@ fn ran(program: &str, output: Output) -> Report {
 }
 
 /// Runs initdb or the custom method. Precondition: the data directory is empty or holds an
-/// unfinished bootstrap. An unfinished bootstrap is removed first, and a completed restore by
-/// another method is moved aside. A completed restore by the same method is kept, and the method is
-/// not run again.
+/// unfinished bootstrap, which is removed first. A completed restore by another method is moved
+/// aside. A completed restore by the same method is kept, and the method is not run again.
 ///
 /// # Errors
 /// Returns an error if the directory holds foreign data, the port is in use (initdb only), or the
@@ -94,8 +92,7 @@ async fn initdb(context: &Rc<NodeContext>, server: &Server) -> Result<Report, Pr
     Ok(ran(INITDB, output))
 }
 
-/// Returns an error if the port is in use. Otherwise the start would fail only after initdb has
-/// finished.
+/// Returns an error if the port is in use. Otherwise the start would fail only after initdb.
 fn port_is_free(own: &Postgresql) -> Result<(), Problem> {
     let host = own.listen_addresses.split(',').next().map(str::trim).unwrap_or_default();
     let host = if matches!(host, "" | "*") { "0.0.0.0" } else { host };
@@ -109,8 +106,7 @@ fn port_is_free(own: &Postgresql) -> Result<(), Problem> {
     }
 }
 
-/// Appends `bootstrap.pg_hba` once to the existing rules, unless `postgresql.pg_hba` replaces all
-/// of them.
+/// Appends `bootstrap.pg_hba` once to the existing rules, unless `postgresql.pg_hba` replaces them.
 async fn append_hba(context: &Rc<NodeContext>, lines: &[String]) -> Result<(), Problem> {
     let given = context.settings().in_role(Role::Primary);
     let replaced = given.pg_hba.is_some() || given.parameter("hba_file").is_some();
@@ -119,8 +115,7 @@ async fn append_hba(context: &Rc<NodeContext>, lines: &[String]) -> Result<(), P
     }
     let server = context.server()?;
     let path = server.config_dir().join("pg_hba.conf");
-    // initdb writes its pg_hba.conf to the data directory even if the configuration is stored
-    // elsewhere.
+    // initdb writes pg_hba.conf to the data directory even if the configuration is elsewhere.
     let present = match server.files().read(&path)? {
         Some(text) => text,
         None => server.files().read(&server.data_dir.join("pg_hba.conf"))?.unwrap_or_default(),
@@ -221,8 +216,7 @@ pub async fn start_restored(
         server.mark_bootstrap(&bootstrap_marker.at(Phase::Recovering)).await?;
         files.signal = Signal::Keep;
         server.rotate_server_log().await?;
-        // Check again, because the restored server becomes a primary and the guard may have exited
-        // since the first check.
+        // Check again, because the restored server becomes a primary and the guard may have exited.
         guard::must_be_armed(context, epoch)?;
         server.start(&files, LOCK_FILE_TIMEOUT, Ready::LeaseStatus).await?;
     }
@@ -265,8 +259,7 @@ pub async fn create_roles(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     Ok(Report::Done)
 }
 
-/// Removes the marker file of an unfinished bootstrap. Precondition: all other bootstrap steps are
-/// complete.
+/// Removes the marker file of an unfinished bootstrap. Precondition: all other steps are complete.
 pub async fn seal_cluster(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?;
     server.seal().await?;

@@ -75,8 +75,7 @@ pub async fn clear(
     let may_remove = || ensure_replaceable(context, &server, &permission);
     await_leader(context, &permission, may_remove).await?;
     pending_wal::archive_pending_before_removal(context, &server, may_remove).await?;
-    // Check again, because archiving may have taken minutes and the leader may have failed in the
-    // meantime.
+    // Check again, because archiving may take minutes and the leader may have failed meanwhile.
     may_remove()?;
     tracing::warn!(because = ?permission, "emptying the data directory");
     context.seen.borrow_mut().local_copy.is_flushed = false;
@@ -93,9 +92,8 @@ async fn ensure_disk_mounted(server: &Server) -> Result<(), Problem> {
     blocking(move || server.refuse_missing_disk()).await?
 }
 
-/// Refuses to remove a member's data while no other member leads, because the cluster may need
-/// exactly this data (P4). A removal that has already started continues, because the remainder is
-/// no longer usable.
+/// Refuses to remove a member's data while no other member leads, because the cluster may need this
+/// data (P4). A started removal continues, because the remainder is no longer usable.
 fn ensure_replaceable(
     context: &NodeContext,
     server: &Server,
@@ -200,8 +198,7 @@ mod tests {
     use surus_pure::cluster::facts::Facts;
     use surus_pure::cluster::facts::sql::SqlFacts;
 
-    /// Makes n2 the leader with lease epoch 3, and sets whether its PostgreSQL reports being in
-    /// recovery.
+    /// Makes n2 the leader with lease epoch 3, and sets whether it reports being in recovery.
     fn make_n2_leader(node: &FakeNode, in_recovery: bool) {
         node.lease(2);
         node.update_view(|view| view.cluster.epoch = 3);
@@ -275,8 +272,7 @@ mod tests {
         assert!(!version.exists());
     }
 
-    /// Otherwise a rewind that fails hours later would remove the data based on the old setting
-    /// (P4).
+    /// Otherwise a rewind that fails hours later would remove the data under the old setting (P4).
     #[actix::test]
     async fn revoked_removal_setting_removes_nothing() {
         let node = FakeNode::new("");
@@ -342,8 +338,7 @@ mod tests {
         assert!(!version.exists() && !kept("data.failed.4").exists());
     }
 
-    /// Data that an operator restored while no daemon was running must not be removed as stale
-    /// files (P4).
+    /// Data that an operator restored while no daemon ran must not be removed as stale files (P4).
     #[actix::test]
     async fn data_replacing_unfinished_build_is_moved_aside() {
         let node = FakeNode::new("");

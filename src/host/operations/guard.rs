@@ -20,22 +20,19 @@ use surus_pure::operation::{Report, StopMode};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Interval between attempts to replace a guard.
 const REPLACE_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time in ms for which a leader accepts writes while no guard can be started.
 const UNGUARDED_MS_MAX: Millis = 10_000;
 
-/// Finds the guard that an earlier daemon run left and, if it is armed, binds it to the lease
-/// deadline. Other guards of this data directory are terminated if they have nothing left to guard.
-/// Postcondition: every armed guard is known, unless the search failed; the next inspection then
-/// repeats it.
+/// Finds the guard of an earlier daemon run and, if it is armed, binds it to the lease deadline.
+/// Other guards of this data directory are terminated if they have nothing to guard. Postcondition:
+/// every armed guard is known, unless the search failed; the next inspection then repeats it.
 pub async fn find_guard(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     let is_recorded = match Guard::is_recorded(guard_state_dir(&server)) {
         Ok(is_recorded) => is_recorded,
         Err(problem) => {
-            // A guard may be armed, so consensus must not assume that it knows the guard's
-            // deadline.
+            // A guard may be armed, so consensus must not assume that it knows the deadline.
             tracing::warn!(%problem, "could not search for the guard of a previous daemon run");
             return;
         }
@@ -51,8 +48,7 @@ pub async fn find_guard(context: &Rc<NodeContext>) {
     terminate_stray_guards(context).await;
 }
 
-/// Binds the guard to the lease deadline. It gets the current deadline immediately and later
-/// deadlines from consensus.
+/// Binds the guard to the current lease deadline and to later deadlines from consensus.
 fn follow_deadline(context: &NodeContext, guard: &Guard) {
     let mut shared = lock(&context.guarding.deadline);
     shared.guard = Some(guard.handle());
@@ -74,8 +70,7 @@ async fn terminate_stray_guards(context: &Rc<NodeContext>) {
     }
 }
 
-/// Returns the directory of the guard's state files. It belongs to the daemon, not to PostgreSQL's
-/// OS user.
+/// Returns the guard's state directory. It belongs to the daemon, not to PostgreSQL's OS user.
 fn guard_state_dir(server: &Server) -> &Path {
     server.held.state_dir().unwrap_or(&server.state_dir)
 }
@@ -97,8 +92,7 @@ async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
     let (guard, _start_lock) = blocking(ensure).await?;
     let guard = guard.context("could not start the guard")?;
     let guard = Rc::new(guard);
-    // The guard was found armed, or inherited the grant of a hung guard. Lease renewals apply to it
-    // from now on.
+    // The guard was found armed, or inherited a hung guard's grant. Renewals now apply to it.
     if guard.armed().is_some() {
         follow_deadline(context, &guard);
     }
@@ -107,9 +101,8 @@ async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
     Ok(guard)
 }
 
-/// Arms the guard for `epoch`, starting it if none is running. Waits without a timeout until the
-/// lease has a deadline in the future. If a postmaster is running, the guard also takes a process
-/// handle on it.
+/// Arms the guard for `epoch`, starting it if needed. Waits without a timeout until the lease has a
+/// future deadline. If a postmaster is running, the guard also takes a process handle on it.
 ///
 /// # Errors
 /// Returns an error if the guard does not start or respond, or if a watchdog is required and
@@ -137,8 +130,7 @@ async fn arm(context: &Rc<NodeContext>, epoch: u64) -> Result<(), Problem> {
     }
     let not_armed = |error| format!("could not arm the guard: {error}");
     {
-        // Hold one lock throughout, so that a deadline that consensus sets concurrently is never
-        // overwritten by an older one.
+        // Hold one lock throughout, so that an older deadline never overwrites one from consensus.
         let mut shared = lock(&context.guarding.deadline);
         // A lease that was released in the meantime may now belong to another node.
         let ended = || problem!("lease {epoch} ended before its guard was armed");
@@ -171,8 +163,7 @@ async fn prepare_data_dir(server: &Server) -> Result<(), Problem> {
 pub async fn watch_guard(context: Rc<NodeContext>) {
     loop {
         let guard = context.guarding.process.borrow().clone();
-        // A guard that could not be armed is running but protects nothing, so retry that case soon
-        // as well.
+        // A guard that could not be armed runs but protects nothing, so retry that case soon too.
         let guard = guard.filter(|_| context.guarding.missing_since.get().is_none());
         match guard
             .as_ref()
@@ -181,8 +172,7 @@ pub async fn watch_guard(context: Rc<NodeContext>) {
             Some(Ok(hold)) => {
                 tokio::select! { () = hold.exited() => {}, () = context.guarding.changed.notified() => continue }
             }
-            // There is no guard yet, or no file descriptor is available. Housekeeping also checks
-            // the guard.
+            // No guard exists yet, or no descriptor is free. Housekeeping also checks the guard.
             None | Some(Err(_)) => {
                 tokio::select! {
                     () = tokio::time::sleep(REPLACE_RETRY_INTERVAL) => {}
@@ -203,8 +193,7 @@ pub async fn replace_dead_guard(context: &Rc<NodeContext>) {
     // This also covers a replacement guard that was started but could not be armed.
     let lacks = armed(context).is_none();
     let armed = lock(&context.guarding.deadline).guard.is_some();
-    // A guard that responded too late during arming was marked as missing, but has read its page
-    // since.
+    // A guard that responded too late to arming was marked missing, but has since read its page.
     if armed && !lacks {
         context.guarding.missing_since.set(None);
     }
@@ -231,9 +220,8 @@ pub async fn replace_dead_guard(context: &Rc<NodeContext>) {
     context.publish();
 }
 
-/// Stops a writable PostgreSQL that has had no guard for too long, because nothing would fence it
-/// at lease expiry if this daemon hangs. Its flow then releases the lease, unless it obtains a
-/// guard.
+/// Stops a writable PostgreSQL that has had no guard for too long, as nothing would fence it at
+/// lease expiry if this daemon hangs. Its flow then releases the lease, unless it obtains a guard.
 async fn stop_unguarded(context: &NodeContext) {
     let writes = {
         let seen = context.seen.borrow();
@@ -266,16 +254,14 @@ pub async fn retry_guard_record(context: &Rc<NodeContext>) {
     }
 }
 
-/// Returns true if PostgreSQL is running as a primary and no flow that arms or disarms the guard
-/// itself is active.
+/// Returns true if PostgreSQL runs as a primary and no active flow arms or disarms the guard.
 fn is_unguarded(context: &NodeContext) -> bool {
     let seen = context.seen.borrow();
     let writes = seen.server.sql.as_ref().is_some_and(|sql| !sql.in_recovery);
     seen.server.postmaster_alive && writes && seen.phase() == Phase::Leading
 }
 
-/// Checks that the guard is running and armed for `epoch`. Call this before any step toward
-/// accepting writes.
+/// Checks that the guard is running and armed for `epoch`. Required before any step toward writes.
 ///
 /// # Errors
 /// Returns an error if the guard is not armed for `epoch` or its deadline has passed.

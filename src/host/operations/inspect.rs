@@ -1,5 +1,4 @@
-//! Inspects this node: the data directory, a running postmaster, and processes that an earlier
-//! daemon run left.
+//! Inspects the data directory, a running postmaster, and processes left by an earlier daemon run.
 //!
 //! Postcondition: the data is unchanged. An error means that something could not be read. It proves
 //! neither that PostgreSQL is running nor that it is stopped.
@@ -14,8 +13,7 @@ use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::operation::{Inspection, Report};
 use surus_pure::problem::Problem;
 
-/// Inspects the node. `numbered` is true only for a copy ID that is recorded in this state
-/// directory.
+/// Inspects the node. `numbered` is true only for a copy ID recorded in this state directory.
 ///
 /// # Errors
 /// Returns an error if something could not be read.
@@ -27,8 +25,7 @@ pub async fn inspect(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     Ok(Report::Inspected(inspection))
 }
 
-/// Inspects the node while no build is running. Data on which a server has run is then marked as
-/// finished.
+/// Inspects the node while no build runs. Data on which a server has run is marked as finished.
 ///
 /// # Errors
 /// Returns an error if something could not be read.
@@ -178,8 +175,7 @@ mod tests {
         assert_eq!(server.unfinished(), Ok(None));
     }
 
-    /// Until the guard is known its deadline is not extended, and it would fence a healthy
-    /// PostgreSQL.
+    /// An unknown guard's deadline is not extended, so it would fence a healthy PostgreSQL.
     #[actix::test]
     async fn guard_is_found_before_any_fallible_step() {
         let node = FakeNode::new("");

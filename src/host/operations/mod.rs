@@ -30,8 +30,7 @@ use crate::operations::bootstrap::retry::{Needs, with_retry};
 use surus_pure::operation::{Operation as Op, Report, StartAs};
 use surus_pure::problem::Problem;
 
-/// Runs one operation. Dropping the future kills the processes that it started, except PostgreSQL
-/// and the guard.
+/// Runs one operation. Dropping the future kills its processes, except PostgreSQL and the guard.
 ///
 /// # Errors
 /// Returns a message for operators that describes the failure and, if there is one, the remedy.

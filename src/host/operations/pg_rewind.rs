@@ -97,13 +97,11 @@ async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
                 );
                 Err(failure)
             }
-            // Whatever prevents this host from inspecting the data may also have prevented the
-            // rewind.
+            // Whatever prevents the inspection of the data may also have prevented the rewind.
             Err(problem) => Ok(postponed(&problem)),
         };
     }
-    // If the copy ID cannot be written now, the next start assigns one. The data is already
-    // rewound.
+    // If writing the copy ID fails, the next start assigns one. The data is already rewound.
     match server.assign_copy_id().await {
         Ok(id) => context.seen.borrow_mut().local_copy.id = id,
         Err(problem) => return Ok(postponed(&problem)),
@@ -116,9 +114,8 @@ fn postponed(problem: &Problem) -> Report {
     Report::Diverged { yes: true, because: format!("the rewind is postponed: {problem}") }
 }
 
-/// Archives pending WAL, writes a standby's configuration files and prepares the source. Returns a
-/// description of the collision if the source's history and the local history differ for the same
-/// timeline ID.
+/// Archives pending WAL, writes a standby's configuration files and prepares the source. Describes
+/// the collision if the source's history and the local one differ for the same timeline ID.
 ///
 /// # Errors
 /// Returns an error if pg_rewind cannot be attempted now.

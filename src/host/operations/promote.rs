@@ -29,15 +29,12 @@ use surus_pure::postgres::state::Role;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
-/// Timeout for a promotion, shorter than the flow's timeout. A stalled promotion is abandoned much
-/// earlier.
+/// Timeout for a promotion, shorter than the flow's. A stalled promotion is abandoned much earlier.
 const PROMOTE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Interval between checks of replay progress.
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum interval between checks whether this node's lease is known.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Timeout for `pre_promote`, after which another member is tried. Scripts that fence the old
-/// leader can be slow.
+/// Timeout for `pre_promote`, after which another member is tried. Fencing scripts can be slow.
 const PRE_PROMOTE_MAX: Duration = Duration::from_secs(30);
 /// Time after which a promotion that waits for the archive logs a warning.
 const WARN_AFTER: Duration = Duration::from_secs(10);
@@ -120,8 +117,7 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     callbacks::started(context, Role::Primary);
     let context = context.clone();
     actix::spawn(async move {
-        // Other members rewind against this node, so the control file must contain the new timeline
-        // soon.
+        // Other members rewind against this node, so the control file needs the new timeline soon.
         if let Err(problem) = server.checkpoint().await {
             tracing::warn!(%problem, "the checkpoint after the promotion failed");
         }
@@ -332,8 +328,7 @@ async fn end_recovery(
     context: &Rc<NodeContext>,
     (server, session): (&Server, Option<Arc<Session>>),
 ) -> Result<(u32, Lsn), Problem> {
-    // Check again, because the guard may have exited during the queries and writes since the first
-    // check.
+    // Check again, because the guard may have exited during the preceding queries and writes.
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     tokio::select! {
         promoted = server.promote_with(session, PROMOTE_MAX) => promoted,

@@ -134,8 +134,7 @@ mod tests {
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::cluster::state::HistoryRow;
 
-    /// The leader hands over once another member also has its last record. `lsn` is the start of
-    /// that record.
+    /// The leader hands over once another member also has its last record, which starts at `lsn`.
     #[actix::test]
     async fn record_is_received_only_past_its_start_lsn() {
         let node = FakeNode::new("");

@@ -22,7 +22,6 @@ const PROGRESS_QUERY: &str = "SELECT pg_catalog.pg_is_in_recovery(), \
     pg_catalog.pg_last_wal_replay_lsn(), pg_catalog.pg_last_xact_replay_timestamp()::text, \
     CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_is_wal_replay_paused() END";
 
-/// Result of one poll of a recovering server.
 enum RecoveryPoll {
     Ended,
     Running(RecoveryProgress),

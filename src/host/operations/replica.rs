@@ -1,5 +1,4 @@
-//! Builds a replica: the preliminary checks, the copy with its progress, and the wait for
-//! streaming.
+//! Builds a replica: preliminary checks, the copy with its progress, and the wait for streaming.
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
@@ -114,25 +113,22 @@ fn custom(context: &NodeContext, name: &str) -> Result<Option<ReplicaMethod>, Pr
     })
 }
 
-/// Returns the connection that a replica method uses for the source. It contains only the
-/// replication user's password.
+/// Returns a replica method's connection to the source, with only the replication user's password.
 async fn login(context: &Rc<NodeContext>, source: &Source) -> Result<Remote, Problem> {
     let address = HostPort { host: source.host.clone(), port: source.port };
     let passfile = pgpass(&context.postgresql()?.replication, &address);
     Ok(Remote { passfile, ..replication_remote(context, source).await? })
 }
 
-/// Like [`login`], but also includes the locations of the source's tablespaces, which the copy
-/// populates.
+/// Like [`login`], but adds the locations of the source's tablespaces, which the copy populates.
 async fn remote(context: &Rc<NodeContext>, source: Option<&Source>) -> Result<Remote, Problem> {
     let Some(source) = source else { return Ok(Remote::default()) };
     let tablespaces = tablespaces(&context.postgresql()?, source).await;
     Ok(Remote { tablespaces, ..login(context, source).await? })
 }
 
-/// Returns the locations of the source's tablespaces, or none if it does not report them. A remote
-/// cluster may have several hosts. It also has this cluster's superuser, because a replica of it
-/// has the same roles.
+/// Returns the source's tablespace locations, or none if it does not report them. A remote cluster
+/// may have several hosts. It also has this cluster's superuser, as its replicas share its roles.
 async fn tablespaces(own: &Postgresql, source: &Source) -> Vec<PathBuf> {
     for host in source.host.split(',') {
         let at = Source { host: host.trim().to_owned(), ..source.clone() };
@@ -144,10 +140,9 @@ async fn tablespaces(own: &Postgresql, source: &Source) -> Vec<PathBuf> {
     Vec::new()
 }
 
-/// Runs one replica method. Processes and stale files of an earlier attempt are removed first; with
-/// `keep_data`, pending WAL is archived instead of removing files. In both cases, data that must be
-/// preserved is moved aside. Postcondition: the data directory is marked as unfinished until a
-/// server runs on it.
+/// Runs one replica method. An earlier attempt's processes and stale files are removed first; with
+/// `keep_data`, pending WAL is archived instead of removing files. Data that must be kept is always
+/// moved aside. Postcondition: the data directory is marked unfinished until a server runs on it.
 ///
 /// # Errors
 /// Returns an error if the data directory holds foreign data, the method fails, or pg_basebackup
@@ -215,9 +210,8 @@ async fn retain_restore_command(
     server.save_restore_command(left.filter(|_| method.keep_existing_recovery_conf)).await
 }
 
-/// Verifies the copied data and assigns it a new copy ID. If the cluster does not exist yet, the
-/// data of an already running server is adopted instead and keeps any copy ID that this node
-/// assigned to it.
+/// Verifies the copied data and assigns it a new copy ID. If the cluster does not exist yet, a
+/// running server's data is adopted instead and keeps any copy ID that this node assigned.
 ///
 /// # Errors
 /// Returns an error if there is no cluster, or it has a different version or system identifier.
@@ -246,8 +240,7 @@ pub async fn verify_copy(
 }
 
 /// Waits until the new replica streams, restores from an archive or has left recovery. A `nostream`
-/// node is done once PostgreSQL responds. There is no timeout; the flow's delay cancels the
-/// operation.
+/// node is done once PostgreSQL responds. There is no timeout except the flow's delay.
 ///
 /// # Errors
 /// Returns an error if PostgreSQL exits.

@@ -89,8 +89,7 @@ pub async fn check_divergence(
     Ok(Report::Diverged { yes: divergence.yes, because: divergence.because })
 }
 
-/// Publishes why this standby is not following, because nothing is rewound automatically during a
-/// pause.
+/// Publishes why this standby is not following, because a pause suspends automatic rewinds.
 fn publish_blocked_upstream(context: &NodeContext, source: &Source, found: &Divergence) {
     let waits = found.yes && !source.is_remote() && context.view().cluster.is_paused();
     let upstream = waits.then_some((&*source.member, &*found.because));
@@ -123,8 +122,7 @@ pub(super) async fn timeline_collision(
     Ok(second_primary_conflict.filter(|_| is_other))
 }
 
-/// Describes how the local timeline differs from the timeline with the same ID that the source
-/// wrote as a second primary.
+/// Describes how the local timeline differs from the source's second-primary timeline of that ID.
 async fn other_timeline(
     context: &NodeContext,
     server: &Server,
@@ -140,8 +138,7 @@ async fn other_timeline(
     Ok(view.cluster.timeline_collision(&source.member, beside_on, (timeline, &history)))
 }
 
-/// Returns true if the source accepts writes on this timeline. Otherwise it received that timeline
-/// from this node.
+/// Returns true if the source writes on this timeline. Otherwise it received it from this node.
 async fn writes_on(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -227,9 +224,8 @@ async fn try_report_loss(
     Ok(())
 }
 
-/// Returns true if this standby streams `timeline`. Only then is its timeline certain, because its
-/// control file is as old as its last restartpoint. Diverged data cannot stream, so it incurs the
-/// full wait.
+/// Returns true if this standby streams `timeline`. Only then is its timeline certain, as its
+/// control file dates from its last restartpoint. Diverged data cannot stream and waits in full.
 async fn streams_on(context: &Rc<NodeContext>, timeline: u32) -> bool {
     for _ in 0..STREAM_POLLS {
         if !context.seen.borrow().server.postmaster_alive {

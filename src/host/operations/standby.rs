@@ -10,8 +10,7 @@ use crate::operations::start_stop;
 use surus_pure::operation::{Report, Source, StartAs};
 use surus_pure::problem::Problem;
 
-/// Points the standby at another upstream with a reload. A stopped standby is started with that
-/// upstream.
+/// Points the standby at another upstream with a reload, or starts it there if it is stopped.
 ///
 /// # Errors
 /// Returns an error if PostgreSQL is running as a primary, the data belongs to a different cluster,
@@ -76,8 +75,7 @@ mod tests {
         assert!(refused.says("is running as a primary"), "{refused}");
     }
 
-    /// Otherwise a callback that manages the standby leader's address would keep it while the next
-    /// standby leader also has it.
+    /// Otherwise a callback would keep the standby leader's address while the next one also has it.
     #[actix::test]
     async fn standby_leader_following_member_changes_role() {
         let node = FakeNode::new("");
@@ -90,8 +88,7 @@ mod tests {
         assert_eq!(node.context.seen.borrow().called.role, Some(Role::Replica));
     }
 
-    /// WAL received up to that point may have been acknowledged, and the next leader is chosen by
-    /// this LSN (P2).
+    /// WAL received until then may be acknowledged, and this LSN decides the next leader (P2).
     #[actix::test]
     async fn final_lsn_is_polled_after_streaming_stops() {
         let node = FakeNode::new("");

@@ -33,9 +33,8 @@ const PG_CTL_POLL_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Timeout for a child process to notice, at its first wait, that its postmaster has exited.
 const CHILD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Starts PostgreSQL with the configuration files for its role. A server that is already running is
-/// left as it is and awaited. A postmaster that outlives a cancelled start is found by the next
-/// start.
+/// Starts PostgreSQL with the configuration files for its role. An already running server is left
+/// as it is and awaited. A postmaster that outlives a cancelled start is found by the next start.
 ///
 /// # Errors
 /// Returns an error if the guard is not armed for a primary, the data directory holds no cluster or
@@ -47,8 +46,7 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
     let server = context.server()?;
     let _doing = context.override_state(PgState::Starting);
     if let Some(held) = server.postmaster_handle().await? {
-        // A child that a postmaster forked just before exiting looks like a postmaster until it
-        // exits too.
+        // A child forked just before its postmaster exited looks like a postmaster until it exits.
         let named = server.pid_file().ok().flatten().filter(|file| file.pid == held.pid);
         if named.is_some() || !held.exited_within(CHILD_EXIT_TIMEOUT).await {
             let server = context.listening_at(named.and_then(|file| file.port))?;
@@ -96,21 +94,18 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
         server.write_passfile(&source::passfile(&config, source)).await?;
     }
     if standby.is_some() {
-        // If this node becomes leader again later, it must not wait for its former synchronous
-        // standbys.
+        // If this node leads again, it must not wait for its former synchronous standbys.
         context.sync_names.take();
         logical::install(context, &server, &files).await;
     }
     wait_for_pg_ctl_stop(context, &server).await?;
     if let StartAs::Primary { epoch } = &start_as {
-        // Check again, because the guard may have exited during the reads and writes since the
-        // first check.
+        // Check again, because the guard may have exited during the preceding reads and writes.
         guard::must_be_armed(context, *epoch)?;
     }
     let begun = restore_command::start(context, &server, &files, (standby, ready));
     if until_ready(context, begun, server.wait_for_missing_segment()).await? {
-        // A change that arrived in the meantime found no server to reload, so housekeeping must
-        // apply it now.
+        // A change that arrived meanwhile found no server to reload, so housekeeping must apply it.
         context.seen.borrow_mut().versions.applied = version;
     }
     started(context, &server, &start_as).await
@@ -265,9 +260,8 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     Ok(Report::At { timeline: stopped.timeline, lsn: stopped.checkpoint })
 }
 
-/// Returns the role of the server that was just stopped. As in Patroni, a server in recovery has
-/// the role that was last passed to the callbacks, because a standby leader may have lost its lease
-/// in the meantime.
+/// Returns the role of the just stopped server. As in Patroni, a server in recovery has the role
+/// last passed to the callbacks, because a standby leader may have lost its lease meanwhile.
 fn role_before_stop(context: &NodeContext) -> Role {
     let seen = context.seen.borrow();
     match (seen.shown.role, seen.called.role) {
@@ -277,8 +271,7 @@ fn role_before_stop(context: &NodeContext) -> Role {
     }
 }
 
-/// Writes a checkpoint, and repeats it while that shortens the shutdown. Reports the location of
-/// the last checkpoint.
+/// Writes checkpoints while that shortens the shutdown. Reports the location of the last one.
 ///
 /// # Errors
 /// Returns an error if PostgreSQL is not running or its control file cannot be read.

@@ -41,8 +41,7 @@ pub async fn set_names(context: &Rc<NodeContext>, value: String) -> Result<Repor
 
 /// Waits until commits no longer wait for this standby.
 pub async fn leave_set(context: &Rc<NodeContext>) -> Result<Report, Problem> {
-    // The leader removes a standby from the synchronous set once it learns of the standby's
-    // restart.
+    // The leader removes a standby from the synchronous set once it learns of its restart.
     monitor::poll(context, 0).await;
     loop {
         let view = context.view();

@@ -13,11 +13,8 @@ const GROUPS_MAX: usize = 65_536;
 /// An OS user, with the attributes needed to run a command as that user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
-    /// Login name.
     pub name: String,
-    /// User ID.
     pub uid: u32,
-    /// Primary group.
     pub gid: u32,
     /// Supplementary groups, `gid` included.
     pub groups: Vec<u32>,

@@ -4,15 +4,13 @@ use std::process::Command;
 use super::account::Account;
 use super::systemd::NOTIFY_SOCKET;
 
-/// Returns true for a variable that may contain Surus's secrets and must not be passed to child
-/// processes.
+/// Returns true for a variable that may contain Surus's secrets and must not reach child processes.
 pub fn is_private_variable(name: &str) -> bool {
     name.starts_with("PATRONI_")
 }
 
 /// Returns true for a variable that only the daemon may see: its secrets and the systemd
-/// notification socket. A child with access to the socket could report the service as ready or
-/// stopping.
+/// notification socket, through which a child could report the service as ready or stopping.
 pub fn is_withheld(name: &str) -> bool {
     is_private_variable(name) || name == NOTIFY_SOCKET
 }
@@ -22,8 +20,7 @@ pub fn is_withheld(name: &str) -> bool {
 const LIBPQ_OVERRIDES: [&str; 4] =
     ["PGPASSWORD", "PGHOSTADDR", "PGSERVICE", "PGTARGETSESSIONATTRS"];
 
-/// Removes the libpq connection variables of other tools from a command that is given Surus's own
-/// credentials.
+/// Removes other tools' libpq connection variables from a command that gets Surus's credentials.
 pub fn remove_libpq_overrides(command: &mut Command) {
     for name in LIBPQ_OVERRIDES {
         command.env_remove(name);

@@ -31,8 +31,7 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 pub struct Files<'a>(Option<&'a Account>);
 
 impl<'a> Files<'a> {
-    /// Returns the accessor for a server that runs as `account`, which is `None` unless the daemon
-    /// runs as root.
+    /// Returns the accessor for a server that runs as `account` (`None` unless the daemon is root).
     pub fn of(account: Option<&'a Account>) -> Files<'a> {
         Files(account)
     }
@@ -80,15 +79,13 @@ impl<'a> Files<'a> {
         self.0.is_none() || is_root_controlled(path, false)
     }
 
-    /// Returns the text of a file, or `None` if it does not exist. Fails if the path is not a
-    /// regular file.
+    /// Returns the text of a file, or `None` if it is missing. Fails unless it is a regular file.
     pub fn read(self, path: &Path) -> Result<Option<String>, Problem> {
         let bytes = self.read_bytes(path)?;
         Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 
-    /// Returns the contents of a file, or `None` if it does not exist. Fails if the path is not a
-    /// regular file.
+    /// Returns a file's contents, or `None` if it is missing. Fails unless it is a regular file.
     pub fn read_bytes(self, path: &Path) -> Result<Option<Vec<u8>>, Problem> {
         match self.at(path, || read_regular(path)) {
             Ok(bytes) => Ok(Some(bytes)),
@@ -177,8 +174,7 @@ impl<'a> Files<'a> {
         self.write_atomically(path, text.as_bytes(), Readers::Owner, false)
     }
 
-    /// Like [`Files::write`], but only if the text differs. Returns false if the file was already
-    /// up to date.
+    /// Like [`Files::write`], but only if the text differs. Returns false if nothing was written.
     pub fn write_if_changed(self, path: &Path, text: &str) -> Result<bool, Problem> {
         match self.read(path) {
             Ok(Some(present)) if present == text => Ok(false),
@@ -218,8 +214,7 @@ impl<'a> Files<'a> {
         self.write_resolved(path, |path| Ok(path.to_owned()), content, (readers, chown))
     }
 
-    /// Writes the file that `resolve` resolves `path` to, with the privileges that are appropriate
-    /// for `path`.
+    /// Writes the file that `resolve` resolves `path` to, with the privileges that suit `path`.
     fn write_resolved(
         self,
         path: &Path,
@@ -302,8 +297,7 @@ impl<'a> Files<'a> {
         Ok(found)
     }
 
-    /// Returns true if there is no control file and no entry other than dot files and `lost+found`
-    /// (rule E-1).
+    /// Returns true if there is no control file and nothing but dot files and `lost+found` (E-1).
     pub fn is_empty(self, data_dir: &Path) -> Result<bool, Problem> {
         if self.exists(&data_dir.join("global/pg_control"))? {
             return Ok(false);
@@ -312,8 +306,7 @@ impl<'a> Files<'a> {
     }
 }
 
-/// Returns true for dot files and `lost+found`, which may exist in a directory that is treated as
-/// empty.
+/// Returns true for dot files and `lost+found`, which may exist in a directory treated as empty.
 pub fn is_not_data(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name.starts_with('.') || name == "lost+found"

@@ -1,5 +1,4 @@
-//! Checks whether the kernel allows the PostgreSQL OS user to use io_uring, which `io_method` can
-//! select since PostgreSQL 18.
+//! Checks whether the PostgreSQL OS user may use io_uring, an `io_method` since PostgreSQL 18.
 //!
 //! Containers and some distributions disable io_uring, and PostgreSQL then exits at startup.
 //! Source: cloudnative-pg/cloudnative-pg#10446.
@@ -14,8 +13,7 @@ use tokio::process::Command;
 use super::account::Account;
 use crate::os::environment::clean_environment;
 
-/// Returns true if PostgreSQL could not set up an io_uring. Returns false if this cannot be
-/// determined.
+/// Returns true if PostgreSQL could not set up an io_uring. Returns false if this is unknown.
 pub async fn is_refused(run_as: Option<&Account>) -> bool {
     is_refused_to_child(run_as, set_up_io_uring).await
 }

@@ -46,8 +46,7 @@ fn bind(address: &HostPort) -> io::Result<Vec<TcpListener>> {
     Ok(opened)
 }
 
-/// Opens a dual-stack listener regardless of the host's default. With `net.ipv6.bindv6only`, the
-/// default is IPv6 only.
+/// Opens a dual-stack listener, even if `net.ipv6.bindv6only` makes the host's default IPv6 only.
 fn open_dual_stack(port: u16) -> io::Result<TcpListener> {
     let flags = SocketFlags::CLOEXEC;
     let socket = socket_with(AddressFamily::INET6, SocketType::STREAM, flags, None)?;
@@ -81,8 +80,7 @@ fn is_absent(error: &io::Error) -> bool {
     has_no_family || error.kind() == io::ErrorKind::AddrNotAvailable
 }
 
-/// Like [`open`], for a service with a single listener. Prefers an address that other hosts can
-/// reach.
+/// Like [`open`], for a service with one listener. Prefers an address that other hosts can reach.
 pub fn open_one(address: &HostPort) -> io::Result<TcpListener> {
     preferred(open(address)?).ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
 }
@@ -126,8 +124,7 @@ mod tests {
         assert!(is_reachable(&opened[0], "127.0.0.1") && !is_reachable(&opened[0], "::1"));
     }
 
-    /// The daemon must start with `listen: localhost:8008` on a host without IPv6. Source:
-    /// patroni/patroni#3383.
+    /// The daemon must start with `listen: localhost:8008` without IPv6 (patroni/patroni#3383).
     #[test]
     fn unsupported_address_family_is_treated_as_absent() {
         let absent = [libc::EAFNOSUPPORT, libc::EADDRNOTAVAIL, libc::EADDRINUSE]

@@ -8,7 +8,6 @@ use std::path::Path;
 
 use super::fs::{Durability, replace};
 
-/// Maximum size of a trusted file, in bytes.
 const BYTES_MAX: u64 = 64 << 10;
 
 /// Replaces the file atomically, without following a symlink. Only its owner can read the file.

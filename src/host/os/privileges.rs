@@ -27,8 +27,7 @@ pub fn is_root_controlled(path: &Path, below: bool) -> bool {
     while let Some(name) = remaining.pop() {
         if name == ".." {
             at.pop();
-            // The parent is owned by root, as checked on the way down, but it may still be a shared
-            // directory like /tmp.
+            // Root owns the parent, as checked on the way down, but it may be shared like /tmp.
             let parent = fs::symlink_metadata(&at).ok();
             let Some(sticky) = parent.and_then(|meta| self::shared(&meta)) else { return false };
             shared = sticky;
@@ -138,8 +137,7 @@ impl Drop for Impersonation {
         }
         set_groups(&saved.groups).expect("root can restore its groups");
         assert_eq!(file_uid(), 0, "root can restore its file system identity");
-        // Changing the identity clears both settings, and the demo's daemons rely on the parent
-        // death signal to exit.
+        // An identity change clears both settings, and demo daemons need the parent death signal.
         let _ = rustix::process::set_parent_process_death_signal(saved.death_signal);
         saved.dumpable.map(rustix::process::set_dumpable_behavior);
     }
@@ -151,8 +149,7 @@ fn file_uid() -> u32 {
     unsafe { libc::setfsuid(u32::MAX) as u32 }
 }
 
-/// Sets the supplementary groups of this thread only. The C library would change them for all
-/// threads.
+/// Sets the supplementary groups of this thread only. libc would change them for all threads.
 fn set_groups(groups: &[libc::gid_t]) -> io::Result<()> {
     // SAFETY: a system call with a pointer to a live slice of that length.
     match unsafe { libc::syscall(libc::SYS_setgroups, groups.len(), groups.as_ptr()) } {
@@ -285,8 +282,7 @@ mod tests {
         assert_eq!(thread_ids(), saved, "none of the user's groups remain");
     }
 
-    /// The kernel clears this signal on every identity change, and the demo's daemons would then
-    /// outlive the demo.
+    /// The kernel clears this signal on every identity change, so daemons would outlive the demo.
     #[test]
     fn parent_death_signal_is_restored_after_impersonation() {
         let Ok(account) = Account::by_name("nobody") else { return };

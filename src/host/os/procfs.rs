@@ -46,8 +46,7 @@ pub async fn blocking_serialized<T: Send + 'static>(
     Ok(done)
 }
 
-/// Returns the processes that have the entry `wanted` in their environment, regardless of their
-/// process group.
+/// Returns the processes with the entry `wanted` in their environment, in any process group.
 ///
 /// # Errors
 /// Returns an error if a process could not be inspected, because it might be a match.
@@ -144,9 +143,8 @@ pub(crate) fn is_gone(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH))
 }
 
-/// Returns true for a process that has exited but was not reaped, as happens in containers without
-/// an init process. A zombie has no threads left, holds no resources, and exposes nothing but its
-/// state.
+/// Returns true for a process that has exited but was not reaped, as in containers without an init
+/// process. A zombie has no threads left, holds no resources, and exposes only its state.
 fn is_zombie(pid: i32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let fields = stat.rsplit_once(')').map(|(_, after)| after.split_whitespace());
@@ -217,8 +215,7 @@ pub fn identity(pid: i32) -> Result<Option<String>, Problem> {
     Ok(start_ticks(pid)?.map(|ticks| format!("{pid} {ticks} {}", boot.trim())))
 }
 
-/// Returns the start time of a process in clock ticks since boot (field 22 of /proc/PID/stat), or
-/// `None` if it has exited.
+/// Returns the start time in ticks since boot (/proc/PID/stat field 22), or `None` after exit.
 ///
 /// # Errors
 /// Returns an error if the process cannot be inspected.
@@ -262,8 +259,7 @@ fn field_of<T: std::str::FromStr>(pid: i32, stat: &[u8], number: usize) -> Resul
     field.ok_or_else(|| problem!("/proc/{pid}/stat has no field {number}"))
 }
 
-/// Returns the processes that are tagged with `mark` but were started by an earlier run of the
-/// daemon.
+/// Returns the processes that are tagged with `mark` but were started by an earlier daemon run.
 ///
 /// # Errors
 /// See [`processes_with_env`].

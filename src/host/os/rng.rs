@@ -1,8 +1,7 @@
 //! Generates random IDs.
 use super::clock;
 
-/// Returns a random ID. It is never 0 and always below 2^63, so that it fits a signed 64-bit
-/// integer in JSON.
+/// Returns a nonzero random ID below 2^63, so that it fits a signed 64-bit integer in JSON.
 pub fn random_id() -> u64 {
     let mut bytes = [0u8; 8];
     let filled = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());

@@ -40,7 +40,6 @@ impl Notifier {
         self.send(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
     }
 
-    /// Reports that the daemon is stopping.
     pub fn stopping(&self) {
         self.send("STOPPING=1");
     }
@@ -56,8 +55,7 @@ impl Notifier {
         }
     }
 
-    /// Pings the watchdog four times per `limit` whenever the health callback returns true. Never
-    /// returns.
+    /// Pings the watchdog four times per `limit` whenever `is_healthy` returns true. Never returns.
     pub async fn keep_alive(&self, limit: Duration, is_healthy: impl Fn() -> bool) {
         loop {
             if is_healthy() {

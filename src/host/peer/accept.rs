@@ -60,8 +60,7 @@ impl Slot {
         !self.known && !self.state.confirmed.load(Ordering::Relaxed)
     }
 
-    /// Returns true until the handshake is complete. A connection from a member's host may never
-    /// complete it either.
+    /// Returns true until the handshake completes. Even a member's host may never complete it.
     fn is_in_handshake(&self) -> bool {
         self.state.peer_id.load(Ordering::Relaxed) == 0
     }

@@ -16,8 +16,7 @@ const KEY_BYTES: usize = 32;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key([u8; KEY_BYTES]);
 
-/// The keys that a peer may authenticate with: that of `raft.password`, then that of the previous
-/// password.
+/// The keys that a peer may authenticate with: that of `raft.password`, then the previous one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keys(Vec<Key>);
 
@@ -101,8 +100,7 @@ pub struct AuthRequirement {
 }
 
 impl Access {
-    /// Returns the configured policy. `is_inside` is false while the node has yet to join a
-    /// cluster.
+    /// Returns the configured policy. `is_inside` is false until the node joins a cluster.
     ///
     /// # Errors
     /// Returns an error if the key cannot be derived or the token cannot be read.

@@ -30,7 +30,6 @@ pub struct ConnectionContext {
     pub events: mpsc::Sender<PeerEvent>,
     /// The outbound connections, on which challenges and their echoes are sent.
     pub routes: Routes,
-    /// TLS configuration for new connections.
     pub tls: Tls,
 }
 
@@ -154,8 +153,7 @@ impl Peer {
     ) -> Result<(), Problem> {
         #[cfg(test)]
         crate::daemon::panics::tests::inject(bytes, "greeting");
-        // The `Hello` must also fit into the next handshake, and each one is validated, reported
-        // and stored.
+        // Each `Hello` is validated, reported and stored, and must fit into the next handshake.
         if bytes.len() > HANDSHAKE_BYTES_MAX {
             return Err(problem!(
                 "the peer's handshake message is too large ({} bytes)",
@@ -219,8 +217,7 @@ async fn changed(context: &mut ConnectionContext) -> Result<(), Problem> {
     changed.map_err(|_| "this node is shutting down".into())
 }
 
-/// Converts a frame to an event. Returns `None` for a frame that concerns only the connection
-/// itself.
+/// Converts a frame to an event. Returns `None` for a frame that concerns only the connection.
 fn handle_frame(
     wire: Wire,
     peer: &mut Peer,

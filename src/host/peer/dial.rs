@@ -1,5 +1,4 @@
-//! Outbound peer connections. One task per address connects, performs the handshake, sends frames
-//! and reconnects.
+//! Outbound peer connections. One task per address connects, handshakes, sends and reconnects.
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,7 +32,6 @@ const STABLE_AFTER: Duration = Duration::from_secs(1);
 const SUBJECT: &str = "an outbound peer connection";
 const PANICKED: &str = "the connection was closed after an internal error";
 
-/// Parameters of the task for one address.
 pub struct Dial {
     /// The address to connect to. A host name may resolve to several IP addresses.
     pub addr: HostPort,
@@ -47,8 +45,7 @@ pub struct Dial {
     pub around: ConnectionContext,
 }
 
-/// Keeps connecting until `stop` is dropped. A connection that is open at that time is closed with
-/// a `Down` event.
+/// Keeps connecting until `stop` is dropped, which closes any open connection with a `Down` event.
 pub async fn dial_loop(dial: Dial, mut stop: oneshot::Receiver<()>) {
     let mut back_off = BACK_OFF_MIN;
     let mut last_failure = LastLogged::default();
@@ -85,8 +82,7 @@ fn next_back_off(back_off: Duration) -> Duration {
     (back_off * 2).min(BACK_OFF_MAX)
 }
 
-/// Connects and performs the handshake. The host name is resolved each time, because its addresses
-/// may change.
+/// Connects and performs the handshake. Resolves the host each time, as its addresses may change.
 async fn connect(dial: &Dial, access: &Access) -> Result<Established, Failure> {
     let HostPort { host, port } = &dial.addr;
     let addresses = timeout(CONNECT_TIMEOUT * 3, tokio::net::lookup_host((host.as_str(), *port)))
@@ -112,8 +108,7 @@ async fn connect(dial: &Dial, access: &Access) -> Result<Established, Failure> {
     Err(Failure::Unreachable(last_error.into()))
 }
 
-/// Starts TLS on a connection. If the peer's version predates TLS, opens a plain connection
-/// instead.
+/// Starts TLS on a connection, or opens a plain connection if the peer's version predates TLS.
 async fn open(dial: &Dial, address: SocketAddr, stream: TcpStream) -> io::Result<Opened> {
     match dial.around.tls.connect(stream).await {
         Err(error) if tls::peer_lacks_tls(&error) => {
@@ -234,8 +229,7 @@ mod tests {
         assert!(delays.iter().any(|d| *d != delays[0]));
     }
 
-    /// The kernel retransmits SYNs at growing intervals, so a host that is back could take a minute
-    /// to be reached.
+    /// The kernel backs off between SYNs, so reaching a host that is back could take a minute.
     #[tokio::test]
     async fn connect_to_unresponsive_host_times_out() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind succeeds");

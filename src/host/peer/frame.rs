@@ -99,8 +99,7 @@ fn check_kind(bytes: &[u8]) -> Result<(), Problem> {
     if is_remote_message_type(kind) { Ok(()) } else { Err(problem!("has the invalid type {kind}")) }
 }
 
-/// Returns true if a peer may send this message type: it must be known and must not be a local
-/// command.
+/// Returns true if a peer may send this message type: it must be known and not a local command.
 fn is_remote_message_type(kind: u64) -> bool {
     use protobuf::ProtobufEnum;
     let known = i32::try_from(kind).ok().and_then(MessageType::from_i32);

@@ -1,5 +1,4 @@
-//! Fuzz targets for input from unauthenticated peers: the bytes of a new connection, and join
-//! tokens.
+//! Fuzz targets for input from unauthenticated peers: a new connection's bytes, and join tokens.
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, Shutdown};
 use std::os::fd::OwnedFd;

@@ -47,7 +47,6 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A connection whose handshake succeeded.
 pub struct Established {
-    /// The peer's `Hello`.
     pub hello: Hello,
     /// The credentials that the peer has proved, including its keys.
     pub shown: PeerCredentials,
@@ -55,7 +54,6 @@ pub struct Established {
     pub session: Session,
     /// The receiving half, which now accepts full-size frames.
     pub reader: Reader,
-    /// The sending half.
     pub writer: Writer,
     /// This node's `Hello` and keys. The version that was sent is marked as seen.
     pub own: watch::Receiver<Own>,
@@ -95,15 +93,13 @@ impl HelloUpdate {
     }
 }
 
-/// The reason why a handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// One side refused the other. The message names the side and the reason.
     Refused(Problem),
     /// No other node responded: no `Hello` arrived in time, or it came from this node itself.
     NoPeer(Problem),
-    /// Node `by`, which proved the password, does not accept this node as the member that it claims
-    /// to be.
+    /// Node `by`, which proved the password, rejects this node's claim to be a certain member.
     TurnedAway { by: u64, reason: Problem },
     /// The peer, which proved the password or a key, claims to belong to a cluster that has
     /// superseded this node's cluster. `member` is the member whose key it proved or that signed
@@ -217,8 +213,7 @@ async fn exchange_welcomes(
     }
 }
 
-/// Exchanges the password proofs. The dialer proves all its keys, and the acceptor proves the key
-/// that both share.
+/// Exchanges the password proofs. The dialer proves all its keys, and the acceptor the shared one.
 async fn exchange_proofs(
     reader: &mut Reader,
     writer: &mut Writer,
@@ -286,8 +281,7 @@ async fn exchange_certificates(
     }
 }
 
-/// Exchanges the first frames, the dialer's first. Returns both as bytes, and the peer's also in
-/// parsed form.
+/// Exchanges the first frames, the dialer's first. Returns both as bytes, and the peer's parsed.
 async fn exchange_hellos(
     reader: &mut Reader,
     writer: &mut Writer,
@@ -318,8 +312,7 @@ async fn exchange_hellos(
     Ok((Opening { greeting: bytes, nonce }, theirs, peer))
 }
 
-/// Sends the reason for a refusal and waits briefly, so that it arrives before the connection is
-/// closed.
+/// Sends the reason for a refusal and waits briefly, so that it arrives before the close.
 async fn refuse(reader: &mut Reader, writer: &mut Writer, why: Problem) -> Failure {
     if writer.send(&Wire::Refusal(why.to_string())).await.is_ok() {
         let drain =
@@ -355,7 +348,6 @@ fn connection_lost(e: impl std::fmt::Display) -> Failure {
     Failure::Unreachable(problem!("connection lost: {e}"))
 }
 
-/// Generates a random nonce.
 pub(super) fn nonce() -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; NONCE_BYTES];
     let filled = getrandom(&mut bytes[..], GetRandomFlags::empty())?;

@@ -13,21 +13,17 @@ use surus_pure::problem::{Problem, problem};
 
 /// Magic string at the start of every `Hello`.
 pub const MAGIC: &str = "surus";
-/// Newest supported version of the peer protocol. Two nodes use the newest version that both
-/// support.
+/// Newest supported peer protocol version. Two nodes use the newest version that both support.
 pub const VERSION: u32 = 3;
 /// Oldest supported version: that of the previous release, which allows rolling upgrades.
 const VERSION_OLDEST: u32 = 3;
-/// Size of a proof in bytes.
 const PROOF_BYTES: usize = 32;
-/// Maximum number of proofs that are verified: one for `raft.password` and one for the previous
-/// password.
+/// Maximum number of verified proofs: one for `raft.password` and one for the previous password.
 const PROOFS_MAX: usize = 2;
 /// Size in bytes of the nonce that each side contributes to the password proof.
 pub const NONCE_BYTES: usize = 32;
 
-/// A node's identity and state. This is the first message on every connection, and it is sent again
-/// when it changes.
+/// A node's identity and state, sent first on every connection and again when it changes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Hello {
     /// Always [`MAGIC`].
@@ -41,8 +37,7 @@ pub struct Hello {
     pub scope: String,
     /// ID of the node's cluster, or `None` until the node belongs to one.
     pub cluster_id: Option<String>,
-    /// Number of `surus recover` runs in the history of the cluster. 0 if there were none or the
-    /// node has no cluster.
+    /// Number of `surus recover` runs in the cluster's history; 0 if the node has no cluster.
     pub cluster_epoch: u64,
     /// The node's Raft ID, which is unique per state directory.
     pub raft_id: u64,
@@ -50,8 +45,7 @@ pub struct Hello {
     pub name: String,
     /// Address at which other nodes can connect to this node, as `host:port`.
     pub raft_addr: String,
-    /// The consensus layer's part of the message, as JSON that this layer does not interpret. Null
-    /// if absent.
+    /// The consensus layer's part of the message, as JSON opaque to this layer. Null if absent.
     #[serde(default)]
     pub state: Value,
     /// If the node started its cluster from a snapshot, the signature on that snapshot's key. The
@@ -79,8 +73,7 @@ impl Hello {
     }
 }
 
-/// Checks that two nodes may communicate, regardless of their clusters. The error is logged on both
-/// nodes.
+/// Checks that two nodes may communicate, regardless of their clusters. Both nodes log the error.
 pub fn check(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     if peer.magic != MAGIC {
         return Err(problem!(
@@ -112,8 +105,7 @@ pub fn is_itself(own: &Hello, peer: &Hello) -> bool {
     (peer.raft_id, &peer.name, &peer.raft_addr) == (own.raft_id, &own.name, &own.raft_addr)
 }
 
-/// Checks that two nodes have a protocol version in common (CON-20). Otherwise the older node must
-/// be upgraded.
+/// Checks that two nodes share a protocol version (CON-20). Otherwise the older must be upgraded.
 fn check_versions(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     let oldest = |hello: &Hello| hello.version_oldest.unwrap_or(hello.version);
     let (older, newer) = if own.version < peer.version { (own, peer) } else { (peer, own) };
@@ -139,8 +131,7 @@ fn check_versions(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     ))
 }
 
-/// Returns true if an operator's recovery or restore has superseded this node's cluster with the
-/// peer's.
+/// Returns true if an operator's recovery or restore has replaced this cluster with the peer's.
 pub fn is_left_behind(own: &Hello, peer: &Hello) -> bool {
     let (Some(ours), Some(theirs)) = (&own.cluster_id, &peer.cluster_id) else { return false };
     original_id(ours) == original_id(theirs) && own.cluster_epoch < peer.cluster_epoch
@@ -203,8 +194,7 @@ pub fn clip_long(text: &str) -> String {
     text.chars().take(500).flat_map(char::escape_debug).collect()
 }
 
-/// The side of a connection. It is included in each proof, so that neither side can reflect the
-/// other's proof.
+/// The side of a connection. Each proof includes it, so that neither side can reflect a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Dialled,
@@ -229,14 +219,12 @@ pub struct Opening {
     pub nonce: Vec<u8>,
 }
 
-/// The transcript that the proofs of one connection cover, which makes them invalid on any other
-/// connection.
+/// The transcript that one connection's proofs cover, which makes them invalid on any other.
 #[derive(Clone, Debug)]
 pub struct Exchange {
     pub dialled: Opening,
     pub accepted: Opening,
-    /// The TLS channel binding, known only to the two ends of the session. `None` for a plain-text
-    /// connection.
+    /// The TLS channel binding, known only to the two ends of the session. `None` without TLS.
     pub binding: Option<[u8; 32]>,
 }
 

@@ -28,8 +28,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 /// Maximum number of keys per node that are proved and verified. They must fit into a `Hello`.
 pub const KEYS_MAX: usize = 8;
 
-/// This node's keys, the current one first. With no keys, the node introduces itself like a version
-/// without node keys.
+/// This node's keys, the current one first. With none, it acts like a version without node keys.
 #[derive(Clone, Debug, Default)]
 pub struct OwnKeys {
     pairs: Arc<Vec<Ed25519KeyPair>>,
@@ -123,8 +122,7 @@ pub struct PeerCredentials {
     pub keys: Vec<NodeKey>,
     /// The key of the peer's join token, or `None` if it has none.
     pub token: Option<NodeKey>,
-    /// Whether the peer is admitted regardless of the Raft log, because it knows the password or
-    /// none is required.
+    /// Whether the peer is admitted regardless of the Raft log, by password or as none is required.
     pub is_trusted: bool,
     /// The peer's certificate, or `None` if it has none or none was required.
     pub certificate: Option<Certificate>,
@@ -174,8 +172,7 @@ impl Session {
     }
 }
 
-/// Returns the message that side `end` signs. It names the side, so that neither side can reflect
-/// the other's signature.
+/// Returns the message that `end` signs. It names the side, so that signatures cannot be reflected.
 fn signed_message(end: End, binding: &[u8; 32]) -> Vec<u8> {
     let side: &[u8] = match end {
         End::Dialled => b"surus node key dialled  ",

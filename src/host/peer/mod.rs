@@ -59,7 +59,6 @@ use surus_pure::problem::Problem;
 /// Capacity of the event channel. Reading from peers blocks while it is full.
 const EVENTS_MAX: usize = 1024;
 
-/// An event on the connections to other nodes.
 #[derive(Clone, Debug, PartialEq)]
 pub enum PeerEvent {
     /// An outbound connection is established, and frames to `addr` are delivered from now on.
@@ -68,9 +67,8 @@ pub enum PeerEvent {
     /// This event may be repeated.
     Hello { hello: Hello, confirmed: bool },
     /// A frame from a peer. `from` is the Raft ID in the sender's `Hello`. `confirmed` is true if
-    /// the sender also responds at the address that this node connects to; otherwise it may be any
-    /// process that knows the password. `token` is the key of the join token with which the sender
-    /// joined or wants to join.
+    /// the sender also responds at the address that this node dials; otherwise it may be any
+    /// process that knows the password. `token` is the key of the sender's join token.
     Frame { from: u64, confirmed: bool, token: Option<NodeKey>, frame: Frame },
     /// The last outbound connection to this node was closed, and its queued frames were dropped.
     /// Several addresses may lead to the same node.
@@ -78,15 +76,13 @@ pub enum PeerEvent {
     /// One side refused the connection. `addr` is a target address or the source of an inbound
     /// connection. `is_partner` is true if another node responds at that target.
     Refused { addr: String, reason: Problem, is_partner: bool },
-    /// Node `by`, which knows the password, does not accept this node as the member that it claims
-    /// to be.
+    /// Node `by`, which knows the password, rejects this node's claim to be a certain member.
     TurnedAway { by: u64, reason: Problem },
     /// The node at target `addr` claims to belong to a cluster that has superseded this node's
     /// cluster. Either it knows the password, or `member` identifies the member whose key it has
     /// proved or that signed its snapshot.
     LeftBehind { addr: HostPort, member: Option<u64>, reason: Problem },
-    /// Another node, reached on an outbound connection, has this node's Raft ID and has proved
-    /// possession of its key.
+    /// Another node on an outbound connection has this node's Raft ID and has proved its key.
     Copied { reason: Problem },
 }
 
@@ -163,21 +159,18 @@ impl Peers {
         self.own.send_modify(|own| own.keys = keys);
     }
 
-    /// Replaces this node's certificate, which applies to new connections, and the trusted
-    /// certificate authorities. Connections whose peer has no certificate from those authorities
-    /// are closed.
+    /// Replaces this node's certificate for new connections, and the trusted certificate
+    /// authorities. Connections whose peer has no certificate from them are closed.
     pub fn set_pki(&self, pki: Pki) {
         self.own.send_modify(|own| own.pki = pki);
     }
 
-    /// Returns the last second (Unix time) at which this node's certificate is valid, or `None` if
-    /// there is no certificate.
+    /// Returns the last second (Unix time) at which this node's certificate, if any, is valid.
     pub fn certificate_expires_at(&self) -> Option<i64> {
         self.own.borrow().pki.ends_at()
     }
 
-    /// Replaces the member keys known from the Raft log. Connections whose peer has a different key
-    /// are closed.
+    /// Replaces the member keys from the Raft log. Closes connections whose peer has another key.
     pub fn set_known_keys(&self, keys: KnownKeys) {
         self.known.send_if_modified(|known| {
             let changed = *known != keys;

@@ -1,5 +1,4 @@
-//! Certificates from a private certificate authority, required from peers in addition to their node
-//! keys (SEC-18).
+//! Certificates from a private CA, required from peers in addition to their node keys (SEC-18).
 //!
 //! The Raft log still records each member's key, and the password or a token still admits new
 //! nodes. A certificate is an additional requirement, so neither an authority nor a stolen
@@ -46,12 +45,10 @@ const SCHEMES: [SignatureScheme; 4] = [
     SignatureScheme::RSA_PSS_SHA256,
 ];
 
-/// ASCII characters that are percent-encoded in a certificate's URI. All non-ASCII characters are
-/// encoded too.
+/// ASCII characters that are percent-encoded in a certificate's URI, as are all non-ASCII ones.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
-/// This node's certificate, and the authorities that must have signed the certificates of its
-/// peers.
+/// This node's certificate, and the authorities that must have signed its peers' certificates.
 #[derive(Clone, Debug, Default)]
 pub struct Pki {
     /// This node's certificate and key, or `None` if it presents none.
@@ -64,7 +61,6 @@ pub struct Pki {
     uri_prefix: String,
 }
 
-/// The reason why the TLS files are unusable.
 #[derive(Debug)]
 pub struct PkiError {
     /// The configuration key that names the file.
@@ -149,8 +145,7 @@ impl Pki {
         }
     }
 
-    /// Returns the last second (Unix time) at which this node's certificate is valid, or `None` if
-    /// there is no certificate.
+    /// Returns the last second (Unix time) at which this node's certificate, if any, is valid.
     pub fn ends_at(&self) -> Option<i64> {
         self.ends_at
     }
@@ -175,9 +170,8 @@ impl Pki {
         Ok(Some(serde_json::to_vec(&proof).expect("strings can be serialized")))
     }
 
-    /// Validates a peer's certificate if one is required. The certificate must identify the member
-    /// that the Raft log records for the peer's Raft ID, or the name in its `Hello` if there is no
-    /// such member.
+    /// Validates a peer's certificate if one is required. It must identify the member that the Raft
+    /// log records for the peer's Raft ID, or the name in its `Hello` if there is no such member.
     ///
     /// # Errors
     /// Returns an error if the certificate is missing or invalid. The error is logged on both

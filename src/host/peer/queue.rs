@@ -9,12 +9,10 @@ use tokio::sync::Notify;
 
 use crate::peer::frame::{FRAME_BYTES_MAX, Frame};
 
-/// Maximum number of queued frames per address.
 pub const FRAMES_MAX: usize = 1024;
 /// Maximum number of queued bytes per address: four frames of the maximum size.
 pub const BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 
-/// One address's outgoing frames.
 #[derive(Default)]
 pub struct Queue {
     inner: Mutex<Inner>,
@@ -63,8 +61,7 @@ impl Queue {
         true
     }
 
-    /// Opens the queue for a connection to this Raft ID, or closes it (`None`). Queued frames are
-    /// dropped in both cases.
+    /// Drops the queued frames and opens the queue for this Raft ID, or closes it (`None`).
     pub fn set_open(&self, open_to: Option<u64>) {
         let mut inner = self.lock();
         *inner = Inner { open_to, ..Inner::default() };

@@ -10,7 +10,6 @@ use super::queue::Queue;
 use crate::peer::frame::Frame;
 use surus_pure::config::HostPort;
 
-/// One address that this node connects to.
 pub struct Target {
     /// Frames to send to that address.
     pub queue: Arc<Queue>,
@@ -23,8 +22,7 @@ pub struct Target {
 #[derive(Default)]
 struct Inner {
     targets: BTreeMap<String, Target>,
-    /// IP addresses to which a connection has been opened. Inbound connections from them use
-    /// separate slots.
+    /// IP addresses that have been dialed. Inbound connections from them use separate slots.
     dialled: BTreeSet<IpAddr>,
 }
 
@@ -97,8 +95,7 @@ impl Routes {
 mod tests {
     use super::*;
 
-    /// A dual-stack listener reports IPv4 addresses in IPv6 form, which must not turn members into
-    /// unknown clients.
+    /// A dual-stack listener reports IPv4 addresses in IPv6 form. Members must still be recognized.
     #[test]
     fn dialed_address_matches_ipv4_mapped_form() {
         let ip = |text: &str| text.parse::<IpAddr>().expect("an address");

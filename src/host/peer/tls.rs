@@ -34,8 +34,7 @@ use surus_pure::cluster::membership::node_key::NodeKey;
 const ALPN: &[u8] = b"surus/2";
 /// Exporter label of the channel binding that proofs cover.
 const EXPORTER: &[u8] = b"EXPORTER-surus-raft";
-/// First byte of every TLS connection. A plain-text `Hello` starts with 0, the high byte of its
-/// length.
+/// First byte of every TLS connection. A plain-text `Hello` starts with 0, its length's high byte.
 const TLS_HANDSHAKE: u8 = 0x16;
 
 /// DER prefixes of a 32-byte Ed25519 key: public (RFC 8410) and private (PKCS #8).
@@ -48,11 +47,9 @@ pub type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 /// A connection before the `Hello` exchange.
 pub struct Opened {
     pub stream: Stream,
-    /// The TLS channel binding, known only to the two ends of the session. `None` for a plain-text
-    /// connection.
+    /// The TLS channel binding, known only to the two ends of the session. `None` without TLS.
     pub binding: Option<[u8; 32]>,
-    /// The key that the accepting node presented. `None` if it presented none or the connection is
-    /// inbound.
+    /// The key that the accepting node presented, if any. `None` for an inbound connection.
     pub shown: Option<NodeKey>,
 }
 
@@ -146,8 +143,7 @@ impl ResolvesServerCert for OwnKey {
     }
 }
 
-/// Returns true if the peer closed the connection after the first message, as nodes that predate
-/// TLS do.
+/// Returns true if the peer closed the connection after the first message, as pre-TLS nodes do.
 pub fn peer_lacks_tls(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
@@ -175,8 +171,7 @@ fn client(provider: Arc<CryptoProvider>) -> Result<ClientConfig, Error> {
     Ok(config)
 }
 
-/// Accepts any key that signs the session. The peer handshake authenticates the other side
-/// afterwards.
+/// Accepts any key that signs the session. The handshake authenticates the peer afterwards.
 #[derive(Debug)]
 struct AcceptAnyKey(Arc<CryptoProvider>);
 

@@ -1,5 +1,4 @@
-//! Framing for peer connections, during and after the handshake: a length, one kind byte and a
-//! payload.
+//! Framing for peer connections, including the handshake: a length, one kind byte and a payload.
 use std::io;
 
 use futures_util::{SinkExt, StreamExt};
@@ -11,13 +10,11 @@ use super::tls::Stream;
 use crate::peer::frame::{FRAME_BYTES_MAX, Frame};
 use surus_pure::problem::{Problem, problem};
 
-/// Maximum size of a handshake frame, in bytes. It bounds the memory that an unauthenticated peer
-/// can use (SEC-44).
+/// Maximum size of a handshake frame. It bounds an unauthenticated peer's memory use (SEC-44).
 pub const HANDSHAKE_BYTES_MAX: usize = 4 * 1024;
 /// Maximum size of a certificate frame. Only nodes that require a certificate accept one.
 pub const CERTIFICATE_BYTES_MAX: usize = 16 * 1024;
 
-/// A frame of any kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wire {
     /// JSON: the first frame of the handshake, or a later update of the [`Hello`](super::Hello).
@@ -27,19 +24,16 @@ pub enum Wire {
     /// The reason for closing the connection.
     Refusal(String),
     Payload(Frame),
-    /// JSON: a certificate and the proof of possession of its key. Sent only to a node that
-    /// requires it.
+    /// JSON: a certificate and proof of possession of its key. Sent only if the peer requires it.
     Certificate(Vec<u8>),
 }
 
 /// The receiving half. `next` is cancellation safe.
 pub struct Reader(FramedRead<ReadHalf<Stream>, LengthDelimitedCodec>);
 
-/// The sending half.
 pub struct Writer(FramedWrite<WriteHalf<Stream>, LengthDelimitedCodec>);
 
-/// Splits a new connection. The reader accepts only small frames until [`Reader::admit_large`] is
-/// called.
+/// Splits a new connection. The reader accepts only small frames until [`Reader::admit_large`].
 pub fn split(stream: Stream) -> (Reader, Writer) {
     let (read, write) = tokio::io::split(stream);
     let codec = |max| LengthDelimitedCodec::builder().max_frame_length(max).new_codec();

@@ -42,8 +42,7 @@ pub struct Server {
     pub config_dir: Option<PathBuf>,
     /// Name of postgresql.conf without its extension. The operator can configure a different name.
     pub conf_name: String,
-    /// The OS user that external commands run as, which is never root. `None` unless the daemon
-    /// runs as root.
+    /// The OS user for external commands, which is never root. `None` unless the daemon is root.
     pub run_as: Option<Account>,
     /// Path of the password file that external commands and WAL receivers read.
     pub pgpass: PathBuf,
@@ -59,8 +58,7 @@ pub struct Server {
 
 #[cfg(any(test, feature = "testing"))]
 impl Server {
-    /// Returns a test server in `dir` that is owned by the current OS user. It has no binaries and
-    /// cannot be started.
+    /// Returns a test server in `dir`, owned by the current OS user. It has no binaries to start.
     pub fn example(dir: &Path) -> Server {
         std::fs::create_dir_all(dir.join("data/pg_wal/archive_status")).expect("mkdir");
         Server {
@@ -91,11 +89,9 @@ pub struct Connection {
     pub password: Option<Secret>,
     /// Database to connect to. An empty name means `postgres`.
     pub database: String,
-    /// libpq connection options for this user. Security-related options are either enforced or
-    /// rejected.
+    /// libpq connection options for this user. Security options are either enforced or rejected.
     pub options: Vec<(String, String)>,
-    /// The running server's Unix socket, which is preferred to `host` if it exists. `None` disables
-    /// its use.
+    /// The running server's Unix socket, preferred to `host` if it exists. `None` disables its use.
     pub socket: Option<client::connect::Socket>,
     /// Name or address that other nodes use to reach the server, which may be the only name in its
     /// certificate. If `None`, only `host` is accepted.
@@ -124,10 +120,9 @@ impl Server {
         Files::of(self.run_as.as_ref())
     }
 
-    /// Returns the configured binary directory or, if there is none, the first directory that
-    /// contains the binaries. The search covers PATH and then the distributions' directories,
-    /// newest version first. If `major` is given, the distributions' directories for that version
-    /// are searched before PATH.
+    /// Returns the configured binary directory, or else the first that contains the binaries. The
+    /// search covers PATH and then the distributions' directories, newest version first. If `major`
+    /// is given, the distributions' directories for it are searched before PATH.
     pub fn find_bin_dir(configured: Option<&Path>, major: Option<u32>) -> Result<PathBuf, Problem> {
         let has_all = |dir: &PathBuf| REQUIRED_BINARIES.iter().all(|name| dir.join(name).is_file());
         if let Some(dir) = configured {
@@ -205,7 +200,6 @@ impl Server {
         }
     }
 
-    /// Returns the major version of the binaries.
     pub async fn major(&self) -> Result<u32, Problem> {
         let program = self.program("postgres");
         let changed = std::fs::metadata(&program).and_then(|meta| meta.modified()).ok();

@@ -29,13 +29,11 @@ wal_log_hints setting: on
 max_connections setting: 300
 Data page checksum version: 1";
 
-/// A process in a server's data directory. Dropping this value kills the process and its
-/// descendants.
+/// A process in a server's data directory. It and its descendants are killed on drop.
 pub struct Process(Child);
 
 impl Process {
-    /// Starts a shell named `postgres` with the given process title. The shell runs `script` and
-    /// then waits.
+    /// Starts a shell named `postgres` with this process title. It runs `script` and then waits.
     pub fn start(server: &Server, title: &str, script: &str) -> Process {
         let program = server.state_dir.join("postgres");
         if !program.is_symlink() {
@@ -90,9 +88,8 @@ impl Drop for Process {
     }
 }
 
-/// Starts `work` while another thread modifies the data directory, as the thread of a canceled
-/// operation would. Returns whether `file` appeared before that thread finished, and the result of
-/// `work`.
+/// Starts `work` while another thread modifies the data directory, as a canceled operation's would.
+/// Returns whether `file` appeared before that thread finished, and the result of `work`.
 pub async fn appears_before_lock_release<T>(
     server: &Server,
     file: &Path,
@@ -227,8 +224,7 @@ fn row(values: &[(&str, String)]) -> Vec<u8> {
     let count = (values.len() as u16).to_be_bytes();
     let (mut columns, mut cells) = (count.to_vec(), count.to_vec());
     for (name, value) in values {
-        // Column name, table OID, column number, type (text) with its size and modifier, and format
-        // code.
+        // Column name, table OID, column number, type (text), its size and modifier, format code.
         columns.extend(name.as_bytes());
         columns.extend(b"\0\0\0\0\0\0\0\0\0\0\x19\xff\xff\xff\xff\xff\xff\0\0");
         let length = if value.is_empty() { -1 } else { value.len() as i32 };
@@ -243,8 +239,7 @@ pub fn control_data(state: &str) -> String {
     format!("cat <<'END'\nDatabase cluster state: {state}\n{CONTROL}\nEND")
 }
 
-/// Writes the header of a segment on timeline 1 to pg_wal, so that the segment is treated as
-/// written. Returns its name.
+/// Writes a segment header on timeline 1 to pg_wal, so that it counts as written. Returns its name.
 pub fn write_segment(server: &Server, number: u64) -> String {
     let (bytes, mut head) = (16_u32 << 20, [0; HEAD_BYTES]);
     let begin = number * u64::from(bytes);
@@ -265,8 +260,7 @@ pub fn with_programs(dir: &Path, scripts: &[(&str, &str)]) -> Server {
 pub fn install(dir: &Path, name: &str, script: &str) {
     let temporary = dir.join("draft");
     std::fs::write(&temporary, format!("#!/bin/sh\n{script}\n")).expect("written");
-    // Copy with install(1), because a file that this process wrote may still be open in a child of
-    // another test.
+    // Copy with install(1), as a file written here may still be open in another test's child.
     let mut install = Command::new("install");
     let installed =
         install.args(["-D", "-m", "755"]).arg(temporary).arg(dir.join("bin").join(name));

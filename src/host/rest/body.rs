@@ -11,7 +11,6 @@ use super::auth::audit::RequestedChange;
 use super::reply::Reply;
 use surus_pure::cluster::state::nesting::{self, NESTING_MAX};
 
-/// Maximum body size in bytes.
 pub const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// Timeout for receiving a body (SEC-41).

@@ -19,8 +19,7 @@ use surus_pure::patroni::failsafe::PromiseRequest;
 use surus_pure::problem::Problem;
 use surus_pure::view::{LocalView, View};
 
-/// Minimum timeout for a change, in ms. This is long enough for a reachable majority to elect an
-/// arbiter after a failure.
+/// Minimum timeout for a change. It lets a reachable majority elect an arbiter after a failure.
 const PROPOSE_WAIT_MS_MIN: Millis = 10_000;
 
 /// Returns the timeout in ms for a change that is proposed to the Raft log, based on the configured
@@ -29,7 +28,6 @@ pub fn propose_wait_ms(dynamic: &Dynamic) -> Millis {
     dynamic.retry_timeout_ms.max(PROPOSE_WAIT_MS_MIN)
 }
 
-/// A request that the node's actor handles.
 pub enum Request {
     /// Proposes a command to the Raft log. The reply is sent once it is applied locally, or
     /// contains the reason for the failure (no quorum, rejected).
@@ -52,13 +50,11 @@ pub enum Request {
     /// Reloads and applies the configuration file. The reply has one message for each change that
     /// is not yet in effect. The error lists the file's validation errors.
     Reload { reply: oneshot::Sender<Result<Vec<String>, Problem>> },
-    /// Sets or clears the `scheduled_restart` that `/patroni` reports. The node performs the
-    /// restart when it is due.
+    /// Sets or clears the `scheduled_restart` of `/patroni`. The node restarts when it is due.
     ScheduleRestart { schedule: Option<Value>, reply: oneshot::Sender<Result<bool, Problem>> },
     /// Generates a new key for this node. The reply contains the public key.
     Rekey { reply: oneshot::Sender<Result<NodeKey, Problem>> },
-    /// Generates a key for a snapshot of the cluster state. No reply is sent if that is not
-    /// possible.
+    /// Generates a key for a cluster state snapshot. No reply is sent if that is not possible.
     DrawSnapshotKey { reply: oneshot::Sender<SnapshotKey> },
     /// Publishes this node's key, after which no member can be downgraded to the previous version.
     /// Completion is visible in the view.
@@ -77,7 +73,6 @@ pub enum Request {
     Dump { reply: oneshot::Sender<Value> },
 }
 
-/// The REST API's handle to the daemon.
 #[derive(Clone)]
 pub struct Handle {
     /// The contents of the configuration file. A reload replaces them.

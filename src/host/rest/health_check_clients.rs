@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 
 /// A load balancer checks at least twice within this window.
 const WINDOW: Duration = Duration::from_secs(60);
-/// Maximum number of tracked addresses.
 const ADDRESSES_MAX: usize = 100;
 
 /// Times of the last two requests from an address.

@@ -58,8 +58,7 @@ fn serve_at(handle: Handle, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Serv
     for listener in &opened {
         rustix::net::listen(listener, BACKLOG)?;
     }
-    // Open the Unix socket last, so that a daemon that cannot listen does not take over the socket
-    // of a running daemon.
+    // Open the Unix socket last, so that a daemon that cannot listen leaves a running one's alone.
     let local = server::unix_socket::open(&current(&handle));
     server::listener::serve((opened, local), tls, handle).map_err(with_context)
 }
@@ -130,8 +129,7 @@ async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &st
             Ok(()) => routes::read::events(handle),
             Err(refusal) => refusal,
         },
-        // A snapshot contains all secrets, so it needs the same authorization as a configuration
-        // change.
+        // A snapshot contains all secrets, so it is authorized like a configuration change.
         "snapshot" => match auth::access::check_read(request, handle).await {
             Ok(caller) => match roles::may(caller.role, "GET", segment) {
                 Ok(()) => routes::read::saved(handle).await,
@@ -161,8 +159,7 @@ fn segment(path: &str) -> &str {
     path.trim_start_matches('/').split('/').next().unwrap_or_default()
 }
 
-/// Returns true for the path of the dynamic configuration and for the DCS key under which Patroni
-/// stores it.
+/// Returns true for the path of the dynamic configuration and for its DCS key in Patroni.
 fn is_configuration(path: &str) -> bool {
     let mut segments = path.split('/').filter(|segment| !segment.is_empty());
     match segments.next() {

@@ -13,7 +13,6 @@ use surus_pure::patroni::{Answer, PATRONI_VERSION};
 /// A response before the configured headers are added.
 #[derive(Debug)]
 pub struct Reply {
-    /// HTTP status code.
     pub code: u16,
     content: Content,
     /// The ETag: the version that was read, for use in a later `If-Match`.
@@ -91,7 +90,6 @@ impl From<Answer> for Reply {
     }
 }
 
-/// Converts the reply to an HTTP response.
 pub fn render(reply: Reply, restapi: &RestApi) -> HttpResponse {
     let code = StatusCode::from_u16(reply.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = HttpResponse::build(code);
@@ -135,8 +133,7 @@ fn server_header(tokens: &str) -> String {
     }
 }
 
-/// Adds the configured extra headers. Invalid headers are skipped; configuration validation warns
-/// about them.
+/// Adds the configured extra headers. Skips invalid ones, which validation warns about.
 fn extra_headers(response: &mut HttpResponseBuilder, restapi: &RestApi) {
     for (name, value) in &restapi.http_extra_headers {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -60,9 +60,8 @@ fn is_local_address(at: &SocketAddr) -> bool {
     at.ip().is_loopback() || sender.is_ok_and(|sender| sender.ip() == at.ip())
 }
 
-/// Returns this node's REST URLs, followed by the same port on the hosts of its Raft partners. If
-/// this node has no REST address, uses the default port and also includes the host of
-/// `raft.self_addr`.
+/// Returns this node's REST URLs, then the same port on its Raft partners' hosts. If this node has
+/// no REST address, uses the default port and also includes the host of `raft.self_addr`.
 pub fn configured_endpoints(config: &Config) -> Vec<String> {
     let (own, scheme) = (&config.restapi.connect_address, scheme(config));
     let port = if own.port > 0 { own.port } else { REST_PORT };

@@ -15,8 +15,7 @@ use super::endpoints::base;
 #[derive(Debug, Default)]
 pub struct Pins {
     reported: Mutex<BTreeMap<String, String>>,
-    /// The address and fingerprint that the operator specified, if any. A reported fingerprint
-    /// never overrides it.
+    /// The operator's address and fingerprint, if any. A reported fingerprint never overrides it.
     given: Option<(String, String)>,
 }
 

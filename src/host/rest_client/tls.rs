@@ -30,8 +30,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Encrypting {
     /// The `ctl` section.
     pub tls: ClientTls,
-    /// The certificate of this node's REST API, if it has one. It is trusted if no certificate
-    /// authority is configured.
+    /// This node's REST certificate, if any. It is trusted if no CA is configured.
     pub own: Option<PathBuf>,
     /// Fingerprints of the members' self-signed certificates.
     pub pins: Arc<Pins>,
@@ -63,16 +62,14 @@ impl Encrypting {
         let options: Vec<(String, String)> =
             root.into_iter().map(|root| ("sslrootcert".into(), root)).collect();
         let mode = if config.insecure { SslMode::Prefer } else { SslMode::VerifyFull };
-        // A certificate that this OS user cannot read is not trusted. The handshake error then
-        // explains what to do.
+        // An unreadable certificate is not trusted. The handshake error then explains what to do.
         let own = self.own.as_ref().filter(|_| config.cacert.is_none());
         let own = own.and_then(|path| libpq::certificates("restapi.certfile", &text(path)).ok());
         libpq::client_trusting(own.unwrap_or_default(), &options, mode)
     }
 }
 
-/// Adds a remedy to a handshake error. `is_given` is true if the operator specified the server's
-/// fingerprint.
+/// Adds a remedy to a handshake error. `is_given` is true if the operator gave the fingerprint.
 fn with_remedy(error: io::Error, is_given: bool) -> io::Error {
     use rustls::Error::{InvalidCertificate, InvalidMessage};
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
@@ -148,7 +145,6 @@ impl<In: Transport> Connector<In> for Encrypting {
     }
 }
 
-/// An encrypted connection.
 pub struct Encrypted {
     buffers: LazyBuffers,
     stream: StreamOwned<ClientConnection, TransportAdapter>,

@@ -61,8 +61,7 @@ pub fn move_aside(state_dir: &Path, data_dir: Option<&Path>) -> Result<PathBuf, 
     Ok(state_dir.join(aside))
 }
 
-/// Returns all directories with PostgreSQL data, including WAL and tablespaces outside the data
-/// directory.
+/// Returns all directories with PostgreSQL data, including external WAL and tablespaces.
 fn data_locations(data_dir: &Path) -> Result<Vec<PathBuf>, Problem> {
     let elsewhere =
         external_dirs(Files::of(None), data_dir, None)?.into_iter().map(|one| one.target);
@@ -113,10 +112,9 @@ fn give_to_owner(made: &File, home: &File) -> io::Result<()> {
     fchown(made, Some(owner.uid()), Some(owner.gid()))
 }
 
-/// Returns true if PostgreSQL data is stored at or below this path, following symlinks. If it were
-/// moved, the next daemon would find no data and create another cluster. Also returns true for a
-/// data directory's name plus a suffix, so that the marker file of an incomplete base backup stays
-/// next to it.
+/// Returns true if PostgreSQL data is at or below this path, following symlinks. If it were moved,
+/// the next daemon would find no data and create another cluster. Also returns true for a data
+/// directory's name plus a suffix, so that an incomplete base backup's marker stays next to it.
 fn contains_postgres_data(path: &Path, data: &[PathBuf]) -> bool {
     let real = |path: &Path| real_path(path).unwrap_or_else(|_| path.to_owned());
     let named = |path: &Path| {
@@ -220,8 +218,7 @@ mod tests {
         assert!(!contains_postgres_data(&link, &[home.path().join("main")]));
     }
 
-    /// A state that is split across two directories could not be restored by moving one directory
-    /// back.
+    /// A state split across two directories could not be restored by moving one directory back.
     #[test]
     fn interrupted_move_is_resumed() {
         let home = tempfile::tempdir().expect("a directory");

@@ -23,7 +23,6 @@ const END: &[u8] = b"r\xff\xff\xff\xff\xff\xff\xff\xff";
 /// A machine's sequence number and the record as it was appended.
 pub type JournalRecord = (u64, Value);
 
-/// An open journal.
 pub struct Journal {
     database: Database,
     machines: BTreeMap<String, Machine>,
@@ -36,8 +35,7 @@ struct Machine {
 }
 
 impl Journal {
-    /// Opens or creates the journal and validates every record. Returns `InvalidData` if the
-    /// journal is damaged.
+    /// Opens or creates the journal and validates every record. Returns `InvalidData` on damage.
     pub fn open(path: &Path) -> io::Result<Journal> {
         let database = Database::open(path)?;
         let mut journal = Journal { database, machines: BTreeMap::new() };
@@ -95,7 +93,6 @@ impl Journal {
         Ok(())
     }
 
-    /// Returns the machine's last record.
     pub fn last(&self, machine: &str) -> io::Result<Option<JournalRecord>> {
         Ok(self.last_n(machine, 1)?.pop())
     }
@@ -113,8 +110,7 @@ impl Journal {
         self.machines.keys().cloned().collect()
     }
 
-    /// Returns all records in a stopped daemon's journal, oldest first, without modifying its
-    /// files.
+    /// Returns all records in a stopped daemon's journal, oldest first, without modifying it.
     pub fn read_stopped(path: &Path) -> io::Result<BTreeMap<String, Vec<JournalRecord>>> {
         with_copy(path, |copy| {
             let journal = Journal::open(copy)?;
@@ -152,8 +148,7 @@ impl Journal {
     }
 }
 
-/// Renames the journal directory to a sibling whose name contains the reason and a timestamp.
-/// Returns the new path.
+/// Renames the journal to a sibling named with the reason and a timestamp. Returns the new path.
 fn move_aside(path: &Path, why: &str) -> io::Result<PathBuf> {
     let date = Timestamp::now().strftime("%Y%m%dT%H%M%S%6fZ");
     let mut name = path.file_name().unwrap_or_default().to_owned();

@@ -37,8 +37,7 @@ impl Files<'_> {
     /// Returns an error that names the unusable file and its configuration key.
     pub fn read(&self, provider: &CryptoProvider) -> Result<CertifiedKey, Problem> {
         let section = self.section;
-        // Read the key first. A legacy-format key would break the parsing of certificates in the
-        // same file.
+        // Read the key first. A legacy-format key would break parsing the certificates in its file.
         let key = self.private_key()?;
         let chain = certificates(&format!("{section}.certfile"), &self.certfile.to_string_lossy())?;
         CertifiedKey::from_der(chain, key, provider)
@@ -76,8 +75,7 @@ impl Files<'_> {
         let key = EncryptedPrivateKeyInfoRef::try_from(key).map_err(|_| LEGACY_FORMAT)?;
         match key.decrypt(password.0.as_bytes()) {
             Ok(key) => Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into()),
-            // Decryption with a wrong password may appear to succeed and yield data that is not a
-            // key.
+            // Decryption with a wrong password may succeed and yield data that is not a key.
             Err(Error::Asn1(_) | Error::EncryptedPrivateKey(pkcs5::Error::DecryptFailed)) => {
                 Err(format!("{}.keyfile_password is not the password of this key", self.section))
             }

@@ -248,8 +248,7 @@ impl Roots {
         Ok(Roots { certificates, chains })
     }
 
-    /// Accepts a certificate that is one of the roots, or that is signed by a root directly or
-    /// through intermediates.
+    /// Accepts a certificate that is a root, or is signed by one directly or through intermediates.
     fn verify_chain(
         &self,
         certificate: &CertificateDer<'_>,
@@ -315,8 +314,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        // Verify with the raw public key, because older openssl tools still generate version 1
-        // certificates.
+        // Verify with the raw public key, because older openssl tools generate v1 certificates.
         let parsed = parsed(certificate)?;
         let key = SubjectPublicKeyInfoDer::from(parsed.public_key().raw);
         let algorithms = &self.provider.signature_verification_algorithms;

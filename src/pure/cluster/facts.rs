@@ -23,10 +23,8 @@ pub use data_directory::DataDirectory;
 pub struct Facts {
     /// The sender's Raft ID.
     pub raft_id: RaftId,
-    /// The sender's configured `name`.
     pub name: String,
-    /// Sequence number, which increases with every report from the sender. 0 before the first
-    /// report.
+    /// Sequence number, which increases with every report from the sender. 0 before the first.
     pub serial: u64,
     /// The arbiter's polling round that this report responds to, or 0 if there is none.
     pub round: u64,
@@ -34,8 +32,7 @@ pub struct Facts {
     pub has_postgres: bool,
     /// The PostgreSQL state, as in Patroni.
     pub state: PgState,
-    /// The server's role as of its last response, start or stop. [`Role::Uninitialized`] before any
-    /// of those.
+    /// The server's role at its last response, start or stop. Initially [`Role::Uninitialized`].
     pub role: Role,
     /// Whether a postmaster is running in this data directory.
     pub postmaster_alive: bool,
@@ -46,8 +43,7 @@ pub struct Facts {
     pub copy: CopyId,
     /// The result of the monitoring query, or `None` while PostgreSQL does not respond.
     pub sql: Option<SqlFacts>,
-    /// Why the monitoring query failed although PostgreSQL accepts connections, or `None` if that
-    /// is not the case.
+    /// Why the monitoring query failed although PostgreSQL accepts connections, if it did.
     #[serde(default)]
     pub sql_failure: Option<SqlFailure>,
     /// Patroni's `proxy_url`: the connection pooler in front of this PostgreSQL, if there is one.
@@ -82,8 +78,7 @@ pub struct Facts {
     /// The last poll of the remote server, or `None` unless this node is a standby leader.
     #[serde(default)]
     pub remote: Option<Box<RemoteFacts>>,
-    /// Patroni's `scheduled_restart` with its time and conditions, or `None` if no restart is
-    /// scheduled.
+    /// Patroni's `scheduled_restart` with its time and conditions, if a restart is scheduled.
     pub scheduled_restart: Option<Value>,
     /// Whether a clean shutdown of the daemon has started.
     pub leaving: bool,
@@ -91,8 +86,7 @@ pub struct Facts {
     /// leader, its guard has no deadline.
     #[serde(default)]
     pub paused: bool,
-    /// Wall-clock time (ISO 8601) at which `pre_promote` failed, or `None` if it did not fail
-    /// within the last ttl.
+    /// Wall-clock time (ISO 8601) at which `pre_promote` failed, if it did within the last ttl.
     #[serde(default)]
     pub pre_promote_failed: Option<String>,
     /// Whether a write to the data directory's disk has been blocked for longer than the ttl.
@@ -104,9 +98,8 @@ pub struct Facts {
     /// Number of permanent logical slots whose consumers could continue on this node.
     #[serde(default)]
     pub logical_slots_ready: usize,
-    /// Index of the entry that ended the last lease whose holder this standby has deliberately
-    /// stopped streaming from, or 0 if there is none. Its position includes everything that it
-    /// confirmed to that leader.
+    /// Index of the entry that ended the last lease whose holder this standby deliberately detached
+    /// from, or 0 if none. Its position includes everything that it confirmed to that leader.
     #[serde(default)]
     pub detached_at: u64,
     /// The timeline of this member's last promotion if that promotion failed, otherwise 0.
@@ -119,16 +112,13 @@ pub struct Facts {
     /// presents another certificate or none.
     #[serde(default)]
     pub certificate: Option<String>,
-    /// Duration of the slowest durable Raft log write since the daemon started, in µs, or 0 if
-    /// unknown.
+    /// The slowest durable Raft log write since the daemon started, in µs, or 0 if unknown.
     #[serde(default)]
     pub log_write_us_max: u64,
-    /// How long the node had been in `node_state` when it sent this report, in ms. 0 if it runs an
-    /// older version.
+    /// How long the node had been in `node_state` when it sent this report. 0 for an older version.
     #[serde(default)]
     pub phase_ms: Millis,
-    /// Notices for the member list: what the node has recently dropped, and what it cannot do
-    /// during a pause.
+    /// Notices for the member list: what the node recently dropped, and what a pause prevents.
     #[serde(default)]
     pub remarks: Vec<String>,
     /// True if the node has had no contact with a Raft majority for `ttl`. The consensus sets it.
@@ -210,7 +200,6 @@ impl Phase {
     }
 }
 
-/// Progress of a replica build.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BuildProgress {
@@ -226,14 +215,12 @@ pub struct BuildProgress {
     pub source: String,
     /// A description of the current step.
     pub phase: String,
-    /// Bytes copied so far.
     pub bytes_done: u64,
     /// Total size in bytes, or 0 while it is unknown.
     pub bytes_total: u64,
     /// Current throughput, or 0 while it is unknown.
     pub bytes_per_second: u64,
-    /// Estimated seconds until completion, or `None` while the total size or the throughput is
-    /// unknown.
+    /// Estimated seconds until completion, or `None` while the size or the throughput is unknown.
     pub eta_s: Option<u64>,
     /// The last lines of the method's output, oldest first.
     pub last_lines: Vec<String>,
@@ -286,8 +273,7 @@ pub struct RemoteFacts {
     pub position: Lsn,
     /// `server_version_num`, or 0 if no host responded.
     pub server_version: u32,
-    /// Whether the remote server is out of recovery, so that clients could commit there. `None` if
-    /// no host responded.
+    /// Whether the remote is out of recovery, so clients could commit. `None` if no host responded.
     pub accepts_writes: Option<bool>,
     /// Error messages, the most severe first.
     pub problems: Vec<String>,

@@ -7,8 +7,7 @@ pub mod standby;
 pub mod state;
 pub mod sync;
 
-/// Milliseconds on a node's local CLOCK_BOOTTIME. Never compared across nodes without allowing for
-/// clock drift.
+/// Milliseconds on a node's CLOCK_BOOTTIME. Never compared across nodes without allowing for drift.
 pub type Millis = u64;
 
 /// The deadline of a leader whose cluster is paused. It is 139 years after boot, the latest time

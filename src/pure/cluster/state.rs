@@ -61,16 +61,14 @@ pub struct ClusterState {
     /// The parent and the switch point of each known timeline, including abandoned timelines.
     #[serde(default)]
     pub timelines: Timelines,
-    /// The members that may become the next leader while `failsafe_mode` is on. `None` allows any
-    /// member.
+    /// The members that may lead next while `failsafe_mode` is on. `None` allows any member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failsafe: Option<Failsafe>,
     /// The pending switchover or failover request, if any.
     pub failover: Option<FailoverRequest>,
-    /// True if the leader handed over because of this request, or if there was no leader when it
-    /// was made. Until the next grant, the request then overrides limits that apply to automatic
-    /// failover (HA-2). False for a request that is waiting for its scheduled time, or whose leader
-    /// failed first.
+    /// True if the leader handed over for this request, or if there was no leader when it was made.
+    /// Until the next grant, the request then overrides the limits of automatic failover (HA-2).
+    /// False for a request that is waiting for its scheduled time, or whose leader failed first.
     #[serde(default)]
     pub failover_in_force: bool,
     /// The most recent decisions, newest last, at most [`DECISIONS_MAX`]. Always includes the last
@@ -92,8 +90,7 @@ pub struct ClusterState {
     pub member_since: BTreeMap<RaftId, String>,
     /// The last failed attempt to create the cluster. `None` once the cluster is initialized.
     pub initialize_failure: Option<InitializeFailure>,
-    /// The remote that this cluster follows, or followed until its `standby_cluster` section was
-    /// removed.
+    /// The remote that this cluster follows, or followed until `standby_cluster` was removed.
     #[serde(default)]
     pub standby: Option<Standby>,
     /// The newest timeline reserved for a leader, or 0 before the first. The reservation ensures
@@ -105,8 +102,7 @@ pub struct ClusterState {
     /// cluster became a standby cluster is abandoned. Zero if it never was a standby cluster.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub binds_from: u32,
-    /// The end of this cluster's WAL when it was demoted to a standby cluster. `None` for any other
-    /// cluster.
+    /// The end of this cluster's WAL when it was demoted to a standby cluster, if it was.
     #[serde(default)]
     pub handover: Option<Token>,
     /// The active pause, or the pause whose end is waiting for the lease holder.
@@ -116,15 +112,13 @@ pub struct ClusterState {
     /// leader is down during that pause. Zero if the cluster was never paused.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub last_pause: u64,
-    /// IDs and names of the members whose removal the operator requested and the arbiter has not
-    /// yet performed.
+    /// IDs and names of the members whose requested removal the arbiter has not yet performed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub removing: BTreeMap<RaftId, String>,
     /// The members in `removing` that are to be removed even though they are reachable.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub removing_alive: BTreeSet<RaftId>,
-    /// The last removal that the arbiter rejected. `None` if none was rejected since the last
-    /// request.
+    /// The last removal that the arbiter rejected since the last request, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<RejectedRemoval>,
     /// IDs that can never be members again, oldest first, at most [`REMOVED_MAX`].
@@ -150,8 +144,7 @@ fn is_zero<N: Default + PartialEq>(number: &N) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pause {
-    /// Index of the entry that removed `pause` from the configuration. `None` while the pause is
-    /// active.
+    /// Index of the entry that removed `pause` from the configuration. `None` while still paused.
     pub resumed: Option<u64>,
     /// True if a leader handed over on request and no member has been promoted since, so that the
     /// next lease may be granted.
@@ -162,8 +155,7 @@ pub struct Pause {
     pub leader_is_down: Option<u64>,
 }
 
-/// Maximum number of removed IDs that are retained in order to reject those nodes with an
-/// explanation.
+/// Maximum number of removed IDs that are retained to reject those nodes with an explanation.
 pub const REMOVED_MAX: usize = 1000;
 
 /// Maximum number of members in a cluster. Every member is dialed, and no node accepts connections
@@ -235,8 +227,7 @@ impl ClusterState {
         self.members.get(&id).map(|m| m.name.as_str())
     }
 
-    /// Returns Patroni's `leader` key: the name of the lease holder, or `None` while the cluster is
-    /// being created.
+    /// Returns Patroni's `leader` key: the lease holder's name, or `None` during cluster creation.
     pub fn leader(&self) -> Option<&str> {
         let lease = self.lease.as_ref().filter(|l| l.purpose == Purpose::Lead)?;
         self.name_of(lease.holder)
@@ -247,8 +238,7 @@ impl ClusterState {
         self.failover.as_ref().filter(|_| self.failover_in_force && self.lease.is_none())
     }
 
-    /// Returns the reason why a request that names this member does not apply, formatted for a
-    /// verdict.
+    /// Returns why a request that names this member does not apply, formatted for a verdict.
     pub fn inactive_request_reason(&self, name: &str) -> Option<String> {
         let request = self.failover.as_ref().filter(|_| self.active_request().is_none())?;
         let named = request.candidate.as_deref() == Some(name);
@@ -265,8 +255,7 @@ impl ClusterState {
         }
     }
 
-    /// Returns Patroni's `initialize` key: absent, empty while a node is creating the cluster, or
-    /// the system identifier.
+    /// Returns Patroni's `initialize` key: absent, empty during creation, or the system identifier.
     pub fn initialize_key(&self) -> Option<String> {
         match (&self.initialize, &self.lease) {
             (Initialize::Done { system_identifier }, _) => Some(system_identifier.clone()),
@@ -276,8 +265,7 @@ impl ClusterState {
     }
 }
 
-/// The remote that this cluster follows, or followed until its `standby_cluster` section was
-/// removed.
+/// The remote that this cluster follows, or followed until `standby_cluster` was removed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Standby {

@@ -22,9 +22,8 @@ use crate::postgres::guc::sync_standby_names::{self, first_names, waited_for};
 use candidates::{able, reports_streaming};
 pub(crate) use unreported::unheard;
 
-/// A standby name that no server uses. With `synchronous_mode_strict`, it makes commits wait until
-/// a standby is available. It is also set briefly before PostgreSQL waits for any standby, to check
-/// that commits wait at all.
+/// A standby name that no server uses. With `synchronous_mode_strict`, it makes commits wait for a
+/// standby. It is also set briefly before any real name, to check that commits wait at all.
 pub const STRICT_PLACEHOLDER: &str = "__patroni_strict_sync_replica_placeholder__";
 
 /// Returns the `synchronous_standby_names` that Surus sets on a standby, if any, so that the
@@ -38,8 +37,7 @@ pub fn names_before_promotion(cluster: &ClusterState, dynamic: &Dynamic) -> Opti
 /// standby and only the next grant reduces the set to the leader.
 pub fn sync_set_has_standbys_of(leader: &str, cluster: &ClusterState) -> bool {
     let is_its = |sync: &Sync| sync.leader == leader && !sync.sync_standby.is_empty();
-    // A cluster without node keys retains the set at that grant as well, and would never get a
-    // leader again.
+    // A cluster without node keys keeps the set at that grant too, and would stay leaderless.
     cluster.has_keys() && cluster.sync.as_ref().is_some_and(is_its)
 }
 
@@ -52,8 +50,7 @@ pub enum SyncStep {
     Apply(String),
 }
 
-/// Returns true if the setting names no real standby, that is, if it is empty or names only the
-/// placeholder.
+/// Returns true if the setting is empty or names only the placeholder.
 pub fn waits_for_nobody(setting: &str) -> bool {
     sync_standby_names::read(setting).is_none_or(|(_, names)| names == [STRICT_PLACEHOLDER])
 }
@@ -98,8 +95,7 @@ struct SyncInputs<'a> {
 }
 
 /// Returns the lease holder's next step, or `None` if the set and the setting are up to date.
-/// `copy` is the holder's copy ID, which the local node knows more reliably than its last reported
-/// facts.
+/// `copy` is the holder's copy ID, which it knows more reliably than its last reported facts.
 pub fn next_step(
     (leader, copy): (&str, CopyId),
     cluster: &ClusterState,
@@ -110,8 +106,7 @@ pub fn next_step(
     if dynamic.synchronous_mode == SynchronousMode::Off {
         return switch_off(cluster, sql);
     }
-    // A member that is being removed while reachable is excluded. The removal waits until it has
-    // left the set.
+    // Exclude a member being removed while reachable. The removal waits until it leaves the set.
     let stays = |facts: &&Facts| !cluster.removing_alive.contains(&facts.raft_id);
     let unheard = unheard(leader, cluster, members);
     let members: Vec<&Facts> = members.iter().copied().chain(&unheard).filter(stays).collect();
@@ -147,8 +142,7 @@ impl SyncInputs<'_> {
         wanted.retain(|name| !known.contains(name) || self.has_recorded_copy(name));
         wanted.retain(|name| self.may_stay(name));
         if wanted.is_empty() && self.dynamic.synchronous_mode_strict {
-            // Commits wait for the last standbys to return. Until then, any of them remains
-            // eligible to lead.
+            // Commits wait for the last standbys to return. Until then, each may still lead.
             let may_lead =
                 |name: &&String| self.has_recorded_copy(name) && !self.is_impersonated(name);
             wanted = known.iter().filter(may_lead).cloned().collect();
@@ -158,8 +152,7 @@ impl SyncInputs<'_> {
             }
         }
         let setting = setting(self.dynamic, &wanted);
-        // A standby that PostgreSQL no longer waits for leaves the set immediately, regardless of
-        // why it left the setting.
+        // A standby that PostgreSQL no longer waits for, for any reason, leaves the set at once.
         let waited = waited_for(&self.sql.synchronous_standby_names);
         let still = |name: &&String| wanted.contains(*name) && waited.contains(*name);
         let kept: BTreeSet<String> = known.iter().filter(still).cloned().collect();
@@ -268,8 +261,7 @@ fn has_identified_copy(standby: &Facts, cluster: &ClusterState) -> bool {
 }
 
 /// Returns true if the standby's facts confirm that it has all acknowledged commits. The leader's
-/// `pg_stat_replication` row may belong to a clone, or to a connection of the previous copy that is
-/// not closed yet.
+/// `pg_stat_replication` row may belong to a clone, or to the previous copy's open connection.
 fn reports_all_commits(standby: &Facts, leader: &SqlFacts) -> bool {
     let same = leader.waits_for.get(&standby.name) == Some(&standby.copy);
     let sql = standby.sql.as_ref().filter(|sql| sql.timeline == leader.timeline);
@@ -281,8 +273,7 @@ fn switch_off(cluster: &ClusterState, sql: &SqlFacts) -> Option<SyncStep> {
     if cluster.sync.is_some() {
         return Some(SyncStep::Publish(None));
     }
-    // Only a value that Surus set is cleared. The operator's value comes from the configuration
-    // files.
+    // Only a value that Surus set is cleared. The operator's comes from the configuration files.
     sql.names_are_ours.then(|| SyncStep::Apply(String::new()))
 }
 

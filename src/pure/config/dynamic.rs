@@ -66,8 +66,7 @@ const STANDBY_KEYS: &[&str] = &[
     "recovery_min_apply_delay",
 ];
 
-/// One year. The limit prevents sums of durations from overflowing, however large the configured
-/// numbers are.
+/// One year. The limit prevents sums of configured durations from overflowing.
 const SECONDS_MAX: i64 = 31_536_000;
 
 impl Dynamic {
@@ -84,8 +83,7 @@ impl Dynamic {
     }
 }
 
-/// Parses the dynamic configuration found at `path` in a file, and returns it with its validation
-/// errors and warnings.
+/// Parses the dynamic configuration at `path` in a file. Also returns its errors and warnings.
 pub(super) fn from_node(node: &Node, path: &str) -> (Dynamic, Vec<Fault>) {
     let report = Report::default();
     let top = Section::at(node, path, &report);
@@ -151,8 +149,7 @@ fn read(top: &Section) -> Dynamic {
     }
 }
 
-/// Returns the value of the first of `keys` that is set, in milliseconds. A number that is out of
-/// range is clamped.
+/// Returns the value of the first of `keys` that is set, in ms. An out-of-range number is clamped.
 fn seconds(top: &Section, keys: &[&str], min: i64, default: i64) -> u64 {
     let key = keys.iter().find(|key| top.get(key).is_some()).copied();
     let given = key.and_then(|key| top.integer(key, Some("s"), i64::MIN));

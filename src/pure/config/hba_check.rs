@@ -25,9 +25,8 @@ impl fmt::Display for Lockout {
     }
 }
 
-/// Returns the address at which this host connects to its local PostgreSQL. A loopback address is
-/// preferred if PostgreSQL listens on one, because pg_hba.conf often admits the superuser only from
-/// there.
+/// Returns the address at which this host connects to its PostgreSQL. A loopback address is
+/// preferred if PostgreSQL listens on one, as pg_hba.conf often admits the superuser only there.
 pub fn local_host(config: &Postgresql) -> String {
     let own = |address: &str| match address {
         "*" | "0.0.0.0" => Some(String::from("127.0.0.1")),

@@ -45,8 +45,7 @@ pub use value::host_port::{HostPort, NotAnAddress, is_loopback};
 pub use value::join_token::JoinToken;
 pub use value::shell_words::split as command_words;
 
-/// libpq keywords that an account in `postgresql.authentication` may specify, in addition to its
-/// name and password.
+/// libpq keywords that an account in `postgresql.authentication` may set besides name and password.
 pub const LIBPQ_KEYWORDS: [&str; 10] = [
     "sslmode",
     "sslkey",
@@ -71,21 +70,15 @@ pub struct Config {
     pub namespace: String,
     /// Name of this node, unique in the cluster.
     pub name: String,
-    /// Section `log`.
     pub log: Log,
-    /// Section `restapi`.
     pub restapi: RestApi,
-    /// Section `ctl`.
     pub ctl: Ctl,
-    /// Section `raft`.
     pub raft: Raft,
     /// Section `bootstrap`. A node without it never creates a cluster.
     pub bootstrap: Option<Bootstrap>,
     /// Section `postgresql`. A node without it is a witness.
     pub postgresql: Option<Postgresql>,
-    /// Section `tags`.
     pub tags: Tags,
-    /// Section `watchdog`.
     pub watchdog: Watchdog,
     /// True if `security.remote_commands` is `refuse`, so that the dynamic configuration cannot run
     /// commands or load libraries on this node.
@@ -157,18 +150,15 @@ pub struct RestApi {
     pub listen: HostPort,
     /// The address at which other nodes and `ctl` reach the API.
     pub connect_address: HostPort,
-    /// TLS settings. If `None`, the API serves plain HTTP, and TLS with a certificate that the node
-    /// generates.
+    /// TLS settings. If `None`, the API serves plain HTTP, and TLS with a self-signed certificate.
     pub tls: Option<ServerTls>,
-    /// Whether other hosts may send changes and passwords over plain HTTP. If false, plain HTTP is
-    /// read-only.
+    /// Whether other hosts may send changes and passwords over plain HTTP. If not, it is read-only.
     pub plain_changes: bool,
     /// Credentials required for requests that change something, if any.
     pub authentication: Option<Credentials>,
     /// Additional users, each with a password or certificate and a role.
     pub users: Vec<RestUser>,
-    /// Headers added to every response, by name. Includes `https_extra_headers` if TLS is
-    /// configured.
+    /// Headers added to every response, by name. With TLS, includes `https_extra_headers`.
     pub http_extra_headers: Map<String, Value>,
     /// CIDRs and host names that may make changes. If empty, every client may, unless
     /// `allowlist_include_members` is set.
@@ -188,8 +178,7 @@ pub struct Ctl {
     pub tls: ClientTls,
 }
 
-/// Also serializes `tls.insecure` as `insecure`, because keys are never removed from a dump within
-/// one schema version.
+/// Also serializes `tls.insecure` as `insecure`, as a dump's schema version never loses keys.
 impl Serialize for Ctl {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         use serde::ser::SerializeStruct;
@@ -239,13 +228,11 @@ pub struct Raft {
     pub token: Option<JoinToken>,
     /// The file that holds the token.
     pub token_file: Option<PathBuf>,
-    /// Whether to admit any peer if no password is set. This causes a warning at every start and in
-    /// every member list.
+    /// Whether to admit any peer if no password is set. Every start and member list warns of this.
     pub insecure: bool,
     /// Maximum number of voters, at least 1. Further members remain learners. Default 5.
     pub voters_max: usize,
-    /// Peer certificates, used in addition to node keys. If `None`, no certificate is presented or
-    /// requested.
+    /// Peer certificates, used in addition to node keys. If `None`, none is presented or requested.
     pub tls: Option<RaftTls>,
 }
 
@@ -277,8 +264,7 @@ impl CommandOption {
 pub struct Watchdog {
     /// `off`, `automatic`, `required`.
     pub mode: String,
-    /// The driver. With `testing`, the timeout is written as text to a pipe instead of a device,
-    /// for acceptance tests.
+    /// The driver. For acceptance tests, `testing` writes the timeout as text to a pipe.
     pub driver: String,
     /// Path of the device; default `/dev/watchdog`.
     pub device: PathBuf,

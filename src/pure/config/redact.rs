@@ -83,8 +83,7 @@ fn assigned(text: &str) -> Vec<String> {
     found.filter_map(|found| Some(secret(&found)?.1.to_owned())).collect()
 }
 
-/// Splits a match into the name with its separator, and the secret. Returns `None` if the match is
-/// not a secret.
+/// Splits a match into the name with its separator, and the secret. `None` if it is not a secret.
 fn secret<'t>(found: &Captures<'t>) -> Option<(&'t str, &'t str)> {
     let (group, name) = (1..=4).find_map(|group| Some((group, found.get(group)?.as_str())))?;
     let value = found.get(0)?.as_str()[name.len()..].trim_matches(['\'', '"']);
@@ -145,8 +144,7 @@ fn is_secret_name(name: &str) -> bool {
     may_contain_secret(name) && !is_setting(name) && NAME.is_match(name)
 }
 
-/// Returns true if this argument passes a cryptographic key to a command. The path of a key file is
-/// not a secret.
+/// Returns true if this argument passes a cryptographic key. A key file's path is not a secret.
 fn is_key(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let ends = || ["_key", "-key", ".key"].iter().any(|end| name.ends_with(end));

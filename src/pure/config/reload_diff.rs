@@ -56,8 +56,7 @@ impl Change {
         self.0.iter().filter(|(_, effect)| effect == wanted).map(|(key, _)| *key).collect()
     }
 
-    /// Returns messages that list the changed keys that have not taken effect, one for each kind of
-    /// effect.
+    /// Returns one message per kind of effect, listing the changed keys that are not yet in effect.
     pub fn pending(&self) -> Vec<String> {
         let mut messages = Vec::new();
         for (effect, what) in [
@@ -120,8 +119,7 @@ macro_rules! compare {
 
 type Keys = Vec<(&'static str, Effect)>;
 
-/// Returns the configuration that the node runs with after reloading `new` over `old`, and the
-/// changed keys.
+/// Returns the configuration in effect after reloading `new` over `old`, and the changed keys.
 pub fn change(old: &Config, mut new: Config) -> (Config, Change) {
     let mut keys = Keys::new();
     compare!(keys, Config, old, new,

@@ -25,8 +25,7 @@ pub struct AppliedState {
     cluster: ClusterState,
     applier: Applier,
     dynamic: Dynamic,
-    /// The configuration version from which `dynamic` was parsed. `None` if there is no
-    /// configuration yet.
+    /// The configuration version from which `dynamic` was parsed, if there is one yet.
     dynamic_version: Option<u64>,
     /// Entries up to this index were committed in an earlier daemon run. Replaying them emits no
     /// events.
@@ -42,8 +41,7 @@ pub struct Consequence {
     pub creation_failed: bool,
     /// True if the command created the cluster.
     pub created: bool,
-    /// True if a grant that this node proposed was rejected because the state had changed in the
-    /// meantime.
+    /// True if a grant that this node proposed was rejected because the state had since changed.
     pub grant_refused: bool,
 }
 
@@ -74,8 +72,7 @@ impl AppliedState {
         self.cluster = cluster;
     }
 
-    /// Restores the state from the log's snapshot after a restart. Entries committed after the
-    /// snapshot are applied again.
+    /// Restores the state from the log's snapshot after a restart. Later commits are applied again.
     ///
     /// # Errors
     /// Returns an error if this version cannot decode the snapshot.
@@ -108,8 +105,7 @@ impl AppliedState {
         Ok(())
     }
 
-    /// Records that the entry with this ticket was proposed to the arbiter of `term`, and that its
-    /// outcome is awaited.
+    /// Awaits the outcome of the entry with this ticket, proposed to the arbiter of `term`.
     pub fn await_outcome(&mut self, ticket: u64, term: u64) {
         self.proposed.insert(ticket, term);
     }

@@ -66,8 +66,7 @@ impl Arbiter {
         self.timing.follow(ctx, gossip, self.election.collected_at())
     }
 
-    /// Returns true while a new leader is being promoted and only this arbiter can measure how long
-    /// that takes.
+    /// Returns true while a new leader is being promoted and only this arbiter can time that.
     pub fn is_timing_promotion(&self, now: Millis) -> bool {
         self.timing.is_measuring(now)
     }
@@ -136,8 +135,7 @@ impl Arbiter {
         }
     }
 
-    /// Builds a grant, which is valid only under the configuration version with which the
-    /// candidates were evaluated.
+    /// Builds a grant, valid only under the configuration version used to evaluate the candidates.
     fn grant(
         &mut self,
         ctx: &Context,
@@ -151,8 +149,7 @@ impl Arbiter {
         let epoch = ctx.cluster.epoch + 1;
         self.lease.granted(ctx.now, epoch);
         self.election.stop_asking();
-        // A standby leader starts no timeline. Its timeline is reserved when the cluster is
-        // promoted.
+        // A standby leader starts no timeline. One is reserved when the cluster is promoted.
         let follows = ctx.cluster.only_follows(ctx.dynamic);
         let timeline = match manually_promoted_timeline(ctx, gossip, holder) {
             _ if follows => 0,
@@ -173,8 +170,7 @@ impl Arbiter {
         })
     }
 
-    /// Handles a grant that was rejected because the state had changed, by allowing a new decision
-    /// immediately.
+    /// Allows a new decision immediately after a grant was rejected because the state had changed.
     pub fn grant_refused(&mut self) {
         self.election.clear_proposal();
     }
@@ -188,8 +184,7 @@ fn manually_promoted_timeline(ctx: &Context, gossip: &Gossip, holder: RaftId) ->
     Some(writes.timeline)
 }
 
-/// Returns a timeline that is newer than any member's timeline and any timeline that an earlier
-/// leader may have started.
+/// Returns a timeline newer than any that a member has or an earlier leader may have started.
 fn unused_timeline(ctx: &Context, seen: &LeaderSeen, gossip: &Gossip) -> u32 {
     let (seen, newest) = (seen.timeline(ctx.cluster), gossip.newest_timeline(ctx));
     seen.max(newest).max(ctx.cluster.timeline) + 1

@@ -4,8 +4,7 @@ use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
 
-/// Number of Raft ticks per wakeup. A tick rarely triggers anything, and wakeups dominate the CPU
-/// time of an idle node.
+/// Raft ticks per wakeup. A tick rarely triggers anything, and wakeups dominate idle CPU time.
 pub const TICKS_PER_WAKEUP: u64 = 2;
 
 /// Identity and configuration of this node.
@@ -33,8 +32,7 @@ pub struct Role {
     pub is_inside: bool,
     /// True if this node is the Raft leader.
     pub is_arbiter: bool,
-    /// True if this node is the Raft leader and has applied everything that was committed before
-    /// its term.
+    /// True if this node is the Raft leader and has applied everything committed before its term.
     pub is_settled: bool,
     /// The Raft leader as far as this node knows, or 0 if there is none.
     pub arbiter: RaftId,
@@ -45,22 +43,18 @@ pub struct Role {
 pub struct Context<'a> {
     /// The local clock, in ms.
     pub now: Millis,
-    /// Wall-clock time. It is used in messages, and affects no decision except the expiry of join
-    /// tokens.
+    /// Wall-clock time. It is used in messages, and affects no decision except join token expiry.
     pub wall: &'a str,
-    /// Identity and configuration of this node.
     pub own: &'a Settings,
     /// The replicated state as applied on this node.
     pub cluster: &'a ClusterState,
     /// The effective dynamic configuration.
     pub dynamic: &'a Dynamic,
-    /// The role of this node in Raft.
     pub role: Role,
 }
 
 impl<'a> Context<'a> {
-    /// Returns the effective ttl in ms, taken from the lease, else the dynamic configuration, else
-    /// the local file.
+    /// Returns the effective ttl, from the lease, else the dynamic configuration, else the file.
     pub fn ttl_ms(&self) -> Millis {
         match (&self.cluster.lease, &self.cluster.config) {
             (Some(lease), _) => lease.ttl_ms,
@@ -76,8 +70,7 @@ impl<'a> Context<'a> {
         TICKS_PER_WAKEUP * (self.ttl_ms() / 50).clamp(40, 250)
     }
 
-    /// Returns the time in ms within which a live peer responds. It is more than twice the Raft
-    /// leader's heartbeat interval.
+    /// Returns the time within which a live peer responds, more than two Raft heartbeat intervals.
     pub fn response_timeout_ms(&self) -> Millis {
         ELECTION_TICKS as u64 * self.tick_every() / TICKS_PER_WAKEUP
     }
@@ -104,7 +97,6 @@ impl<'a> Context<'a> {
 
 #[cfg(test)]
 impl Settings {
-    /// Returns example settings for a node with this ID.
     pub fn example(id: RaftId) -> Settings {
         Settings {
             id,

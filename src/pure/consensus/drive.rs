@@ -1,5 +1,4 @@
-//! Runs the work that an input may have triggered in any component, and routes outputs between the
-//! components.
+//! Runs the work that an input may have triggered in any component, and routes outputs among them.
 use raft::eraftpb::{Entry, EntryType, HardState};
 
 use super::arbiter::Arbiter;

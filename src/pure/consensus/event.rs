@@ -27,7 +27,6 @@ pub enum ConsensusEvent {
     JoinRequested {
         /// The member's Raft address.
         addr: String,
-        /// ID of the cluster.
         cluster_id: String,
     },
     /// The arbiter's first message reached this node.

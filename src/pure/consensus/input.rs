@@ -112,8 +112,7 @@ impl Consensus {
             return self.out.push(Output::Receipt { ticket, outcome });
         }
         if let Err(why) = self.agreed.cluster().check_command_supported(&command) {
-            // A node that has not received the log yet knows nothing about the members, so the
-            // proposal is retried.
+            // A node without the log does not know the members yet, so the proposal is retried.
             let is_final = self.agreed.cluster().members.contains_key(&self.own.id);
             let outcome = if is_final { Ok(Outcome::Refused(why)) } else { Err(why) };
             return self.out.push(Output::Receipt { ticket, outcome });
@@ -152,9 +151,8 @@ impl Consensus {
         }
     }
 
-    /// Handles a Raft message. A message addressed to a node that previously used this address
-    /// under another ID is dropped. Treating it as an invitation would keep this node out of the
-    /// cluster forever.
+    /// Handles a Raft message. A message for a node that previously used this address under another
+    /// ID is dropped. As an invitation, it would keep this node out of the cluster forever.
     fn raft_message(&mut self, from: RaftId, message: Message) {
         if message.to != self.own.id || self.cluster().removed.contains(&from) {
             return;
@@ -191,8 +189,7 @@ impl Consensus {
         }
     }
 
-    /// Handles a report that another cluster has superseded this one. Ignoring the report would
-    /// leave two clusters running.
+    /// Handles a report that another cluster has superseded this one, so that they do not both run.
     ///
     /// A recovered member authenticates the report with its key. A restored member uses the key of
     /// its snapshot, which a member has signed. If that member is no longer known, the report is

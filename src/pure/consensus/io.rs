@@ -20,8 +20,7 @@ use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
 
-/// Timeout in ms for one attempt to commit a command. After it expires, the command is proposed
-/// again.
+/// Timeout for one attempt to commit a command. After it expires, the command is proposed again.
 pub const PROPOSE_MS_MAX: Millis = 1_500;
 
 /// The startup options of a node's consensus state machine.
@@ -61,8 +60,7 @@ pub enum Input {
     /// explains what to do. `member` is the member whose key the node authenticated with, or the
     /// member that signed the snapshot it started from.
     LeftBehind { addr: String, member: Option<RaftId>, reason: Problem },
-    /// Another node is running with this node's ID and key, because a machine was cloned together
-    /// with its state directory.
+    /// Another node runs with this node's ID and key, because a machine was cloned with its state.
     Copied { reason: Problem },
     /// A raft-rs message from an authenticated sender.
     Raft { from: RaftId, message: Box<Message> },
@@ -80,8 +78,7 @@ pub enum Input {
     /// Demotes this node to a learner before it stops. The result is an [`Output::Receipt`] with
     /// this ticket.
     GiveUpVote { ticket: u64 },
-    /// Transfers the arbiter role from this node to the voter `to`. The view shows whether the
-    /// transfer succeeded.
+    /// Transfers this node's arbiter role to the voter `to`. The view shows whether it succeeded.
     MoveArbiter { to: RaftId },
     /// The operator has confirmed that no member will be downgraded, so this node now publishes its
     /// key.
@@ -96,8 +93,7 @@ pub enum Output {
     /// Sends a raft-rs message. Everything that the message depends on is already durable. raft-rs
     /// tolerates its loss.
     SendRaft { addr: String, message: Box<Message> },
-    /// Sends a peer message outside the raft-rs protocol. Its loss is harmless because it is
-    /// repeated.
+    /// Sends a peer message outside raft-rs. Its loss is harmless because it is repeated.
     SendPeer { addr: String, message: PeerMessage },
     /// Persists this write after all earlier writes, then reports [`Input::Persisted`] with its
     /// number, unless the number is 0. A failure terminates the process.
@@ -124,8 +120,7 @@ pub enum Output {
     Keys(KnownKeys),
     /// The view changed in a way that a waiter may need to see.
     Changed,
-    /// An event to log through its `Display` implementation. Code that depends on an event matches
-    /// on the value.
+    /// An event to log through `Display`. Code that depends on an event matches on the value.
     Event(ConsensusEvent),
     /// The process must exit with this message, and no further entries are applied. The cause is an
     /// entry or snapshot unknown to this version, or another node running under this node's name.
@@ -141,7 +136,6 @@ pub struct Proposal {
     pub origin: RaftId,
     /// The ticket of the receipt on the origin node, or 0 if no receipt is expected.
     pub ticket: u64,
-    /// The command to apply.
     pub command: Command,
 }
 
@@ -177,8 +171,7 @@ pub struct Outbox {
     outputs: Vec<Output>,
     /// The last event passed to the deduplicating method, used to suppress repeats.
     last_repeatable: Option<ConsensusEvent>,
-    /// Whether processing has stopped, for example because of an entry or snapshot unknown to this
-    /// version.
+    /// Whether processing has stopped, for example at an entry or snapshot unknown to this version.
     halted: bool,
 }
 
@@ -191,14 +184,12 @@ impl Outbox {
         self.outputs.push(output);
     }
 
-    /// Schedules `record` to be persisted before any output of this step, including outputs queued
-    /// earlier.
+    /// Schedules `record` to be persisted before any output of this step, even one queued earlier.
     pub fn save_record(&mut self, record: FoundingRecord) {
         self.record = Some(record.into());
     }
 
-    /// Schedules `record` to be persisted some time after this step. Use this only for a record
-    /// that drops obsolete data.
+    /// Schedules `record` to be persisted after this step. Use it only to drop obsolete data.
     pub fn save_record_later(&mut self, record: FoundingRecord) {
         self.deferred_record = Some(record.into());
     }

@@ -33,8 +33,7 @@ const TRANSFER_INTERVAL_MS: Millis = 3000;
 pub struct Membership {
     transfer_at: Millis,
     step_at: Millis,
-    /// Members that asked to give up their vote but could not be demoted yet, with the time of the
-    /// request.
+    /// Members that asked to give up their vote but could not be demoted yet, and when they asked.
     leaving: BTreeMap<RaftId, Millis>,
     /// Unresponsive voters, with the time at which each was first found unresponsive.
     unresponsive: BTreeMap<RaftId, Millis>,
@@ -184,8 +183,7 @@ impl Membership {
         match votes::superfluous(ctx, tools.raft, tools.gossip) {
             None => false,
             Some(id) if id == ctx.own.id => {
-                // Proposals are dropped during a transfer, so leave time for them after a failed
-                // attempt.
+                // Proposals are dropped during a transfer, so leave time for them after a failure.
                 if self.may_transfer_again(ctx) {
                     self.transfer_to_best_voter(ctx, tools);
                 }

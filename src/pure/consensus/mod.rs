@@ -48,7 +48,6 @@ use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
 use crate::view::{ReceivedFacts, Reports, View};
 
-/// The consensus state machine of one node.
 pub struct Consensus {
     own: Settings,
     clock: Clock,
@@ -129,14 +128,12 @@ impl Consensus {
         consensus
     }
 
-    /// Sets the wall-clock time. It is used in messages, and affects no decision except the expiry
-    /// of join tokens.
+    /// Sets the wall-clock time. It is used in messages, and in no decision but join token expiry.
     pub fn set_wall(&mut self, wall: String) {
         self.clock.wall = wall;
     }
 
-    /// Updates this node's description after a configuration reload, which may have changed tags or
-    /// addresses.
+    /// Updates this node's description after a reload, which may have changed tags or addresses.
     pub fn set_member(&mut self, member: Member) {
         // The configuration file never contains a key.
         self.own.member = Member { key: member.key.or(self.own.member.key), ..member };
@@ -170,7 +167,6 @@ impl Consensus {
         if end > self.clock.now { every.min(end - self.clock.now) } else { every }
     }
 
-    /// Returns the effective ttl in ms.
     pub fn ttl_ms(&self) -> Millis {
         self.context().ttl_ms()
     }
@@ -222,8 +218,7 @@ impl Consensus {
         self.gossip.started_at
     }
 
-    /// Returns the last reported position of the current or most recent leader, if it constrains
-    /// the next leader.
+    /// Returns the latest leader's last reported position, if it constrains the next leader.
     pub fn last_leader(&self) -> LastLeader {
         self.evidence.seen.last_leader(self.cluster())
     }
@@ -270,8 +265,7 @@ impl Consensus {
         })
     }
 
-    /// Returns true if another member could take over from this node, which holds the lease but is
-    /// not writing.
+    /// Returns true if another member could take over from this lease holder, which is not writing.
     pub fn another_can_lead(&self) -> bool {
         election::another_can_lead(&self.context(), &self.gossip, &self.evidence.seen)
     }

@@ -23,8 +23,7 @@ pub struct Raft {
     group: Option<Group>,
     /// The leader at the last check, or 0 if there was none.
     last_arbiter: RaftId,
-    /// The last time on this node's clock at which a majority was known to be reachable, or 0 if
-    /// there was none.
+    /// The last local time at which a majority was known to be reachable, or 0 if there was none.
     quorum_at: Millis,
 }
 
@@ -52,14 +51,12 @@ impl Raft {
         }
     }
 
-    /// Returns the current voters in sorted order, or an empty slice if this node is not in a
-    /// group.
+    /// Returns the sorted voters, or an empty slice if this node is not in a group.
     pub fn voters(&self) -> &[RaftId] {
         self.group.as_ref().map(Group::voters).unwrap_or_default()
     }
 
-    /// Returns true if a membership change or a leadership transfer is in progress, so that another
-    /// change would be refused.
+    /// Returns true during a membership change or leadership transfer, which blocks other changes.
     pub fn is_busy(&self) -> bool {
         self.group.as_ref().is_some_and(|g| g.has_pending_conf() || g.is_transferring())
     }
@@ -82,7 +79,6 @@ impl Raft {
         self.group = Some(group);
     }
 
-    /// Records that a majority is reachable at `now`.
     pub fn record_quorum(&mut self, now: Millis) {
         self.quorum_at = now;
     }
@@ -124,8 +120,7 @@ impl Raft {
         self.group.as_mut().map(|group| group.round(now))
     }
 
-    /// Proposes an entry through the arbiter. Returns the only term in which the entry can be
-    /// appended.
+    /// Proposes an entry through the arbiter. Returns the only term in which it can be appended.
     ///
     /// # Errors
     /// Returns the reason why the entry cannot be proposed at the moment.

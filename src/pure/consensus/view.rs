@@ -16,7 +16,6 @@ pub struct ViewSources<'a> {
     pub ctx: Context<'a>,
     /// The time of the view, in ms on this node's clock.
     pub now: Millis,
-    /// This node's Raft state.
     pub raft: &'a Raft,
     /// The handshake data and facts of the peers.
     pub gossip: &'a Gossip,

@@ -1,5 +1,4 @@
-//! Findings about the whole cluster. All members that can reach each other report the same
-//! findings.
+//! Findings about the whole cluster. Mutually reachable members report the same findings.
 use std::collections::BTreeSet;
 
 use super::{Finding, Severity, critical, warning};

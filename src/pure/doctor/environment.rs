@@ -9,8 +9,7 @@ pub fn findings(snapshot: &Snapshot, host: &HostFacts) -> Vec<Finding> {
     found.into_iter().chain([root(host), raft_disk(snapshot, host)]).flatten().collect()
 }
 
-/// Reports other PostgreSQL managers. The finding is informational, because they may manage a
-/// different server.
+/// Reports other PostgreSQL managers, only as information because they may manage another server.
 fn managers(host: &HostFacts) -> Option<Finding> {
     let names = host.other_managers.join(" and ");
     let text =

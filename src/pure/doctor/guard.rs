@@ -1,5 +1,4 @@
-//! Findings about the kernel mechanisms that protect a member when a signal reaches both the daemon
-//! and the guard.
+//! Findings about the kernel's protections for when a signal reaches both the daemon and the guard.
 use super::{Finding, Severity, warning};
 
 /// Facts about the guard on a node. The default value applies if no guard is running.
@@ -7,8 +6,7 @@ use super::{Finding, Severity, warning};
 pub struct GuardFacts {
     /// Whether the guard has no kernel timer that resumes it after SIGSTOP.
     pub lacks_resume_timer: bool,
-    /// Whether the kernel cannot shut PostgreSQL down when both the daemon and the guard have
-    /// exited.
+    /// Whether the kernel cannot shut PostgreSQL down after both the daemon and the guard exit.
     pub lacks_exit_signal: bool,
 }
 

@@ -3,15 +3,13 @@ use super::guard::GuardFacts;
 use super::memory::Memory;
 use super::{Finding, Severity, warning};
 
-/// The percentage of free disk space below which a warning is reported. Below the second threshold,
-/// the disk is considered full.
+/// The free disk percentage that triggers a warning. Below the second threshold, the disk is full.
 const FREE_PERCENT_WARNING: u64 = 10;
 const FREE_PERCENT_CRITICAL: u64 = 2;
 /// A disk is reported if it is predicted to fill up within this many minutes.
 const MINUTES_TO_FULL_MIN: u64 = 60;
 const DAY_S: i64 = 24 * 3600;
-/// The remaining validity in days below which a certificate is reported. Automatic renewal happens
-/// earlier than this.
+/// A certificate with fewer days of validity left is reported. Automatic renewal happens earlier.
 const CERTIFICATE_DAYS_MIN: i64 = 14;
 
 /// Facts about a node's host, collected on request. They are not sent to other members.
@@ -19,9 +17,7 @@ const CERTIFICATE_DAYS_MIN: i64 = 14;
 pub struct HostFacts {
     /// The file systems that the node writes to, without duplicates.
     pub disks: Vec<Disk>,
-    /// The host's memory facts.
     pub memory: Memory,
-    /// The guard's facts.
     pub guard: GuardFacts,
     /// The seconds until the REST API certificate expires, negative once it has expired. `None` if
     /// there is no certificate or the node generated it itself.
@@ -33,8 +29,7 @@ pub struct HostFacts {
     /// The name of the last WAL file that could not be archived. `None` if archiving has succeeded
     /// since, or this node does not archive.
     pub refused_wal: Option<String>,
-    /// The daemon's systemd service. `None` if it does not run as a service or systemd does not
-    /// respond.
+    /// The daemon's systemd service. `None` if there is none or systemd does not respond.
     pub service: Option<Service>,
     /// The postmaster, or `None` if it is not running.
     pub postmaster: Option<Postmaster>,
@@ -48,21 +43,17 @@ pub struct HostFacts {
     pub exposed: Vec<String>,
     /// Other PostgreSQL management programs that are running on this host.
     pub other_managers: Vec<&'static str>,
-    /// The file that makes the distribution start PostgreSQL on this data directory at boot, if
-    /// any.
+    /// The file that makes the distribution start PostgreSQL on this data directory at boot.
     pub start_conf: Option<String>,
     /// The names of databases whose collation version differs from this host's. `None` if there are
     /// none or PostgreSQL does not report it.
     pub other_collations: Option<String>,
-    /// The parameters of the dynamic configuration that are overridden on this node, each with the
-    /// source of the override.
+    /// The dynamic parameters that are overridden on this node, each with the override's source.
     pub overridden: Vec<String>,
-    /// The configuration keys whose values PostgreSQL rejects and which are therefore not written
-    /// to its files.
+    /// The configuration keys left out of PostgreSQL's files because it rejects their values.
     pub refused_settings: Vec<String>,
     /// True if the last check of PostgreSQL's configuration could not be run.
     pub has_unchecked_settings: bool,
-    /// Whether the daemon runs as root.
     pub is_root: bool,
     /// The names of the replica creation methods that this node has not used in the last 30 days.
     /// `surus ctl` compares them across members.
@@ -74,15 +65,13 @@ pub struct HostFacts {
     pub trust_rules: Option<Result<String, String>>,
 }
 
-/// A file system.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Disk {
     /// Descriptions of what is stored on the file system.
     pub holds: Vec<&'static str>,
     /// The bytes available to unprivileged users.
     pub free: u64,
-    /// The bytes that would be available on an empty disk, or 0 if the file system does not report
-    /// it.
+    /// The bytes available on an empty disk, or 0 if the file system does not report it.
     pub size: u64,
     /// The typical decrease of `free` per minute, in bytes. It is 0 if free space is not decreasing
     /// or has been observed for less than ten minutes.
@@ -105,7 +94,6 @@ pub struct Service {
 /// The kernel's attributes of the postmaster process.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Postmaster {
-    /// The process ID.
     pub pid: i32,
     /// The OOM score adjustment, from -1000 (never killed) to 1000. The default is 0.
     pub oom_score_adj: i32,

@@ -2,8 +2,7 @@
 use super::tests::{Fixture, NOW, fixture, found};
 use super::*;
 
-/// Returns the severity, ID and message of the only finding for a host with these facts, if there
-/// is one.
+/// Returns the severity, ID and message of the only finding for `host`, if there is one.
 fn reported(host: HostFacts) -> Option<(Severity, String, String)> {
     let found = found(&Fixture { host, ..fixture() });
     assert!(found.len() < 2 && found.iter().all(|one| one.member.as_deref() == Some("n1")));

@@ -1,13 +1,11 @@
-//! Findings that only the node itself can detect, about its guard, its disk and its configuration
-//! file.
+//! Findings that only the node itself can detect, about its guard, disk and configuration file.
 use super::{Finding, Severity, critical, warning};
 use crate::config::hba_check::Lockout;
 use crate::config::{Config, is_loopback};
 use crate::patroni::admin::hba_check;
 use crate::patroni::snapshot::Snapshot;
 
-/// The minimum password length. An attacker who has recorded a handshake can guess a shorter
-/// password.
+/// An attacker who has recorded a handshake can guess a shorter password.
 const PASSWORD_LENGTH_MIN: usize = 16;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
@@ -16,8 +14,7 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     found.map(|finding| finding.of(&snapshot.config.name)).collect()
 }
 
-/// Reports authentication rules that prevent Surus from logging in or other members from
-/// replicating.
+/// Reports authentication rules that block Surus's login or other members' replication.
 fn blocking_rules(snapshot: &Snapshot) -> Vec<Finding> {
     let found = hba_check::blocked_logins(snapshot, snapshot.dynamic);
     let findings = found.into_iter().map(|Lockout { key, what, rule }| {
@@ -61,8 +58,7 @@ fn watchdog(snapshot: &Snapshot) -> Option<Finding> {
     ))
 }
 
-/// Reports a Raft log write that took more than a tenth of the ttl, because that time is lost from
-/// the lease.
+/// Reports a Raft log write that took over a tenth of the ttl, because the lease loses that time.
 pub(super) fn slow_log(snapshot: &Snapshot) -> Option<Finding> {
     let slowest_ms = snapshot.view.raft.fsync_max_us / 1000;
     let slow = slowest_ms > snapshot.dynamic.ttl_ms / 10;

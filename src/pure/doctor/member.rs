@@ -22,8 +22,7 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     found
 }
 
-/// Returns the finding for an unresponsive member. Removal is suggested only if there is a
-/// majority, which it requires.
+/// Reports an unresponsive member. Removal is suggested only if the required majority exists.
 fn unresponsive(snapshot: &Snapshot, name: &str) -> Finding {
     let remedy = match snapshot.fresh() {
         true => {
@@ -145,8 +144,7 @@ fn upstream(snapshot: &Snapshot, facts: &Facts, sql: &SqlFacts) -> Option<Findin
     (receives_no_wal && leader_runs(snapshot)).then(|| warning("no_wal", text, remedy))
 }
 
-/// Returns true if the leader's PostgreSQL is running. Otherwise there is no WAL to send, and the
-/// replicas are not at fault.
+/// Without a running leader there is no WAL to send, so the replicas are not at fault.
 fn leader_runs(snapshot: &Snapshot) -> bool {
     let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
     leader.is_some_and(|heard| heard.facts.state == PgState::Running)

@@ -5,7 +5,6 @@ use super::{Finding, Severity, warning};
 /// The percentage of time stalled on memory at which a host is reported.
 const STALL_PERCENT_MAX: u64 = 10;
 
-/// Memory facts of a node's host.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Memory {
     /// Whether a guard is running whose memory is not locked and may be paged out.

@@ -1,5 +1,4 @@
-//! Reports risks in order of severity, each with a remedy, for `surus ctl doctor` and `GET
-//! /doctor`.
+//! Reports risks by severity, each with a remedy, for `surus ctl doctor` and `GET /doctor`.
 //!
 //! All findings are derived from one [`Snapshot`] and from the node's facts about its host. An
 //! unreachable member cannot be checked, which is itself reported as a finding.
@@ -36,14 +35,12 @@ pub enum Severity {
     Critical,
     /// The cluster is less resilient than it was configured to be.
     Warning,
-    /// For information only.
     Info,
 }
 
 /// One detected risk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Finding {
-    /// The severity.
     pub severity: Severity,
     /// The name of the affected member, or `None` if the finding concerns the whole cluster.
     pub member: Option<String>,

@@ -24,8 +24,7 @@ pub fn missing_programs(dir: &Path, missing: &[(&str, &str)]) -> Option<Finding>
     (!list.is_empty()).then(|| warning("missing_programs", text, remedy))
 }
 
-/// Returns the finding for a watchdog device's `nowayout` flag. `None` means that the flag could
-/// not be read.
+/// Returns the finding for a watchdog device's `nowayout` flag, which is `None` if unreadable.
 pub fn nowayout(config: &Watchdog, flag: Option<bool>) -> Option<Finding> {
     let device = config.device.display();
     let effect = match (Mode::of(config), flag) {

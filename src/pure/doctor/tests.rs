@@ -163,8 +163,7 @@ fn single_zone_and_raft_log_lag_are_reported() {
     );
 }
 
-/// A standby without space for a WAL segment has the same symptom, and the kernel logs nothing in
-/// that case.
+/// A standby without space for a WAL segment has the same symptom, and the kernel logs nothing.
 #[test]
 fn hung_disk_remedy_mentions_free_space() {
     let mut made = fixture();

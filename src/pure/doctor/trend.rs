@@ -9,7 +9,6 @@ const MINUTES: usize = 10;
 pub struct Trend(VecDeque<u64>);
 
 impl Trend {
-    /// Adds the sample for this minute.
     pub fn record(&mut self, reading: u64) {
         self.0.push_back(reading);
         let excess = self.0.len().saturating_sub(MINUTES + 1);

@@ -1,5 +1,4 @@
-//! Implements `surus dump`, which returns everything that one node knows as a JSON value with a
-//! stable schema.
+//! Implements `surus dump`, which returns everything one node knows as JSON with a stable schema.
 //!
 //! Secrets cannot leak: their type prints `<secret>`, and secrets that users put in parameters and
 //! connection strings are redacted.
@@ -13,8 +12,7 @@ use super::patroni::snapshot::Snapshot;
 use super::patroni::{members, standby};
 use super::view::{LocalView, View};
 
-/// The version of the dump schema. Keys may be added within a version, but never renamed or
-/// removed.
+/// The dump's schema version. Keys may be added within a version, but never renamed or removed.
 pub const SCHEMA: u32 = 1;
 
 /// Builds the dump. `postgres` contains the host's observations of PostgreSQL's files and
@@ -56,8 +54,7 @@ fn to_value(value: &impl serde::Serialize) -> Value {
     serde_json::to_value(value).unwrap_or_else(|error| json!({"unprintable": error.to_string()}))
 }
 
-/// Returns the summary that an operator needs first: the member that accepts writes, and what the
-/// cluster is waiting for.
+/// Returns the operator's summary: which member accepts writes, and what the cluster waits for.
 fn verdict(snapshot: &Snapshot) -> Value {
     json!({
         "writable": writable(snapshot),

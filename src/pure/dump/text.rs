@@ -1,5 +1,4 @@
-//! Formats the dump as text: the verdict first, then the state machines, Raft, the lease, the guard
-//! and PostgreSQL.
+//! Formats the dump as text: the verdict, state machines, Raft, lease, guard and PostgreSQL.
 //!
 //! The formatter reads the JSON rather than the Rust values, so that a saved dump is still
 //! formatted the same way years later.
@@ -22,8 +21,7 @@ pub fn text(dump: &Value) -> String {
     out
 }
 
-/// Appends a line. Writing to a `String` cannot fail, so the result is ignored here to keep the
-/// callers short.
+/// Appends a line. Writing to a `String` cannot fail, so callers are spared the result.
 fn write_line(out: &mut String, line: std::fmt::Arguments) {
     let _ = writeln!(out, "{line}");
 }

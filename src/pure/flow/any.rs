@@ -20,8 +20,7 @@ use crate::machine::any::{self, AnyEffect, AnyJournal, AnyMachine};
 use crate::machine::{Flow, FollowsSituation};
 use crate::operation::{FlowInput, StartAs, StopMode};
 
-/// The start timeout for a replica, which may have to replay a lot of WAL before it accepts
-/// connections.
+/// A replica may have to replay a lot of WAL before it accepts connections.
 const REPLICA_START_MS: Millis = 600_000;
 
 /// An operation that is generic over the flow type.
@@ -33,7 +32,6 @@ pub trait Visitor {
 
 macro_rules! flows {
     ($($flow:ident),+ $(,)?) => {
-        /// The IDs of all flows.
         pub const IDS: &[&str] = &[$($flow::ID),+];
 
         /// Visits the flow with this ID. Returns `None` if there is no such flow.
@@ -84,11 +82,9 @@ pub fn cause_description<'a>(flow: &str, cause: &'a str) -> Option<(&'a str, &'s
 /// The settings and state of this node that a flow needs in addition to its input.
 #[derive(Clone, Debug, Default)]
 pub struct Local {
-    /// The node's name.
     pub node: String,
     /// Whether a postmaster is running on this data directory.
     pub postgres_runs: bool,
-    /// Settings for the creation of a cluster.
     pub creation: Creation,
     /// The effective `primary_start_timeout`, in ms.
     pub primary_start_timeout_ms: Millis,
@@ -105,14 +101,12 @@ pub struct Creation {
     pub dcs: Value,
     /// The names of the bootstrap methods, in order.
     pub methods: Vec<String>,
-    /// Whether `post_bootstrap` is set.
     pub has_script: bool,
     /// The configured timeouts of the bootstrap steps.
     pub limits: Limits,
 }
 
 impl Creation {
-    /// Reads the settings from the `bootstrap` section.
     pub fn of(section: &config::Bootstrap) -> Creation {
         let ms = |seconds: Option<u64>| seconds.map(|s| s.saturating_mul(1000));
         Creation {
@@ -130,8 +124,7 @@ impl Creation {
     /// Returns the cluster's initial dynamic configuration.
     fn config(&self) -> Value {
         let mut config = if self.dcs.is_object() { self.dcs.clone() } else { json!({}) };
-        // `pause` is refused in a request because it has no effect. Storing it would suggest that
-        // it has one.
+        // `pause` has no effect and is refused in a request. Storing it would suggest an effect.
         config.as_object_mut().map(|keys| keys.shift_remove("pause"));
         config
     }
@@ -232,8 +225,7 @@ fn restart(start_as: StartAs, crashed: bool, local: &Local) -> Restart {
     Restart { stop_ms: local.fast_stop_ms, ..flow }
 }
 
-/// Resumes a flow from its last journal record. Returns `None` if the current charts do not
-/// recognize the record.
+/// Resumes a flow from its last journal record, or returns `None` if no current chart knows it.
 pub fn resume(flow: &str, record: Value) -> Option<StartedMachine> {
     struct Resume(Value);
     impl Visitor for Resume {
@@ -245,8 +237,7 @@ pub fn resume(flow: &str, record: Value) -> Option<StartedMachine> {
     visit(flow, Resume(record)).flatten()
 }
 
-/// Returns true if the node flow is shutting down or has stopped because the daemon was asked to
-/// stop.
+/// Returns true if the node flow is stopping or has stopped because the daemon was asked to stop.
 pub fn is_stopping(node: &dyn AnyMachine) -> bool {
     let state = State::from_text(node.state());
     matches!(state, Some(State::ShuttingDown | State::GivingUpVote | State::Stopped))

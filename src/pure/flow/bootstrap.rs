@@ -15,7 +15,6 @@ include!(concat!(env!("OUT_DIR"), "/bootstrap.rs"));
 const SECOND_MS: Millis = 1000;
 /// The delay used when no timeout is configured, because a chart's delays must be numbers.
 const NO_LIMIT_MS: Millis = 365 * 24 * 3_600_000;
-/// The name of the built-in initdb method.
 pub const INITDB: &str = "initdb";
 
 /// The knowledge of the bootstrap flow, persisted with every transition.
@@ -23,7 +22,6 @@ pub const INITDB: &str = "initdb";
 pub struct Bootstrap {
     /// The epoch of the lease under which the cluster is created.
     pub epoch: u64,
-    /// Whether a post_bootstrap script is configured.
     pub has_script: bool,
     /// The names of the methods in the order in which they are tried. An empty list means initdb.
     #[serde(default)]
@@ -37,8 +35,7 @@ pub struct Bootstrap {
     /// The exit code and last output lines of each user-supplied command that succeeded.
     #[serde(default)]
     pub ran: Vec<Ran>,
-    /// The point at which the restored cluster's recovery ended, or `None` if there was no recovery
-    /// or it has not ended.
+    /// Where the restored cluster's recovery ended, or `None` if no recovery has ended.
     #[serde(default)]
     pub recovery: Option<RecoveryEnd>,
     /// The error messages of all methods so far, or empty if none failed.
@@ -49,11 +46,9 @@ pub struct Bootstrap {
 /// The configured timeout of each step. `None` means no timeout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// The timeout for a custom method, in ms.
     pub method_ms: Option<Millis>,
     /// The timeout for the recovery of a restored cluster, in ms.
     pub recovery_ms: Option<Millis>,
-    /// The timeout for `post_bootstrap`, in ms.
     pub script_ms: Option<Millis>,
 }
 
@@ -62,7 +57,6 @@ pub struct Limits {
 pub enum Event {}
 
 impl Bootstrap {
-    /// Returns the name of the current method.
     pub fn method_name(&self) -> &str {
         self.methods.get(self.method).map_or(INITDB, String::as_str)
     }

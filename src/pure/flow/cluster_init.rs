@@ -16,11 +16,9 @@ use crate::operation::{
 
 include!(concat!(env!("OUT_DIR"), "/cluster_init.rs"));
 
-/// Effectively no timeout, because a restore can take arbitrarily long. The bootstrap flow enforces
-/// the configured timeouts.
+/// Effectively no timeout, as a restore is unbounded. The bootstrap flow enforces the timeouts.
 const NO_LIMIT_MS: Millis = 2 * 365 * 24 * 3_600_000;
-/// The maximum number of characters of an error message that are written to the Raft log, which
-/// every node stores.
+/// The most characters of an error message written to the Raft log, which every node stores.
 const REASON_CHARS_MAX: usize = 2000;
 
 /// The knowledge of the cluster initialization flow, persisted with every transition.
@@ -32,12 +30,10 @@ pub struct ClusterInit {
     pub node: String,
     /// Whether the data directory already contains data, which is then adopted instead of created.
     pub has_data: bool,
-    /// Whether a PostgreSQL server that Surus did not start is running on the data. It is adopted
-    /// without a restart.
+    /// Whether a server that Surus did not start runs on the data. It is adopted without a restart.
     #[serde(default)]
     pub runs: bool,
-    /// The remote server from which a standby cluster is initialized, or `None` for a primary
-    /// cluster.
+    /// The remote server that initializes a standby cluster, or `None` for a primary cluster.
     pub remote: Option<Remote>,
     /// The initial dynamic configuration, `bootstrap.dcs`.
     pub config: Value,
@@ -136,8 +132,7 @@ impl Flow for ClusterInit {
 }
 
 impl ClusterInit {
-    /// Returns how to start adopted data. In a standby cluster the server must never accept writes,
-    /// not even briefly.
+    /// Returns how to start adopted data. A standby cluster's server must never accept writes.
     fn adopted_as(&self) -> StartAs {
         match &self.remote {
             Some(remote) => StartAs::Standby { source: remote.source.clone() },
@@ -214,8 +209,7 @@ mod tests {
         assert!(flow.problem.contains("no host to copy from"), "{}", flow.problem);
     }
 
-    /// Retained partial copies of the remote cluster would fill the disk that the next copy needs
-    /// (P7).
+    /// Partial copies of the remote cluster would fill the disk that the next copy needs (P7).
     #[test]
     fn failed_remote_copy_is_deleted() {
         let cleanup = |remote| init(remote).operation(Activity::SetAside);
@@ -229,8 +223,7 @@ mod tests {
         assert_eq!((copied(true), cleanup(None)), (aside.clone(), aside));
     }
 
-    /// A server that Surus did not start keeps serving its clients, even if the watchdog cannot be
-    /// opened.
+    /// A server that Surus did not start keeps serving, even if the watchdog cannot be opened.
     #[test]
     fn guard_failure_stops_only_server_started_by_surus() {
         for (runs, next) in [(true, State::GivingUp), (false, State::Stopping)] {

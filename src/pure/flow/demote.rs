@@ -20,15 +20,13 @@ pub struct Demote {
     pub mode: StopMode,
     /// The lease to release, or `None` if it has expired or this node keeps it.
     pub release: Option<Release>,
-    /// The end of this node's WAL after a clean shutdown, or `None` if PostgreSQL has not shut down
-    /// cleanly.
+    /// The end of this node's WAL, or `None` if PostgreSQL has not shut down cleanly.
     pub shutdown: Option<Status>,
     /// The leader's lease epoch if the whole cluster is becoming a standby cluster, or `None` if
     /// only this node stops accepting writes.
     #[serde(default)]
     pub hands_over: Option<u64>,
-    /// The operation's timeout for a clean shutdown, in ms. It is 0 if an older version started the
-    /// flow.
+    /// The operation's clean shutdown timeout in ms, or 0 if an older version started the flow.
     #[serde(default)]
     pub stop_ms: Millis,
 }
@@ -124,8 +122,7 @@ mod tests {
     use crate::machine::{Machine, Record};
     use crate::postgres::wal::lsn::Lsn;
 
-    /// The final WAL is shipped and its position recorded only when the cluster becomes a standby
-    /// cluster.
+    /// The final WAL is shipped and its position recorded only on demotion to a standby cluster.
     #[test]
     fn step_after_clean_stop_depends_on_purpose() {
         let plain = Demote::new(StopMode::Fast, None, 0);

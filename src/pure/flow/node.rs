@@ -31,8 +31,7 @@ include!(concat!(env!("OUT_DIR"), "/node.rs"));
 pub struct Node {
     /// The result of the last inspection of the data directory and its server.
     pub inspection: Inspection,
-    /// The epoch of the lease under which this node is or was last the leader, or 0 if it never
-    /// was.
+    /// The epoch of this node's current or last lease as leader, or 0 if it was never the leader.
     pub epoch: u64,
     /// This node's timeline at its last transition as primary, or 0 if unknown.
     #[serde(default)]
@@ -46,12 +45,10 @@ pub struct Node {
     /// A reinitialization requested by the operator, kept until it is completed or canceled.
     #[serde(default)]
     pub reinit: Option<ReinitOptions>,
-    /// The leader's timeline when this replica was last found to be behind it, or 0 if it never
-    /// was.
+    /// The leader's timeline when this replica was last found behind it, or 0 if it never was.
     #[serde(default)]
     pub timeline_behind_since: u32,
-    /// The leader's timeline when this replica was last found to have WAL that the leader never
-    /// had.
+    /// The leader's timeline when this replica was last found to have WAL the leader never had.
     #[serde(default)]
     pub timeline_diverged_from: u32,
     /// The index of the entry that ended the lease of the leader from which this standby is
@@ -63,10 +60,8 @@ pub struct Node {
     pub detached_at: u64,
     /// The rejoin settings from the last situation.
     pub rules: RejoinRules,
-    /// The permission to delete data for a replica build. With `None`, only this node's incomplete
-    /// copies may be deleted.
+    /// The permission to delete data for a build. `None` covers only this node's incomplete copies.
     pub permission: Option<WipePermission>,
-    /// Whether `pre_promote` is set.
     pub pre_promote: bool,
     /// The newest reserved timeline, used for this node's promotion. It is stored because a
     /// restarted daemon may not have applied as much of the Raft log.
@@ -78,8 +73,7 @@ pub struct Node {
     /// leader, because the last SQL result may be stale or missing.
     #[serde(default)]
     pub writes: bool,
-    /// The switchover that is due, and the member that takes over. Without such a member, the
-    /// request is dropped.
+    /// The due switchover and its successor. Without a successor, the request is dropped.
     pub hand_over: Option<(FailoverRequest, Option<String>)>,
     /// The next step toward the desired synchronous set, or `None` if no step is due.
     pub sync_step: Option<SyncStep>,
@@ -101,12 +95,10 @@ pub struct Node {
     /// Whether the cluster was paused in the last recorded situation.
     #[serde(default)]
     pub paused: bool,
-    /// Whether this node held the lease in the last situation. If so, the lease is released when
-    /// the daemon stops.
+    /// Whether this node held the lease in the last situation. If so, it is released on shutdown.
     pub led_when_stopped: bool,
 }
 
-/// The events of the node flow.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {
     /// Sent on every change, and at least once per `loop_wait`.

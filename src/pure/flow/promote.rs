@@ -24,7 +24,6 @@ pub struct Promote {
     pub epoch: u64,
     /// This node's name.
     pub node: String,
-    /// Whether `pre_promote` is set.
     pub pre_promote: bool,
     /// Whether PostgreSQL is stopped and must first be started as a standby.
     pub start_needed: bool,
@@ -158,8 +157,7 @@ mod tests {
         assert_eq!((flow.history_row().timeline, flow.history_row().lsn), (2, Lsn(9)));
     }
 
-    /// Otherwise PostgreSQL would be stopped, and the node could not be elected again until it had
-    /// restarted.
+    /// Otherwise PostgreSQL would be stopped, and the node would be ineligible until it restarted.
     #[test]
     fn former_leader_declines_promotion_and_keeps_standby() {
         let (_, step) = Machine::start(promotion(false, false));

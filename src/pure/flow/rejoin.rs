@@ -112,8 +112,7 @@ mod tests {
     use super::*;
     use crate::machine::Machine;
 
-    /// Returns the operation applied to diverged data under these rules, if any attempted rewind
-    /// fails.
+    /// Returns the operation applied to diverged data under these rules, if every rewind fails.
     fn cleanup_for(use_pg_rewind: bool, on_failure: bool, on_divergence: bool) -> Operation {
         let rules = RejoinRules {
             use_pg_rewind,

@@ -33,16 +33,14 @@ include!(concat!(env!("OUT_DIR"), "/replica_build.rs"));
 pub const BASEBACKUP: &str = "basebackup";
 
 const HOUR_MS: Millis = 3_600_000;
-/// The backoff after the first failed round or the first failed start. It doubles with each further
-/// failure.
+/// The backoff after the first failed round or start. It doubles with each further failure.
 const RETRY_MS_MIN: Millis = 5_000;
 const RETRY_MS_MAX: Millis = 60_000;
 
 /// The knowledge of the replica build flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReplicaBuild {
-    /// This node's name. It seeds the jitter of the backoff, so that nodes that failed together do
-    /// not retry together.
+    /// This node's name. It seeds the backoff jitter, so that nodes do not retry in lockstep.
     #[serde(default)]
     pub node: String,
     /// The methods in the order in which they are tried. The list is never empty, and is refreshed
@@ -62,16 +60,14 @@ pub struct ReplicaBuild {
     /// The index in `sources` of the current source.
     #[serde(default)]
     pub source_at: usize,
-    /// Whether there was no leader when this round started. Only methods that need no leader are
-    /// then run.
+    /// Whether this round started without a leader. Only methods that need no leader are then run.
     #[serde(default)]
     pub leaderless: bool,
     /// The index in `methods` of the current method.
     pub method: usize,
     /// The number of the current round, starting at 0.
     pub attempt: u32,
-    /// The current leader, or `None` if there is none. An empty name means that this node is the
-    /// standby leader.
+    /// The current leader, if any. An empty name means that this node is the standby leader.
     #[serde(default)]
     pub leader: Option<String>,
     /// The server to stream from once the copy is complete, or `None` if none is known.
@@ -94,20 +90,17 @@ pub struct ReplicaBuild {
     pub failures: Vec<Failure>,
 }
 
-/// The events of the replica build flow.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {
     /// Sent on every HA loop iteration.
     TopologyChanged {
-        /// The current leader, or `None` if there is none. An empty name means that this node is
-        /// the standby leader.
+        /// The current leader, if any. An empty name means that this node is the standby leader.
         leader: Option<String>,
         /// The server to stream from once the copy is complete.
         upstream: Option<Source>,
         /// The servers available as sources, best first.
         offers: Vec<Offer>,
-        /// The epoch of the newest lease. The leader of another epoch may lack WAL that the copy
-        /// contains.
+        /// The newest lease epoch. Another epoch's leader may lack WAL that the copy contains.
         #[serde(default)]
         epoch: u64,
         /// The currently configured methods. The list is empty in an event from an older version.
@@ -144,8 +137,7 @@ impl Event {
 }
 
 impl ReplicaBuild {
-    /// Creates the initial knowledge from the flow's input. As in Patroni, the default method is
-    /// `basebackup`.
+    /// Creates the initial knowledge. As in Patroni, the default method is `basebackup`.
     pub fn new(
         node: &str,
         permission: WipePermission,
@@ -177,8 +169,7 @@ impl ReplicaBuild {
         self.methods.get(self.method).unwrap_or(&self.methods[0])
     }
 
-    /// Returns the source for the current method, or `None` if the method restores without a
-    /// leader.
+    /// Returns the current method's source, or `None` if the method restores without a leader.
     pub fn source(&self) -> Option<&Source> {
         let wanted = !self.leaderless || self.method().name == BASEBACKUP;
         self.sources.get(self.source_at).filter(|_| wanted)
@@ -307,8 +298,7 @@ impl Flow for ReplicaBuild {
             Delay::LeaderlessDelay => 10_000,
             Delay::CheckTimeout => 60_000,
             Delay::LocalTimeout => 600_000,
-            // Copying a large cluster takes days. A stalled tool is left for the operator to
-            // notice.
+            // Copying a large cluster takes days. The operator must notice a stalled tool.
             Delay::CopyTimeout => 30 * 24 * HOUR_MS,
             Delay::StartTimeout => 24 * HOUR_MS,
             Delay::StallTimeout => HOUR_MS,

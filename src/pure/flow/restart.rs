@@ -23,14 +23,12 @@ pub struct Restart {
     /// The start timeout in ms, after which another member should become the leader if one can. 0
     /// means immediately.
     pub start_timeout_ms: Millis,
-    /// Whether the start timeout has expired.
     #[serde(default)]
     pub timed_out: bool,
     /// Whether another member could take over, according to the latest facts.
     #[serde(default)]
     pub another_can_lead: bool,
-    /// The operation's timeout for a clean shutdown, in ms. It is 0 if an older version started the
-    /// flow.
+    /// The operation's clean shutdown timeout in ms, or 0 if an older version started the flow.
     #[serde(default)]
     pub stop_ms: Millis,
 }

@@ -23,12 +23,10 @@ pub struct StandbyLeader {
     pub epoch: u64,
     /// The remote server that this node follows.
     pub remote: Remote,
-    /// The switchover that is due, and the member that takes over. Without such a member, the
-    /// request is dropped.
+    /// The due switchover and its successor. Without a successor, the request is dropped.
     #[serde(default)]
     pub hand_over: Option<(FailoverRequest, Option<String>)>,
-    /// The newest timeline of this server and the remote when the promotion was decided, or 0
-    /// before that.
+    /// The newest timeline of this server and the remote once promotion is decided, or 0 before.
     #[serde(default)]
     pub timeline: u32,
     /// The configuration version under which the promotion was decided, or 0 before that.
@@ -36,7 +34,6 @@ pub struct StandbyLeader {
     pub config_version: u64,
 }
 
-/// The events of the standby leader flow.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {
     /// Sent on every HA loop iteration.
@@ -168,8 +165,7 @@ mod tests {
     use crate::node::situation::{HandOver, LeaseStatus, LocalServer, StandbyStatus};
     use crate::operation::Source;
 
-    /// A remote server that is not promoted yet may be behind, and the local data must not be
-    /// rewound to it.
+    /// An unpromoted remote server may be behind, and the local data must not be rewound to it.
     #[test]
     fn divergence_is_checked_only_against_remote_primary() {
         for (writes, wanted) in [(true, State::Comparing), (false, State::Pointing)] {
@@ -230,8 +226,7 @@ mod tests {
 
     type Modifier = fn(&mut Situation);
 
-    /// Evaluates `guard` for a standby leader that follows `r`, after the closure has modified its
-    /// situation.
+    /// Evaluates `guard` for a standby leader that follows `r`, after applying `modify`.
     fn holds(guard: Guard, modify: Modifier) -> bool {
         let remote = Remote { source: Some(Source::remote("r", 1, None)), ..Remote::default() };
         let mut situation = Situation {
@@ -272,8 +267,7 @@ mod tests {
         assert!(!holds(Guard::HandOverIsDue, |s| s.hand_over = Some(hands_over(None))));
     }
 
-    /// Otherwise a member other than the requested one could become leader, or a newer request
-    /// could be dropped.
+    /// Otherwise the wrong member could become leader, or a newer request could be dropped.
     #[test]
     fn proposals_carry_candidate_and_expected_request() {
         let request = FailoverRequest { candidate: Some("b".into()), ..FailoverRequest::default() };

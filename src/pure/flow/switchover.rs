@@ -24,11 +24,9 @@ pub struct Switchover {
     /// The position of the checkpoint taken before the shutdown, or `None` if there was none yet.
     #[serde(default)]
     pub checkpoint: Option<Status>,
-    /// The end of this node's WAL after a clean shutdown, or `None` if PostgreSQL has not shut down
-    /// cleanly.
+    /// The end of this node's WAL, or `None` if PostgreSQL has not shut down cleanly.
     pub shutdown: Option<Status>,
-    /// The operation's timeout for a clean shutdown, in ms. It is 0 if an older version started the
-    /// flow.
+    /// The operation's clean shutdown timeout in ms, or 0 if an older version started the flow.
     #[serde(default)]
     pub stop_ms: Millis,
 }
@@ -167,8 +165,7 @@ mod tests {
         }
     }
 
-    /// While the primary accepts writes, the candidate only has to keep up. After the shutdown it
-    /// must have all WAL (P2).
+    /// The candidate only has to keep up until the shutdown. Afterwards it must have all WAL (P2).
     #[test]
     fn candidate_must_receive_end_of_wal() {
         let at = |lsn| Some(Status { optime: Lsn(lsn), timeline: 2 });

@@ -44,7 +44,6 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// Converts the result of an operation.
     pub fn of(visit: u64, result: Result<Report, Problem>) -> Answer {
         match result {
             Ok(report) => Answer::Done { visit, report },
@@ -70,7 +69,6 @@ pub enum Occurrence<'a> {
     PostgresDied,
 }
 
-/// A type-erased [`Effect`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum AnyEffect {
     /// See [`Effect::Cancel`].
@@ -96,14 +94,12 @@ pub struct JournalEntry {
     pub from: Option<String>,
     /// The name of the target state.
     pub to: String,
-    /// A short description of the cause.
     pub cause: String,
     /// The record itself, with the input that caused it under the key `input`.
     pub value: Content,
 }
 
-/// A record that is serialized to JSON lazily, because most records on a simulated disk are never
-/// read.
+/// A record serialized to JSON lazily, because most records on a simulated disk are never read.
 #[derive(Clone)]
 pub struct Content(Rc<dyn Fn() -> serde_json::Result<Value>>);
 
@@ -171,7 +167,6 @@ impl<F: FollowsSituation> Journal<F> for Typed<'_> {
 /// The effects of a persisted step, or `None` if the input caused no step.
 pub type Written = io::Result<Option<Vec<AnyEffect>>>;
 
-/// A machine of any flow.
 pub trait AnyMachine {
     fn flow(&self) -> &'static str;
     fn state(&self) -> &'static str;

@@ -6,16 +6,14 @@ use crate::chart::{Name, Trigger};
 use crate::operation::Report;
 use crate::problem::Problem;
 
-/// The maximum number of characters of an error message in a record's cause. The host keeps the
-/// full text.
+/// The most characters of an error message in a record's cause. The host keeps the full text.
 const CAUSE_CHARS_MAX: usize = 500;
 
 /// An input of a flow. The journal stores it with the record that it caused.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound = "F: Flow")]
 pub enum Input<F: Flow> {
-    /// The start of the flow. It is visible only to the guards and actions of a chart whose initial
-    /// state is a decision.
+    /// The start of the flow. Guards and actions see it only if the initial state is a decision.
     Start,
     /// An external event.
     Event(F::Event),

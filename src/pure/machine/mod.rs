@@ -39,8 +39,7 @@ pub type Activity<F> = <<F as Flow>::Names as Names>::Activity;
 /// The chart's name for a delay.
 pub type Delay<F> = <<F as Flow>::Names as Names>::Delay;
 
-/// A flow. The implementing type is the flow's knowledge, and its methods define the meaning of the
-/// chart's names.
+/// A flow. The implementing type is its knowledge, and its methods define the chart's names.
 pub trait Flow:
     Implementation<Self::Names, Input<Self>>
     + Serialize
@@ -67,8 +66,7 @@ pub trait Flow:
     /// Returns the length of this delay in milliseconds, given the knowledge on entering the state.
     fn delay(&self, delay: Delay<Self>) -> Millis;
 
-    /// Returns the reason for the flow's failure, if the flow has a better one than the cause in
-    /// its last record.
+    /// Returns why the flow failed, if it has a better reason than the cause in its last record.
     fn problem(&self) -> Option<&str> {
         None
     }
@@ -93,8 +91,7 @@ pub struct Machine<F: Flow> {
 }
 
 impl<F: Flow> Machine<F> {
-    /// Creates a machine in the chart's initial state, and returns it with the step that persists
-    /// its first record.
+    /// Returns a machine in the chart's initial state, and the step that persists its first record.
     pub fn start(knowledge: F) -> (Machine<F>, Step<F>) {
         let mut machine = Machine::initial(knowledge);
         (machine.visit, machine.seq) = (1, 1);
@@ -129,18 +126,15 @@ impl<F: Flow> Machine<F> {
         Machine { state: State::<F>::at(walk.state), visit: 0, seq: 0, knowledge }
     }
 
-    /// Returns the current state.
     pub fn state(&self) -> State<F> {
         self.state
     }
 
-    /// Returns the flow's current knowledge.
     pub fn knowledge(&self) -> &F {
         &self.knowledge
     }
 
-    /// Returns the number of state entries so far. Operations are started and report their results
-    /// under this number.
+    /// Returns the number of state entries so far. Operations and their results carry this number.
     pub fn visit(&self) -> u64 {
         self.visit
     }
@@ -205,8 +199,7 @@ impl<F: Flow> Machine<F> {
             Cow::Owned(knowledge) => Some(knowledge).filter(|new| *new != self.knowledge),
             Cow::Borrowed(_) => None,
         };
-        // Level-triggered events are repeated on every HA loop iteration. Most contain nothing new
-        // and are not journaled.
+        // Level-triggered events repeat on every HA loop iteration. Only changes are journaled.
         if !walk.arrived && changed.is_none() {
             return None;
         }
@@ -220,8 +213,7 @@ impl<F: Flow> Machine<F> {
         Some(Step { record, input, effects })
     }
 
-    /// Returns the guards that this input would evaluate, in order, with their results. The machine
-    /// is not changed.
+    /// Returns the guards that this input would evaluate, in order, with their results.
     pub fn explain(&self, input: &Input<F>) -> Vec<(&'static str, bool)> {
         let Some(trigger) = input.trigger() else { return vec![] };
         let interpreter = Bound { knowledge: Cow::Borrowed(&self.knowledge), input };

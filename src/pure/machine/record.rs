@@ -9,8 +9,7 @@ use crate::chart::{Name, Names, Trigger};
 use crate::cluster::Millis;
 use crate::operation::Operation;
 
-/// A persisted transition, with enough information to resume the flow and to explain the transition
-/// to an operator.
+/// A persisted transition, with enough detail to resume the flow and to explain it to an operator.
 ///
 /// States are stored as text, so that a record written by an older binary can still be read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,8 +73,7 @@ pub enum Effect<F: Flow> {
     End(State<F>),
 }
 
-/// The result of a transition: a record to write, and effects that can be obtained only by writing
-/// it.
+/// A transition's result: a record to write, and effects that can be obtained only by writing it.
 #[derive(Debug)]
 #[must_use = "a step has no effect unless it is persisted"]
 pub struct Step<F: Flow> {

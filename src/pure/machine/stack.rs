@@ -32,8 +32,7 @@ use crate::problem::{Problem, problem};
 pub struct Run {
     /// The ID assigned when the machine started. It never changes and is unique on the node.
     id: String,
-    /// The visit of the last state entry. Resuming a machine increments its visit but does not
-    /// change this value.
+    /// The visit of the last state entry. Resuming increments the visit but not this value.
     arrived: u64,
     /// The parent's state entry that started this run (see `Run::child`), or empty for the node
     /// flow.
@@ -47,8 +46,7 @@ impl Run {
     }
 }
 
-/// The parent of a child flow that is about to run, and whether an earlier run of the child may be
-/// resumed.
+/// The parent of a flow that is about to run, and whether the flow's earlier run may be resumed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChildOf {
     run: String,
@@ -56,8 +54,7 @@ pub struct ChildOf {
 }
 
 impl ChildOf {
-    /// Returns true if an earlier run of the child may be resumed. Otherwise its last record need
-    /// not be read.
+    /// Returns true if the child's earlier run may be resumed. If not, its record need not be read.
     pub fn resumes(&self) -> bool {
         self.resumes
     }
@@ -86,7 +83,6 @@ pub struct Moved {
     pub from: &'static str,
     /// The name of the target state.
     pub to: &'static str,
-    /// A short description of the cause.
     pub cause: String,
     /// The orders, to be executed in sequence.
     pub orders: Vec<Order>,
@@ -196,7 +192,6 @@ impl Frame {
         Some((frame, orders))
     }
 
-    /// Returns the machine, for inspection.
     pub fn machine(&self) -> &dyn AnyMachine {
         self.machine.as_ref()
     }

@@ -1,5 +1,4 @@
-//! Classifies the node's condition in its cluster as a single [`Assessment`]. No other code makes
-//! this classification.
+//! Classifies the node's condition in its cluster as one [`Assessment`]. No other code does so.
 //!
 //! The `deciding` state of the node chart chooses the response. Each of its transitions corresponds
 //! to one [`Assessment`], so their order is irrelevant. The classification first considers what
@@ -24,8 +23,7 @@ pub struct Own<'a> {
     pub upstream: Option<&'a Source>,
     /// Whether a reinitialization was requested earlier and has not completed.
     pub reinit_kept: bool,
-    /// The epoch of the lease under which this node is or was last the leader, or 0 if it never
-    /// was.
+    /// The epoch of this node's current or last lease as leader, or 0 if it was never the leader.
     pub epoch: u64,
     /// Whether this node stopped PostgreSQL in a step that also starts it again.
     pub stopped_here: bool,
@@ -38,8 +36,7 @@ pub enum Assessment {
     UnmanagedAtStop,
     /// The local server was not started by Surus and may not be adopted.
     Unmanaged,
-    /// Stopped data from this node's attempt to create a cluster, while a different cluster now
-    /// exists.
+    /// Stopped data from this node's attempt to create a cluster, while another cluster exists.
     FailedBootstrap,
     /// A server is running on this node's incomplete cluster creation or base backup.
     RunningAttempt,
@@ -79,8 +76,7 @@ pub enum Assessment {
     RunningReplica,
     /// A stopped replica with an upstream to rejoin.
     StoppedReplica,
-    /// A standby that was started without an upstream and accepts no connections, while an upstream
-    /// is now available.
+    /// A standby that started without an upstream, accepts no connections, and now has an upstream.
     WaitingReplica,
     /// A stopped replica without an upstream.
     StoppedWithoutUpstream,
@@ -179,14 +175,12 @@ impl Own<'_> {
         is_ours && serves && is_silent && self.may_be_writable(s)
     }
 
-    /// Returns true if a reinitialization was requested and another node has the authoritative
-    /// data.
+    /// Returns true if a reinitialization was requested and another node's data is authoritative.
     pub fn rebuild_requested(&self, s: &Situation) -> bool {
         (s.requests.reinitialize || self.reinit_kept) && may_be_rebuilt(s)
     }
 
-    /// Returns true if the data is broken, the server is stopped, and the operator asked to replace
-    /// the data.
+    /// Returns true if the operator asked to replace broken data and the server is stopped.
     pub fn replacement_requested(&self, s: &Situation) -> bool {
         !s.local.postmaster_alive && self.is_broken() && self.rebuild_requested(s)
     }
@@ -199,16 +193,14 @@ impl Own<'_> {
     }
 }
 
-/// Returns true if the cluster exists and another node is its leader, so that the leader's data is
-/// authoritative.
+/// Returns true if the cluster exists and is led by another node, whose data is authoritative.
 pub fn may_be_rebuilt(s: &Situation) -> bool {
     s.cluster.system_identifier.is_some()
         && matches!(s.lease, LeaseStatus::Theirs { leader: Some(_) })
 }
 
-/// Returns the assessment of this node, for use while no flow is operating on it. During a pause,
-/// any condition that would cause an automatic start, stop, promotion, base backup or move is
-/// assessed as settled.
+/// Assesses this node while no flow is operating on it. During a pause, any condition that would
+/// cause an automatic start, stop, promotion, base backup or move is assessed as settled.
 pub fn assess(own: &Own, s: &Situation) -> Assessment {
     let exists = s.cluster.system_identifier.is_some();
     let may_be_paused = s.policy.is_returning && exists && !s.local.postmaster_alive;
@@ -229,8 +221,7 @@ fn assess_paused(own: &Own, s: &Situation) -> Assessment {
     match found {
         // These cases either follow an operator request or leave the server untouched.
         UnmanagedAtStop | Unmanaged | Replaceable | ForeignData | LeftOverGuard => found,
-        // The former leader is still running although the operator declared it down, which made
-        // another member the leader.
+        // The former leader still runs, although the operator declared it down and it was replaced.
         WritableWithoutLease if s.local.armed.is_some() => found,
         ReplicaToRebuild | LeaderWritable | LeaderUnguarded | RunningReplica => found,
         StandbyLeader if s.local.postmaster_alive => found,
@@ -239,8 +230,7 @@ fn assess_paused(own: &Own, s: &Situation) -> Assessment {
         LeaderCrashed | LeaderToPromote | StandbyLeader if own.stopped_here => found,
         StoppedReplica | StoppedWithoutUpstream if own.stopped_here => found,
         WritableWithoutLease | WaitingReplica if restarts => ReplicaToStart,
-        // Since the last inspection, the server may have been started manually as a primary and be
-        // in crash recovery.
+        // Since the last inspection, a manually started primary may have entered crash recovery.
         LeaderToPromote if restarts && own.knows_what_runs(s) => ReplicaToStart,
         _ => Settled,
     }
@@ -330,8 +320,7 @@ fn assess_running(own: &Own, s: &Situation) -> Assessment {
         return Assessment::Settled;
     }
     let is_standby = !own.inspection.running_as_primary;
-    // The standby was started while there was no leader. It may need WAL to reach consistency, but
-    // receives none.
+    // The standby started without a leader. It may need WAL to reach consistency, but gets none.
     let waits = own.has_copy() && is_standby;
     match s.local.in_recovery {
         Some(true) => Assessment::RunningReplica,

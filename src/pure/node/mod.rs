@@ -1,5 +1,4 @@
-//! The pure model of a node: the situation that its flows receive, and the status that it reports
-//! to other nodes.
+//! The pure model of a node: the situation its flows receive, and the status it reports to peers.
 pub mod archive_bypass;
 pub mod assess;
 pub mod paused_replay;

@@ -1,5 +1,4 @@
-//! Clears an operator's requests as soon as the node flow has accepted them or they no longer
-//! apply.
+//! Clears an operator's requests once the node flow has accepted them or they no longer apply.
 use super::situation::OperatorRequests;
 use crate::flow::node::State;
 use crate::problem::{Problem, problem};

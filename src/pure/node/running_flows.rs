@@ -41,7 +41,6 @@ impl Flows {
         }
     }
 
-    /// Returns the state of the node flow.
     pub fn node_state(&self) -> Option<node::State> {
         self.node.as_ref().map(|(state, _)| *state)
     }
@@ -68,8 +67,7 @@ impl Flows {
         restart.is_some_and(|(state, known)| *state == restart::State::Starting && known.timed_out)
     }
 
-    /// Returns true if a requested reinitialization is in progress, including the shutdown that
-    /// precedes it.
+    /// Returns true during a requested reinitialization, including the preceding shutdown.
     pub fn reinitializes(&self) -> bool {
         let works = [node::State::Rebuilding, node::State::Building];
         let node = self.node.as_ref();

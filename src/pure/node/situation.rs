@@ -30,8 +30,7 @@ pub struct Situation {
     pub cluster: KnownCluster,
     /// PostgreSQL and the guard on this node.
     pub local: LocalServer,
-    /// The server to stream from. `None` if there is no leader, the cluster does not exist yet, or
-    /// the tag `nostream` is set.
+    /// The server to stream from. `None` without a leader or a cluster, or with the tag `nostream`.
     pub upstream: Option<Source>,
     /// The servers from which a base backup can be taken, best first.
     pub clone_offers: Vec<Offer>,
@@ -43,7 +42,6 @@ pub struct Situation {
     pub timeline_diverged_from: Option<u32>,
     /// A switchover that is due. Always `None` unless this node is the leader.
     pub hand_over: Option<HandOver>,
-    /// The operator's requests for this node.
     pub requests: OperatorRequests,
     /// The next step for the synchronous set.
     pub sync: SyncStatus,
@@ -77,8 +75,7 @@ pub struct LocalServer {
     pub postmaster_alive: bool,
     /// Whether the data directory was removed while PostgreSQL is running.
     pub data_is_gone: bool,
-    /// Whether something else has put a cluster into the data directory while the node waits for a
-    /// base backup.
+    /// Whether something else put a cluster into the data directory while a base backup is awaited.
     pub data_is_back: bool,
     /// The result of `pg_is_in_recovery()`, or `None` while PostgreSQL does not respond.
     pub in_recovery: Option<bool>,
@@ -91,8 +88,7 @@ pub struct LocalServer {
     pub foreign: bool,
     /// Whether a guard is armed for the latest lease and its deadline has not passed.
     pub guarded: bool,
-    /// The lease epoch of the armed guard, even if its deadline has passed. `None` if no guard is
-    /// armed.
+    /// The armed guard's lease epoch, even if its deadline has passed. `None` if no guard is armed.
     pub armed: Option<u64>,
 }
 
@@ -104,9 +100,8 @@ pub struct SyncStatus {
     pub step: Option<SyncStep>,
     /// The version of the synchronous set for which the step was computed.
     pub version: u64,
-    /// The current set. If an earlier proposal may still be in flight, it must be published again
-    /// before PostgreSQL may wait for different standbys. `None` while PostgreSQL waits for no
-    /// standby.
+    /// The current set. If an earlier proposal may still be in flight, it must be republished
+    /// before PostgreSQL may wait for other standbys. `None` while PostgreSQL waits for no standby.
     pub barrier: Option<Sync>,
     /// The index of the entry since which no standby may acknowledge commits of the last leader. It
     /// is 0 if there is a leader or no standby needs to detach.
@@ -129,23 +124,20 @@ pub struct StandbyStatus {
     pub remote_timeline: u32,
     /// Whether the `standby_cluster` section was removed and all promotion conditions are met.
     pub may_be_promoted: bool,
-    /// Whether the `standby_cluster` section was removed before this cluster ever followed the
-    /// remote.
+    /// Whether `standby_cluster` was removed before this cluster ever followed the remote.
     pub never_followed: bool,
     /// The progress of a former primary cluster that is becoming a standby cluster.
     pub demotion: Demotion,
 }
 
 impl StandbyStatus {
-    /// Returns true if the cluster follows no other cluster, or is configured to but has not
-    /// completed its demotion.
+    /// Returns true if the cluster follows no other cluster, or has not completed its demotion.
     pub fn is_primary_cluster(&self) -> bool {
         self.remote.is_none() || self.demotion == Demotion::Owed
     }
 }
 
-/// The state of the leader's clean step-down, which records the cluster's final WAL position in the
-/// Raft log.
+/// The state of the leader's clean step-down, which records the final WAL position in the Raft log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Demotion {
     /// The demotion is complete, the cluster was never a primary cluster, or the remote already
@@ -165,7 +157,6 @@ pub enum Demotion {
 pub struct Policy {
     /// The configured handling of diverged data, and the replica creation methods.
     pub rejoin: RejoinRules,
-    /// Whether `postgresql.pre_promote` is set.
     pub pre_promote: bool,
     /// Whether this node is the leader but accepts no writes, and another member could take over
     /// according to the latest facts.
@@ -191,7 +182,6 @@ pub enum LeaseStatus {
     Theirs { leader: Option<String> },
     /// This node holds the lease.
     Mine {
-        /// The epoch of the lease.
         epoch: u64,
         /// Whether the lease was granted to create the cluster.
         creates: bool,
@@ -210,7 +200,6 @@ pub struct HandOver {
 /// The operator's requests for this node, kept until the node flow accepts them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperatorRequests {
-    /// Whether a restart of PostgreSQL is requested.
     pub restart: bool,
     /// Whether a reinitialization of the data is requested.
     pub reinitialize: bool,
@@ -232,20 +221,16 @@ pub struct Sources<'a> {
     pub copy: CopyId,
     /// The replicated state as applied on this node.
     pub cluster: &'a ClusterState,
-    /// The effective dynamic configuration.
     pub dynamic: &'a Dynamic,
-    /// This node's PostgreSQL settings, in which its configuration file overrides the dynamic
-    /// configuration.
+    /// The PostgreSQL settings, in which the local file overrides the dynamic configuration.
     pub settings: &'a PostgresSettings,
-    /// The epoch of this node's lease while its deadline has not passed, or `None` if it holds
-    /// none.
+    /// The epoch of this node's unexpired lease, or `None` if it holds none.
     pub live_epoch: Option<u64>,
     /// The latest facts of each member, including this node.
     pub heard: &'a BTreeMap<RaftId, &'a Facts>,
     /// The other members that have not reported for `ttl`.
     pub silent: Vec<RaftId>,
-    /// The other members to which this node has no connection. They may be down even if their facts
-    /// are recent.
+    /// The peers to which this node has no connection. They may be down despite recent facts.
     pub disconnected: Vec<RaftId>,
     /// The operator's requests, as received through the REST API and signals.
     pub requests: OperatorRequests,
@@ -255,8 +240,7 @@ pub struct Sources<'a> {
     pub postmaster_alive: bool,
     /// Whether the data directory was removed while PostgreSQL is running.
     pub data_is_gone: bool,
-    /// Whether something else has put a cluster into the data directory while the node waits for a
-    /// base backup.
+    /// Whether something else put a cluster into the data directory while a base backup is awaited.
     pub data_is_back: bool,
     /// The lease epoch and deadline of the armed guard, or `None` if no guard is armed.
     pub guard: Option<(u64, Millis)>,

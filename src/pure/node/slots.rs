@@ -20,7 +20,6 @@ use crate::postgres::wal::lsn::Lsn;
 /// The properties of a node that determine its slots.
 #[derive(Clone, Copy, Debug)]
 pub struct Node<'a> {
-    /// The node's Raft ID.
     pub own: RaftId,
     /// The replicated state as applied on this node.
     pub cluster: &'a ClusterState,
@@ -28,24 +27,18 @@ pub struct Node<'a> {
     pub heard: &'a BTreeMap<RaftId, &'a Facts>,
     /// The members that have not reported recently.
     pub silent: &'a BTreeSet<RaftId>,
-    /// Whether the node holds the lease.
     pub holds_lease: bool,
-    /// The effective dynamic configuration.
     pub dynamic: &'a Dynamic,
     /// The latest query results from the node's PostgreSQL.
     pub sql: &'a SqlFacts,
-    /// Whether the node's tags prevent it from becoming leader, so that no member will ever follow
-    /// it as the leader.
+    /// Whether the node's tags prevent it from leading, so that no member will follow it as leader.
     pub never_leads: bool,
 }
 
-/// The physical slots of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Slots {
-    /// The names of the slots that the node keeps.
     pub kept: Vec<String>,
-    /// The names of the kept slots that are expiring because their members have not reported
-    /// recently.
+    /// The kept slots that are expiring because their members have not reported recently.
     pub unclaimed: Vec<String>,
     /// The names of existing slots that would only retain WAL and must be dropped.
     pub idle: Vec<String>,
@@ -75,8 +68,7 @@ impl Slots {
 }
 
 impl Node<'_> {
-    /// Returns the slots of this node, or `None` while its PostgreSQL is a primary without the
-    /// lease.
+    /// Returns this node's slots, or `None` while its PostgreSQL is a primary without the lease.
     pub fn slots(self) -> Option<Slots> {
         let leads = self.holds_lease && (!self.sql.in_recovery || self.follows_remote());
         if !leads && !self.sql.in_recovery {
@@ -104,8 +96,7 @@ impl Node<'_> {
         self.dynamic.standby_cluster.is_some()
     }
 
-    /// Returns the names of all slots that members or the configuration could claim, split into
-    /// kept and not kept.
+    /// Returns the slot names that members or the configuration could claim, as kept and not kept.
     fn names(self, serves_only_cascading: bool, is_source: bool) -> (Vec<String>, Vec<String>) {
         let own = self.cluster.name_of(self.own).unwrap_or_default();
         let is_kept = |id: &RaftId, member: &Member| {
@@ -171,8 +162,7 @@ impl Node<'_> {
         kept.iter().filter_map(|name| Some((name.clone(), step(name)?))).collect()
     }
 
-    /// Returns the steps for a replica's slots. Without a responsive leader, every slot stays where
-    /// it is.
+    /// Returns the steps for a replica's slots. Without a responsive leader, no slot moves.
     fn steps_for_replica(self, kept: &[String]) -> Vec<(String, Step)> {
         let Some(theirs) = self.leaders() else { return Vec::new() };
         let leader_position = |name: &str| {
@@ -180,9 +170,8 @@ impl Node<'_> {
             Some(found.restart_lsn).filter(|at| *at > Lsn(0))
         };
         let redo = self.sql.redo_lsn;
-        // A slot left over from this node's time as leader would make the leader retain dead rows
-        // unnecessarily (SL-6). It is not recreated if an absent member needs WAL that only this
-        // slot retains.
+        // A slot from this node's time as leader would make the leader retain dead rows needlessly
+        // (SL-6). It is not recreated if an absent member needs WAL that only this slot retains.
         let retains_dead_rows = |own: &Slot, leaders: Option<Lsn>| {
             let is_old = own.xmin != 0 && !own.active && own.physical;
             is_old && !self.cluster.is_paused() && leaders.is_none_or(|at| at >= redo)

@@ -47,23 +47,18 @@ pub fn phase(state: State) -> Phase {
 pub struct StatusFacts<'a> {
     /// The state of the node flow, or `None` until it has started.
     pub state: Option<State>,
-    /// This node's name.
     pub own_name: &'a str,
-    /// Whether the leader is continuing on the members' failsafe promises because no majority
-    /// responds.
+    /// Whether the leader is continuing on failsafe promises because no majority responds.
     pub failsafe: bool,
     /// Whether the node's tags prevent it from becoming leader.
     pub never_leads: bool,
-    /// A description of what prevents this node from entering a cluster, or `None` once it is in
-    /// one.
+    /// What prevents this node from entering a cluster, or `None` once it is in one.
     pub joining: Option<&'a str>,
-    /// The replicated state.
     pub cluster: &'a ClusterState,
     /// Whether a majority has confirmed the arbiter within the last ttl.
     pub has_quorum: bool,
     /// Whether there has been a quorum at least once.
     pub had_quorum: bool,
-    /// The contents of the data directory.
     pub data: &'a DataDirectory,
     /// Whether a postmaster is running on this data directory.
     pub postmaster_alive: bool,
@@ -71,11 +66,9 @@ pub struct StatusFacts<'a> {
     pub recovery: Option<&'a RecoveryProgress>,
     /// The first problem that a standby leader has with its remote, if any.
     pub remote_problem: Option<&'a str>,
-    /// Whether a primary's start has exceeded `primary_start_timeout` while no other member can
-    /// become leader.
+    /// Whether a primary's start exceeded `primary_start_timeout` while no other member can lead.
     pub start_is_overdue: bool,
-    /// The cause of the last retry delay, or empty if nothing has failed since the node was last in
-    /// service.
+    /// The cause of the last retry delay, or empty if nothing failed since the node last served.
     pub failure: &'a str,
 }
 
@@ -142,8 +135,7 @@ impl StatusFacts<'_> {
         })
     }
 
-    /// Returns Patroni's message for an unusual condition that a pause leaves unchanged, or `None`
-    /// if there is none.
+    /// Returns Patroni's message for an unusual condition that a pause leaves unchanged, if any.
     fn pause_message(&self) -> Option<&'static str> {
         if !self.cluster.is_paused() || self.state != Some(State::Deciding) {
             return None;
@@ -189,8 +181,7 @@ impl StatusFacts<'_> {
     }
 }
 
-/// Returns a message that explains why Surus does not touch the data or the server, and what the
-/// operator can do.
+/// Explains why Surus does not touch the data or the server, and what the operator can do.
 pub fn why_blocked(data: &DataDirectory, cluster: Option<&str>) -> String {
     match (data, cluster) {
         (DataDirectory::Broken { problem }, Some(_)) => format!(

@@ -1,5 +1,4 @@
-//! Decides whether a node may remove its data, which may be the only copy that the cluster has left
-//! (promise P4).
+//! Decides whether a node may remove its data, which may be the cluster's last copy (promise P4).
 use crate::cluster::Millis;
 use crate::cluster::state::{Lease, Purpose};
 use crate::config::{Dynamic, PostgresSettings};
@@ -9,13 +8,11 @@ use crate::view::View;
 /// The maximum time in ms to wait for a newly elected or restarting leader to accept writes.
 pub const LEADER_MS_MAX: Millis = 60_000;
 
-/// The configuration keys that allow a rejoin to remove data that cannot be rewound or has
-/// diverged.
+/// The configuration keys that allow a rejoin to remove unrewindable or diverged data.
 pub const ON_REWIND_FAILURE: &str = "remove_data_directory_on_rewind_failure";
 pub const ON_DIVERGED_TIMELINES: &str = "remove_data_directory_on_diverged_timelines";
 
-/// Returns true if the configuration key `key` currently permits a removal. Any other name returns
-/// false.
+/// Returns true if the setting `key` currently permits a removal. Any other name returns false.
 pub fn is_permitted_by(key: &str, settings: &PostgresSettings, dynamic: &Dynamic) -> bool {
     let value = match key {
         ON_REWIND_FAILURE => settings.remove_data_directory_on_rewind_failure,
@@ -63,9 +60,8 @@ impl Clearing {
     }
 }
 
-/// Returns true if another member is the leader and has reported recently. That member must accept
-/// writes, or follow the remote of a standby cluster. For a standby leader itself, the other copy
-/// is the remote server.
+/// Returns true if another member is the leader and has reported recently. It must accept writes,
+/// or follow a standby cluster's remote. For a standby leader, the other copy is the remote.
 fn another_copy_leads(view: &View, lease: &Lease, dynamic: &Dynamic, now: Millis) -> bool {
     let remote = dynamic.standby_cluster.as_ref();
     if lease.holder == view.own_id {

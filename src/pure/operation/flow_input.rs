@@ -28,8 +28,7 @@ pub enum FlowInput {
         permission: WipePermission,
         /// The configured methods, in order. An empty list means `basebackup`.
         methods: Vec<Method>,
-        /// The options of the operator's reinitialization request, or the defaults if there is
-        /// none.
+        /// The operator's reinitialization options, or the defaults if there is no request.
         reinit: ReinitOptions,
         /// Whether this build creates the cluster, which another member could do instead.
         #[serde(default)]
@@ -46,7 +45,6 @@ pub enum FlowInput {
     Promote {
         /// The epoch of the lease under which the server becomes the primary.
         epoch: u64,
-        /// Whether `pre_promote` is set.
         pre_promote: bool,
         /// Whether PostgreSQL must be started first.
         start_needed: bool,
@@ -92,9 +90,7 @@ pub enum FlowInput {
 /// The release of a lease after a demotion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
-    /// The epoch of the lease.
     pub epoch: u64,
-    /// A short description of the reason.
     pub reason: String,
     /// The member that should become the next leader, or `None` for the best candidate.
     pub hand_over_to: Option<String>,

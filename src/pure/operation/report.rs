@@ -20,13 +20,11 @@ pub enum Report {
     },
     /// PostgreSQL left recovery.
     Promoted {
-        /// The new timeline.
         timeline: u32,
         /// The history of the new timeline, oldest switch first.
         way: Vec<Switch>,
     },
-    /// PostgreSQL was not promoted, because this node has already been the leader under the same
-    /// lease.
+    /// PostgreSQL was not promoted, because this node has already led under the same lease.
     HasLed,
     /// The system identifier of the data was read.
     Identified {
@@ -55,7 +53,6 @@ pub enum Report {
     },
     /// A member has received all awaited WAL.
     Received {
-        /// The member's name.
         by: String,
     },
     /// The command was applied.
@@ -81,7 +78,6 @@ pub enum StartFault {
 pub struct Ran {
     /// `initdb`, a method's name, or `post_bootstrap`.
     pub program: String,
-    /// The exit code.
     pub code: i32,
     /// The last lines of the output.
     pub tail: Vec<String>,
@@ -90,7 +86,6 @@ pub struct Ran {
 /// The result of an inspection of the node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Inspection {
-    /// The contents of the data directory.
     pub data: DataDirectory,
     /// Whether a postmaster is running on this data directory.
     pub postmaster_alive: bool,

@@ -1,5 +1,4 @@
-//! Explains which member is the arbiter (the Raft leader), and checks whether the role may be
-//! transferred (CON-12).
+//! Explains which member is the arbiter (Raft leader), and checks transfers of the role (CON-12).
 use super::Answer;
 use super::snapshot::Snapshot;
 use crate::cluster::RaftId;

@@ -1,5 +1,4 @@
-//! Builds the responses of `GET /cluster` and `GET /history` from the latest facts that this node
-//! has of each member.
+//! Builds the responses of `GET /cluster` and `GET /history` from each member's latest known facts.
 use serde_json::{Map, Value, json};
 
 use super::admin::pause;
@@ -45,8 +44,7 @@ pub fn body(snapshot: &Snapshot) -> Value {
     Value::Object(body)
 }
 
-/// Returns the body of `/history`, with one row `[timeline, lsn, reason, timestamp, new leader]`
-/// per promotion.
+/// Returns `/history`, with one row `[timeline, lsn, reason, timestamp, new leader]` per promotion.
 pub fn history(snapshot: &Snapshot) -> Value {
     let rows = snapshot.view.cluster.history.iter();
     rows.map(|row| json!([row.timeline, row.lsn.0, row.reason, row.timestamp, row.new_leader]))
@@ -96,8 +94,7 @@ fn row(snapshot: &Snapshot, member: &Member, heard: Option<&ReceivedFacts>) -> V
     Value::Object(row)
 }
 
-/// Returns true while the member is being promoted. Clients must not treat it as the primary until
-/// it accepts writes.
+/// Clients must not treat a member that is being promoted as the primary until it accepts writes.
 pub fn is_being_promoted(facts: &Facts) -> bool {
     match valid_sql_facts(facts) {
         Some(sql) => sql.in_recovery,

@@ -32,7 +32,6 @@ pub fn time(at: &str) -> Timestamp {
     at.parse().unwrap_or(Timestamp::MAX)
 }
 
-/// Returns one event as JSON.
 pub fn row(event: &Event) -> Value {
     let Event { at, what, operator } = event;
     match operator {

@@ -12,7 +12,6 @@ use crate::cluster::facts::Facts;
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
 
-/// A request for a promise.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PromiseRequest {
     /// The leader that makes the request.
@@ -25,8 +24,7 @@ pub struct PromiseRequest {
     pub facts: Option<Box<Facts>>,
 }
 
-/// Returns the request body with which the member `name` asks for a promise of `ttl_ms` for the
-/// lease `epoch`.
+/// Returns the body with which member `name` requests a promise of `ttl_ms` for the lease `epoch`.
 pub fn request(
     name: &str,
     cluster_id: &str,

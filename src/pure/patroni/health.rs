@@ -14,8 +14,7 @@ pub type Query = [(String, String)];
 
 /// Returns 200 or 503 for a health check path. Unknown paths return 503.
 pub fn code(snapshot: &Snapshot, path: &str, query: &Query) -> u16 {
-    // A base URL that ends in `/` and a path that starts with one produce two slashes. Patroni's
-    // server treats them as one.
+    // Joining a base URL and a path can produce two slashes. Patroni treats them as one.
     let slashes = path.len() - path.trim_start_matches('/').len();
     let path = &path[slashes.saturating_sub(1)..];
     let (healthy, reads_tags) = condition(snapshot, path, query);
@@ -88,8 +87,7 @@ fn is_replica(snapshot: &Snapshot, query: &Query) -> bool {
         && replication_state_matches(snapshot, query)
 }
 
-/// Returns the first non-empty value of a parameter. As in Patroni, a parameter without a value is
-/// ignored.
+/// Returns the first non-empty value of a parameter. As in Patroni, empty values are ignored.
 pub fn parameter<'a>(query: &'a Query, name: &str) -> Option<&'a str> {
     let mut values = query.iter().filter(|(key, _)| key == name).map(|(_, value)| value.as_str());
     values.find(|value| !value.is_empty())

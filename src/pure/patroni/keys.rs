@@ -8,8 +8,7 @@ use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::state::{ClusterState, FailoverRequest, Member};
 use crate::postgres::slot::slot_name;
 
-/// Returns the value of a key (`leader`, `members/NAME`, …), or `None` if Patroni would not have
-/// that key.
+/// Returns the value of a key (`leader`, `members/NAME`, …), or `None` if Patroni would lack it.
 pub fn value(snapshot: &Snapshot, key: &str) -> Option<String> {
     let cluster = &snapshot.view.cluster;
     match key.trim_matches('/') {
@@ -107,8 +106,7 @@ fn failover(request: &FailoverRequest) -> Value {
     present.map(|(key, value)| (key.to_owned(), Value::from(value))).collect::<Map<_, _>>().into()
 }
 
-/// Returns the value of a member's key: its addresses, its state, and its WAL positions if
-/// PostgreSQL responds.
+/// Returns the member's addresses, its state, and its WAL positions if PostgreSQL responds.
 pub fn member_value(snapshot: &Snapshot, id: RaftId, member: &Member) -> Value {
     let facts = snapshot.heard(id).map(|heard| &*heard.facts);
     let mut row = Map::new();

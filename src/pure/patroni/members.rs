@@ -1,6 +1,5 @@
-//! Builds the response of `GET /members`, which shows the votes, the dead members that are still
-//! voters, and the number of failures that can be tolerated. Also checks requests to change a
-//! member.
+//! Builds the response of `GET /members`, which shows the votes, the dead voters, and the number of
+//! failures that can be tolerated. Also checks requests to change a member.
 use serde_json::{Value, json};
 
 use super::admin::upgrade;
@@ -86,8 +85,7 @@ fn without_vote(snapshot: &Snapshot, id: RaftId, member: &Member) -> Option<&'st
     }
 }
 
-/// Returns `voter`, `witness` (a voter without data), `learner`, or `left` (the member gave up its
-/// vote).
+/// Returns `voter`, `witness` (a voter without data), `learner`, or `left` (gave up its vote).
 fn vote(view: &View, id: RaftId, member: &Member) -> &'static str {
     match (view.raft.voters.contains(&id), member.witness) {
         (true, true) => "witness",
@@ -180,8 +178,7 @@ fn pluralize(number: usize, what: &str) -> String {
     format!("{number} {what}{}", if number == 1 { "" } else { "s" })
 }
 
-/// Returns the only member that could become leader, if several voters are reachable but only one
-/// member has data.
+/// Returns the only possible leader, if several voters are reachable but only one member has data.
 fn only_copy(snapshot: &Snapshot, alive: &[RaftId]) -> Option<String> {
     let members = &snapshot.view.cluster.members;
     let holds = |id: &&RaftId| members.get(id).is_some_and(|member| !member.witness);

@@ -1,5 +1,4 @@
-//! Builds the response of `GET /metrics`: Patroni's series in Patroni's order, followed by Surus's
-//! series.
+//! Builds the response of `GET /metrics`: Patroni's series in Patroni's order, then Surus's series.
 //!
 //! Names, types and labels match Patroni's, because alert rules depend on them. The help texts
 //! differ.
@@ -89,8 +88,7 @@ fn version_digits(version: &str) -> String {
     version.split('.').map(|part| format!("{part:0>2}")).collect()
 }
 
-/// Converts a UTC timestamp in PostgreSQL's format to seconds since the Unix epoch. Returns 0 if
-/// there is none.
+/// Converts a PostgreSQL UTC timestamp to Unix time in seconds. Returns 0 if there is none.
 fn epoch(text: Option<&str>) -> String {
     match text.and_then(|text| text.parse::<jiff::Timestamp>().ok()) {
         None => "0".to_owned(),
@@ -117,8 +115,7 @@ fn identity(page: &mut Page, snapshot: &Snapshot) {
         epoch(started),
     );
     page.flag("patroni_primary", "1 if PostgreSQL is a primary.", role == Role::Primary);
-    // Patroni dropped this series in version 4. It is kept because an alert on a missing series
-    // never fires.
+    // Patroni 4 dropped this series. It is kept because an alert on a missing series never fires.
     page.flag(
         "patroni_master",
         "1 if PostgreSQL is a primary (former name of the primary metric).",

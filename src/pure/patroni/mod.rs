@@ -25,7 +25,6 @@ pub const PATRONI_VERSION: &str = "4.1.4";
 /// An HTTP status code with a plain-text body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The HTTP status code.
     pub code: u16,
     /// The response body, in Patroni's wording.
     pub text: String,

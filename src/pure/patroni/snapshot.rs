@@ -21,9 +21,7 @@ pub struct Snapshot<'a> {
     pub view: &'a View,
     /// The state of the node's flows and guard, published by its actor.
     pub local: &'a LocalView,
-    /// The effective dynamic configuration.
     pub dynamic: &'a Dynamic,
-    /// This node's configuration file.
     pub config: &'a Config,
     /// The time of the request, on this node's clock.
     pub now: Millis,
@@ -89,8 +87,7 @@ impl<'a> Snapshot<'a> {
         }
     }
 
-    /// Returns true if this node holds the leader lease, and its deadline has not passed or the
-    /// lease cannot expire.
+    /// Returns true if this node holds the leader lease, and it has not expired or cannot expire.
     pub fn lease(&self) -> bool {
         let lease = &self.view.lease;
         let leads = self.view.cluster.lease.as_ref().is_some_and(|granted| {
@@ -100,8 +97,7 @@ impl<'a> Snapshot<'a> {
         // During a pause the lease is not granted to another member, so losing the majority does
         // not take a server out of service. Spec: PA-17.
         let is_frozen = self.view.cluster.pause_is_active() && !self.fresh();
-        // The exception is a leader that the operator has declared down, because another member
-        // then takes over.
+        // The exception is a leader that was declared down, because another member takes over.
         let runs_out = self.view.cluster.replaces_leader() && !self.fresh();
         leads && (is_live || is_frozen) && !runs_out
     }
@@ -116,8 +112,7 @@ impl<'a> Snapshot<'a> {
         self.dynamic.standby_cluster.is_some()
     }
 
-    /// Returns true if a quorum was seen within the last ttl, so that the view of the cluster is
-    /// still valid.
+    /// Returns true if a quorum was seen within the last ttl, so that the view is still valid.
     pub fn fresh(&self) -> bool {
         let seen = self.view.raft.quorum_at;
         seen > 0 && seen.saturating_add(self.dynamic.ttl_ms) > self.now
@@ -170,8 +165,7 @@ impl<'a> Snapshot<'a> {
         if streams || !self.fresh() { received } else { self.leader_lsn().max(received) }
     }
 
-    /// Returns the total lag in bytes of the replicas through which this node streams from the
-    /// leader.
+    /// Returns the total lag in bytes of the replicas between the leader and this node.
     fn upstream_lag(&self) -> u64 {
         let chain = upstream_chain(&self.view.cluster, self.view.own_id);
         let above = chain.iter().skip(1).filter_map(|member| self.heard(self.id_of(&member.name)?));
@@ -228,9 +222,8 @@ impl<'a> Snapshot<'a> {
         self.facts().map_or(&self.config.tags, |facts| &facts.tags).shown()
     }
 
-    /// Returns the members that run PostgreSQL, ordered by name, each with its latest facts. Like a
-    /// Patroni member key, a member that left cleanly disappears when its facts expire, unless
-    /// commits wait for it.
+    /// Returns the members that run PostgreSQL, by name, with their latest facts. As in Patroni, a
+    /// member that left cleanly disappears when its facts expire, unless commits wait for it.
     pub fn members(&self) -> Vec<(RaftId, &'a Member, Option<&'a ReceivedFacts>)> {
         let mut rows: Vec<_> = self.view.cluster.members.iter().collect();
         rows.sort_by(|a, b| a.1.name.cmp(&b.1.name));
@@ -276,8 +269,7 @@ impl<'a> Snapshot<'a> {
         id == self.view.own_id || !self.view.raft.disconnected().any(|gone| gone == id)
     }
 
-    /// Returns a member's latest facts unless they are older than ttl. This node's facts never
-    /// expire.
+    /// Returns a member's latest facts unless they are older than ttl. Local facts never expire.
     pub fn heard(&self, id: RaftId) -> Option<&'a ReceivedFacts> {
         let heard = self.view.facts.get(&id)?;
         let is_current = heard.is_current(self.now, self.dynamic.ttl_ms);

@@ -12,7 +12,6 @@ use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::{Millis, RaftId};
 use crate::view::Promises;
 
-/// Returns the response body.
 pub fn body(snapshot: &Snapshot) -> Value {
     let mut body = Map::new();
     put(&mut body, "state", snapshot.state_text());

@@ -67,12 +67,10 @@ pub fn sslmode(options: &Options) -> &str {
     value(options, "sslmode").unwrap_or(default)
 }
 
-/// Returns true for `channel_binding=require`.
 pub fn requires_channel_binding(options: &Options) -> bool {
     value(options, "channel_binding") == Some("require")
 }
 
-/// Returns true for `sslnegotiation=direct`.
 pub fn negotiates_directly(options: &Options) -> bool {
     value(options, "sslnegotiation") == Some("direct")
 }

@@ -80,10 +80,9 @@ fn options(user: &PgUser, version: Version) -> impl Iterator<Item = (&str, &str)
     all.filter(move |(k, _)| version.knows_keyword(k))
 }
 
-/// Returns the connection string `dbname user host port …` for connecting as `user`. It omits the
-/// password and `sslpassword`, so it is safe as a command-line argument. The host may be a
-/// comma-separated list or a socket directory. The string enables TCP keepalives and sets a
-/// connection timeout.
+/// Returns the connection string `dbname user host port …` for `user`. It omits the password and
+/// `sslpassword`, so it is safe on a command line. The host may be a comma-separated list or a
+/// socket directory. The string enables TCP keepalives and sets a connection timeout.
 pub fn user_conninfo(
     user: &PgUser,
     address: &HostPort,
@@ -139,8 +138,7 @@ impl PrimaryConninfo<'_> {
             ("sslmode", sslmode(&self.user.options)),
         ];
         pairs.extend(own.iter().filter(|(key, _)| !placed.contains(key)));
-        // With several hosts, connect to the primary among them. A single host is accepted in any
-        // role.
+        // With several hosts, connect to their primary. A single host is accepted in any role.
         let several = self.upstream.host.contains(',');
         pairs.push(("target_session_attrs", if several { "read-write" } else { "" }));
         pairs.extend([
@@ -171,8 +169,7 @@ pub fn pgpass(user: &PgUser, address: &HostPort) -> String {
     text
 }
 
-/// Escapes a password file field. The third field, the database, is the wildcard and stays
-/// unescaped.
+/// Escapes a password file field. The third (the database) is the wildcard and stays unescaped.
 fn field(index: usize, text: &str) -> String {
     if index == 2 { text.to_string() } else { text.replace('\\', "\\\\").replace(':', "\\:") }
 }

@@ -1,13 +1,11 @@
-//! Generates and parses pg_hba.conf and pg_ident.conf. The files are always written in full, never
-//! patched.
+//! Generates and parses pg_hba.conf and pg_ident.conf. They are written in full, never patched.
 pub mod login;
 pub(crate) mod options;
 pub(crate) mod rule;
 
 use super::version::{Feature, Version};
 
-/// Directives that include a file or directory of rules. Only the last directive tolerates a
-/// missing file.
+/// Directives that include a file or directory of rules. Only the last tolerates a missing file.
 const INCLUDES: [&str; 3] = ["include", "include_dir", "include_if_exists"];
 const HEADER: &str = "# Written by Surus and overwritten at the next change: \
                       set postgresql.pg_hba or postgresql.pg_ident instead.\n";
@@ -22,7 +20,6 @@ pub fn file_text(lines: &[String]) -> String {
     text
 }
 
-/// Returns true if Surus wrote the file.
 pub fn is_ours(text: &str) -> bool {
     text.starts_with(HEADER)
 }
@@ -98,8 +95,7 @@ fn is_readable(line: &str, version: Option<Version>) -> bool {
     rule::is_readable(&fields, version)
 }
 
-/// Returns the files that a rule references for its databases or users (`@admins`) or includes,
-/// spelled as in the rule.
+/// Returns the files that a rule includes or names as databases or users (`@admins`), as spelled.
 pub fn named_files(entry: &str) -> Vec<String> {
     let lines = || entry.split(['\n', '\r']);
     let words = lines().flat_map(lists).flatten();
@@ -112,7 +108,6 @@ pub fn named_files(entry: &str) -> Vec<String> {
     named.chain(included).collect()
 }
 
-/// One token of a rule.
 pub(super) struct Token {
     /// The token without its quotes.
     pub text: String,
@@ -264,8 +259,7 @@ mod tests {
         assert_eq!([13, 14].map(bad), [2, 0]);
     }
 
-    /// A rule that rejects connections to a database must not be dropped because the database name
-    /// contains `#`.
+    /// A `reject` rule must not be dropped because its database name contains `#`.
     #[test]
     fn quotes_commas_and_comments_are_tokenized_like_postgresql() {
         let split = |line: &str| fields(line).join("|");

@@ -1,5 +1,4 @@
-//! PostgreSQL's file formats, settings and rules as plain values. Nothing in this module performs
-//! I/O or runs a command.
+//! PostgreSQL's file formats, settings and rules as plain values, without I/O or external commands.
 pub mod checkpoints;
 pub mod connection_security;
 pub mod conninfo;

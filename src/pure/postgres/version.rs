@@ -52,8 +52,7 @@ impl Feature {
     pub const LIMIT_OF_ORIGINS: Feature = Feature(18);
 }
 
-/// Connection string keywords that older libpq versions lack, each with the major version that
-/// introduced it.
+/// Connection keywords that older libpq versions lack, with the major version that added each.
 const KEYWORDS: [(&str, Feature); 5] = [
     ("gssencmode", Feature(12)),
     ("channel_binding", Feature(13)),
@@ -78,7 +77,6 @@ impl Version {
         self.0 / 10_000
     }
 
-    /// Returns true if this version has `feature`.
     pub fn has(self, feature: Feature) -> bool {
         self.major() >= feature.0
     }

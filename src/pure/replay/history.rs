@@ -1,5 +1,4 @@
-//! Reads and writes files of recorded transitions: a dump, several dumps or the history of a
-//! simulated run.
+//! Reads and writes files of recorded transitions: one or more dumps, or a simulated run's history.
 use serde_json::{Map, Value};
 
 use super::{Replay, replay_transition};
@@ -11,9 +10,7 @@ pub const SCHEMA: u64 = 1;
 /// One transition of one machine of one node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Transition {
-    /// Name of the node.
     pub node: String,
-    /// ID of the flow.
     pub flow: String,
     /// Time of the transition as stored in the file: wall-clock time or simulated milliseconds.
     pub at: String,

@@ -10,8 +10,7 @@ use surus_pure::cluster::state::ClusterState;
 use surus_pure::config::Tags;
 use surus_pure::node::situation::OperatorRequests;
 
-/// The longest interval between two stream messages, in ms, at which every poll still sees a
-/// standby as streaming.
+/// The longest gap in ms between stream messages at which every poll sees a standby as streaming.
 const STREAM_MS_MAX: Millis = 900;
 
 /// Records whether the cluster is currently disturbed and since when it has been healthy.
@@ -29,9 +28,8 @@ pub fn watch(world: &mut World) {
     world.checks.calm.well_since = is_healthy.then_some(since);
 }
 
-/// Returns true while a streaming replica still lacks WAL that the leader had when the cluster
-/// became healthy. The replica needs that WAL to become synchronous and to lead. Later client
-/// writes are ignored.
+/// Returns true while a streaming replica lacks WAL that the leader had when the cluster became
+/// healthy. It needs that WAL to become synchronous and to lead. Later writes are ignored.
 fn catches_up(world: &mut World, is_healthy: bool) -> bool {
     let members = world.hosts.iter().filter(|host| !host.member.witness);
     let clusters = members.filter_map(|host| host.postgres.cluster());

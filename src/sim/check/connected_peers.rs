@@ -2,8 +2,7 @@
 use crate::engine::world::World;
 use crate::model::host::Host;
 
-/// Returns the hosts whose daemons respond to `host`, including `host` itself. The result is empty
-/// while `host` is not running.
+/// Returns the hosts whose daemons respond to `host`, including itself, or none while it is down.
 pub fn of<'a>(world: &'a World, host: &'a Host) -> Vec<&'a Host> {
     let network = &world.network;
     let runs =

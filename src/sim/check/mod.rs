@@ -33,7 +33,6 @@ pub struct Violation {
     /// The violated rule: `P1` to `P7`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
     /// `I-WD`), a rule of the specification (`HA-4`), a scenario expectation or an assertion.
     pub promise: &'static str,
-    /// A human-readable description.
     pub what: String,
 }
 
@@ -72,11 +71,9 @@ pub struct Checks {
     pub edges: BTreeSet<CoveredStep>,
     /// The transitions taken, combined with the faults and settings that applied at the time.
     pub met: BTreeSet<CoveragePoint>,
-    /// Failovers to a named member that were requested while no lease was held, as (previous epoch,
-    /// name).
+    /// Failovers to a named member requested while no lease was held, as (previous epoch, name).
     pub failovers: BTreeSet<(u64, String)>,
-    /// The bytes of WAL that the most recently chosen leader may lack, according to the
-    /// configuration at its grant.
+    /// The bytes of WAL that the last chosen leader may lack, as configured at its grant.
     pub lag_max: u64,
     /// Commits that were lost in asynchronous failovers.
     pub lost_commits: Vec<Commit>,
@@ -104,8 +101,7 @@ pub struct Checks {
     pub judged_at: Millis,
     /// The time of the last disturbance and the time since which the cluster has been healthy.
     pub calm: SteadyState,
-    /// The number of WAL records that the leader had when the cluster became healthy, or `None` if
-    /// it is not healthy.
+    /// The leader's WAL record count when the cluster became healthy, or `None` while unhealthy.
     pub well_with: Option<usize>,
     /// The newest entry at the previous check, if the cluster had settled by then.
     pub idle_at: Option<u64>,
@@ -129,7 +125,6 @@ impl Checks {
         self.found.get_or_insert(Violation { promise, what });
     }
 
-    /// Records the finding of a check, if there is one.
     pub fn record(&mut self, promise: &'static str, finding: Option<String>) {
         finding.into_iter().for_each(|what| self.violate(promise, what));
     }
@@ -143,7 +138,6 @@ impl Checks {
         now - *self.lasting.entry(what).or_insert(now)
     }
 
-    /// Records a chart transition.
     pub fn record_transition(&mut self, flow: &'static str, from: &str, to: &str) {
         self.edges.insert((flow, from.to_string(), to.to_string()));
     }

@@ -1,5 +1,4 @@
-//! Checks the promises that must hold at every instant and the promises that concern a new Raft log
-//! entry.
+//! Checks the promises that must hold at every instant and those that concern a new Raft log entry.
 use super::liveness::flow_termination;
 use super::safety::{
     durability, leader_completeness, second_primary, single_bootstrap, single_writer,
@@ -90,8 +89,7 @@ fn watch_log(world: &mut World) {
     state_agreement::reached(&mut world.checks, state);
 }
 
-/// Returns true while a leader may continue without an arbiter. The single-writer check still
-/// applies.
+/// Returns true while a leader may run without an arbiter. The single-writer check still applies.
 fn has_failsafe(world: &World) -> bool {
     newest(&world.hosts).is_some_and(|core| core.cluster().failsafe.is_some())
 }
@@ -115,8 +113,7 @@ mod tests {
     use super::*;
     use crate::plan::Plan;
 
-    /// Otherwise a report that comes too late, between two events that change state, would go
-    /// unnoticed.
+    /// Otherwise a late report between two state-changing events would go unnoticed.
     #[test]
     fn every_event_is_checked_while_second_primary_is_unreported() {
         let mut world = World::new(Plan::quiet(1, 3));

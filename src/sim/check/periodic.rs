@@ -7,7 +7,6 @@ use super::liveness::{
 use super::safety::health_checks;
 use crate::engine::world::World;
 
-/// Runs all periodic checks.
 pub fn check(world: &mut World) {
     active_faults::watch(world);
     let finding = idle_log::written(world);

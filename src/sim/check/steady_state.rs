@@ -8,8 +8,7 @@ use surus_pure::flow::node::State;
 /// changes to the synchronous set.
 pub const SETTLES_MS: Millis = 20_000;
 
-/// Returns true for one in ten periodic checks. That is often enough for expensive checks of
-/// lasting conditions.
+/// Returns true for one in ten periodic checks, enough for expensive checks of lasting conditions.
 pub fn is_next_second(now: Millis) -> bool {
     now % 1_000 < 100
 }
@@ -62,8 +61,7 @@ mod tests {
         assert!(!settled(0, Some(80_001)) && !settled(0, None));
     }
 
-    /// Without a limit, only a bug in Surus would replace the synchronous standbys of a settled
-    /// cluster.
+    /// Without a limit, only a bug in Surus would replace a settled cluster's synchronous standbys.
     #[test]
     fn only_lag_limit_justifies_replacing_sync_standbys() {
         let stays_settled = |maximum_lag_on_syncnode: i64, to: State| {

@@ -33,8 +33,7 @@ impl CorpusDir<'_> {
         Ok(CorpusDir { folder, before: Mutex::new(before), corpus: Mutex::default() })
     }
 
-    /// Runs the next stored scenario. Once all have run, runs a new scenario or one derived from
-    /// the corpus.
+    /// Runs the next stored scenario. Once all have run, runs a new or corpus-derived scenario.
     pub fn run(&self, seed: u64, wanted: &PlanConstraints) -> Outcome {
         let before = locked(&self.before).pop();
         let plan = before.unwrap_or_else(|| locked(&self.corpus).next(seed, wanted));

@@ -13,8 +13,7 @@ pub use scenarios::load_plans;
 
 use super::plan::correlated;
 
-/// Runs the command. Returns exit code 0 if every promise held, 1 if a promise was broken, and 2 if
-/// nothing could be run.
+/// Returns exit code 0 if every promise held, 1 if one was broken, and 2 if nothing could be run.
 pub fn main(args: &SimArgs) -> i32 {
     match (&args.scenario, &args.history, args.seed) {
         (None, Some(_), None) => {

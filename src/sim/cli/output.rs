@@ -1,5 +1,4 @@
-//! The secondary output of `surus sim`: histories, coverage, and the command that reproduces a
-//! panic.
+//! The secondary output of `surus sim`: histories, coverage, and the command to reproduce a panic.
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::Write;

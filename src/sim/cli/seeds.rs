@@ -56,8 +56,7 @@ impl Tally {
 
 /// The interval between updates of the progress line.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
-/// The interval between progress lines if the output is not a terminal, where lines cannot be
-/// overwritten.
+/// The interval between progress lines outside a terminal, where lines cannot be overwritten.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs one or more seeds until a promise is broken or the time is up. Returns the exit code.

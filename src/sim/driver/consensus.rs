@@ -1,5 +1,4 @@
-//! Drives each node's consensus machine in the simulator: passes it one input at a time and
-//! executes its outputs.
+//! Drives each node's consensus machine: passes it one input at a time and executes its outputs.
 use std::convert::Infallible;
 
 use crate::check::liveness::lease_stability;
@@ -59,8 +58,7 @@ fn checked_state(core: &Consensus) -> (u64, Option<u64>, Option<(u64, Millis)>) 
 fn is_harmless(hosts: &[Host], output: &Output) -> bool {
     match output {
         Output::SendRaft { .. } | Output::SendPeer { .. } | Output::Write(_) => true,
-        // Other nodes' facts matter while a manually promoted primary exists, because the node has
-        // to report it.
+        // Peers' facts matter while there is a manually promoted primary to report.
         Output::Changed => !hosts.iter().any(|host| host.postgres.is_manually_promoted()),
         _ => false,
     }

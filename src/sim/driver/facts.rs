@@ -1,5 +1,4 @@
-//! Builds the facts that a simulated node publishes about itself, its PostgreSQL and the other
-//! site.
+//! Builds the facts that a node publishes about itself, its PostgreSQL and the other site.
 use crate::engine::context::Context;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
@@ -18,11 +17,9 @@ use surus_pure::node::status;
 use surus_pure::postgres::guc::sync_standby_names;
 use surus_pure::postgres::state::{PgState, Role};
 
-/// The longest time without a message, in ms, for which a primary still lists a standby as
-/// streaming.
+/// The longest silence in ms for which a primary still lists a standby as streaming.
 const SENDER_MS: Millis = 2500;
-/// The longest time without a message, in ms, for which a standby still reports itself as
-/// streaming.
+/// The longest silence in ms for which a standby still reports itself as streaming.
 const STREAMS_MS: Millis = 1000;
 
 /// Returns the facts that this node publishes. `sql` is the result of its last poll.
@@ -102,8 +99,7 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
         timeline: cluster.wal.timeline(),
         left: cluster.wal.history().last().copied(),
         flush_lsn: if recovers { Default::default() } else { end },
-        // As in production, a standby reports no receive LSN until it has replayed the WAL that it
-        // had at startup.
+        // As in production, a standby reports no receive LSN until it has replayed its startup WAL.
         receive_lsn: if recovers && replayed == end { end } else { Default::default() },
         replay_lsn: if recovers { replayed } else { Default::default() },
         replication_state: (recovers && streams).then(|| String::from("streaming")),
@@ -122,8 +118,7 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
     Some(sql)
 }
 
-/// Returns the timeline on which this copy accepted writes without ever holding the lease for it,
-/// or 0 if there is none.
+/// Returns the timeline on which this copy accepted writes without ever holding its lease, or 0.
 pub fn second_primary_timeline(host: &Host) -> u32 {
     let Some((copy, timeline)) = host.disk.beside else { return 0 };
     let Some(cluster) = host.postgres.cluster().filter(|it| it.copy == copy) else { return 0 };

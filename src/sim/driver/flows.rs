@@ -35,7 +35,6 @@ const LATE_MS: [u64; 4] = [3, 60, 400, 2500];
 /// One node's flows, with everything that they may change: their host, the connections that close
 /// when the daemon exits, and the state of the checks.
 pub struct FlowDriver<'a> {
-    /// The host on which the flows run.
     pub host: &'a mut Host,
     /// The network, which is needed when the daemon exits.
     pub network: &'a mut Network,
@@ -109,8 +108,7 @@ impl FlowDriver<'_> {
         true
     }
 
-    /// Notifies every flow of an occurrence: the parent first, and then whichever child it has
-    /// afterwards.
+    /// Notifies every flow: the parent first, and then whichever child it has afterwards.
     pub fn occurred(&mut self, what: Occurrence<'_>) {
         let mut level = 0;
         while let Some(daemon) = &mut self.host.daemon {
@@ -258,8 +256,7 @@ impl FlowDriver<'_> {
         }
     }
 
-    /// Removes a finished flow and delivers its result to the parent. If there is no parent, the
-    /// daemon exits.
+    /// Removes a finished flow and passes its result to the parent. Without one, the daemon exits.
     fn end(&mut self, serial: u64, result: Result<Report, Problem>) {
         let Some(daemon) = &mut self.host.daemon else { return };
         let Some(level) = daemon.level(serial) else { return };

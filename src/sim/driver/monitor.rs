@@ -92,8 +92,7 @@ fn record_unleased_writes(host: &mut Host, facts: &Facts) {
     }
 }
 
-/// Publishes the result of a poll, unless a later poll has already finished. The remaining facts
-/// are current.
+/// Publishes a poll's result, unless a later poll has finished. The remaining facts are current.
 fn publish(
     world: &mut World,
     at: usize,

@@ -15,8 +15,7 @@ pub static CONFIG: LazyLock<Config> = LazyLock::new(|| {
     load("surus.yml".as_ref(), text, &Default::default()).expect("the configuration is valid")
 });
 
-/// Returns the status code of a health check at `now` on the host's clock, or `None` if no daemon
-/// is running.
+/// Returns a health check's status code at `now` on the host's clock, or `None` if no daemon runs.
 pub fn status(host: &Host, path: &str, now: Millis) -> Option<u16> {
     let core = &host.daemon.as_ref()?.core;
     let (view, local, dynamic) = (core.view(now), LocalView::default(), core.dynamic());

@@ -1,5 +1,4 @@
-//! Computes the situation that a simulated node passes to its flows, from its consensus machine,
-//! server and guard.
+//! Computes the situation for a node's flows from its consensus machine, server and guard.
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
@@ -111,8 +110,7 @@ mod tests {
     use crate::engine::world::World;
     use crate::testing::quiet_cluster;
 
-    /// Otherwise no scenario would show that a healthy primary keeps running until its lease is
-    /// confirmed again.
+    /// Otherwise no scenario would show that a healthy primary runs until its lease is reconfirmed.
     #[test]
     fn restarted_daemon_uses_guard_state_immediately() {
         let (mut world, leader) = quiet_cluster();

@@ -31,14 +31,12 @@ pub struct Basis {
     pub data_is_gone: bool,
     /// Whether someone else has put a cluster into the data directory since the last inspection.
     pub data_is_back: bool,
-    /// Whether this node holds the lease without accepting writes while another member could take
-    /// over.
+    /// Whether this node holds the lease without accepting writes while a peer could take over.
     pub another_can_lead: bool,
     /// Whether this node may not yet know what was committed while its daemon was down.
     pub is_returning: bool,
     /// The wall-clock time if a scheduled request may be pending; otherwise `None`.
     pub wall_clock: Option<Timestamp>,
-    /// The operator's requests.
     pub requests: OperatorRequests,
     /// Members whose latest facts are too old to be used for decisions.
     pub silent: Vec<RaftId>,
@@ -51,7 +49,6 @@ pub struct Basis {
 /// A member's latest facts as an input of this node's situation.
 #[derive(Debug)]
 pub struct KnownFacts {
-    /// The facts.
     pub facts: Shared<Facts>,
     /// Whether the situation depends on WAL positions, which change with every heartbeat.
     pub positions_count: bool,
@@ -117,6 +114,5 @@ pub struct IdleSituation {
     pub steps: u64,
     /// The inputs from which the situation was computed.
     pub basis: Basis,
-    /// The situation itself.
     pub situation: Situation,
 }

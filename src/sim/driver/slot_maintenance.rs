@@ -1,5 +1,4 @@
-//! Maintains a node's replication slots once per `loop_wait`, using the same decision code as the
-//! daemon.
+//! Maintains a node's replication slots once per `loop_wait`, using the daemon's decision code.
 //!
 //! Maintenance consumes no random numbers and schedules no events, so a run is the same with and
 //! without it.
@@ -18,8 +17,7 @@ use surus_pure::node::slots::Node;
 use surus_pure::postgres::slot::slot_name;
 use surus_pure::postgres::wal::lsn::Lsn;
 
-/// The period in ms for which the client of the permanent slots alternately reads and is
-/// disconnected.
+/// The period in ms for which the permanent slots' client alternately reads and disconnects.
 const CLIENT_PERIOD_MS: Millis = 15_000;
 
 /// Maintains this node's slots if its PostgreSQL responds, and checks the result.

@@ -1,5 +1,4 @@
-//! Starts a daemon, which reads its disk and finds the server and guard that an earlier incarnation
-//! left.
+//! Starts a daemon, which reads its disk and finds an earlier incarnation's server and guard.
 use super::monitor;
 use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
@@ -12,8 +11,7 @@ use surus_pure::consensus::io::Options;
 /// The possible delays in ms until a daemon finds the guard of an earlier incarnation.
 const FINDS_GUARD_MS: [Millis; 4] = [5, 20, 150, 1_000];
 
-/// Starts a node's daemon, unless it is already running, the host has no power or the daemon must
-/// stay down.
+/// Starts a node's daemon, unless it is already running, has no power or must stay down.
 pub fn start_daemon(world: &mut World, at: usize) {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     if host.daemon.is_some() || !host.powered || host.is_away {

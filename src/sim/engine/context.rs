@@ -22,7 +22,6 @@ const LINES_MAX: usize = 400;
 pub struct Context {
     /// Real time since the start of the run, in ms.
     pub now: Millis,
-    /// The run's random generator.
     pub rng: Rng,
     /// The settings and faults that were generated from the seed.
     pub plan: Plan,
@@ -41,15 +40,13 @@ pub struct Context {
     queue: Queue,
     serial: u64,
     events: u64,
-    /// The current incarnation of each node's daemon. It is incremented both when a daemon starts
-    /// and when it exits.
+    /// The current incarnation of each node's daemon, incremented on both start and exit.
     incarnations: Vec<u64>,
     lines: VecDeque<(Millis, usize, String)>,
     fingerprint: Fingerprint,
 }
 
 impl Context {
-    /// Creates the initial context for a run of `plan`.
     pub fn new(plan: Plan) -> Context {
         Context {
             now: 0,
@@ -132,8 +129,7 @@ impl Context {
         Some(event)
     }
 
-    /// Starts the next incarnation of a node's daemon, which invalidates the events scheduled for
-    /// the current one.
+    /// Starts the next incarnation of a node's daemon, invalidating the current one's events.
     pub fn next_incarnation(&mut self, node: usize) {
         self.incarnations[node] += 1;
     }

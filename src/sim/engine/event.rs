@@ -6,11 +6,9 @@ use crate::fault::Fault;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::consensus::io::Input;
 
-/// An event and its target.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// An event for one incarnation of a node's daemon. It is dropped if that incarnation has
-    /// ended.
+    /// An event for one incarnation of a node's daemon. It is dropped once that incarnation ends.
     Daemon { node: usize, life: u64, what: DaemonEvent },
     /// An event on a host, which does not require a daemon.
     Host { node: usize, what: HostEvent },
@@ -32,7 +30,6 @@ pub enum Event {
     OperatorChecks,
 }
 
-/// An event for a daemon.
 #[derive(Clone, Debug)]
 pub enum DaemonEvent {
     /// A timer tick for the consensus machine.
@@ -61,7 +58,6 @@ pub enum DaemonEvent {
     Late { serial: u64, visit: u64 },
 }
 
-/// An event on a host.
 #[derive(Clone, Debug)]
 pub enum HostEvent {
     /// The daemon is started if it may run and is not running.

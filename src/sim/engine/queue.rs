@@ -14,7 +14,6 @@ const BUCKETS: usize = 1024;
 /// The slot index that marks the end of a bucket's list.
 const END: usize = usize::MAX;
 
-/// The pending events.
 pub struct Queue {
     /// The time of the most recently removed event, in ms.
     now: Millis,
@@ -141,8 +140,7 @@ mod tests {
         assert!(queue.pop().is_none() && queue.next_at().is_none());
     }
 
-    /// Some events start in the heap and later share a bucket with events that were scheduled
-    /// directly into it.
+    /// Some events start in the heap and later share a bucket with directly scheduled events.
     #[test]
     fn near_and_far_events_are_totally_ordered() {
         let (mut queue, mut rng) = (Queue::default(), Rng::new(3));

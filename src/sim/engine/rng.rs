@@ -7,12 +7,10 @@ use surus_pure::random;
 pub struct Rng(u64);
 
 impl Rng {
-    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Rng {
         Rng(seed ^ 0x5EED_0F5A_11AD_0001)
     }
 
-    /// Returns a random number.
     pub fn any(&mut self) -> u64 {
         random::next(&mut self.0)
     }
@@ -33,8 +31,7 @@ impl Rng {
     }
 }
 
-/// A running hash of everything that happens in a run, so that different runs have different
-/// fingerprints.
+/// A running hash of everything that happens in a run, which tells different runs apart.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Fingerprint(pub u64);
 
@@ -62,8 +59,7 @@ pub struct Clock {
     pub ppm: i64,
 }
 
-/// The maximum drift of one clock. Two clocks then differ in rate by just under the 1% that Surus
-/// tolerates.
+/// The maximum drift of one clock. Two clock rates then differ by just under the tolerated 1%.
 pub const PPM_MAX: i64 = 4900;
 
 impl Clock {

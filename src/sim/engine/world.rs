@@ -28,13 +28,10 @@ pub struct World {
     pub ctx: Context,
     /// The hosts, by node number.
     pub hosts: Vec<Host>,
-    /// The network between the hosts.
     pub network: Network,
     /// The site that a standby cluster follows.
     pub remote: RemoteSite,
-    /// The clients.
     pub client: Client,
-    /// The state of the checks.
     pub checks: Checks,
     /// Every transition of every flow, if recording is enabled ([`World::keep_history`]).
     pub history: Vec<Transition>,
@@ -106,8 +103,7 @@ impl World {
         self.hosts.iter().position(leads)
     }
 
-    /// Returns true if the host's data belongs to this cluster. The promises do not cover foreign
-    /// servers.
+    /// Returns true if the host has this cluster's data. The promises do not cover foreign servers.
     pub fn is_of_this_cluster(&self, host: &Host) -> bool {
         let own = host.postgres.cluster().map(|cluster| cluster.system_identifier);
         self.checks.identity.is_none_or(|known| own == Some(known))
@@ -128,8 +124,7 @@ impl World {
         writes && awake && self.runs_this_cluster(host)
     }
 
-    /// Returns the first reason why the cluster is unhealthy, or `None` if it is writable and all
-    /// replicas stream.
+    /// Returns why the cluster is unhealthy, or `None` if it is writable and all replicas stream.
     pub fn missing(&self) -> Option<String> {
         recovery::missing(&self.hosts, self.ctx.now).map(|missing| missing.to_string())
     }
@@ -147,7 +142,6 @@ impl World {
             .collect()
     }
 
-    /// Returns the driver for one node's flows.
     pub fn flows(&mut self, at: usize) -> FlowDriver<'_> {
         FlowDriver {
             host: &mut self.hosts[at],

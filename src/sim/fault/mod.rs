@@ -29,9 +29,7 @@ pub enum Fault {
     Thaw { node: usize },
     /// The host loses power.
     PowerCut { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// Power is restored to the host.
     PowerBack { node: usize },
-    /// PostgreSQL is killed.
     KillPostgres { #[serde(alias = "whom")] target: Target },
     /// All messages from `from` to `to` are dropped.
     CutOneWay { from: usize, to: usize, ms: Millis },
@@ -45,10 +43,8 @@ pub enum Fault {
     Unstick { node: usize },
     /// The next journal write has the given fate.
     Journal { #[serde(alias = "whom")] target: Target, fate: JournalFate },
-    /// The operator requests a switchover.
     Switchover,
-    /// The operator requests a failover to this member, or a switchover after `in_ms` (0 means
-    /// immediately).
+    /// The operator requests a failover to this member, or a switchover after `in_ms` (0 for now).
     Order { target: Target, failover: bool, in_ms: Millis },
     /// The operator changes settings.
     Patch(Settings),
@@ -69,7 +65,6 @@ pub enum Fault {
     ReplaceLeader { target: Target },
     /// The operator stops the daemon and starts it again later.
     Stop { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// The operator starts the daemon.
     Start { node: usize },
     /// The other site is unreachable.
     RemoteDown { ms: Millis },
@@ -88,16 +83,12 @@ pub enum Fault {
     /// The data directory is lost and PostgreSQL dies. Only scenario files use this fault, because
     /// it loses acknowledged commits unless another copy has them.
     LoseData { #[serde(alias = "whom")] target: Target },
-    /// PostgreSQL dies, and its data directory is moved away for a while. Only scenario files use
-    /// this fault.
+    /// PostgreSQL dies, and its data directory is moved away for a while. Only in scenario files.
     MoveData { target: Target, ms: Millis },
     /// The data directory is moved back, unless other data has replaced it.
     PutDataBack { node: usize },
-    /// The operator requests a reinitialization.
     Reinitialize { #[serde(alias = "whom")] target: Target },
-    /// The operator cancels the running replica build.
     CancelBuild { #[serde(alias = "whom")] target: Target },
-    /// The operator requests a restart of PostgreSQL.
     Restart { #[serde(alias = "whom")] target: Target },
     /// Another process takes PostgreSQL's port as soon as it is free, so every start fails. Only
     /// scenario files use this fault.
@@ -140,8 +131,7 @@ pub enum Fault {
     /// The daemon gets a new Raft address, which the other members cannot discover automatically.
     /// Generated only on request.
     MoveNode { target: Target },
-    /// The operator gives the other members the new address, retrying until the Raft log records
-    /// it.
+    /// The operator gives the other members the new address until the Raft log records it.
     MemberMoved { node: usize },
     /// Every run of restore_command that starts in this period never returns, even after the other
     /// faults have ended. Only scenario files use this fault.

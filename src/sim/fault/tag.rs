@@ -9,7 +9,6 @@ use surus_pure::config::Tags;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Tag {
-    /// No tag.
     Nothing,
     /// The node never becomes the leader.
     Nofailover,
@@ -27,8 +26,7 @@ pub enum Tag {
     Novote,
 }
 
-/// The tags that are generated. `nostream` is omitted, because there is no archive to follow
-/// instead.
+/// The generated tags. `nostream` is omitted, because there is no archive to follow instead.
 const ALL_TAGS: [Tag; 8] = [
     Tag::Nothing,
     Tag::Nofailover,
@@ -41,7 +39,6 @@ const ALL_TAGS: [Tag; 8] = [
 ];
 
 impl Tag {
-    /// Returns a random tag.
     pub fn random(rng: &mut Rng) -> Tag {
         ALL_TAGS[rng.below(ALL_TAGS.len())]
     }

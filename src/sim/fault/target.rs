@@ -4,8 +4,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::rng::Rng;
 use surus_pure::problem::{Problem, problem};
 
-/// The node that a fault targets. Scenario files write `leader`, `arbiter` or a node name such as
-/// `n0`.
+/// The node that a fault targets. Scenario files write `leader`, `arbiter` or a name such as `n0`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Target {

@@ -16,8 +16,7 @@ impl fmt::Display for Fault {
 }
 
 impl Fault {
-    /// Returns the text that follows "the operator", or `None` if the fault is not an operator
-    /// action.
+    /// Returns the text that follows "the operator", or `None` if this is not an operator action.
     fn request(&self) -> Option<String> {
         Some(match self {
             Fault::Switchover => "requests a switchover".into(),

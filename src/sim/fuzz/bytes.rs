@@ -1,5 +1,4 @@
-//! Interprets fuzzer bytes as a stream of choices, so that a mutation yields a different valid
-//! choice instead of garbage.
+//! Interprets fuzzer bytes as choices, so that a mutation yields another valid choice, not garbage.
 
 /// A source of choices that yields zeros once the bytes are exhausted.
 pub struct Bytes<'a>(&'a [u8]);
@@ -57,7 +56,6 @@ impl<'a> Bytes<'a> {
         piece
     }
 
-    /// Returns all remaining bytes.
     pub fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.0)
     }

@@ -1,5 +1,4 @@
-//! Fuzzes the chart parser. Any text yields a chart or a list of errors, and an accepted chart can
-//! be rendered and executed.
+//! Fuzzes the chart parser. Any text yields errors, or a chart that can be rendered and executed.
 use super::bytes::Bytes;
 use surus_pure::chart::step::{self, Interpreter};
 use surus_pure::chart::{Chart, Trigger, draw};

@@ -1,5 +1,4 @@
-//! Fuzzes the configuration: the file with its environment overrides, and the dynamic
-//! configuration.
+//! Fuzzes the configuration file, its environment overrides and the dynamic configuration.
 use std::collections::BTreeMap;
 
 use serde_json::Value;
@@ -78,8 +77,7 @@ pub fn dynamic(bytes: &[u8]) {
     let mut merged = config::patched(&stored, &patch);
     let once = merged.clone();
     merge(&mut merged, &patch);
-    // As in Patroni, a null in a new object is stored by the first merge and deletes the key in the
-    // second.
+    // As in Patroni, the first merge stores a null in a new object and the second deletes the key.
     assert!(merged == once || has_null(&patch), "merging the patch is not idempotent: {patch}");
     drop(Dynamic::from_value(Some(&merged)));
 }

@@ -242,8 +242,7 @@ impl<F: Flow> Run<F> {
         self.check_effects();
     }
 
-    /// Checks that the state is a leaf state and that exactly its operation and delays were
-    /// requested.
+    /// Checks that the state is a leaf and that exactly its operation and delays were requested.
     fn check_effects(&self) {
         let (chart, state_index) = (F::Names::CHART, self.machine.state().index());
         assert!(chart.states[state_index].initial.is_none(), "the current state is a leaf state");
@@ -281,8 +280,7 @@ impl<F: Flow> Run<F> {
         assert!(!silent, "{} does not report what it is waiting for", self.machine.state());
     }
 
-    /// Simulates kill -9 and a restart. The machine must resume in the recorded state and request
-    /// the same work.
+    /// Simulates kill -9. The machine must resume in the recorded state and request the same work.
     fn crash_and_resume(&mut self) {
         let record: Record<F> = serde_json::from_str(&self.disk.0).expect("a record was written");
         let old = self.machine.clone();

@@ -1,5 +1,4 @@
-//! Fuzzes journal records from this version, from other versions, and damaged records that still
-//! parse.
+//! Fuzzes journal records from this and other versions, and damaged records that still parse.
 use super::bytes::Bytes;
 use super::flows::resumed;
 use surus_pure::chart::{Name, Names};
@@ -8,8 +7,7 @@ use surus_pure::machine::{FollowsSituation, Record};
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::FlowInput;
 
-/// The first byte selects the flow. It is followed by the record's JSON, a zero byte and the
-/// subsequent inputs.
+/// The first byte selects the flow. The record's JSON, a zero byte and the inputs follow.
 pub fn record(bytes: &[u8]) {
     let Some((which, rest)) = bytes.split_first() else { return };
     let end = rest.iter().position(|byte| *byte == 0).unwrap_or(rest.len());

@@ -21,8 +21,7 @@ pub mod texts;
 /// A fuzz target: a function that accepts any bytes.
 pub type Target = fn(&[u8]);
 
-/// All fuzz targets for the decision code, as name and function. The name also identifies the
-/// target's file and corpus.
+/// All fuzz targets for the decision code. The name also identifies the target's file and corpus.
 pub static TARGETS: &[(&str, Target)] = &[
     ("chart_source", chart::source),
     ("config", config::file),
@@ -36,8 +35,7 @@ pub static TARGETS: &[(&str, Target)] = &[
     ("tool_output", texts::tool_output),
 ];
 
-/// An in-memory journal that stores its record as text, so that each record is serialized like a
-/// real one.
+/// An in-memory journal that stores its record as text, so that it is serialized like a real one.
 pub struct Memory(pub String);
 
 impl<F: Flow> Journal<F> for Memory {

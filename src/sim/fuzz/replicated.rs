@@ -9,8 +9,7 @@ use surus_pure::consensus::io::Proposal;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::{Genesis, PeerMessage};
 
-/// The input is a sequence of length-prefixed pieces: a snapshot's JSON, followed by one command or
-/// proposal per piece.
+/// The input is length-prefixed pieces: a snapshot's JSON, then one command or proposal per piece.
 pub fn state(bytes: &[u8]) {
     let mut pieces = Bytes::new(bytes);
     let mut state: ClusterState = serde_json::from_slice(pieces.piece()).unwrap_or_default();

@@ -19,8 +19,7 @@ use surus_pure::postgres::wal::timeline_history::{self, LastRun, Lineage};
 use surus_pure::postgres::wal::wal_e::{self, Limits};
 use surus_pure::postgres::{conninfo, hba, slot, wal};
 
-/// Fuzzes data directory files: pg_controldata output, postmaster.pid, backup_label and timeline
-/// histories.
+/// Fuzzes pg_controldata output, postmaster.pid, backup_label and timeline histories.
 pub fn server_files(bytes: &[u8]) {
     let mut choices = Bytes::new(bytes);
     let (which, number) = (choices.below(4), choices.number());

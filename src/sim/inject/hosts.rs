@@ -52,8 +52,7 @@ pub fn wipe_state(world: &mut World, at: usize, ms: Millis) -> bool {
     host.disk = Disk { recorded, stuck: host.disk.stuck, ..Disk::new() };
     host.raft_id += RAFT_ID_STEP;
     host.member.key = Some(key_of(host.raft_id));
-    // No member knows the new identity, so it must listen at the address in the other nodes'
-    // configuration files.
+    // No member knows the new identity, so it must listen at the address its peers have configured.
     host.member.raft_addr = addr_of(at);
     host.guard.process.iter_mut().for_each(|guard| guard.stray = true);
     ctx.on_host(at, ms, HostEvent::StartDaemon);
@@ -110,8 +109,7 @@ fn may_lose_data(world: &World, at: usize) -> bool {
     world.checks.disks_lost == 0 && world.hosts.iter().any(keeps)
 }
 
-/// Replaces the host with a new one that has neither state nor data. Data that only the old host
-/// had is lost.
+/// Replaces the host with one that has no state or data. Data that only the old host had is lost.
 pub fn replace(world: &mut World, at: usize, ms: Millis) {
     if may_lose_data(world, at) && wipe_state(world, at, ms) {
         lose_all_data(world, at);
@@ -133,8 +131,7 @@ pub fn remove_member(world: &mut World, at: usize, ms: Millis) {
     world.ctx.after(REMOVED_AFTER_MS, Event::Fault(Box::new(Fault::OrderRemoval { by, id })));
 }
 
-/// Requests the removal of a member and retries until it is removed, because the request fails
-/// without an arbiter.
+/// Requests a member's removal until it succeeds, because the request fails without an arbiter.
 pub fn order_removal(world: &mut World, by: usize, id: u64) {
     let daemon = world.hosts[by].daemon.as_ref();
     if daemon.is_some_and(|daemon| daemon.core.cluster().removed.contains(&id)) {
@@ -168,8 +165,7 @@ pub fn move_data(world: &mut World, at: usize, ms: Millis) {
     world.ctx.after(ms, Event::Fault(Box::new(Fault::PutDataBack { node: at })));
 }
 
-/// Restores the most recently moved-aside data, if the data directory is empty and no build is
-/// running.
+/// Restores the last moved-aside data, if the data directory is empty and no build is running.
 pub fn put_data_back(world: &mut World, at: usize) {
     let postgres = &mut world.hosts[at].postgres;
     let is_free = postgres.data == Data::Empty && !postgres.is_unfinished_build();

@@ -1,5 +1,4 @@
-//! Simulates an operator who starts PostgreSQL without Surus (`pg_ctl start`) after it exited
-//! during a pause.
+//! Simulates an operator who runs `pg_ctl start` after PostgreSQL exited during a pause.
 //!
 //! Two cases are deliberately not simulated. One is a former primary that runs concurrently with
 //! the leader, because a manually promoted standby already covers a second primary. The other is a

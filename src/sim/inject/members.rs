@@ -41,9 +41,8 @@ pub fn move_node(world: &mut World, at: usize) {
     ctx.after(RETRY_INTERVAL_MS, Event::Fault(Box::new(Fault::MemberMoved { node: at })));
 }
 
-/// Gives the member's new address to every responsive daemon (`ctl members move`). This is repeated
-/// until all of them have the address from the Raft log, because a restart discards the operator's
-/// input.
+/// Gives the member's new address to every responsive daemon (`ctl members move`). This repeats
+/// until all have the address from the Raft log, because a restart discards the operator's input.
 pub fn announce_address(world: &mut World, at: usize) {
     let (id, addr) = (world.hosts[at].raft_id, world.hosts[at].member.raft_addr.clone());
     let knows = |host: &Host| {

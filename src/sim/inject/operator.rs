@@ -1,5 +1,4 @@
-//! The simulated operator, who sends requests to nodes and makes the decisions that Surus must not
-//! make automatically.
+//! The simulated operator, who sends requests and makes the decisions that Surus must not make.
 use serde_json::{Value, json};
 
 use super::hosts::may_lose_state;
@@ -27,7 +26,6 @@ const RESUME_RETRY_MS: Millis = 3_000;
 
 // ---- requests to one node
 
-/// Modifies the pending requests of a node's daemon.
 pub fn request(world: &mut World, node: usize, change: impl FnOnce(&mut OperatorRequests)) {
     if let Some(daemon) = &mut world.hosts[node].daemon {
         change(&mut daemon.requests);
@@ -35,8 +33,7 @@ pub fn request(world: &mut World, node: usize, change: impl FnOnce(&mut Operator
     }
 }
 
-/// Stops a daemon and starts it again `ms` later. Does nothing if another daemon is already
-/// stopped.
+/// Stops a daemon and restarts it `ms` later, unless another daemon is already stopped.
 pub fn stop(world: &mut World, node: usize, ms: Millis) {
     let away = world.hosts.iter().any(|host| host.is_away);
     if away || world.hosts[node].daemon.is_none() || world.hosts[node].member.witness {
@@ -57,8 +54,7 @@ pub fn request_switchover(world: &mut World) {
     propose(world, holder, Command::SetFailover { request });
 }
 
-/// Requests a switchover or a failover to this member. If `in_ms` is 0, the switchover is
-/// immediate.
+/// Requests a switchover or failover to this member. If `in_ms` is 0, the switchover is immediate.
 pub fn request_leader(world: &mut World, to: usize, failover: bool, in_ms: Millis) {
     let Some(asked) = world.holder().or_else(|| world.arbiter()) else { return };
     let leader = world.holder().filter(|_| !failover);
@@ -70,8 +66,7 @@ pub fn request_leader(world: &mut World, to: usize, failover: bool, in_ms: Milli
     propose(world, asked, Command::SetFailover { request });
 }
 
-/// Patches the dynamic configuration through the arbiter, or through the leader if there is no
-/// arbiter.
+/// Patches the dynamic configuration through the arbiter, or through the leader if there is none.
 pub fn change_settings(world: &mut World, settings: Settings) {
     let Some(at) = world.arbiter().or_else(|| world.holder()) else { return };
     propose(world, at, Command::PatchConfig { patch: settings.patch() });
@@ -95,7 +90,6 @@ pub fn tag(world: &mut World, at: usize, tag: Tag) {
     }
 }
 
-/// Pauses the cluster.
 pub fn pause(world: &mut World) {
     let Some(at) = world.arbiter().or_else(|| world.holder()) else { return };
     propose(world, at, Command::PatchConfig { patch: json!({"pause": true}) });
@@ -160,8 +154,7 @@ fn let_lead(world: &mut World, to: usize) {
     }
 }
 
-/// Stops PostgreSQL on the lease holder, as the operator does before declaring it down on node
-/// `at`.
+/// Stops the holder's PostgreSQL, as the operator does before declaring it down on node `at`.
 fn stop_leader(world: &mut World, at: usize, holder: RaftId) {
     let core = world.hosts[at].daemon.as_ref().map(|daemon| daemon.core.cluster());
     let name = core.and_then(|cluster| cluster.name_of(holder)).unwrap_or_default().to_owned();
@@ -205,8 +198,7 @@ pub fn schedule_check(ctx: &mut Context) {
     ctx.after(CHECKS_AFTER_MS, Event::OperatorChecks);
 }
 
-/// Performs the actions that require an operator: moves foreign data aside and accepts the loss of
-/// lost data.
+/// Performs the operator's manual actions: moves foreign data aside and accepts data loss.
 pub fn check(world: &mut World) {
     world.ctx.after(CHECKS_AFTER_MS / 2, Event::OperatorChecks);
     // A requested pause may have taken effect only after the resume was requested.
@@ -237,8 +229,7 @@ fn give_up_timeline(world: &mut World) {
 
 /// Fails over to the most advanced member and gives up the remaining commits, if no member is
 /// eligible because the only complete copy was lost. With `failsafe_mode`, a member that joined
-/// after the last leader's lease expired also needs the operator's confirmation that this leader
-/// does not write.
+/// after the last lease expired also needs confirmation that the last leader does not write.
 fn fail_over(world: &mut World) {
     let leads = world.holder().is_some() || world.leader().is_some();
     let (Some(arbiter), false) = (world.arbiter(), leads) else { return };

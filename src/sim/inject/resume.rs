@@ -8,9 +8,8 @@ use surus_pure::patroni::admin::pause::{may_resume, second_primaries};
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::view::LocalView;
 
-/// Requests a resume on this node as `ctl resume` does: first without names, then with the names of
-/// all second primaries. If that is also refused, returns the second primary that must become the
-/// leader first.
+/// Requests a resume on this node as `ctl resume` does: first without names, then naming all second
+/// primaries. If that is also refused, returns the second primary that must lead first.
 pub fn must_lead_first(world: &mut World, at: usize) -> Option<usize> {
     let host = &world.hosts[at];
     let core = host.daemon.as_ref().map(|daemon| &daemon.core)?;

@@ -1,5 +1,4 @@
-//! Simulates two sites that swap roles and swap back, hand over permanently, or both accept writes
-//! by mistake.
+//! Simulates two sites that swap roles and back, hand over permanently, or both write by mistake.
 //!
 //! In a role swap the operator removes the `standby_cluster` section and the other site follows
 //! this one, until the roles are reversed again. Every command is issued only once, because a late
@@ -85,9 +84,8 @@ fn remote_follows(world: &mut World) {
     theirs.into_iter().for_each(|cluster| world.remote.follow(&cluster.wal));
 }
 
-/// Stops writes at the other site permanently and removes the `standby_cluster` section. The
-/// removal is repeated until the cluster has applied it, and again if an earlier edit arrives late
-/// from a stuck disk.
+/// Stops writes at the other site permanently and removes `standby_cluster`. The removal repeats
+/// until the cluster has applied it, and again if an earlier edit arrives late from a stuck disk.
 pub fn hand_over(world: &mut World) {
     if !world.ctx.plan.standby {
         return;
@@ -107,8 +105,7 @@ pub fn hand_over(world: &mut World) {
 }
 
 /// Promotes the other site by mistake while this site is the primary. Once that is noticed, this
-/// cluster follows the other site again and gives up the commits that it acknowledged in the
-/// meantime.
+/// cluster follows the other site again and gives up the commits acknowledged in the meantime.
 pub fn both_write(world: &mut World) {
     if world.ctx.healed || !matches!(world.remote.change, RoleSwap::Away(_)) {
         return;

@@ -1,5 +1,4 @@
-//! The simulated clients. They write to every primary that accepts writes and record the
-//! acknowledged commits.
+//! The simulated clients, which write to every writable primary and record acknowledged commits.
 use std::collections::BTreeMap;
 
 use super::consumer::Consumer;
@@ -11,7 +10,6 @@ use surus_pure::problem::Problem;
 /// A commit that was acknowledged to a client.
 #[derive(Clone, Debug)]
 pub struct Commit {
-    /// The transaction ID.
     pub id: u64,
     /// The index of the commit record in the WAL.
     pub index: usize,

@@ -1,5 +1,4 @@
-//! A node's simulated daemon: its consensus machine, its flows and their operations. A kill -9
-//! destroys all of them.
+//! A simulated daemon: its consensus machine, flows and operations. A kill -9 destroys all of them.
 use std::collections::BTreeMap;
 
 use crate::driver::situation_inputs::IdleSituation;
@@ -50,7 +49,6 @@ pub struct Work {
 }
 
 impl Work {
-    /// Creates an operation that has just started.
     pub fn new(token: u64, visit: u64, operation: Option<Operation>) -> Work {
         Work { token, visit, operation, ..Work::default() }
     }
@@ -58,16 +56,13 @@ impl Work {
 
 /// The result of one poll of an operation.
 pub enum Progress {
-    /// The operation succeeded.
     Done(Report),
-    /// The operation failed.
     Failed(Problem),
     /// The operation continues and is polled again after this many ms.
     Again(Millis),
 }
 
 impl Progress {
-    /// Creates a failure with the given reason.
     pub fn failed(problem: &str) -> Progress {
         Progress::Failed(problem.into())
     }
@@ -83,7 +78,6 @@ pub struct RunningFlow {
     pub work: Option<Work>,
 }
 
-/// A running daemon.
 pub struct Daemon {
     /// The node's consensus machine.
     pub core: Consensus,
@@ -91,7 +85,6 @@ pub struct Daemon {
     pub flows: Vec<RunningFlow>,
     /// The most recently published facts, or `None` before the first.
     pub published: Option<Shared<Facts>>,
-    /// The operator's pending requests.
     pub requests: OperatorRequests,
     /// The number of steps of all flows in this incarnation, including flow starts.
     pub steps: u64,
@@ -99,17 +92,14 @@ pub struct Daemon {
     pub rested_in: Option<IdleSituation>,
     /// Whether delivery of the situation to the flows is already scheduled.
     pub notify_is_due: bool,
-    /// The epoch of this node's last lease whose deadline changed in this incarnation, or 0 if
-    /// there is none.
+    /// The epoch of this node's last lease whose deadline changed in this incarnation, or 0.
     pub lease_epoch: u64,
-    /// The host time of the last `pre_promote` failure, or `None` if there was none in this
-    /// incarnation.
+    /// The host time of the last `pre_promote` failure in this incarnation, if any.
     pub pre_promote_failed: Option<Millis>,
     /// The host time since which a test write next to the WAL has been waiting for the disk, or
     /// `None` if none is waiting.
     pub write_waits_since: Option<Millis>,
-    /// A timeline and the synchronous_standby_names that were set before any commit was
-    /// acknowledged on it.
+    /// A timeline and the synchronous_standby_names set before its first acknowledged commit.
     pub first_names: Option<(u32, String)>,
     /// The epoch and highest position of the last leader that reported in this incarnation.
     pub leader_at: (u64, Lsn),
@@ -125,7 +115,6 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Creates a daemon that has just started.
     pub fn new(core: Consensus) -> Daemon {
         Daemon {
             core,
@@ -163,8 +152,7 @@ impl Daemon {
         self.node().map_or(0, |node| node.detached_at)
     }
 
-    /// Returns the timeline that this node's last promotion failed to create, or 0 if it did not
-    /// fail.
+    /// Returns the timeline that this node's last promotion failed to create, or 0 if none.
     pub fn failed_timeline(&self) -> u32 {
         self.node().map_or(0, |node| node.failed_timeline)
     }
@@ -186,7 +174,6 @@ impl Daemon {
         self.rested_in.as_ref().filter(|idle_situation| idle_situation.steps == self.steps)
     }
 
-    /// Returns true while a replica build is running.
     pub fn is_building(&self) -> bool {
         self.flows.iter().any(|flow| flow.frame.machine().flow() == ReplicaBuild::ID)
     }

@@ -1,5 +1,4 @@
-//! A node's simulated disk: the Raft log, the cluster formation record and the journal, and what
-//! survives a crash.
+//! A node's simulated disk: the Raft log, formation record and journal, and what survives a crash.
 //!
 //! A Raft log write becomes durable some time after it is requested. A power loss discards pending
 //! writes, and killing the daemon may discard them. As in production, the journal and the formation
@@ -48,7 +47,6 @@ pub enum JournalFate {
 pub struct Disk {
     /// The cluster formation record, which is durable immediately.
     pub founding_record: FoundingRecord,
-    /// The Raft log.
     pub log: DurableLog,
     /// Requested writes that are not durable yet.
     pub unflushed: VecDeque<LogWrite>,
@@ -73,7 +71,6 @@ impl Default for Disk {
 }
 
 impl Disk {
-    /// Creates an empty state directory.
     pub fn new() -> Disk {
         Disk {
             founding_record: FoundingRecord::default(),
@@ -88,15 +85,13 @@ impl Disk {
         }
     }
 
-    /// Returns a flow's last record as a restarted daemon would read it, or `None` if there is
-    /// none.
+    /// Returns a flow's last record, if any, as a restarted daemon would read it.
     pub fn last_record(&self, flow: &str) -> Option<Value> {
         let entry = self.journal.get(flow)?;
         Some(entry.value.read().expect("a record is serializable"))
     }
 
-    /// Makes the oldest pending write durable and returns its number, or `None` if no write is
-    /// pending.
+    /// Makes the oldest pending write, if any, durable and returns its number.
     pub fn flush_one(&mut self) -> Option<u64> {
         let write = self.unflushed.pop_front()?;
         self.log.apply(&write);
@@ -128,8 +123,7 @@ impl Disk {
 }
 
 impl DurableLog {
-    /// Returns a Raft log that starts from a snapshot with this state, these voters and these
-    /// learners.
+    /// Returns a Raft log that starts from a snapshot with this state, voters and learners.
     pub fn from_state(
         state: &ClusterState,
         term: u64,

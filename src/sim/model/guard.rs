@@ -14,7 +14,6 @@ pub const KILL_MS_MAX: Millis = 500;
 /// PostgreSQL.
 const WAKING_MS: Millis = KILL_MS_MAX + 50;
 
-/// A guard process.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GuardProcess {
     /// The page that the guard shares with the daemon. Its deadline is on the host's clock.
@@ -56,11 +55,9 @@ pub struct Guard {
     pub right_until: Option<(u64, Millis)>,
     /// The real time at which the daemon discovers a guard that an earlier incarnation left armed.
     pub found_at: Millis,
-    /// The real time until which a host that was suspended past the deadline may not have scheduled
-    /// its guard yet.
+    /// The real time until which a host suspended past the deadline may not have run its guard yet.
     pub waking_until: Millis,
-    /// The open watchdog device that backs up the guard, or `None` if the plan has no watchdog or
-    /// no leader needs it.
+    /// The open watchdog device that backs up the guard, if the plan has one and a leader needs it.
     pub watchdog: Option<Watchdog>,
 }
 
@@ -96,8 +93,7 @@ impl Guard {
         now >= self.found_at && !self.process.as_ref().is_some_and(|process| process.stray)
     }
 
-    /// Moves the deadline, as the daemon does when its lease is renewed. A lease that has ended has
-    /// no effect.
+    /// Moves the deadline, as the daemon does on a lease renewal. An ended lease has no effect.
     pub fn move_deadline(&mut self, runs: bool, epoch: u64, deadline: Millis, ctx: &mut Context) {
         let (local, known) = (self.clock.at(ctx.now), ctx.now >= self.found_at);
         let Some(process) = self.process.as_mut().filter(|_| known) else { return };
@@ -134,8 +130,7 @@ impl Guard {
         ctx.on_host(self.at, wait, HostEvent::GuardWake { guard: process.life });
     }
 
-    /// Handles the timer of this guard process. The guard either kills PostgreSQL or waits for its
-    /// extended deadline.
+    /// Handles this guard's timer by killing PostgreSQL or waiting for the extended deadline.
     pub fn wake(&mut self, life: u64, runs: bool, ctx: &mut Context) {
         let local = self.clock.at(ctx.now);
         let Some(process) = self.process.as_mut().filter(|p| p.life == life) else { return };
@@ -151,8 +146,7 @@ impl Guard {
         ctx.on_host(self.at, took, HostEvent::GuardKill { guard: life });
     }
 
-    /// Completes the kill of this guard process. Returns false if that guard no longer exists or is
-    /// not firing.
+    /// Completes this guard's kill. Returns false if the guard no longer exists or is not firing.
     pub fn has_killed(&mut self, life: u64) -> bool {
         let process = self.process.as_mut().filter(|p| p.life == life && p.fires);
         let kills = process.is_some();
@@ -178,8 +172,7 @@ impl Guard {
         }
     }
 
-    /// Terminates the guard and closes its watchdog device, once nothing on this host can accept
-    /// writes.
+    /// Terminates the guard and closes its watchdog, once nothing on this host can accept writes.
     pub fn disarm(&mut self) {
         (self.process, self.right_until, self.watchdog) = (None, None, None);
     }

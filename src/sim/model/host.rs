@@ -23,8 +23,7 @@ use surus_pure::flow::node::State;
 
 mod guard;
 
-/// The state of the polls of the host's PostgreSQL. Polls run one at a time, unless an operation
-/// cannot wait.
+/// The state of the PostgreSQL polls. They run one at a time, unless an operation cannot wait.
 #[derive(Default)]
 pub struct Polls {
     /// The serial number of the last published facts.
@@ -33,8 +32,7 @@ pub struct Polls {
     pub is_polling: bool,
     /// The order in which polls started.
     pub sequence: PollSequence,
-    /// The arbiter rounds that need a poll after the current one finishes. Round 0 is a regular
-    /// poll.
+    /// The arbiter rounds that need a poll after the current one. Round 0 is a regular poll.
     pub wanted: BTreeSet<u64>,
 }
 
@@ -44,11 +42,9 @@ pub struct Host {
     pub at: usize,
     /// The Raft ID, which changes with each new state directory.
     pub raft_id: u64,
-    /// The node's name.
     pub name: String,
     /// The member as the node's configuration file describes it.
     pub member: Member,
-    /// The host's clock.
     pub clock: Clock,
     /// The state directory.
     pub disk: Disk,
@@ -71,7 +67,6 @@ pub struct Host {
     pub sleeping: VecDeque<Event>,
     /// Events that are deferred until the daemon or its disk resumes.
     pub stalled: VecDeque<Event>,
-    /// The polls of PostgreSQL.
     pub polls: Polls,
     /// The real time in ms until which another process occupies PostgreSQL's port.
     pub port_taken_until: Millis,
@@ -100,7 +95,6 @@ pub fn key_of(raft_id: u64) -> NodeKey {
 }
 
 impl Host {
-    /// Creates a host that has never been started.
     pub fn new(at: usize, plan: &Plan, rng: &mut Rng) -> Host {
         let name = plan.name_of(at);
         let member = Member {
@@ -202,8 +196,7 @@ impl Host {
         self.daemon.as_mut()?.flows.iter_mut().find(|flow| flow.serial == serial)
     }
 
-    /// Schedules delivery of the situation to the flows. Several changes are coalesced into one
-    /// delivery.
+    /// Schedules delivery of the situation to the flows, coalescing several changes into one.
     pub fn notify_soon(&mut self, ctx: &mut Context) {
         let wait = ctx.rng.between(1, 12);
         let Some(daemon) = &mut self.daemon else { return };
@@ -217,7 +210,6 @@ impl Host {
         self.stalled.drain(..).for_each(|event| ctx.after(0, event));
     }
 
-    /// Resumes a frozen daemon.
     pub fn thaw(&mut self, ctx: &mut Context) {
         if std::mem::take(&mut self.frozen) {
             self.deliver_stalled(ctx);

@@ -37,8 +37,7 @@ pub struct Network {
     cut: BTreeSet<(usize, usize)>,
     /// The suspended hosts, which receive nothing even after other faults end.
     suspended: BTreeSet<usize>,
-    /// The pairs of connected daemons, lower node number first, with their Raft IDs at the time of
-    /// connection.
+    /// The pairs of connected daemons, lower node number first, with their Raft IDs on connecting.
     connected: BTreeMap<(usize, usize), (u64, u64)>,
     /// The real time until which standbys receive no WAL, in ms.
     streams_stall_until: Millis,
@@ -58,7 +57,6 @@ impl Network {
 
     // ---- links
 
-    /// Returns true while the host is suspended.
     pub fn is_suspended(&self, host: usize) -> bool {
         self.suspended.contains(&host)
     }
@@ -84,7 +82,6 @@ impl Network {
         if self.passes(from, to) { self.link_profile.delays(rng) } else { [None; 2] }
     }
 
-    /// Partitions the link from `from` to `to`.
     pub fn cut(&mut self, from: usize, to: usize) {
         self.cut.insert((from, to));
     }
@@ -110,12 +107,10 @@ impl Network {
         self.streams_stall_until = until;
     }
 
-    /// Suspends a host.
     pub fn suspend(&mut self, host: usize) {
         self.suspended.insert(host);
     }
 
-    /// Resumes a suspended host.
     pub fn resume(&mut self, host: usize) {
         self.suspended.remove(&host);
     }
@@ -156,16 +151,14 @@ impl Network {
         }
     }
 
-    /// Connects the daemons of two nodes and exchanges their handshakes. `a` has the lower node
-    /// number.
+    /// Connects two daemons and exchanges their handshakes. `a` has the lower node number.
     pub fn connect(&mut self, a: (usize, Greeting), b: (usize, Greeting), ctx: &mut Context) {
         self.connected.insert((a.0, b.0), (a.1.id, b.1.id));
         send_hello(b.0, a.1, ctx);
         send_hello(a.0, b.1, ctx);
     }
 
-    /// Closes the connection between two nodes and notifies both daemons. `a` is the lower node
-    /// number.
+    /// Disconnects two nodes and notifies both daemons. `a` is the lower node number.
     pub fn disconnect(&mut self, a: usize, b: usize, ctx: &mut Context) {
         let Some(ids) = self.connected.remove(&(a, b)) else { return };
         for (id, to) in [(ids.0, b), (ids.1, a)] {

@@ -9,7 +9,6 @@ pub const REMOTE: usize = usize::MAX;
 /// The number of records that the other site receives in one step while it follows.
 const STREAM_BATCH_RECORDS: usize = 60;
 
-/// The stages of a role swap between the two sites.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RoleSwap {
     /// No role swap is in progress.
@@ -20,17 +19,13 @@ pub enum RoleSwap {
     Leaving(Millis),
     /// This site is the primary until the given real time, in ms.
     Away(Millis),
-    /// The `standby_cluster` section is being restored. The other site is promoted once it has all
-    /// WAL.
+    /// `standby_cluster` is being restored. The other site is promoted once it has all WAL.
     Returning,
 }
 
-/// The remote cluster.
 #[derive(Clone, Debug)]
 pub struct RemoteSite {
-    /// The site's system identifier.
     pub system_identifier: u64,
-    /// The site's WAL.
     pub wal: Wal,
     /// Whether the site is reachable.
     pub up: bool,
@@ -40,8 +35,7 @@ pub struct RemoteSite {
     pub replaced: bool,
     /// The stage of the role swap.
     pub change: RoleSwap,
-    /// Whether the site was promoted while this site was the primary, and this site still accepts
-    /// writes.
+    /// Whether the site was promoted while this site was the primary, and this site still writes.
     pub by_mistake: bool,
 }
 
@@ -75,7 +69,6 @@ impl RemoteSite {
         source.is_remote() && self.is_available()
     }
 
-    /// Returns a copy of the site's data.
     pub fn copy(&self) -> Cluster {
         Cluster::complete(self.system_identifier, self.wal.clone(), true)
     }

@@ -1,13 +1,11 @@
-//! The simulated watchdog device that backs up a guard. It resets the host if no lease renewal is
-//! acknowledged in time, even while the entire host is stalled. It is driven by the same timing
-//! code as in the daemon.
+//! The simulated watchdog that backs up a guard. It resets the host if no lease renewal is
+//! acknowledged in time, even while the entire host is stalled. It uses the daemon's timing code.
 use crate::engine::context::Context;
 use crate::engine::event::Event;
 use surus_pure::cluster::Millis;
 use surus_pure::config;
 use surus_pure::watchdog::Countdown;
 
-/// An open device.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Watchdog {
     /// The device's timeout.

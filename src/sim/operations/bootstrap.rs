@@ -1,5 +1,4 @@
-//! The operations that bootstrap a cluster: initdb or a restore, the script, the roles and the
-//! final seal.
+//! The bootstrap operations: initdb or a restore, the script, the roles and the final seal.
 use super::{data_directory, replica};
 use crate::engine::context::Context;
 use crate::model::daemon::Progress::{self, Again, Done};

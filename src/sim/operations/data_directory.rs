@@ -1,5 +1,4 @@
-//! Simulates `ClearDataDirectory` and `MoveDataDirectoryAside`, and determines which cluster a data
-//! directory belongs to.
+//! Simulates `ClearDataDirectory` and `MoveDataDirectoryAside`, and identifies the data's cluster.
 use crate::check::safety::last_copy;
 use crate::engine::context::Context;
 use crate::engine::world::World;

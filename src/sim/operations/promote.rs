@@ -91,8 +91,7 @@ fn restart_if_blocked(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Op
     Some(start_stop::restart(host, work, (&start_as, None), lacks_archive, ctx))
 }
 
-/// Returns the operation's progress while the server is unguarded, or `None` once the guard is
-/// armed for this node's lease.
+/// Returns the operation's progress, or `None` once the guard is armed for this node's lease.
 fn unless_guarded(host: &Host, ctx: &Context) -> Option<Progress> {
     let epoch = host.daemon.as_ref().map_or(0, |daemon| daemon.lease_epoch);
     let (armed, now) = (host.guard.armed(), host.local(ctx));
@@ -111,8 +110,7 @@ fn has_led(host: &Host, reserved: u32) -> bool {
 }
 
 /// Makes commits wait from the moment of promotion in strict mode. A standby has the placeholder
-/// name from startup, but if the mode was enabled later, its checkpointer may read the setting
-/// late.
+/// name from startup, but if the mode was enabled later, its checkpointer may read it late.
 fn wait_from_the_start(host: &mut Host, ctx: &mut Context) {
     let names = standby_sync_names(host);
     let cluster = host.postgres.cluster_mut().filter(|_| !names.is_empty());
@@ -120,8 +118,7 @@ fn wait_from_the_start(host: &mut Host, ctx: &mut Context) {
     let is_changed = cluster.synchronous_standby_names != names;
     names.clone_into(&mut cluster.synchronous_standby_names);
     let Some(server) = &mut host.postgres.server else { return };
-    // The random number is consumed even if the setting is unchanged, so that strict-mode seeds
-    // keep their scenarios.
+    // Draw even if the setting is unchanged, so that strict-mode seeds keep their scenarios.
     let late = ctx.plan.reload_ms_max;
     let is_late = late != 0 && ctx.rng.in_thousand(250);
     server.waits = !(is_late && is_changed);

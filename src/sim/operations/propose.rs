@@ -15,8 +15,7 @@ use surus_pure::consensus::io::{Input, PROPOSE_MS_MAX};
 use surus_pure::operation::Report;
 use surus_pure::postgres::wal::lsn::Lsn;
 
-/// Proposes a command and repeats the proposal periodically, because "no quorum" is not a final
-/// outcome.
+/// Proposes a command and repeats it periodically, because "no quorum" is not a final outcome.
 pub fn propose(world: &mut World, at: usize, work: &mut Work, command: Command) -> Progress {
     let ticket = *work.ticket.get_or_insert(work.token);
     if matches!(command, Command::Initialised { .. }) {

@@ -1,5 +1,4 @@
-//! Simulates `AwaitRecovery` and `CheckTarget`. The restored server leaves recovery automatically
-//! at its target.
+//! Simulates `AwaitRecovery` and `CheckTarget`. The restored server leaves recovery at its target.
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::model::daemon::Progress::{self, Again, Done};

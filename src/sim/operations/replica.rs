@@ -60,8 +60,7 @@ pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) 
         return Progress::failed("the source has no data");
     };
     // A base backup includes the WAL that makes it consistent, but needs more if it was truncated
-    // or its source kept writing. The other site retains that WAL, whereas a member may have
-    // failed.
+    // or its source kept writing. The other site retains that WAL, but a member may fail.
     let unripe = from != REMOTE && world.ctx.rng.in_thousand(INCONSISTENT_PER_THOUSAND);
     let copy = world.ctx.next_serial();
     world.checks.copies += 1;

@@ -163,8 +163,7 @@ mod tests {
         assert!(has_diverged(Some((copy, begun))));
     }
 
-    /// As in production, a running standby continues unchanged, whereas a stopped standby is
-    /// compared immediately.
+    /// As in production, a running standby continues, but a stopped one is compared immediately.
     #[test]
     fn standby_waits_for_leader_that_is_receiving_its_timeline() {
         let (mut world, leader) = quiet_standby_cluster();

@@ -18,8 +18,7 @@ use surus_pure::flow::node::State;
 use surus_pure::node::status;
 use surus_pure::operation::{Report, StartAs, StopMode};
 
-/// The number of polls after which the start of a copy that receives no WAL is abandoned, as in
-/// production.
+/// A copy's start is abandoned after this many polls without WAL, as in production.
 const NO_WAL_POLLS_MAX: u32 = 400;
 
 pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) -> Progress {
@@ -160,8 +159,7 @@ pub fn stop(host: &mut Host, work: &mut Work, mode: StopMode, ctx: &mut Context)
     Again(took.min(500) + 1)
 }
 
-/// Returns the time in ms after which an unfinished fast shutdown escalates to an immediate
-/// shutdown.
+/// Returns the time after which an unfinished fast shutdown escalates to an immediate one.
 fn fast_stop_ms(host: &Host) -> u64 {
     let hands_over = host.state() == Some(State::SwitchingOver);
     let writes = host.postgres.runs_as_primary();
@@ -199,8 +197,7 @@ mod tests {
     use super::*;
     use crate::testing::quiet_cluster;
 
-    /// Otherwise the cluster would be considered settled during the delay, and P5 would report the
-    /// node as stuck.
+    /// Otherwise the cluster would seem settled during the delay, and P5 would report a stuck node.
     #[test]
     fn delayed_shutdown_is_tracked_until_it_ends() {
         let (mut world, leader) = quiet_cluster();

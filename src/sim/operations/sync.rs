@@ -39,8 +39,7 @@ pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Prog
     let timeline = postgres.cluster().map_or(0, |cluster| cluster.wal.timeline());
     let first = (timeline, names.to_owned());
     if let Some(daemon) = &mut world.hosts[at].daemon {
-        // No commit can be acknowledged under the placeholder, so the new names are still the first
-        // on this timeline.
+        // The placeholder acknowledges no commit, so the new names are still this timeline's first.
         let is_first = for_none && !value.is_empty() && daemon.first_names == Some(first);
         daemon.first_names = is_first.then(|| (timeline, value.to_owned()));
     }
@@ -81,8 +80,7 @@ mod tests {
     use super::*;
     use crate::testing::quiet_cluster;
 
-    /// As in production, commits may have been acknowledged under other names while the daemon was
-    /// down.
+    /// As in production, commits may have been acknowledged under other names during the downtime.
     #[test]
     fn restarted_daemon_does_not_know_first_sync_names() {
         let (mut world, at) = quiet_cluster();

@@ -36,8 +36,7 @@ pub struct Settings {
     /// The time in seconds that a crashed primary has to restart; 0 allows no time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub primary_start_timeout: Option<u64>,
-    /// The time limit in seconds for an orderly stop of a synchronous primary, or 0 for the default
-    /// limit.
+    /// The timeout in seconds for an orderly stop of a synchronous primary, or 0 for the default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub primary_stop_timeout: Option<u64>,
     /// Whether only members on the newest timeline may become the leader.

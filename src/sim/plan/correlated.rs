@@ -1,6 +1,5 @@
-//! Generates clustered scenarios: a quiet cluster, followed by a few related faults within seconds
-//! of each other. These scenarios find in a minute what long runs with scattered faults find once
-//! in ten thousand seeds.
+//! Generates clustered scenarios: a quiet cluster, then a few related faults within seconds. They
+//! find in a minute what long runs with scattered faults find once in ten thousand seeds.
 use super::{Plan, PlanConstraints, config, standby_section};
 use crate::engine::rng::Rng;
 use crate::fault::random::{self, BASIC_KINDS};
@@ -27,7 +26,6 @@ enum Theme {
     Settings,
     /// The cluster is paused, and a fault hits its leader.
     Pause,
-    /// Any fault.
     Any,
 }
 

@@ -240,8 +240,7 @@ impl Plan {
     }
 }
 
-/// Returns a random clock drift in parts per million. Half of the clocks have the maximum allowed
-/// drift.
+/// Returns a random clock drift in parts per million. Half of the clocks drift by the maximum.
 fn drift(rng: &mut Rng) -> i64 {
     match rng.below(4) {
         0 => -PPM_MAX,

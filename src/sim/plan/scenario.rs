@@ -50,8 +50,7 @@ struct Moment {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Expect {
-    /// The expected leader: `some`, `none`, a node such as `n1`, or `same` or `another` relative to
-    /// the previous check.
+    /// `some`, `none`, a node such as `n1`, or `same` or `another` relative to the previous check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
     /// The timeline of the server that accepts writes.
@@ -67,13 +66,11 @@ pub struct Expect {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    /// The number of Raft voters.
     pub voters: Option<usize>,
     /// The number of replication slots on the server that accepts writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slots: Option<usize>,
-    /// The number of times that logical slot consumers have started from scratch, including the
-    /// first time.
+    /// How often logical slot consumers have started from scratch, including the first time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consumer_begins: Option<u64>,
     /// Whether one member accepts writes and all other members stream from it.
@@ -136,7 +133,6 @@ impl Scenario {
         Ok(Scenario { title: file.scenario, source: file.source, plan, expects })
     }
 
-    /// Serializes the scenario as a scenario file.
     pub fn text(&self) -> String {
         let faults = self.plan.faults.iter().map(|(at_ms, fault)| Moment {
             at_ms: *at_ms,
@@ -180,8 +176,7 @@ impl Scenario {
 /// The largest cluster that can be simulated.
 const NODES_MAX: usize = 9;
 
-/// Returns the parser's error without its source excerpt, such as `line 3 column 23: unknown
-/// variant …`.
+/// Returns the error without its source excerpt, such as `line 3 column 23: unknown variant …`.
 pub fn first_line(error: &serde_saphyr::Error) -> String {
     let text = error.to_string();
     text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()

@@ -52,8 +52,7 @@ fn flush_soon(world: &mut World, at: usize) {
     }
 }
 
-/// Flushes the primary's WAL unless its data disk is stuck. The daemon's state directory may be on
-/// a different disk.
+/// Flushes the primary's WAL unless its data disk is stuck. The state directory may be elsewhere.
 pub fn flush(world: &mut World, at: usize, generation: u64) {
     let host = &mut world.hosts[at];
     if !host.postgres.is_generation(generation) {
@@ -134,8 +133,7 @@ pub fn release(world: &mut World, at: usize) {
     }
 }
 
-/// Returns false if no commit is waiting, or if the first commit must keep waiting because no
-/// standby has it.
+/// Returns false if no commit is waiting, or if no standby has the first waiting commit.
 fn may_release_commit(server: &Server) -> bool {
     let has_it = |index: usize| server.senders.values().any(|sender| sender.flushed > index);
     server.waiting.front().is_some_and(|(index, _)| !server.waits || has_it(*index))

@@ -61,8 +61,7 @@ impl Cluster {
         }
     }
 
-    /// Returns how the last run ended. After a clean shutdown, the shutdown checkpoint is the last
-    /// record.
+    /// Returns how the last run ended. After a clean shutdown, its checkpoint is the last record.
     pub fn last_run(&self) -> LastRun {
         let end = self.wal.lsn();
         match (self.standby, self.clean) {
@@ -73,7 +72,6 @@ impl Cluster {
     }
 }
 
-/// The content of a data directory.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Data {
     /// An empty or missing directory.

@@ -1,5 +1,4 @@
-//! Creates data that Surus did not create: a foreign cluster, or an existing cluster that is to be
-//! adopted.
+//! Creates data that Surus did not create: a foreign cluster, or an existing cluster to adopt.
 use super::data_directory::{Cluster, Data};
 use super::wal::Wal;
 use crate::model::host::Host;
@@ -17,8 +16,7 @@ pub fn cluster(number: u64) -> Cluster {
     old_cluster(FOREIGN + 1000 * number, false)
 }
 
-/// Creates the data that Surus finds at its first start, and starts the servers that are already
-/// running by then.
+/// Creates the data and the running servers that Surus finds at its first start.
 pub fn create_existing_data(hosts: &mut [Host], plan: &Plan) {
     if plan.adopts == Adopts::Nothing || plan.standby {
         return;

@@ -23,8 +23,7 @@ use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::Decoding;
 use surus_pure::postgres::slot::slot_name;
 
-/// The period in ms after which a consumer may disconnect or reconnect. It is disconnected for one
-/// period in three.
+/// A consumer may disconnect or reconnect after this many ms. It is away for one period in three.
 const CONSUMER_PERIOD_MS: Millis = 5_000;
 
 /// Maintains the logical slots of a node whose PostgreSQL responds, and checks the result.
@@ -59,8 +58,7 @@ pub fn install(host: &mut Host) {
     }
 }
 
-/// Records which deleted rows the slots on this node's streaming standbys still need
-/// (`hot_standby_feedback`).
+/// Records which deleted rows the streaming standbys' slots still need (`hot_standby_feedback`).
 fn record_feedback(world: &mut World, at: usize) {
     for sender in walsenders(&world.hosts[at].postgres, &world.ctx) {
         let standby = world.hosts.iter().find(|host| host.name == sender.application_name);
@@ -74,8 +72,7 @@ fn record_feedback(world: &mut World, at: usize) {
 
 // ---- on the leader
 
-/// Drops the slot copies that no consumer may continue with, after a promotion and before any
-/// consumer connects.
+/// Drops the slot copies that no consumer may continue with, before any consumer connects.
 pub fn after_promotion(host: &mut Host, ctx: &Context) {
     let Some(daemon) = host.daemon.as_ref().filter(|_| ctx.plan.has_consumer) else { return };
     let wanted = wanted(daemon.core.dynamic());
@@ -192,8 +189,7 @@ fn decide<'w>(
     Some(replica.steps(wanted, known))
 }
 
-/// Returns the leader's slot if the leader can be queried and this replica has the WAL up to the
-/// slot's position.
+/// Returns the leader's slot if the leader responds and this replica has the WAL up to the slot.
 fn leaders_slot(world: &World, at: usize, name: &str) -> Option<LogicalSlot> {
     let own = &world.hosts[at];
     let leader = own.daemon.as_ref()?.core.cluster().lease.as_ref()?.holder;

@@ -1,5 +1,4 @@
-//! Replication between simulated servers: resolves the source of a stream or base backup and
-//! transfers WAL to standbys.
+//! Simulated replication: resolves the source of a stream or base backup and sends WAL to standbys.
 use super::blocking;
 use super::data_directory::Cluster;
 use super::slots::Slots;
@@ -14,15 +13,13 @@ use surus_pure::operation::Source;
 /// The maximum time that a standby needs to connect to its upstream server, in ms.
 const CONNECTS_MS_MAX: Millis = 200;
 
-/// The interval at which an idle standby repeats its status report, because a report may have been
-/// lost.
+/// The interval at which an idle standby repeats its status report, which may have been lost.
 const REPORTS_MS: Millis = 200;
 
 /// The time without a message, in ms, after which a standby tries its archive.
 const ARCHIVE_AFTER_MS: Millis = 2_000;
 
-/// Returns the node that a source refers to, or [`REMOTE`]. Returns `None` if no node has the
-/// address.
+/// Returns the source's node or [`REMOTE`], or `None` if no node has the address.
 pub fn node_of(source: &Source, nodes: usize) -> Option<usize> {
     if source.is_remote() {
         return Some(REMOTE);
@@ -31,8 +28,7 @@ pub fn node_of(source: &Source, nodes: usize) -> Option<usize> {
     (at < nodes).then_some(at)
 }
 
-/// Returns the member that a source refers to, if its PostgreSQL responds and is reachable from
-/// node `at`.
+/// Returns the source's member, if its PostgreSQL responds and is reachable from node `at`.
 pub fn responding_source(world: &World, at: usize, source: &Source) -> Option<usize> {
     let from = node_of(source, world.hosts.len()).filter(|from| *from != at && *from != REMOTE)?;
     let answers = world.hosts[from].postgres.responds();
@@ -74,8 +70,7 @@ fn has_wal_for(world: &World, at: usize, ours: &Cluster, upstream: Option<usize>
     reached && copy_of(world, from).is_some_and(|theirs| ours.wal.is_prefix_of(&theirs.wal))
 }
 
-/// Streams WAL to a standby from its upstream server, if both are running and their histories
-/// agree.
+/// Streams WAL to a standby from its upstream, if both are running and their histories agree.
 pub fn stream(world: &mut World, at: usize) {
     let has_replayed = replay(&mut world.hosts[at], world.ctx.now);
     let may_receive = may_receive(&mut world.hosts[at], &mut world.ctx);

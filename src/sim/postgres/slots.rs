@@ -27,7 +27,6 @@ pub struct Slot {
     pub catalog_xmin: u32,
 }
 
-/// A logical slot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogicalSlot {
     /// The slot's database and output plugin.
@@ -42,8 +41,7 @@ impl LogicalSlot {
         self.confirmed = (to.since(lsn_of(0)) / RECORD_BYTES) as usize;
     }
 
-    /// Returns the oldest transaction whose deleted catalog rows the slot needs. Transaction IDs
-    /// start at 3.
+    /// Returns the oldest transaction whose deleted catalog rows the slot needs. IDs start at 3.
     fn catalog_xmin(&self) -> u32 {
         3 + self.confirmed as u32
     }
@@ -76,15 +74,12 @@ pub struct SlotRecords {
 pub struct Slots {
     /// The redo LSN of the last checkpoint or restartpoint.
     pub redo_lsn: Lsn,
-    /// The physical slots, by name.
     pub all: BTreeMap<String, Slot>,
-    /// The logical slots, by name.
     pub logical: BTreeMap<String, LogicalSlot>,
 }
 
 impl Slots {
-    /// Returns an empty set of slots for a data directory that retains only the WAL after `records`
-    /// records.
+    /// Returns no slots, for a data directory that retains only the WAL after `records` records.
     pub fn none(records: usize) -> Slots {
         Slots { redo_lsn: lsn_of(records), all: BTreeMap::new(), logical: BTreeMap::new() }
     }
@@ -103,16 +98,14 @@ impl Slots {
         self.all.iter().map(row).chain(logical).collect()
     }
 
-    /// Returns the oldest transaction whose deleted catalog rows any slot needs, or 0 if there is
-    /// none.
+    /// Returns the oldest transaction whose deleted catalog rows any slot needs, or 0 if none.
     pub fn catalog_xmin(&self) -> u32 {
         let physical = self.all.values().map(|slot| slot.catalog_xmin).filter(|xmin| *xmin != 0);
         let logical = self.logical.values().map(LogicalSlot::catalog_xmin);
         physical.chain(logical).min().unwrap_or(0)
     }
 
-    /// Records that the slot's client has all WAL up to `has`. A higher position that it confirmed
-    /// earlier is kept.
+    /// Records that the slot's client has all WAL up to `has`. The position never moves backward.
     pub fn confirm(&mut self, name: &str, has: Lsn) {
         if let Some(slot) = self.all.get_mut(name) {
             *slot = Slot { restart_lsn: slot.restart_lsn.max(has), active: true, ..*slot };

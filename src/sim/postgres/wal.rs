@@ -23,12 +23,10 @@ pub struct Record {
 pub struct Wal(Vec<Record>);
 
 impl Wal {
-    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Returns true if no record has been written.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -43,7 +41,6 @@ impl Wal {
         self.0.last().map_or(1, |record| record.timeline)
     }
 
-    /// Appends a record.
     pub fn push(&mut self, timeline: u32, id: u64) {
         let mut rng = self.0.last().map_or(7, |record| record.chain) ^ id.rotate_left(17);
         self.0.push(Record { timeline, id, chain: surus_pure::random::next(&mut rng) });
@@ -85,7 +82,6 @@ impl Wal {
         low
     }
 
-    /// Truncates the WAL to its first `length` records.
     pub fn truncate(&mut self, length: usize) {
         self.0.truncate(length);
     }

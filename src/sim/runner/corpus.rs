@@ -1,5 +1,4 @@
-//! A corpus of scenarios that are worth rerunning, because each covers something that no simpler
-//! scenario does.
+//! A corpus of scenarios worth rerunning, because each covers something that no simpler one does.
 //!
 //! A coverage point is a chart transition combined with the most recent fault and the effective
 //! settings. New scenarios are either generated from a seed or derived from kept scenarios, by
@@ -18,8 +17,7 @@ use surus_pure::cluster::Millis;
 
 /// The file name prefix of the files that the corpus manages.
 const FILE_PREFIX: &str = "kept-";
-/// The longest time in ms between an existing fault and the faults that are added next to it from
-/// another scenario.
+/// The maximum distance in ms between an existing fault and faults added from another scenario.
 const NEAR_MS: Millis = 2_000;
 /// The shortest time in ms from the last fault until all faults end.
 const HEAL_DELAY_MS_MIN: Millis = 1_000;
@@ -28,20 +26,17 @@ const HEAL_DELAY_MS_MIN: Millis = 1_000;
 #[derive(Default)]
 pub struct Corpus {
     scenarios: BTreeMap<usize, Plan>,
-    /// For each coverage point, the simplest scenario that reaches it and that scenario's number of
-    /// faults.
+    /// For each coverage point, the simplest scenario that reaches it and its number of faults.
     simplest: BTreeMap<CoveragePoint, (usize, usize)>,
     /// The number of scenarios that have ever been kept.
     count: usize,
 }
 
 impl Corpus {
-    /// Returns the number of kept scenarios.
     pub fn len(&self) -> usize {
         self.scenarios.len()
     }
 
-    /// Returns true if no scenario has been kept yet.
     pub fn is_empty(&self) -> bool {
         self.scenarios.is_empty()
     }
@@ -51,8 +46,7 @@ impl Corpus {
         self.simplest.len()
     }
 
-    /// Returns a new scenario for even seeds, and a scenario derived from the kept ones for odd
-    /// seeds.
+    /// Returns a new scenario for even seeds, and one derived from the corpus for odd seeds.
     pub fn next(&self, seed: u64, wanted: &PlanConstraints) -> Plan {
         if self.is_empty() || seed.is_multiple_of(2) {
             return Plan::generate_with(seed, wanted);
@@ -86,8 +80,7 @@ impl Corpus {
         self.scenarios.retain(|scenario, _| needed.contains(scenario));
     }
 
-    /// Writes the kept scenarios, replacing the previously written ones. Other files are left
-    /// alone.
+    /// Writes the kept scenarios, replacing the previous ones. Other files are left alone.
     ///
     /// # Errors
     /// Returns an error if the directory cannot be written.
@@ -113,9 +106,8 @@ pub fn text(plan: &Plan) -> String {
     Scenario { title, source, plan: plan.clone(), expects: Vec::new() }.text()
 }
 
-/// Returns true if the faults of `other` can be added to `plan`. Faults are generated for a
-/// particular cluster configuration, and the site faults of standby clusters are mutually
-/// exclusive.
+/// Returns true if the faults of `other` can be added to `plan`. Faults are specific to a cluster
+/// configuration, and the site faults of standby clusters are mutually exclusive.
 fn can_be_mixed(plan: &Plan, other: &Plan) -> bool {
     let alike = (plan.witnesses, plan.synchronous) == (other.witnesses, other.synchronous);
     alike && !plan.standby && !other.standby && other.nodes <= plan.nodes

@@ -18,8 +18,7 @@ pub type CoveredStep = (&'static str, String, String);
 /// A coverage point: the hash of a step and the circumstances in which it was taken.
 pub type CoveragePoint = u64;
 
-/// Returns the coverage point of the step (flow, from, to) after a fault of this kind, under these
-/// settings.
+/// Returns the coverage point of the step (flow, from, to) for this fault kind and these settings.
 pub fn coverage_point(
     step: (&str, &str, &str),
     after: Option<Discriminant<Fault>>,

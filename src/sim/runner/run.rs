@@ -1,5 +1,4 @@
-//! Runs one seed from start to finish: injects the faults, ends them, and requires the cluster to
-//! become healthy again.
+//! Runs one seed: injects the faults, ends them, and requires the cluster to become healthy again.
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
@@ -28,9 +27,7 @@ const LINES: usize = 60;
 /// The result of a run that kept every promise.
 #[derive(Clone, Debug)]
 pub struct Summary {
-    /// The hash of the entire run.
     pub fingerprint: u64,
-    /// The number of events.
     pub events: u64,
     /// The duration in simulated ms.
     pub simulated_ms: Millis,
@@ -53,7 +50,6 @@ pub struct Summary {
 /// A run that broke a promise.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// The plan of the run.
     pub plan: Plan,
     /// The broken promise and a description of the violation.
     pub violation: Violation,
@@ -99,8 +95,7 @@ pub fn watched(plan: Plan, verbose: bool, watch: Watch) -> Result<Summary, Box<F
     ended(plan, verbose, Some(watch))
 }
 
-/// Runs a plan until it completes or breaks a promise, and returns the history file that `surus
-/// replay` reads.
+/// Runs a plan until it ends or breaks a promise, and returns a history file for `surus replay`.
 pub fn history(plan: Plan) -> Value {
     let mut world = World::new(plan.clone());
     world.keep_history();
@@ -143,8 +138,7 @@ fn ended(plan: Plan, verbose: bool, watch: Option<Watch>) -> Result<Summary, Box
     }
 }
 
-/// Converts a failed assertion in the decision code to a violation. In production the process would
-/// abort.
+/// Converts a failed assertion in the decision code to a violation. Production would abort.
 fn assertion(panic: &(dyn std::any::Any + Send)) -> Violation {
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));

@@ -5,10 +5,8 @@ use std::sync::mpsc;
 
 use super::run::{Failure, Summary};
 
-/// The outcome of one run.
 pub type Outcome<T = Summary, E = Box<Failure>> = Result<T, E>;
 
-/// Returns the number of available processors.
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(2, usize::from)
 }

@@ -35,8 +35,7 @@ fn shrink_with(
     }
 }
 
-/// Returns plans that are each simpler than `plan` in one respect, with the largest simplifications
-/// first.
+/// Returns plans that each simplify `plan` in one respect, largest simplifications first.
 fn simpler_plans(plan: &Plan) -> Vec<Plan> {
     let mut plans = Vec::new();
     let count = plan.faults.len();

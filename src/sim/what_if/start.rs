@@ -32,9 +32,7 @@ const LAG_RECORDS_MAX: u64 = 200_000;
 /// The parts of a dump that the simulator needs.
 #[derive(Clone, Debug)]
 pub struct Dumped {
-    /// The replicated state.
     pub cluster: ClusterState,
-    /// The Raft cluster ID.
     pub cluster_id: String,
     /// The Raft term, at least 1.
     pub term: u64,
@@ -47,11 +45,8 @@ pub struct Dumped {
 /// One member as the dump shows it.
 #[derive(Clone, Debug)]
 pub struct DumpedMember {
-    /// The member's Raft ID.
     pub id: RaftId,
-    /// The member's name.
     pub name: String,
-    /// Whether the member is a Raft voter.
     pub votes: bool,
     /// The member's facts, or `None` if it did not report shortly before the dump.
     pub facts: Option<Facts>,

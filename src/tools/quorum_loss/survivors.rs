@@ -1,5 +1,4 @@
-//! Queries the daemons of the other surviving nodes, so that the node with the most up-to-date Raft
-//! log is recovered (CON-15).
+//! Queries the other surviving daemons, so that the most up-to-date Raft log is recovered (CON-15).
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -46,8 +45,7 @@ pub fn query_survivors(config: &Config) -> Vec<Survivor> {
     others.filter_map(|(name, member)| survivor(&client, name, member)).collect()
 }
 
-/// Returns a survivor for a known address that accepts connections but does not return the member
-/// list.
+/// Returns a survivor for a known address that accepts connections but returns no member list.
 fn unnamed_survivor(client: &Client, endpoint: String) -> Survivor {
     let why = client.get(&endpoint, "/cluster").and_then(parse).err();
     Survivor {
@@ -219,8 +217,7 @@ mod tests {
         assert!(check(&earlier, (8, 90), &[]).is_err());
     }
 
-    /// An unreadable survivor may be more up to date. A lost node, by contrast, accepts no
-    /// connections.
+    /// An unreadable survivor may be more up to date, whereas a lost node accepts no connections.
     #[test]
     fn unreadable_survivor_blocks_recovery_unless_given_up() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");

@@ -93,8 +93,7 @@ fn restore_requires_matching_scope_and_system_identifier() {
     assert!(error.says("the snapshot belongs to cluster service/t"), "{error}");
 }
 
-/// The member joined after this node's configuration file was written, and it would keep running
-/// alongside the new cluster.
+/// The member is newer than this node's configuration file and would run alongside the new cluster.
 #[test]
 fn running_member_known_only_from_snapshot_is_detected() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");

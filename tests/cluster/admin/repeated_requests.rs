@@ -41,7 +41,6 @@ impl Cluster {
         response.expect("a response was received")
     }
 
-    /// Switches over to any other node.
     #[track_caller]
     pub fn switch_over(&self) {
         wait_until("a switchover", 60, || {

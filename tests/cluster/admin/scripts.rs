@@ -18,8 +18,7 @@ pub fn plain_script(dir: &Path, name: &str, body: &str) -> String {
     path.display().to_string()
 }
 
-/// Like [`plain_script`], but the script also appends its arguments as a line to a log file next to
-/// it.
+/// Like [`plain_script`], but the script also appends its arguments as a line to an adjacent log.
 pub fn script(dir: &Path, name: &str, end: &str) -> String {
     let log = dir.join(name).display().to_string() + ".log";
     plain_script(dir, name, &format!("echo \"$@\" >> {log}\n{end}"))

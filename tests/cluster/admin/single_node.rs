@@ -296,13 +296,11 @@ fn idle_cluster_writes_no_raft_entries() {
         std::thread::sleep(Duration::from_secs(12));
         before.is_some() && commit() == before
     };
-    // Retry, because on a busy machine the arbiter may change at any time, and each new arbiter
-    // appends an entry.
+    // Retry, because a busy machine may change the arbiter, and each new arbiter appends an entry.
     assert!((0..4).any(|_| is_idle()), "the cluster appended entries in every 12 s interval");
 }
 
-/// Passwords appear only in the configuration file, and not in logs, dumps, REST responses or
-/// process arguments.
+/// Passwords appear only in the configuration file, not in logs, dumps, REST responses or argv.
 #[test]
 fn passwords_are_not_leaked() {
     let Some(cluster) = Cluster::start_all(single_node_spec(json!({}))) else { return };
@@ -355,8 +353,7 @@ fn child_of_dead_postmaster_is_not_mistaken_for_postmaster() {
     }
 }
 
-/// Starts a process that is named like the server binary, runs in the data directory, and has no
-/// process title.
+/// Starts a process named like the server binary, in the data directory, without a process title.
 fn spawn_fake_postmaster(data: &Path, dir: &Path, lifetime_s: &str) -> Child {
     let program = dir.join("postgres");
     fs::copy("/bin/sleep", &program).expect("copy the binary");

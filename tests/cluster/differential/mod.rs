@@ -1,5 +1,4 @@
-//! Compares the simulator with reality by running the same histories, step by step, on a simulated
-//! and a real cluster.
+//! Runs the same histories step by step on a simulated and a real cluster, and compares them.
 //!
 //! After each step, both clusters run until they are quiescent. They then report the leader and its
 //! timeline, the number of streaming replicas, and the number of lost acknowledged writes. The
@@ -116,8 +115,7 @@ fn histories() -> Vec<History> {
     serde_json::from_str(include_str!("histories.json")).expect("the histories are valid JSON")
 }
 
-/// Several simulator seeds must give the same result, which shows that the compared values do not
-/// depend on randomness.
+/// Several seeds must give the same result, which shows that the compared values are not random.
 #[test]
 fn simulated_clusters_agree_across_seeds() {
     for history in histories() {
@@ -147,8 +145,7 @@ fn simulated_and_real_clusters_agree() {
             }
         }
     }
-    // A machine stall can cost the real cluster its lease, which is not a real difference between
-    // the two.
+    // A machine stall can cost the real cluster its lease, which is not a real difference.
     let stall = watch.longest();
     assert!(differences.is_empty(), "{differences:#?}\nthe machine stalled for {stall:?}");
 }

@@ -14,8 +14,7 @@ use crate::harness::process;
 use crate::prerequisite::require;
 use crate::replication::sync::synchronous;
 
-/// Mounts a separate disk on this node's data directory. Returns `None` if loop devices are
-/// unavailable.
+/// Mounts a separate disk on this node's data directory. Returns `None` without loop devices.
 fn data_disk(cluster: &Cluster, k: usize) -> Option<Loop> {
     let node = &cluster.nodes[k];
     let image = node.dir.join("disk");
@@ -73,9 +72,8 @@ fn run_storage_failure(cluster: &mut Cluster, disks: &[Loop], kill_daemon_too: b
     cluster.wait_same_rows();
 }
 
-/// Backup tools expect their credentials in the environment of the whole service. Replicas that
-/// used those credentials would all be rejected. Source: fly-apps/postgres-ha#94,
-/// patroni/patroni#1489.
+/// Backup tools expect their credentials in the service's environment. Replicas that used them
+/// would all be rejected. Source: fly-apps/postgres-ha#94, patroni/patroni#1489.
 #[test]
 fn standbys_ignore_credentials_in_service_environment() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };

@@ -32,8 +32,7 @@ fn killed_postmaster_is_restarted_in_place() {
 
 #[test]
 fn daemon_restart_within_ttl_fails_no_write() {
-    // The `ttl` is long enough for a slow daemon start and short enough for the test to wait for
-    // it.
+    // The `ttl` is long enough for a slow daemon start and short enough for the test to wait out.
     let spec = Spec { ttl_s: 15, ..Spec::default() };
     let ttl = Duration::from_secs(spec.ttl_s.into());
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
@@ -78,8 +77,7 @@ fn leader_with_frozen_daemon_is_replaced_and_rejoins() {
     assert_ne!(cluster.wait_settled(60), leader);
     let write_log = writers.stop();
     assert_eq!(write_log.overlap_ms(), 0, "two nodes accepted writes");
-    // Later writes may be lost, because the guard stops PostgreSQL abruptly and replication is
-    // asynchronous.
+    // Later writes may be lost, because the guard's stop is abrupt and replication is asynchronous.
     cluster.wait_rows_on_all_nodes(&write_log.acked_before(frozen));
     cluster.wait_same_rows();
 }
@@ -87,8 +85,7 @@ fn leader_with_frozen_daemon_is_replaced_and_rejoins() {
 /// After a failover, every member knows the time of each of its phases.
 #[test]
 fn failover_phases_are_recorded() {
-    // A single arbiter must observe all phases. With a longer `ttl`, a brief stall does not replace
-    // it.
+    // One arbiter must observe all phases. With a longer `ttl`, a brief stall does not replace it.
     let spec = Spec { ttl_s: 12, ..Spec::default() };
     let ttl_ms = u64::from(spec.ttl_s) * 1000;
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
@@ -116,8 +113,7 @@ fn failover_phases_are_recorded() {
     let names = ["lease_over", "positions", "granted", "promoted", "writable"];
     let phases = names.map(|name| change["phases_ms"][name].as_u64().expect(name));
     assert!(phases.is_sorted() && phases[0] > ttl_ms * 2 / 3, "{change}");
-    // Times are measured from the leader's last message, which is one heartbeat before its death,
-    // or more on a busy machine.
+    // Times start at the leader's last message, a heartbeat before its death (more under load).
     assert!(phases[4] < known + 5000, "known after {known} ms: {change}");
     let (code, output) = cluster.ctl(next, &["history", "--phases", "-f", "tsv"]);
     assert!(code == 0 && output.contains(&phases[2].to_string()), "{output}");

@@ -1,6 +1,5 @@
-//! Tests moving the leader's data directory while PostgreSQL is running. The server would keep
-//! acknowledging commits that are not in the configured directory, so it must be stopped before
-//! another node accepts writes.
+//! Tests moving the running leader's data directory. The server would keep acknowledging commits
+//! outside the configured directory, so it must be stopped before another node accepts writes.
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
@@ -107,8 +106,7 @@ fn killed_guard_is_replaced_before_periodic_maintenance() {
     assert_eq!(cluster.nodes[0].postmaster(), postmaster, "PostgreSQL was not restarted");
 }
 
-/// Only the next daemon can replace the guard and restart PostgreSQL, which was terminated together
-/// with the guard.
+/// Only the next daemon can replace the guard and restart PostgreSQL, which died with the guard.
 #[test]
 fn guard_killed_with_daemon_is_replaced_on_restart() {
     let spec = Spec { nodes: 1, ..Spec::default() };
@@ -127,8 +125,7 @@ fn guard_killed_with_daemon_is_replaced_on_restart() {
     assert_ne!(guard(&cluster, 0), first);
 }
 
-/// Otherwise the node would wait forever for a leader to copy from, even after a daemon restart.
-/// Promise P7.
+/// Otherwise the node would wait forever for a leader to copy from, even after a restart (P7).
 #[test]
 fn node_leads_again_after_data_is_moved_back() {
     let spec = Spec { nodes: 1, ..Spec::default() };
@@ -146,8 +143,7 @@ fn node_leads_again_after_data_is_moved_back() {
     assert_eq!(node.sql("SELECT n FROM kept").as_deref(), Some("7"));
 }
 
-/// pg_ctl observes a successful stop, and the server is then restarted as it would be under
-/// Patroni.
+/// pg_ctl observes a successful stop, and the server is then restarted, as under Patroni.
 #[test]
 fn manual_pg_ctl_stop_succeeds_and_server_restarts() {
     let spec = Spec { nodes: 1, ..Spec::default() };

@@ -104,8 +104,7 @@ fn dead_primary_data_is_moved_aside_without_pg_rewind() {
     );
 }
 
-/// Freezes all processes of a node and returns their PIDs. The clock keeps running, as it does for
-/// a suspended machine.
+/// Freezes a node's processes and returns their PIDs. The clock keeps running, as during a suspend.
 fn suspend(dir: &Path) -> Vec<i32> {
     let mut frozen = Vec::new();
     loop {

@@ -17,8 +17,7 @@ struct Device {
 }
 
 impl Device {
-    /// Starts one node that requires its watchdog, and waits until the node is the leader and feeds
-    /// the device.
+    /// Starts one node that requires its watchdog, and waits until it leads and feeds the device.
     fn of_one_node() -> Option<(Cluster, Device)> {
         let temp_dir = tempfile::tempdir().expect("a directory");
         crate::harness::cluster::open_to_all(temp_dir.path());

@@ -10,12 +10,10 @@ use crate::harness::http;
 use crate::replication::sync;
 
 const WITNESS: usize = 2;
-/// The `ttl` in seconds for a leader that must continue on failsafe promises. The leader requests
-/// the first promise after two unanswered renewals, and that promise is written to disk, which may
-/// be slow.
+/// The `ttl` in seconds for a leader that must continue on failsafe promises. It requests the first
+/// promise after two unanswered renewals, and writing that promise to disk may be slow.
 pub const FAILSAFE_TTL_S: u32 = 12;
-/// How long such a leader must keep accepting writes. Without promises its lease would expire
-/// sooner.
+/// How long such a leader must stay writable. Without promises its lease would expire sooner.
 pub const FAILSAFE_WRITE_TIME: Duration = Duration::from_secs(FAILSAFE_TTL_S as u64 + 3);
 
 fn has_one_replica(cluster: &Cluster) -> bool {

@@ -1,5 +1,4 @@
-//! The nodes of one test cluster: their configuration files, their daemons, and helpers to query
-//! them.
+//! The nodes of one test cluster: their configuration files, their daemons, and query helpers.
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -120,8 +119,7 @@ impl Cluster {
         Some(cluster)
     }
 
-    /// Starts a cluster, waits until all replicas stream, and creates the table that the writers
-    /// need.
+    /// Starts a cluster, waits until all replicas stream, and creates the writers' table.
     pub fn start_all(spec: Spec) -> Option<Cluster> {
         let mut cluster = Cluster::plan(spec)?;
         (0..cluster.nodes.len()).for_each(|k| cluster.start(k));

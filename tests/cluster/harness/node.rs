@@ -31,7 +31,6 @@ pub struct Node {
     pub dir: PathBuf,
     /// Arguments that precede the daemon's command line, used to enter a network namespace.
     pub prefix: Vec<String>,
-    /// The path of the daemon's binary.
     pub program: PathBuf,
     /// The daemon process, from its start until its exit has been observed.
     pub child: Option<Child>,
@@ -131,7 +130,6 @@ impl Node {
         self.reap();
     }
 
-    /// Removes the contents of the data directory.
     pub fn wipe_data(&self) {
         for entry in fs::read_dir(self.data()).expect("read the data directory").flatten() {
             let path = entry.path();

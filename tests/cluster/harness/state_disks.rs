@@ -6,8 +6,7 @@ use super::cluster::Cluster;
 use crate::disk::{Loop, make_image, run, text, unshare_mounts};
 use crate::prerequisite::require;
 
-/// Mounts a separate disk on the state directory of every node. Returns `None` if loop devices are
-/// unavailable.
+/// Mounts a separate disk on every node's state directory. Returns `None` without loop devices.
 pub fn state_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
     let attach = |k: usize| {
         let image = cluster.nodes[k].dir.join("disk");
@@ -20,9 +19,8 @@ pub fn state_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
     require("loop-devices", disks)
 }
 
-/// Mounts a separate disk on the entire directory of every node, except for the log file, which
-/// must stay readable for debugging. Returns `None` if loop devices are unavailable. No node may be
-/// running yet.
+/// Mounts a separate disk on every node's entire directory, except for the log file, which must
+/// stay readable for debugging. Returns `None` without loop devices. No node may be running yet.
 pub fn node_disks(cluster: &Cluster) -> Option<Vec<Loop>> {
     let attach = |k: usize| attach_below(cluster, k);
     let disks = unshare_mounts().and_then(|()| cluster.numbers().into_iter().map(attach).collect());

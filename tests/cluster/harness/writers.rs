@@ -1,5 +1,4 @@
-//! One writer per node, which writes continuously and records which writes were acknowledged and
-//! when.
+//! One continuous writer per node, which records which writes were acknowledged and when.
 //!
 //! The records verify both promises: acknowledged writes must still exist later, and no two nodes
 //! may acknowledge writes during the same period.
@@ -46,8 +45,7 @@ impl Writers {
         Writers::start_at(nodes, 1)
     }
 
-    /// Starts writers whose IDs start at `first`, so that they follow the IDs of earlier writers of
-    /// the same table.
+    /// Starts writers whose IDs start at `first`, so that they follow the table's earlier IDs.
     pub fn start_at(nodes: &[Address], first: u64) -> Writers {
         Writers::start_with(nodes, first, LIMIT)
     }
@@ -74,7 +72,6 @@ impl Writers {
         self.log.lock().expect("the mutex is not poisoned").clone()
     }
 
-    /// Returns the IDs acknowledged so far.
     pub fn acked(&self) -> BTreeSet<u64> {
         self.log().iter().filter(|a| a.refused.is_none()).map(|a| a.id).collect()
     }
@@ -149,8 +146,7 @@ pub struct WriteLog {
     pub log: Vec<Attempt>,
 }
 
-/// A period in which one node was certainly able to commit, from the first response to the last
-/// request.
+/// A period in which one node could certainly commit, from the first response to the last request.
 struct Span {
     node: usize,
     from: Instant,

@@ -21,8 +21,7 @@ fn cluster_forms_when_peers_use_different_address_spellings() {
     cluster.wait_settled(60);
 }
 
-/// Writes a new Raft address into the configuration file of a stopped node, and returns the
-/// address.
+/// Writes a new Raft address into a stopped node's configuration file, and returns it.
 fn move_node(cluster: &Cluster, k: usize) -> String {
     let address = format!("127.0.0.1:{}", free_ports(1)[0]);
     cluster.edit(k, &json!({"raft": {"self_addr": address}}));

@@ -81,8 +81,7 @@ fn cluster_tolerates_next_failure_after_replacing_lost_node() {
     rejoin_as_documented(&mut cluster, lost, leader);
 }
 
-/// Restarts the removed node with its old state. Both sides must log the remedy, and following it
-/// must let the node rejoin.
+/// Restarts the removed node with its old state. Both sides must log a remedy that lets it rejoin.
 fn rejoin_as_documented(cluster: &mut Cluster, lost: usize, leader: usize) {
     cluster.start(lost);
     let message = "was removed from the cluster: move its raft.data_dir aside";
@@ -105,9 +104,8 @@ fn raft_addr(cluster: &Cluster, k: usize) -> String {
     format!("{}:{}", at.host, at.raft)
 }
 
-/// P3. The advice depends on the other nodes' responses. Following it on two of three nodes must
-/// not form a second cluster: the third node, which still has the full state, is recovered, and the
-/// two join it.
+/// P3. The advice depends on the peers' responses. Following it on two of three nodes must not form
+/// a second cluster: the third, which still has the full state, is recovered, and the two join it.
 #[test]
 fn moving_state_aside_on_two_of_three_forms_no_second_cluster() {
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 2, ..Spec::default() }) else {
@@ -124,8 +122,7 @@ fn moving_state_aside_on_two_of_three_forms_no_second_cluster() {
         .expect("the count file exists");
     cluster.start(one);
     assert_eq!(cluster.nodes[one].wait_exit(30), Some(1));
-    // The nodes of this test share one address, and this node's configuration does not contain the
-    // other nodes' REST ports.
+    // The nodes share one address, and this node's configuration lacks the others' REST ports.
     assert!(cluster.nodes[one].log_count("no other node responds at http://127.0.0.1") > 0);
     [leader, two].into_iter().for_each(|k| cluster.nodes[k].kill());
     cluster.start(one);

@@ -7,8 +7,7 @@ use serde_json::json;
 use crate::admin::single_node::{leads, single_node_spec};
 use crate::harness::cluster::{Cluster, wait_until};
 
-/// Runs `surus ctl remove` with `answers` as input. Returns the exit code and the combined stdout
-/// and stderr.
+/// Runs `surus ctl remove` with `answers` as input. Returns the exit code and the combined output.
 fn remove(cluster: &Cluster, answers: &str) -> (Option<i32>, String) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_surus"))
         .args(["ctl", "-c"])

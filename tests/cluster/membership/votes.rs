@@ -6,8 +6,7 @@ fn wait_success(cluster: &Cluster, k: usize, args: &[&str]) {
     wait_output(cluster, k, args, (0, ""));
 }
 
-/// Retries this command until it exits with `code` and prints `wanted`, because a change reaches
-/// the members one at a time.
+/// Retries until the command exits with `code` and prints `wanted`, as changes spread gradually.
 #[track_caller]
 fn wait_output(cluster: &Cluster, k: usize, args: &[&str], (code, wanted): (i32, &str)) {
     wait_until(&format!("{args:?} to print `{wanted}`"), 60, || {

@@ -123,8 +123,7 @@ fn backup_is_restored_to_recovery_target() {
     assert_inherited_roles_and_slots(&cluster);
 }
 
-/// Checks that other roles keep their passwords, and that a slot of the old cluster's replicas does
-/// not retain WAL forever.
+/// Checks that other roles keep their passwords, and that no old replica slot retains WAL forever.
 fn assert_inherited_roles_and_slots(cluster: &Cluster) {
     let node = &cluster.nodes[0];
     let psql = bin_dir()
@@ -293,8 +292,7 @@ fn bootstrap_keeps_method_config_and_resumes_in_every_phase() {
             !cluster.nodes[0].is_running() || leads(&cluster)
         });
         if leads(&cluster) {
-            // The cluster was sealed just as the repeated crashes cost the node its claim. It is
-            // complete and was adopted.
+            // The cluster was sealed just as the crashes cost the node its claim, and was adopted.
             break;
         }
         cluster.nodes[0].wait_exit(1);

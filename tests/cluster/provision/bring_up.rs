@@ -41,8 +41,7 @@ fn assert_health_endpoints(cluster: &Cluster, k: usize, leads: bool) {
         ("/quorum", false),
         ("/standby-leader", false),
     ];
-    // Each node responds based on its last poll, so it may learn slightly later than the leader
-    // that it is streaming.
+    // Each node responds from its last poll, so it may report streaming later than the leader.
     for (path, healthy) in matrix {
         let wanted = if healthy { 200 } else { 503 };
         let what = format!("{path} of {} (leads: {leads}) to be {wanted}", cluster.nodes[k].name);

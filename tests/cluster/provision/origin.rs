@@ -10,8 +10,7 @@ use surus::host::os::account::Account;
 use crate::harness::cluster::bin_dir;
 use crate::prerequisite::has;
 
-/// A source cluster with rows 1 (in the backup), 2 (before the restore point `here`) and 3 (after
-/// it).
+/// A cluster with rows 1 (in the backup), 2 (before the restore point `here`) and 3 (after it).
 pub struct Origin {
     dir: tempfile::TempDir,
     pub port: u16,
@@ -63,8 +62,7 @@ impl Origin {
         Origin::archiving(port, "cp %p ARCHIVE/%f", "")
     }
 
-    /// Creates the source cluster with a custom `archive_command` and extra settings, without
-    /// starting it.
+    /// Creates a stopped source cluster with a custom `archive_command` and extra settings.
     pub fn archiving(port: u16, archive_command: &str, conf: &str) -> Option<Origin> {
         bin_dir()?;
         let dir = tempfile::Builder::new().prefix("surus-origin-").tempdir().expect("a directory");
@@ -88,8 +86,7 @@ impl Origin {
         );
         fs::write(origin.data().join("postgresql.auto.conf"), settings)
             .expect("write postgresql.auto.conf");
-        // The source has a password that the new cluster does not know, and cached settings of
-        // another cluster.
+        // The source has a password unknown to the new cluster, and another cluster's settings.
         fs::write(origin.data().join("patroni.dynamic.json"), "{\"ttl\": 77}").expect("written");
         if let Some(account) = Account::for_data_dir(&origin.data()).expect("an OS user") {
             account.own(&origin.data().join("patroni.dynamic.json")).expect("chown");

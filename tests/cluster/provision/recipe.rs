@@ -32,8 +32,7 @@ fn plan_from_recipe(recipe: &str, substitutions: &[(&str, String)]) -> Cluster {
     cluster
 }
 
-/// Starts the recipe's cluster and asserts that it is at its recovery target, on a new timeline,
-/// and has its roles.
+/// Starts the cluster and asserts that it is at its target, on a new timeline, and has its roles.
 #[track_caller]
 fn assert_restored(mut cluster: Cluster) {
     cluster.start(0);
@@ -102,8 +101,7 @@ fn cluster_is_bootstrapped_from_barman_backup() {
     let config = conf.display().to_string();
     let barman = |words: &[&str]| as_postgres("barman", &[&["-c", &config], words].concat());
     origin.populate(|origin| {
-        // The first check creates Barman's directories. The check passes once a WAL file has
-        // arrived.
+        // The first check creates Barman's directories. It passes once a WAL file has arrived.
         let check = || succeeds_as_postgres("barman", &["-c", &config, "check", "pg"]);
         check();
         origin.sql("SELECT pg_switch_wal()");

@@ -19,8 +19,7 @@ fn build(cluster: &Cluster, k: usize) -> Value {
     http::get_json(&cluster.nodes[k].rest(), "/replica-build").unwrap_or_default()
 }
 
-/// Stops the node cleanly, so that the other node keeps running, and restarts it with an empty data
-/// directory.
+/// Stops the node cleanly, so that the other node keeps running, and restarts it without data.
 fn restart_with_empty_data(cluster: &mut Cluster, k: usize, change: impl FnOnce(&Cluster)) {
     assert_eq!(cluster.nodes[k].stop(30), Some(0));
     cluster.nodes[k].wipe_data();
@@ -122,8 +121,7 @@ fn assert_tasks_are_exclusive(cluster: &Cluster, leader: usize, replica: usize) 
     assert_eq!(cluster.wait_settled(30), leader);
 }
 
-/// RI-4: checks that the requested method is retried until it is canceled, even after a daemon
-/// restart.
+/// RI-4: checks that the requested method is retried until canceled, even after a daemon restart.
 fn assert_retried_until_canceled(cluster: &mut Cluster, leader: usize, replica: usize) {
     let (to, from) = (cluster.nodes[replica].name.clone(), cluster.nodes[leader].name.clone());
     let (code, output) = force_reinit(cluster, leader, &["--method", "liar"]);
@@ -231,8 +229,7 @@ fn recipe(conf: &Path) -> Value {
     serde_saphyr::from_str(&text).expect("YAML")
 }
 
-/// Creates one shared repository, and on every node a pgbackrest.conf that points to that node's
-/// data directory.
+/// Creates one shared repository, and a pgbackrest.conf for each node's data directory.
 fn with_repository(cluster: &Cluster, repo: &Path) {
     fs::create_dir(repo).expect("create the repository");
     cluster.chown_to_daemon_user(repo);

@@ -10,8 +10,7 @@ use crate::admin::scripts::{plain_script, scripts};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::{http, process};
 
-/// Returns a directory of PostgreSQL binaries in which pg_rewind logs its invocations, and the path
-/// of that log file.
+/// Returns a directory of PostgreSQL binaries whose pg_rewind logs its calls, and that log's path.
 fn logging_bin_dir(dir: &Path) -> (PathBuf, PathBuf) {
     let (bin, log) = (dir.join("bin"), dir.join("rewind.log"));
     let real = bin_dir().expect("the PostgreSQL binaries were found earlier");
@@ -38,8 +37,7 @@ fn run(cluster: &Cluster, k: usize, statements: &[&str]) {
     }
 }
 
-/// Removes the WAL that PostgreSQL would have recycled, which is everything before its last
-/// checkpoint.
+/// Removes the WAL before the last checkpoint, which PostgreSQL would have recycled.
 fn remove_old_wal(cluster: &Cluster, k: usize, needed: &str) -> usize {
     let dir = cluster.nodes[k].data().join("pg_wal");
     let names = fs::read_dir(&dir).expect("read pg_wal").flatten().map(|e| e.file_name());
@@ -80,8 +78,7 @@ pub fn reported_losses(cluster: &Cluster, k: usize) -> Vec<(u64, Option<u64>)> {
 }
 
 /// Two rows had reached no replica when the leader's machine failed. The lost bytes are derived
-/// from the leader's last reported LSN. The commits can be counted once its data is available
-/// again.
+/// from its last reported LSN. The commits can be counted once its data is available again.
 #[test]
 fn wal_missing_on_new_leader_is_reported() {
     let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 3, ..Spec::default() }) else {

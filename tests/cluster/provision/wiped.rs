@@ -49,8 +49,7 @@ fn assert_votes_with_new_id(cluster: &Cluster, leader: usize, replica: usize, ol
     assert!(!members.contains_key(&old.to_string()), "{members:?}");
 }
 
-/// Kills the daemon during a slow base backup, and checks that no process of that backup keeps
-/// running.
+/// Kills the daemon during a slow base backup, and checks that no backup process keeps running.
 fn interrupted_copy(cluster: &mut Cluster, leader: usize, replica: usize) {
     cluster.nodes[replica].kill();
     cluster.nodes[replica].wipe_data();
@@ -66,15 +65,13 @@ fn interrupted_copy(cluster: &mut Cluster, leader: usize, replica: usize) {
     cluster.nodes[replica].kill_daemon();
     cluster.edit(replica, &json!({"postgresql": {"basebackup": ["no-sync"]}}));
     cluster.start(replica);
-    // pg_basebackup exits with its daemon. Its WAL streaming child is terminated at the daemon's
-    // next start.
+    // pg_basebackup exits with its daemon. Its WAL streaming child is terminated at the next start.
     let left = || copies().into_iter().filter(|pid| old.contains(pid)).count();
     wait_until("the interrupted base backup to exit", 10, || left() == 0);
     assert_eq!(cluster.wait_settled(60), leader);
 }
 
-/// Returns true for a running base backup. The daemon first runs pg_basebackup to list its options,
-/// which does not match.
+/// Returns true for a running base backup, but not for the run that lists pg_basebackup's options.
 fn is_base_backup(pid: i32) -> bool {
     process::title(pid).contains("pg_basebackup --pgdata=")
 }
@@ -85,8 +82,7 @@ fn is_base_backup(pid: i32) -> bool {
 /// Spec: I-2, EX-42.
 #[test]
 fn leader_with_removed_data_steps_down() {
-    // The `ttl` is much longer than the test waits, so the leader cannot change through lease
-    // expiry.
+    // The `ttl` is much longer than the test waits, so lease expiry cannot change the leader.
     let spec = Spec { nodes: 2, ttl_s: 200, ..Spec::default() };
     let Some(cluster) = Cluster::start_all(spec) else { return };
     let old = cluster.leader();

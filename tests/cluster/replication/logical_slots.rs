@@ -9,16 +9,14 @@ use crate::admin::single_node::single_node_spec;
 use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
 use crate::harness::sql::Sql;
 
-/// Consumes and confirms the slot's pending changes. A pgoutput Insert message consists of `I`, the
-/// relation (4 bytes), `N`, the number of columns (2 bytes), and for each column `t`, its length (4
-/// bytes) and its text.
+/// Consumes and confirms the slot's pending changes. A pgoutput Insert is `I`, the relation (4
+/// bytes), `N`, the column count (2 bytes), and per column `t`, its length (4 bytes) and its text.
 fn consume(cluster: &Cluster, seen: &mut BTreeSet<u64>) {
     let changes = "SELECT convert_from(substring(data from 14 for get_byte(data, 12)), 'UTF8') \
         FROM pg_logical_slot_get_binary_changes('cdc', NULL, NULL, 'proto_version', '1', \
             'publication_names', 'everything') WHERE get_byte(data, 0) = ascii('I')";
     let at = cluster.address(cluster.leader());
-    // Use a long timeout, because changes consumed by a query that timed out would be missing
-    // later.
+    // Use a long timeout, because changes consumed by a timed-out query would be missing later.
     let leader = Sql::connect(&at.host, at.postgresql, Duration::from_secs(90))
         .expect("connect to the leader");
     let rows = leader.column(changes).expect("the slot exists");

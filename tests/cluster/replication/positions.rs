@@ -53,8 +53,7 @@ fn delay_replay(cluster: &Cluster, k: usize, replayed: &str) {
     wait_until("the delay", 60, || setting().as_deref() == Some("1h"));
 }
 
-/// Writes 500 more rows and waits until both standbys have received exactly the WAL that the leader
-/// has written.
+/// Writes 500 more rows and waits until both standbys have received exactly the leader's WAL.
 fn write_and_replicate(cluster: &Cluster, leader: usize) {
     let sql = |k: usize, statement: &str| cluster.nodes[k].sql(statement);
     sql(leader, "INSERT INTO acked SELECT n, 1 FROM generate_series(1, 500) n");

@@ -1,5 +1,4 @@
-//! Tests two sites on one machine with real daemons: a standby cluster that follows a primary
-//! cluster.
+//! Tests two real sites on one machine: a standby cluster that follows a primary cluster.
 use std::fs;
 
 use serde_json::{Value, json};
@@ -237,8 +236,7 @@ fn switch_and_fail_over(local_site: &mut Cluster, first: usize) -> usize {
     first
 }
 
-/// While the remote is down, the standby leader keeps its lease and serves reads. The member list
-/// reports the problem.
+/// The standby leader keeps its lease and serves reads. The member list reports the outage.
 fn assert_remote_outage_is_tolerated(
     remote_site: &mut Cluster,
     local_site: &Cluster,
@@ -333,8 +331,7 @@ fn diverged_site_is_rewound_after_both_accepted_writes() {
     wait_until("the same rows", 20, || remote_site.stored(0) == local_site.stored(leader));
     assert_eq!(rows(&remote_site, 0), 20);
 
-    // A remote that returns as a different cluster is not followed, and the local data is not
-    // touched.
+    // A remote that returns as another cluster is not followed, and the local data is untouched.
     let before = remote_site.system_identifier(0);
     let (host, port) = ("127.0.0.1", at);
     drop(local_site);

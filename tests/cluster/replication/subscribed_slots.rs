@@ -218,9 +218,8 @@ fn wait_ready(cluster: &Cluster, by_postgresql: bool) {
     });
 }
 
-/// Kills the leader between two writes, once its replicas have all of them. PostgreSQL sends a
-/// change to consumers and standbys concurrently, so a consumer could otherwise receive a change
-/// that no new leader has.
+/// Kills the leader between two writes, once its replicas have all of them. Consumers and standbys
+/// receive changes concurrently, so a consumer could otherwise get one that no new leader has.
 fn kill_between_writes(cluster: &mut Cluster, writers: Writers) -> (BTreeSet<u64>, Writers) {
     let seen = writers.stop();
     cluster.wait_same_rows();
@@ -279,8 +278,7 @@ fn consumers_receive_each_row_once_across_failovers() {
     assert_in_order(&transactions(&receiver.file), &acked);
 }
 
-/// Asserts that the transactions arrived in commit order. Each writer waits for one commit before
-/// it starts the next.
+/// Asserts that the transactions arrived in commit order. Each writer commits sequentially.
 fn assert_in_order(transactions: &[Transaction], acked: &BTreeSet<u64>) {
     assert!(transactions.is_sorted_by(|one, next| one.end < next.end), "a transaction was resent");
     let rows = transactions.iter().flat_map(|transaction| &transaction.rows);

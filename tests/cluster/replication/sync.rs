@@ -128,8 +128,7 @@ fn disabling_synchronous_mode_unblocks_commits() {
 }
 
 /// Data without a copy ID, because Surus did not create it or the file was removed, cannot be
-/// distinguished from another copy. It gets a new ID when Surus starts it or adopts it while it is
-/// running.
+/// distinguished from another copy. It gets a new ID when Surus starts it or adopts it running.
 #[test]
 fn standby_without_copy_id_gets_one_and_becomes_synchronous() {
     let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };

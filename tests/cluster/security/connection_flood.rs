@@ -17,17 +17,14 @@ use crate::stopwatch::Stopwatch;
 
 /// Number of connections held open to each node.
 const FLOOD_CONNECTIONS: usize = 3_000;
-/// File descriptors needed for all these connections and for everything else that this process
-/// opens.
+/// File descriptors needed for these connections and everything else that this process opens.
 const DESCRIPTORS: u64 = 3 * FLOOD_CONNECTIONS as u64 + 1_000;
-/// Number of health check threads per node.
 const CHECKER_THREADS: usize = 2;
 const FLOOD: Duration = Duration::from_secs(10);
 /// Limit for the 99th percentile of response time, in addition to the longest machine stall. The
 /// target is 50 ms (SEC-43), but here the same busy machine also generates the flood.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// One health check.
 #[derive(Clone, Copy, Debug)]
 struct Check {
     node: usize,
@@ -93,8 +90,7 @@ impl Drop for Load {
 }
 
 /// Holds incomplete requests open to one node, all from one address. The node closes most of them
-/// immediately and the rest after seconds, so the oldest connections are continually replaced by
-/// new ones.
+/// immediately and the rest after seconds, so the oldest connections are continually replaced.
 fn hold_connections(node: usize, port: u16, peak: &AtomicUsize, stop_flag: &AtomicBool) {
     let mut held = VecDeque::new();
     while !stop_flag.load(SeqCst) {
@@ -120,8 +116,7 @@ fn half_open(last: u8, port: u16) -> Option<OwnedFd> {
     Some(socket)
 }
 
-/// Runs health checks continuously. Every hundredth check opens a new connection, as each check of
-/// a load balancer does.
+/// Runs health checks continuously. Every hundredth opens a new connection, as load balancers do.
 fn run_checks(node: usize, at: &str, checks: &Mutex<Vec<Check>>, stop_flag: &AtomicBool) {
     let url = format!("http://{at}/primary");
     while !stop_flag.load(SeqCst) {
@@ -139,8 +134,7 @@ fn run_checks(node: usize, at: &str, checks: &Mutex<Vec<Check>>, stop_flag: &Ato
     }
 }
 
-/// Raises the file descriptor limit, and fails immediately if this process cannot hold enough
-/// connections.
+/// Raises the descriptor limit, and fails at once if this process cannot hold enough connections.
 fn raise_limit() {
     surus::host::os::rlimit::raise_limit();
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);

@@ -1,5 +1,4 @@
-//! Tests invalid input from outside the cluster: garbage bytes, unknown nodes, foreign data and
-//! malformed requests.
+//! Tests invalid external input: garbage bytes, unknown nodes, foreign data and malformed requests.
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -134,8 +133,7 @@ fn data_of_another_cluster_is_left_untouched() {
     cluster.start(2);
     let control = cluster.nodes[2].data().join("global/pg_control");
     let before = fs::read(&control).expect("read the control file");
-    // The node inspects the data again every two seconds, and is in a different state while it
-    // does.
+    // The node reinspects the data every two seconds, and is in a different state while it does.
     let is_blocked_with_reason = || {
         let dump = cluster.nodes[2].dump().unwrap_or_default();
         let node = dump["machines"].as_array().cloned().unwrap_or_default();

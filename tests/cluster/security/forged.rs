@@ -1,5 +1,4 @@
-//! Tests an attacker who knows the password, has stolen the arbiter's key, and impersonates the
-//! arbiter (SEC-9).
+//! Tests an attacker who impersonates the arbiter with the password and its stolen key (SEC-9).
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;

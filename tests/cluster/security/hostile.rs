@@ -112,8 +112,7 @@ fn attacks(own: u64, to: u64) -> Vec<Frame> {
     ]
 }
 
-/// Sends all attack frames repeatedly from the member's address. Returns true if a connection was
-/// ever established.
+/// Repeats all attack frames from the member's address. Returns true if it ever connected.
 fn run_flood(at: HostPort, name: &str, stolen: &Loaded, others: &[(HostPort, u64)]) -> bool {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {

@@ -1,5 +1,4 @@
-//! Tests impersonation of a member that is down (SEC-11) or was removed (SEC-16), and key rotation
-//! (SEC-15).
+//! Tests impersonation of a down (SEC-11) or removed (SEC-16) member, and key rotation (SEC-15).
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -9,8 +8,7 @@ use surus::pure::config::HostPort;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 
-/// Returns the Raft ID and member record of node `of`, according to the replicated state on node
-/// `by`.
+/// Returns the Raft ID and member record of node `of` in the replicated state on node `by`.
 pub fn member_record(cluster: &Cluster, by: usize, of: usize) -> (u64, Value) {
     let dump = cluster.nodes[by].dump().expect("the node responds");
     let members = dump["cluster"]["members"].as_object().expect("members").clone();
@@ -69,8 +67,7 @@ async fn send_join_requests(
     }
 }
 
-/// Impersonates the member from another address and asks the nodes to adopt that address. Returns
-/// true if any node did.
+/// Asks the nodes, as the member, to adopt another address. Returns true if any node did.
 fn try_impersonation(
     cluster: &Cluster,
     to: &[usize],

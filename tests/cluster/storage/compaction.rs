@@ -27,8 +27,7 @@ fn set(rest: &str, key: &str, value: usize) {
     wait_until("a change", 60, || matches!(http::patch(rest, "/config", &change), Some((200, _))));
 }
 
-/// Runs one round of changes. Halfway through, the daemons of the given nodes are killed and
-/// restarted one at a time.
+/// Runs one round of changes. Halfway, the given daemons are killed and restarted one at a time.
 fn run_change_round(cluster: &mut Cluster, rest: &str, to_restart: [usize; 2]) {
     let done = AtomicUsize::new(0);
     std::thread::scope(|scope| {
@@ -51,8 +50,7 @@ fn run_change_round(cluster: &mut Cluster, rest: &str, to_restart: [usize; 2]) {
     });
 }
 
-/// Returns true when all nodes have applied the same entries, including the change to `last`, and
-/// have the same state.
+/// Returns true when all nodes have the same entries and state, including the change to `last`.
 fn states_agree(cluster: &Cluster, last: usize) -> bool {
     let state = |k: usize| cluster.nodes[k].dump().map(|dump| dump["cluster"].clone());
     let states: Option<Vec<Value>> = cluster.numbers().into_iter().map(state).collect();
@@ -62,8 +60,7 @@ fn states_agree(cluster: &Cluster, last: usize) -> bool {
     })
 }
 
-/// The entries that the member lacks have been compacted. It receives a snapshot and then takes
-/// over.
+/// The entries that the member lacks have been compacted. It receives a snapshot and takes over.
 #[test]
 fn lagging_member_receives_snapshot_and_can_lead() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };

@@ -99,8 +99,7 @@ fn replica_build_resumes_after_crash_at_any_step() {
 
 #[test]
 fn promote_resumes_after_crash_at_any_step() {
-    // With a shorter `ttl`, the guard would stop a leader whose last commits are not replicated
-    // yet.
+    // With a shorter `ttl`, the guard would stop a leader whose last commits are unreplicated.
     let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
     let writers = cluster.writers();
     for state in ["arming", "promoting", "recording", "promoted"] {

@@ -139,8 +139,7 @@ fn rounds<const N: usize>(calls: [i64; N], each: bool) -> Box<dyn Iterator<Item 
     Box::new(random_rounds.take(draws))
 }
 
-/// A cluster whose daemons can have a system call fail. Its PostgreSQL servers and guards are not
-/// affected.
+/// A cluster whose daemons can have a system call fail. Its servers and guards are unaffected.
 struct FaultyCluster {
     cluster: Cluster,
     disks: Vec<FailingDisk>,
@@ -183,8 +182,7 @@ impl FaultyCluster {
         Some(fixture)
     }
 
-    /// Runs one phase on a single node and fails call number `at` (0 for none). Returns the number
-    /// of calls.
+    /// Runs one phase on one node and fails call number `at` (0 for none). Returns the call count.
     fn run_phase(&mut self, phase: Phase, at: i64, how: How) -> i64 {
         let work_mem = self.next_work_mem();
         let (node, change) = (&self.cluster.nodes[0], settings(&work_mem));
@@ -301,9 +299,8 @@ impl FaultyCluster {
         assert!(aside.is_none(), "{aside:?} after {what}");
     }
 
-    /// Asserts that a single node leads again and that an acknowledged request took effect. A
-    /// further configuration change must reach PostgreSQL, which must accept a new row and still
-    /// have all earlier rows.
+    /// Asserts that a single node leads again and that an acknowledged request took effect. Another
+    /// configuration change must reach PostgreSQL, which must accept a new row and keep all others.
     fn assert_leads_again(&mut self, what: &str, is_applied: impl Fn(&Cluster) -> bool) {
         let work_mem = self.next_work_mem();
         let (id, change, mut has_led) = (self.last, settings(&work_mem), false);
@@ -367,8 +364,7 @@ impl FaultyCluster {
     }
 }
 
-/// Enables fault injection for the system calls that this node's daemon makes on files in its
-/// directory.
+/// Enables fault injection for this daemon's system calls on files in its directory.
 fn disk_of(cluster: &mut Cluster, k: usize) -> FailingDisk {
     let dir = cluster.root().join(format!("disk{k}"));
     fs::create_dir(&dir).expect("create the directory");

@@ -20,13 +20,11 @@ use crate::harness::writers::Writers;
 use crate::replication::sync::synchronous;
 
 const TTL_S: u32 = 6;
-/// The window after the first start in which the power is cut, in milliseconds. The replicas are
-/// copied at the end of it.
+/// The power is cut within this many ms of the first start. The replicas are copied at the end.
 const CREATION_MS: u64 = 8_000;
 const SEEDS: [u64; 6] = [3, 4, 2, 8, 7, 5];
 const MOMENTS: [Moment; 3] = [Moment::Writes, Moment::ChangesLeader, Moment::CopiesReplica];
-/// Journal records of a bootstrap, each with whether the new data directory is complete at that
-/// point.
+/// Journal records of a bootstrap, each with whether the new data directory is complete by then.
 const CREATION: [(&str, bool); 8] = [
     ("cluster_init:identifying", true),
     ("bootstrap:starting", false),
@@ -71,8 +69,7 @@ impl Machines {
         Some(Machines { disks, cluster })
     }
 
-    /// Starts three nodes, waits until the replicas stream, and creates the table that the writers
-    /// need.
+    /// Starts three nodes, waits until the replicas stream, and creates the writers' table.
     fn settled() -> Option<Machines> {
         let mut machines = Machines::plan(3)?;
         (0..3).for_each(|k| machines.cluster.start(k));
@@ -264,8 +261,7 @@ fn replica_build_resumes_after_power_failure_at_any_record() {
     machines.assert_consistent(writers);
 }
 
-/// The leader loses power, and the other nodes lose power while one of them is being promoted.
-/// Promises P1, P2 and P6.
+/// The leader loses power, and so do the other nodes while one is being promoted (P1, P2, P6).
 #[test]
 fn promotion_resumes_after_power_failure_at_any_record() {
     let Some(mut machines) = Machines::settled() else { return };

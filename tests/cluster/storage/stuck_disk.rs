@@ -1,5 +1,4 @@
-//! Tests a hang of the disk that holds the Raft log and the journal, so that no write to it
-//! completes.
+//! Tests a hang of the disk with the Raft log and the journal, so that no write completes.
 use std::time::{Duration, Instant};
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};

@@ -11,11 +11,9 @@ use std::fmt;
 
 use super::history::{Act, Entry, Final, Micros, Position};
 
-/// The durability guarantee under test.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Mode {
-    /// At most `lag_max` bytes may be lost, in addition to what the leader wrote after it became
-    /// unreachable.
+    /// At most `lag_max` bytes may be lost, plus what the leader wrote after it became unreachable.
     Async {
         lag_max: u64,
     },
@@ -36,8 +34,7 @@ pub struct Report {
     pub unknown: usize,
     pub reads: usize,
     pub lost: usize,
-    /// For each timeline, the bytes of WAL between its surviving end and the last acknowledged
-    /// write beyond it.
+    /// For each timeline, the WAL bytes from its surviving end to its last acknowledged write.
     pub lost_bytes: BTreeMap<u32, u64>,
     /// The number of reads that returned an unacknowledged value that was later lost.
     pub withdrawn: usize,
@@ -91,7 +88,6 @@ struct Checker<'a> {
     report: Report,
 }
 
-/// Checks a run and returns the report.
 pub fn check(history: &[Entry], last: &Final, rules: Rules) -> Report {
     let mut set: BTreeMap<(usize, u64), Vec<u64>> = BTreeMap::new();
     for (client, seq, index) in &last.set {
@@ -284,8 +280,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Checks that each client's acknowledged elements are stored in the order in which they were
-    /// acknowledged.
+    /// Checks that each client's acknowledged elements are stored in acknowledgment order.
     fn check_set_order(&mut self) {
         let mut before: BTreeMap<usize, (u64, u64)> = BTreeMap::new();
         let mut wrong = Vec::new();

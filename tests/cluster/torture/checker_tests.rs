@@ -18,8 +18,7 @@ fn entry(client: usize, node: usize, sent_ms: u64, act: Act) -> Entry {
     Entry { client, node, sent: sent_ms * MS, answered: (sent_ms + 5) * MS, act }
 }
 
-/// Returns a history with two writing clients. n1 writes on timeline 1 until n2 takes over on
-/// timeline 2 at LSN 1000.
+/// Returns a two-client history. n1 writes on timeline 1 until n2 starts timeline 2 at LSN 1000.
 fn history() -> Vec<Entry> {
     let mut history = Vec::new();
     for seq in 1..=20u64 {
@@ -85,8 +84,7 @@ fn async_mode_allows_losing_only_last_writes() {
         held.ends = BTreeMap::from([(1, end)]);
         held
     };
-    // In a real run the versions after the gap are renumbered, so only loss violations are checked
-    // here.
+    // In a real run the versions after the gap are renumbered, so only loss violations are checked.
     let lost = |held: &Final, lag_max: u64, ttl: u64| {
         let rules = Rules { ttl: ttl * MS, ..rules(Mode::Async { lag_max }) };
         let report = check(&history(), held, rules);

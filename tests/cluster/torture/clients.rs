@@ -32,7 +32,6 @@ pub const TABLES: &[&str] = &[
     "INSERT INTO torture_steps VALUES (0, 0)",
 ];
 
-/// State shared by all clients.
 struct Shared {
     nodes: Vec<Address>,
     started: Instant,

@@ -3,7 +3,6 @@ use std::fmt;
 
 use surus::sim::engine::rng::Rng;
 
-/// The node that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Target {
     /// The node that most recently acknowledged a write at the time of injection.
@@ -43,13 +42,11 @@ pub enum Fault {
     /// The data directory is moved aside under a running server. It is moved back after the fault's
     /// duration unless new data has taken its path.
     MoveData,
-    /// A PATCH of `ttl` and `loop_wait`, which are reset after the fault's duration. Other changes
-    /// may occur in between.
+    /// A PATCH of `ttl` and `loop_wait`, reset when the fault ends. Other changes may intervene.
     ChangeTimings,
     /// SIGHUP to the daemon after changing a PostgreSQL setting in its configuration file.
     Reload,
-    /// The operator pauses the cluster and resumes it after the fault's duration. No leader is
-    /// replaced in between.
+    /// The operator pauses the cluster for the fault's duration. No leader is replaced meanwhile.
     Pause,
     /// A clean shutdown of the daemon, followed by a start after the fault's duration.
     Stop,

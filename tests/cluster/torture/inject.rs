@@ -94,8 +94,7 @@ impl<'a> FaultInjector<'a> {
         writeln!(self.log, "{line}").expect("write the torture log");
     }
 
-    /// Runs until `then`, reverting faults that are due and restarting daemons that exited
-    /// unexpectedly.
+    /// Runs until `then`, reverting due faults and restarting unexpectedly exited daemons.
     pub fn run_until(&mut self, then: Instant) {
         while Instant::now() < then {
             self.undo_due(Instant::now());

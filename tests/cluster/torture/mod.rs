@@ -1,6 +1,5 @@
 //! Torture tests of real clusters. Daemons, PostgreSQL, networks and disks fail according to a
-//! seeded plan while clients write, and a checker verifies what happened to the acknowledged
-//! writes.
+//! seeded plan while clients write, and a checker verifies the acknowledged writes.
 //!
 //! `scripts/torture MINUTES` runs for longer, while the tests run only briefly. Each node has a
 //! network namespace, a disk for its Raft log and journal, a time namespace, and a wall clock that

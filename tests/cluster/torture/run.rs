@@ -1,5 +1,4 @@
-//! One complete torture run: start a cluster and clients, inject faults, revert them, and check the
-//! result.
+//! One torture run: start a cluster and clients, inject faults, revert them, and check the result.
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
@@ -41,8 +40,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Parses settings such as `minutes=10 mode=sync nodes=5 seed=7`. Omitted keys keep their
-    /// defaults.
+    /// Parses text such as `minutes=10 mode=sync nodes=5 seed=7`. Omitted keys use defaults.
     pub fn parse(text: &str) -> Result<Settings, String> {
         let mode = SynchronousMode::Off;
         let mut settings = Settings { seconds: 60, nodes: 3, mode, seed: 1 };
@@ -94,7 +92,6 @@ impl Settings {
     }
 }
 
-/// The result of a run.
 pub struct Outcome {
     pub report: Report,
     pub back: Option<Duration>,
@@ -142,8 +139,7 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
     Some(Outcome { report, back, ended, dir })
 }
 
-/// Creates the tables with a long timeout, because a commit waits for a synchronous standby that
-/// has only just started.
+/// Uses a long timeout, because a commit waits for a synchronous standby that has just started.
 fn make_tables(cluster: &Cluster, leader: usize) {
     let at = cluster.address(leader);
     let connect = Sql::connect(&at.host, at.postgresql, Duration::from_secs(20));
@@ -365,8 +361,7 @@ fn short_torture_run_has_no_violations() {
     run_and_check(&Settings { seconds: 30, nodes: 3, mode: SynchronousMode::Off, seed: 2397 });
 }
 
-/// Runs with the settings in SURUS_TORTURE, such as "minutes=10 mode=sync nodes=5 seed=7". See
-/// scripts/torture.
+/// SURUS_TORTURE holds settings such as "minutes=10 mode=sync nodes=5 seed=7". See scripts/torture.
 #[test]
 #[ignore = "run by scripts/torture, which sets the duration"]
 fn torture_with_settings_from_environment() {
@@ -386,8 +381,7 @@ fn invalid_settings_are_named_in_error() {
     }
 }
 
-/// Both synchronous modes must keep every acknowledged commit, because it waited for one standby or
-/// for any of several.
+/// Both synchronous modes must keep every acknowledged commit, because it waited for a standby.
 #[test]
 fn each_mode_selects_matching_config_and_checker_rules() {
     for (item, config_value, checker_mode) in [

@@ -1,5 +1,4 @@
-//! A simulated wall clock for every node, which can jump while the node's processes run
-//! (`wall_clock.c`).
+//! A simulated wall clock per node, which can jump while the node runs (`wall_clock.c`).
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::FileExt;

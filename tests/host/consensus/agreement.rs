@@ -27,8 +27,7 @@ use crate::ports::free_ports;
 /// A generous timeout, because the test machine may be busy.
 const LONG: Duration = Duration::from_secs(60);
 
-/// Returns the configuration of a witness with these partners. A witness without partners accepts
-/// every peer.
+/// Returns the configuration of a witness with these partners. With none, it accepts every peer.
 fn witness(dir: &Path, own: usize, raft: &[u16]) -> Value {
     let (rest, state) = (free_ports(1)[0], dir.join(format!("n{own}")));
     let partners = raft.iter().enumerate().filter(|(at, _)| *at != own);
@@ -67,8 +66,7 @@ async fn until(what: &str, nodes: &[Rc<NodeContext>], holds: impl Fn(&View) -> b
         .unwrap_or_else(|_| panic!("timed out waiting for all nodes to have {what}"));
 }
 
-/// Retries a proposal until it is committed. Proposals fail while the first arbiter is being
-/// elected.
+/// Proposals fail while the first arbiter is being elected, so they are retried.
 async fn propose_until_committed(node: Rc<NodeContext>, ttl_s: u64) {
     loop {
         let (reply, outcome) = oneshot::channel();
@@ -147,8 +145,7 @@ async fn change_is_published_before_response() {
     }
 }
 
-/// Otherwise the other members would use the old address, and would reject the node once they
-/// require a certificate.
+/// Otherwise peers would use the old address, and reject the node once they require a certificate.
 #[actix::test]
 async fn reload_publishes_changed_address_and_certificate() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -171,8 +168,7 @@ async fn reload_publishes_changed_address_and_certificate() {
     until("a certificate", &nodes, |view| view.raft.certificate_ends_at.is_some()).await;
 }
 
-/// Otherwise a node with the old, possibly compromised password would be admitted until the next
-/// restart.
+/// Otherwise a node with the old, possibly compromised password would be admitted until a restart.
 #[actix::test]
 async fn reloaded_raft_password_applies_immediately() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -1,5 +1,4 @@
-//! Tests peer authentication by key: a different key under the same ID, a removed member, and key
-//! rotation.
+//! Tests peer authentication by key: another key under the same ID, a removed member, and rotation.
 use std::time::Duration;
 
 use surus::host::peer::{Frame, Hello, OwnKeys, PeerEvent};
@@ -83,8 +82,7 @@ async fn same_id_is_a_clone_only_with_same_key() {
 }
 
 /// Dials `other` from a node whose log has members 1 and 2. The handshake of `other` claims that
-/// cluster `c` has continued without that node. Returns the member that authenticated the claim, if
-/// any.
+/// cluster `c` has continued without that node. Returns the member that authenticated the claim.
 async fn left_behind_by(other: &Node) -> Option<u64> {
     let mut ours = node_with(Hello { cluster_id: Some("c".into()), ..hello(1) }, None, 0).await;
     ours.peers.set_known_keys(log(&[(1, 1), (2, 2)]).known_keys());

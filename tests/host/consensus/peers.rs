@@ -155,8 +155,7 @@ async fn backoff_resets_after_one_second_connected() {
     assert!(took < Duration::from_millis(500), "{took:?}");
 }
 
-/// A partner may be configured under a different name than the one in its handshake. Both addresses
-/// are dialed.
+/// A partner's configured name may differ from the one in its handshake. Both addresses are dialed.
 #[tokio::test]
 async fn peer_is_down_only_after_last_connection_closes() {
     let (mut a, b) = (node(1).await, node(2).await);
@@ -260,8 +259,7 @@ async fn incompatible_peer_is_rejected_with_reason_on_both_sides() {
     }
 }
 
-/// A founder must not mistake a partner that rejects it for an absent partner, or mistake itself
-/// for a partner.
+/// A founder must not treat a partner that rejects it as absent, or mistake itself for a partner.
 #[tokio::test]
 async fn rejecting_partner_is_distinguished_from_self() {
     for (id, password, wanted) in [(2, "y", true), (1, "x", false)] {

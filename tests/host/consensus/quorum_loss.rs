@@ -46,8 +46,7 @@ fn learner(index: u64, id: u64, name: &str) -> Entry {
     entry
 }
 
-/// Writes the store of node 1 out of three. Its log contains uncommitted entries and a learner that
-/// has joined.
+/// Writes the store of node 1 of three. Its log has uncommitted entries and a joined learner.
 fn write_store(state_dir: &Path) {
     let mut state = ClusterState { applied: 1, ..ClusterState::default() };
     state.members = [(1, member("a")), (2, member("b")), (3, member("c"))].into();
@@ -141,8 +140,7 @@ fn node_that_never_joined_cannot_be_recovered() {
     assert!(prepare(dir.path()).is_err_and(|why| why.says("never been part of a cluster")));
 }
 
-/// If no member responds, such a log is all that remains. Its last entries are not in any Raft
-/// snapshot yet.
+/// If no member responds, only such a log remains. Its last entries are in no Raft snapshot yet.
 #[test]
 fn snapshot_of_stopped_node_is_complete_and_has_key() {
     let dir = tempfile::tempdir().expect("a directory");

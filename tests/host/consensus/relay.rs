@@ -186,8 +186,7 @@ fn without(mut bytes: Vec<u8>, pair: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Sends the handshake of a pre-TLS node without a password, which is the same for dialer and
-/// acceptor.
+/// Sends the handshake of a passwordless pre-TLS node, which is the same for dialer and acceptor.
 async fn send_plain_handshake(socket: &mut TcpStream, id: u64) {
     let mut handshake = serde_json::to_value(hello(id)).expect("the handshake is serializable");
     handshake["nonce"] = serde_json::json!(vec![7; 32]);

@@ -162,8 +162,7 @@ async fn members_authenticate_by_key_alone() {
     assert!(member.expect_refused().await.contains("no raft.password in common"));
 }
 
-/// If a peer closes the connection during the TLS handshake, it is redialed in plain text, like a
-/// node of an older version.
+/// A peer that closes during the TLS handshake is redialed in plain text, like an older version.
 #[tokio::test]
 async fn joining_node_sends_nothing_in_plain_text() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind the listener");

@@ -1,5 +1,4 @@
-//! Test fixture: a directory for a cluster and its guard, a real PostgreSQL in it, and the cleanup
-//! of both.
+//! Test fixture: a directory for a cluster and its guard, a real PostgreSQL, and their cleanup.
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
@@ -33,7 +32,6 @@ pub fn process_exists(pid: u32) -> bool {
     stat.rsplit(')').next().is_some_and(|rest| !rest.trim().is_empty() && !rest.starts_with(" Z"))
 }
 
-/// Interval between polls, in ms.
 const POLL_INTERVAL_MS: u64 = 5;
 
 /// Waits for a condition that has no specific time limit.
@@ -225,8 +223,7 @@ pub fn fake_server(home: &TestDir, dir: &Path) -> Child {
     )
 }
 
-/// Waits until the kernel reports the process name as `postgres`, which happens shortly after the
-/// process starts.
+/// Waits until the kernel reports the process name as `postgres`, shortly after the start.
 pub fn wait_for_process_name(server: Child) -> Child {
     let name = format!("/proc/{}/comm", server.id());
     while fs::read_to_string(&name).expect("the process is running") != "postgres\n" {

@@ -14,8 +14,7 @@ use crate::golden::sample;
 /// The epoch in the recorded shared-memory page.
 const EPOCH: u64 = 3;
 
-/// A process that holds the recorded 0.1.0 shared-memory page open, as a guard of that release
-/// does.
+/// A process that holds the recorded 0.1.0 shared-memory page open, like that release's guard.
 struct OldGuard(Child);
 
 impl OldGuard {

@@ -29,8 +29,7 @@ use crate::stopwatch::Stopwatch;
 use crate::tracer::Traced;
 
 const ROLE: &str = "SURUS_GUARD_DAEMON";
-/// Lease duration for tests that must act before the deadline. It is long enough for a busy
-/// machine.
+/// Lease duration for tests that must act before the deadline, long enough for a busy machine.
 const LEASE_MS: u64 = 4_000;
 
 fn guard(home: &Path) -> Guard {
@@ -38,8 +37,7 @@ fn guard(home: &Path) -> Guard {
     Guard::ensure(&home.join("data"), home, Some(binary)).expect("the guard starts")
 }
 
-/// Arms the guard with a deadline `lease_ms` from now. Retries if the machine stalled for that
-/// entire time.
+/// Arms the guard with a deadline `lease_ms` from now. Retries if the machine stalled that long.
 fn arm_for(guard: &Guard, lease_ms: u64) {
     let is_armed = (0..20).any(|_| guard.arm(1, clock::now() + lease_ms).is_ok());
     assert!(is_armed, "the guard could not be armed");
@@ -151,8 +149,7 @@ async fn guard_kills_server_started_after_deadline() {
     let started = Instant::now();
     while postgres.connect().await.is_err() {
         assert!(started.elapsed() < ms(60_000), "the server must start once the guard is disarmed");
-        // The kernel may not have released the previous server's shared memory yet, in which case
-        // PostgreSQL refuses to start.
+        // PostgreSQL refuses to start until the kernel has released the old server's shared memory.
         if postgres.server.try_wait().expect("the child can be polled").is_some() {
             postgres.server = launch(&home);
         }
@@ -297,8 +294,7 @@ async fn adopted_guard_keeps_running_when_disarmed() {
     guard.end();
 }
 
-/// Otherwise the next daemon run would not find the guard, and PostgreSQL would be terminated at
-/// the guard's deadline.
+/// Otherwise the next daemon would not find the guard, which would stop PostgreSQL at its deadline.
 #[tokio::test]
 async fn guard_pid_file_is_written_once_disk_allows() {
     let home = TestDir::new();

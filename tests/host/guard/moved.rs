@@ -17,8 +17,7 @@ use super::{LEASE_MS, arm_for, guard, guard_pid};
 use crate::disk::{run, text};
 use crate::prerequisite::require;
 
-/// Returns an armed guard that already holds a process handle for the postmaster before the
-/// deadline.
+/// Returns an armed guard that holds a process handle for the postmaster before the deadline.
 async fn armed_guard(home: &TestDir, server: u32) -> Guard {
     let guard = guard(home.path());
     guard.watch(server as i32).expect("the postmaster's start time is readable");

@@ -50,8 +50,7 @@ async fn guard_with_live_server_is_not_orphaned() {
     guard.end();
 }
 
-/// The guard will have to stop the server even though it has not been given its PID yet. Promise
-/// P1.
+/// The guard will have to stop the server although it has not been given its PID yet. Promise P1.
 #[tokio::test]
 async fn guard_with_unwatched_running_server_is_not_orphaned() {
     let home = TestDir::new();

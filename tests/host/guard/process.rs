@@ -1,5 +1,4 @@
-//! Tests the guard process itself: its memory, its CPU cost, and which data directory it belongs
-//! to.
+//! Tests the guard process itself: its memory, its CPU cost, and the data directory it belongs to.
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 
@@ -145,8 +144,7 @@ async fn armed_guard_uses_little_cpu_and_rejects_older_epoch() {
 }
 
 /// Without CAP_SYS_PTRACE, as in most containers, root cannot see the working directory of another
-/// user's process. A guard that cannot verify that no process remains must not consider fencing
-/// complete.
+/// user's process. A guard that cannot rule out a process must not consider fencing complete.
 #[tokio::test]
 async fn fencing_continues_when_completion_cannot_be_verified() {
     let Some((uid, gid)) = required_owner() else { return };

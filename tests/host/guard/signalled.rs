@@ -1,5 +1,4 @@
-//! Tests signals that reach both the daemon and the guard, such as those from `pkill surus`.
-//! Promise P1.
+//! Tests signals that reach both the daemon and the guard, as from `pkill surus`. Promise P1.
 use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
@@ -30,8 +29,7 @@ async fn daemon_of(postgres: &Postgres<'_>) -> Child {
     start_daemon(home, true).await
 }
 
-/// Starts a daemon that adopts its predecessor's guard without arming it or giving it the server's
-/// PID.
+/// Starts a daemon that adopts the previous guard without arming it or giving it the server's PID.
 async fn next_daemon(home: &TestDir) -> Child {
     for file in ["arm", "armed", "server"] {
         fs::remove_file(home.path().join(file)).expect("the file exists from the first daemon");
@@ -113,8 +111,7 @@ async fn dropping_dead_guard_does_not_stop_postgres() {
     assert_runs(&postgres, "the daemon is running").await;
 }
 
-/// Duplicates the guard's descriptors, so that they stay open as if its exit were delayed in the
-/// kernel.
+/// Duplicates the guard's descriptors, so that they stay open as if the kernel delayed its exit.
 fn descriptors_of(guard: &Guard) -> Vec<OwnedFd> {
     let pidfd = guard.clone_pidfd().expect("a descriptor");
     let all = (0..32).map(|number| pidfd_getfd(&pidfd, number, PidfdGetfdFlags::empty()));

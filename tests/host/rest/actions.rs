@@ -1,5 +1,4 @@
-//! Tests the checks that run before a switchover, failover, reinitialization or conditional
-//! restart.
+//! Tests the checks before a switchover, failover, reinitialization or conditional restart.
 use serde_json::{Value, json};
 use surus::pure::cluster::facts::Phase;
 use surus::pure::cluster::facts::sql::Slot;
@@ -317,8 +316,7 @@ fn break_pg1(fault: &str, node: &mut Node) {
     }
 }
 
-/// Returns true if the arbiter would choose pg1 after pg0 has stopped for the request and handed
-/// over to pg1.
+/// Returns true if the arbiter would choose pg1 after pg0 stopped for the request and handed over.
 fn arbiter_chooses_pg1(node: &Node, request: &FailoverRequest) -> bool {
     let mut cluster = node.view.cluster.clone();
     (cluster.lease, cluster.failover_in_force) = (None, true);

@@ -151,8 +151,7 @@ fn wrong_passwords_are_counted_in_metrics() {
     assert!(count() > before);
 }
 
-/// Otherwise a monitoring system with an outdated password would lock out the operators on its
-/// host.
+/// Otherwise a monitor with an outdated password would lock out the operators on its host.
 #[test]
 fn reading_config_without_secrets_ignores_wrong_password() {
     let mut node = leader().with_password();

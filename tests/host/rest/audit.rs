@@ -26,8 +26,7 @@ pub fn events(live: &Live, count: usize) -> Vec<Value> {
     }
 }
 
-/// Returns the rejected requests in the audit file in `data_dir`, after waiting until there are at
-/// least `count`.
+/// Waits for at least `count` rejected requests in the audit file in `data_dir`, and returns them.
 fn refusals(data_dir: &Path, count: usize) -> Vec<Value> {
     let text = || std::fs::read_to_string(data_dir.join("audit.jsonl")).unwrap_or_default();
     let started = Instant::now();

@@ -1,5 +1,4 @@
-//! Tests `POST /failsafe`, through which a leader requests a promise when its Raft port is
-//! unreachable.
+//! Tests `POST /failsafe`, by which a leader requests a promise if its Raft port is unreachable.
 use serde_json::{Value, json};
 
 use super::audit::events;

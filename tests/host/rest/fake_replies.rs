@@ -11,8 +11,7 @@ use surus::pure::problem::Problem;
 use surus::pure::view::View;
 use tokio::sync::{mpsc, watch};
 
-/// Runs the fake node. It records each request, accepts or rejects it, and performs a switchover
-/// when requested.
+/// Runs the fake node, which records and accepts or rejects each request, and performs switchovers.
 pub async fn answer(
     mut queue: mpsc::Receiver<Request>,
     (view, outcome): (watch::Sender<Arc<View>>, Outcome),
@@ -89,8 +88,7 @@ fn validate_change(change: &Value) -> Result<(), Problem> {
     if is_bad { Err("work_mem cannot be abc".into()) } else { Ok(()) }
 }
 
-/// Applies `change` to the view after a short delay, because a real node publishes its facts
-/// asynchronously.
+/// Applies `change` after a short delay, because a real node publishes its facts asynchronously.
 async fn publish_delayed(view: &watch::Sender<Arc<View>>, change: impl FnOnce(&mut View)) {
     tokio::time::sleep(Duration::from_millis(50)).await;
     view.send_modify(|view| change(Arc::make_mut(view)));

@@ -210,8 +210,7 @@ fn lag_is_measured_against_highest_known_lsn() {
         assert_eq!(code_with_query(&node, "/replica", &[("lag", lag)]), wanted, "lag={lag}");
     }
     assert_eq!(code_with_query(&leader(), "/primary", &[("lag", "-1")]), 200);
-    // The leader reports its LSN more often than the local PostgreSQL is polled. The resulting
-    // difference is not lag.
+    // The leader reports its LSN more often than PostgreSQL is polled. The difference is not lag.
     let leader_sql = node
         .view
         .facts

@@ -9,8 +9,7 @@ use surus::pure::view::PeerView;
 use super::live::Live;
 use super::node::{Node, leader, replica};
 
-/// Returns the leader of a cluster whose members have announced their keys and whose voters are
-/// `voters`.
+/// Returns the leader of a cluster with these `voters`, whose members have announced their keys.
 fn leader_of(voters: &[u64]) -> Node {
     let mut node = leader();
     node.view.raft.voters = voters.to_vec();

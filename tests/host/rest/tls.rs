@@ -42,8 +42,7 @@ fn start_with_client_verification(
     Live::start(node)
 }
 
-/// Returns the output of `surus ctl list`, run against this node over TLS with the given `ctl`
-/// section.
+/// Runs `surus ctl list` against this node over TLS with this `ctl` section and returns its output.
 fn list(dir: &Path, live: &Live, ctl: &Value) -> String {
     run(dir, live, ctl, &["list"])
 }

@@ -10,7 +10,6 @@ use surus::pure::postgres::wal::lsn::Lsn;
 
 use super::super::log::Log;
 
-/// The cluster's system identifier.
 pub const CLUSTER: &str = "7301";
 pub const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -26,30 +25,26 @@ pub enum Mutation {
     CopyKeepsNumber,
     /// With quorum commit, any responding member of the set may be promoted.
     AnyVoterLeads,
-    /// With quorum commit, a standby is counted although it still streams from a leader that may
-    /// only be suspended.
+    /// With quorum commit, a standby counts while still streaming from a possibly suspended leader.
     StreamsOn,
     /// After a failover, the former leader is treated as synchronous regardless of what the new
     /// leader has acknowledged without it.
     NobodyLooks,
 }
 
-/// The variant of the model to check.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Variant {
     /// Commits wait for specific standbys.
     On,
     /// Commits wait for any one of the standbys.
     Quorum,
-    /// Strict mode after a failover. The leader was the only synchronous standby of its
-    /// predecessor, and one commit was acknowledged before the failover. The other standby has
-    /// never received anything.
+    /// Strict mode after a failover. The leader was its predecessor's only synchronous standby, and
+    /// one commit was acknowledged before the failover. The other standby has received nothing.
     TakenOver,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Standby {
-    /// Copy ID of the standby's data directory.
     pub copy: u64,
     /// Number of commits that the standby has flushed.
     pub flushed: u64,

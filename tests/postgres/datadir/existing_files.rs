@@ -1,6 +1,5 @@
-//! Tests conditions that a server inherits from its environment: distribution files, ALTER SYSTEM
-//! settings, environment variables, applications that use every connection, and an ever-growing log
-//! file.
+//! Tests what a server inherits from its environment: distribution files, ALTER SYSTEM settings,
+//! environment variables, applications that use every connection, and an ever-growing log file.
 use std::io::Write;
 
 use surus::host::postgres::client::session::Session;
@@ -11,9 +10,8 @@ use surus::pure::operation::StopMode;
 use crate::harness::*;
 use crate::provision::rewind::replace_pg_rewind;
 
-/// Debian's postgresql.conf sets `data_directory` to the cluster that the package created. With
-/// that file as the base configuration, Surus must not start and guard that cluster instead of the
-/// configured one.
+/// Debian's postgresql.conf sets `data_directory` to the package's cluster. With that file as the
+/// base configuration, Surus must not start and guard that cluster instead of the configured one.
 #[tokio::test]
 async fn configured_data_directory_overrides_inherited_setting() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -93,8 +91,7 @@ async fn alter_system_cannot_override_synchronous_standby_names() {
 }
 
 /// Applications that log in as the superuser can leave no connection for Surus. A completed
-/// promotion would then be treated as failed after two minutes, and the new leader would be shut
-/// down.
+/// promotion would then count as failed after two minutes, and the new leader would be shut down.
 #[tokio::test]
 async fn promotion_is_detected_without_free_connection() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -131,8 +128,7 @@ async fn promotion_is_detected_without_free_connection() {
     sessions[0].run("CREATE TABLE public.t (i int)").await.expect("the server accepts writes");
 }
 
-/// Without a logging collector, PostgreSQL appends to this file for years, on the disk that holds
-/// the Raft log.
+/// Without a logging collector, PostgreSQL appends to this file for years, on the Raft log's disk.
 #[tokio::test]
 async fn large_log_of_running_server_is_rotated() {
     let Some(mut fixture) = Fixture::new() else { return };

@@ -24,8 +24,7 @@ async fn mover() {
     relocated(&fixture.server("one"), &home).move_aside("failed").await.ok();
 }
 
-/// Not a test: the helper process that repeats the move and continues after each failed system
-/// call.
+/// Not a test: the helper process that repeats the move and survives each failed system call.
 #[tokio::test]
 async fn survivor() {
     let Ok(mode_name) = std::env::var(HOW) else { return };
@@ -65,8 +64,7 @@ fn finisher() {
     relocated(&fixture.server("one"), &home).mark_finished().expect("removed");
 }
 
-/// Otherwise a power failure could bring the marker file back, and valid data would be treated as
-/// an incomplete copy.
+/// Otherwise a power failure could restore the marker, and valid data would count as incomplete.
 #[test]
 fn marker_removal_is_durable() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -97,8 +95,7 @@ fn beginner() {
     relocated(&fixture.server("one"), &home).mark_unfinished("rewind").expect("marked");
 }
 
-/// Otherwise a power failure could lose the marker file, and partly rewound data would be treated
-/// as valid.
+/// Otherwise a power failure could lose the marker, and partly rewound data would count as valid.
 #[test]
 fn marker_creation_is_durable() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -134,8 +131,7 @@ fn listing(dir: &Path) -> BTreeSet<PathBuf> {
     found
 }
 
-/// Creates a database cluster with an external WAL directory and tablespace, using files that are
-/// as small as possible.
+/// Creates a minimal database cluster with an external WAL directory and tablespace.
 async fn make_cluster(server: &Server) {
     let waldir = format!("--waldir={}", server.state_dir.join("wal").display());
     server.initdb(&[waldir, no_sync()], "boss", None).await.expect("initdb");

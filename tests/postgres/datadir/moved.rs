@@ -35,8 +35,7 @@ fn move_data_dir(server: &Server) -> PathBuf {
     to
 }
 
-/// Asserts that the server is treated as running until it has been stopped, and that stopping it
-/// succeeds.
+/// Asserts that the server counts as running until it is stopped, and that stopping it succeeds.
 async fn assert_detected_and_stopped(server: &Server, running: &[i32]) {
     assert_eq!(server.presence().expect("scan for processes").postmaster, Some(running[0]));
     assert_eq!(server.cannot_write().await, Ok(false), "a running server is treated as writable");
@@ -139,8 +138,7 @@ fn exhaust_descriptors(left: usize) -> Vec<File> {
     taken
 }
 
-/// Either the whole scan or the check of one process fails. Neither failure means that no server is
-/// running.
+/// Either the whole scan or one process's check fails. Neither means that no server is running.
 #[tokio::test]
 async fn server_is_not_treated_as_stopped_without_file_descriptors() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -183,8 +181,7 @@ async fn server_is_not_treated_as_stopped_without_file_descriptors() {
     assert_eq!(alive(&running), Vec::<i32>::new());
 }
 
-/// As in PostgreSQL, a lock file whose PID was reused by another process does not block a start.
-/// That process is not killed.
+/// As in PostgreSQL, a lock file with a reused PID does not block a start. That process survives.
 #[tokio::test]
 async fn lock_file_with_reused_pid_does_not_block_start() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -211,8 +208,7 @@ async fn lock_file_with_reused_pid_does_not_block_start() {
     server.stop(StopMode::Fast, None).await.expect("stop");
 }
 
-/// Recovery may finish at any time after the promotion request, even if the daemon that sent it has
-/// exited.
+/// Recovery may finish any time after the promotion request, even if the daemon has since exited.
 #[tokio::test]
 async fn standby_with_requested_promotion_is_treated_as_writable() {
     let Some(mut fixture) = Fixture::new() else { return };

@@ -142,8 +142,7 @@ async fn empty_root_owned_directory_is_given_to_postgres_user() {
     assert!(error.says("not empty"), "{error}");
 }
 
-/// With `initdb --allow-group-access`, the group can read the files that Surus writes, just as it
-/// can read the server's files.
+/// With `initdb --allow-group-access`, the group can read Surus's files as well as the server's.
 #[tokio::test]
 async fn files_of_group_readable_cluster_are_group_readable() {
     let Some(mut place) = Fixture::new() else { return };

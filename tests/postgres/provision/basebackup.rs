@@ -90,8 +90,7 @@ async fn replica_method_is_called_and_its_result_is_verified() {
     assert!(run(&restore).await.expect_err("full").says("not empty"));
     replica.start(&files(&replica, Some(&primary)), LONG, Ready::Accepting).await.expect("start");
     assert!(matches!(replica.inspect().await.expect("look").data, DataDirectory::Present { .. }));
-    // After that the copy is complete whatever happens, and only the build that created it may
-    // still remove it.
+    // After that the copy is always complete, and only the build that created it may remove it.
     replica.mark_started().expect("marked");
     replica.stop(StopMode::Immediate, Some(LONG)).await.expect("stop");
     assert_eq!(replica.unfinished(), Ok(Some(STARTED.into())));
@@ -221,8 +220,7 @@ async fn canceling_replica_method_kills_its_children() {
     let Some(mut fixture) = Fixture::new() else { return };
     let server = fixture.server("one");
     let dir = server.data_dir.display();
-    // The parent exits on SIGTERM without stopping the child, which would keep writing to the
-    // directory.
+    // The parent exits on SIGTERM without stopping the child, which would keep writing there.
     let body = format!(
         "mkdir {dir}\n(while :; do date >> {dir}/orphan; sleep 0.05; done) &\ntrap 'exit 0' TERM\nsleep 60 & wait"
     );
@@ -297,8 +295,7 @@ async fn basebackup_options_are_validated_before_any_change() {
     assert_eq!(real(replica.data_dir.join("pg_wal")), real(wal));
 }
 
-/// Creates the tablespace `s` on the primary. Returns its directory and a corresponding directory
-/// for the replica.
+/// Creates the tablespace `s` on the primary. Returns its directory and the replica's counterpart.
 async fn tablespace(primary: &Server, replica: &Server) -> (PathBuf, PathBuf) {
     let (source_dir, target_dir) =
         (primary.state_dir.join("space"), replica.state_dir.join("space"));

@@ -1,6 +1,5 @@
 //! Tests pg_rewind after a crash. Crash recovery runs first, which requires the configuration files
-//! and the absence of a signal file. Also tests that a failed rewind does not leave data that
-//! appears valid.
+//! and no signal file. Also tests that a failed rewind does not leave data that appears valid.
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::time::Duration;
 
@@ -70,8 +69,7 @@ async fn crashed_primary_with_external_config_is_rewound() {
     rewind_and_verify(&one, &two).await;
 }
 
-/// Crash recovery finishes with a checkpoint, which must not remove the WAL that pg_rewind reads
-/// next.
+/// Crash recovery ends with a checkpoint, which must not remove WAL that pg_rewind reads next.
 #[tokio::test]
 async fn crashed_primary_without_wal_keep_size_is_rewound() {
     let Some(mut fixture) = Fixture::new() else { return };
@@ -218,8 +216,7 @@ async fn streaming_pair(fixture: &mut Fixture) -> (RealNode, Server) {
     (daemon, other)
 }
 
-/// Returns a former leader that is still running and has diverged, and the replica that was
-/// promoted to replace it.
+/// Returns a running, diverged former leader, and the replica that was promoted to replace it.
 pub async fn former_leader(fixture: &mut Fixture) -> (RealNode, Source) {
     let (daemon, other) = streaming_pair(fixture).await;
     assert_eq!(other.promote(LONG).await.expect("promoted").0, 2);
@@ -247,8 +244,7 @@ async fn lost_commits_are_recorded_before_rewind() {
     assert!(found.member == "n1" && found.commits > 0, "{found:?}");
 }
 
-/// The leader was lost before the rewind, so this node may have the only remaining data that can
-/// lead.
+/// The leader was lost before the rewind, so this node may have the only data that can lead.
 #[actix::test]
 async fn rewind_leaves_data_intact_when_leader_is_unreachable() {
     let Some(mut fixture) = Fixture::new() else { return };

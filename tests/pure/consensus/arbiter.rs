@@ -84,8 +84,7 @@ fn idle_cluster_writes_nothing_and_requests_no_promise() {
     assert!(!net.events.iter().any(|(_, event)| began(event)), "the arbiter is reachable");
 }
 
-/// Otherwise the operator would get a missing-majority error and could not know whether the request
-/// will still be applied.
+/// Otherwise the operator would get a missing-majority error and not know the request's fate.
 #[test]
 fn proposal_lost_with_arbiter_can_be_retried() {
     let mut net = Net::new(3);
@@ -104,8 +103,7 @@ fn proposal_lost_with_arbiter_can_be_retried() {
     assert_eq!(receipt(&mut net, 41), (41, String::from("Ok(Done)")));
 }
 
-/// The sender has treated such a proposal as lost and has proposed it again. Older versions send no
-/// term.
+/// The sender has treated such a proposal as lost and repeated it. Older versions send no term.
 #[test]
 fn proposal_for_earlier_term_is_dropped() {
     let mut net = Net::new(3);
@@ -127,8 +125,7 @@ fn proposal_for_earlier_term_is_dropped() {
     assert_eq!(has, [true, true, false]);
 }
 
-/// A new member receives the complete state in one message, and this configuration would not fit
-/// into it.
+/// A new member receives the complete state in one message, and this configuration would not fit.
 #[test]
 fn oversized_configuration_is_rejected_immediately() {
     let mut net = Net::new(3);
@@ -145,8 +142,7 @@ fn oversized_configuration_is_rejected_immediately() {
     );
 }
 
-/// Without this rejection, the operator would get a missing-majority error instead of the name of
-/// the member to upgrade.
+/// Otherwise the operator would get a missing-majority error instead of the member to upgrade.
 #[test]
 fn unsupported_command_is_rejected_naming_old_member() {
     let revoke_input = || {
@@ -169,8 +165,7 @@ fn unsupported_command_is_rejected_naming_old_member() {
     assert!(receipt.starts_with("Ok(Refused(\"n0 runs surus"), "{receipt}");
 }
 
-/// The dead voter still appears reachable. If the other vote were removed, the live voters would
-/// not form a majority.
+/// The dead voter still appears reachable. Without the other vote, the live voters lack a majority.
 #[test]
 fn vote_is_kept_right_after_another_voter_dies() {
     let mut net = Net::new(3);
@@ -259,8 +254,7 @@ fn lease_expires_first_for_holder_and_never_during_pause() {
     assert_eq!(known(&net, arbiter), [None; 2]);
 }
 
-/// A stopped node must not count toward the majority. It becomes a voter again if its daemon
-/// continues to run after all.
+/// A stopped node must not count toward the majority. It regains its vote if it keeps running.
 #[test]
 fn stopping_node_gives_up_vote_until_it_resumes() {
     for is_arbiter in [false, true] {

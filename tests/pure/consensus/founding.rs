@@ -91,9 +91,8 @@ fn without_state(i: usize, founding_record: FoundingRecord, now: u64) -> Consens
     })
 }
 
-/// The state of two nodes out of three was moved aside while the third was down. Their data
-/// directory or an earlier handshake shows that a cluster existed, so they must not form a second
-/// one.
+/// The state of two of three nodes was moved aside while the third was down. Their data directory
+/// or an earlier handshake shows that a cluster existed, so they must not form a second one.
 #[test]
 fn two_nodes_with_lost_state_do_not_form_second_cluster() {
     let heard_of =
@@ -154,8 +153,7 @@ fn partner_rejection_blocks_cluster_formation() {
     }
 }
 
-/// A member of an existing cluster that was seen once is remembered, also on disk, and is reported
-/// to the other nodes.
+/// Once seen, a member of an existing cluster is remembered, also on disk, and reported to peers.
 #[test]
 fn existing_cluster_member_is_remembered_after_disconnect() {
     let mut net = Net::new(3).without(2);

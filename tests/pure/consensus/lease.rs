@@ -85,8 +85,7 @@ fn failover_request_applies_only_after_handover() {
     }
 }
 
-/// The wait for slow members grows with every round. Otherwise none of them would ever become the
-/// leader.
+/// The wait for slow members grows with every round. Otherwise none would ever become the leader.
 #[test]
 fn slow_member_eventually_becomes_leader() {
     let mut net = Net::new(3);
@@ -101,8 +100,7 @@ fn slow_member_eventually_becomes_leader() {
     assert!(successor(&net).is_some(), "the arbiter did not wait long enough for any member");
 }
 
-/// The arbiter dies after the leader has stopped writing. The next arbiter has also received the
-/// leader's last position.
+/// The arbiter dies after the leader has stopped writing. The next one also has the last position.
 #[test]
 fn new_arbiter_enforces_maximum_lag() {
     let mut net = Net::new(3);

@@ -188,8 +188,7 @@ fn password_alone_cannot_halt_node_with_majority() {
     );
     let expected = |event: &ConsensusEvent| event.to_string().contains("has superseded this one");
     assert!(net.events.iter().any(|(i, event)| *i == holder && expected(event)));
-    // A restored cluster has none of the old keys, and the two nodes of the old cluster are not
-    // connected yet.
+    // A restored cluster has none of the old keys, and the two old nodes are not connected yet.
     net.kill(one);
     net.run(10_000);
     net.leave_behind(holder, 666, None);

@@ -429,8 +429,7 @@ fn proposal_from_unknown_node_is_not_applied() {
     assert_eq!((&config["loop_wait"], &config["retry_timeout"]), (&1.into(), &30.into()));
 }
 
-/// A node that was away learns about other members from the members that it knows. Messages from
-/// unknown nodes are ignored.
+/// A returning node learns of other members from the ones it knows. Unknown nodes are ignored.
 #[test]
 fn address_book_is_accepted_only_from_members() {
     let mut net = Net::new(3);

@@ -1,5 +1,4 @@
-//! Tests of a node that cannot reach a majority: after a restart, in failsafe mode, and
-//! permanently.
+//! Tests a node without a majority: after a restart, in failsafe mode, and permanently.
 use surus::pure::cluster::facts::sql::Slot;
 use surus::pure::cluster::state::Sync;
 use surus::pure::consensus::raft::log::MemoryLog;
@@ -7,8 +6,7 @@ use surus::pure::consensus::recovery::quorum_loss::{last_state, recover};
 
 use super::*;
 
-/// Every member promises not to become the leader in the meantime. If one promise is missing, the
-/// lease expires.
+/// Every member promises not to lead in the meantime. If one promise is missing, the lease expires.
 #[test]
 fn failsafe_leader_continues_while_all_members_promise() {
     let mut net = Net::new(3);
@@ -85,8 +83,7 @@ fn failsafe_promise_is_capped_at_lease_ttl() {
     assert_eq!(promise.map(|promise| promise.ttl_ms), Some(2000));
 }
 
-/// Another member may become the leader before a restarted daemon learns of the release entry.
-/// Promise P1.
+/// Another member may become the leader before a restarted daemon learns of the release (P1).
 #[test]
 fn lease_release_is_persisted_before_it_is_sent() {
     let mut net = Net::new(3);
@@ -103,8 +100,7 @@ fn lease_release_is_persisted_before_it_is_sent() {
     assert!(outputs.is_ok() && written == Some(epoch));
 }
 
-/// A pause may have been committed while the node was down, so for one ttl it does not act on its
-/// stored state.
+/// A pause may have been committed while the node was down, so for one ttl it distrusts its state.
 #[test]
 fn restarted_node_waits_one_ttl_for_majority() {
     let mut net = Net::new(3);
@@ -139,8 +135,7 @@ fn restart(core: &Consensus, modify_log: impl Fn(&mut MemoryLog), now: u64) -> C
     })
 }
 
-/// An empty snapshot is accepted, because a node that has joined but not yet received its first
-/// snapshot has none.
+/// An empty snapshot is accepted, because a newly joined node has not received its first one yet.
 #[test]
 fn snapshot_from_later_version_halts_node_at_start() {
     let mut net = Net::new(3);

@@ -62,8 +62,7 @@ fn with_token(role: TokenRole) -> Net {
     net
 }
 
-/// Sends a join request to each member from node `id`, which has authenticated with the token or
-/// the password.
+/// Sends each member a join request from node `id`, authenticated by the token or the password.
 fn request_join(net: &mut Net, id: u64, token: Option<u8>) {
     request_join_as(net, id, Member { name: format!("n{id}"), ..Member::default() }, token);
 }
@@ -131,8 +130,7 @@ fn token_expires_by_arbiter_clock_and_can_be_revoked() {
     request_join(&mut net, 900, Some(7));
     assert!(!is_member(&net, 900), "the token has expired");
     net.cores.iter_mut().for_each(|core| core.set_wall("1970-01-01T00:16:39.000000+00:00".into()));
-    // When the node asks to join, the revocation is in the arbiter's log but has not been applied
-    // yet.
+    // When the node asks to join, the revocation is in the arbiter's log but not applied yet.
     let arbiter = net.arbiter();
     let command = Command::RevokeToken { key: key(7) };
     net.queue.push_back((arbiter, Input::Propose { ticket: 41, command }));

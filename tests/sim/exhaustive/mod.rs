@@ -17,8 +17,7 @@ mod standby_leader;
 
 type Coverage = BTreeSet<CoveredStep>;
 
-/// Returns the states of a flow in which the machine can rest: neither compound, final nor
-/// transient.
+/// Returns the states in which a flow can rest: neither compound, final nor transient.
 fn resting_states(flow: &str) -> Vec<String> {
     let (_, json) = BUILT_IN.iter().find(|(id, _)| *id == flow).expect("the chart is built in");
     let chart = Chart::parse(json).expect("the build script has validated the chart");
@@ -50,8 +49,7 @@ pub fn runs_all_cases() -> bool {
 /// included. `SURUS_ALL=1` runs all cases.
 const SAMPLE_STEP: usize = 61;
 
-/// Runs all `count` cases, or a sample of them, and checks that each one recovers. Returns the
-/// covered transitions.
+/// Checks that all `count` cases, or a sample, recover. Returns the covered transitions.
 fn run_cases(
     count: u64,
     one: impl Fn(u64) -> Result<(u64, Coverage), String> + std::marker::Sync,

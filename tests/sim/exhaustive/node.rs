@@ -38,7 +38,6 @@ enum LeaseHolder {
     Nobody,
 }
 
-/// The contents of n0's data directory.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum DataState {
     Empty,
@@ -74,8 +73,7 @@ struct Case {
     runs: Runs,
     armed: Armed,
     synchronous: bool,
-    /// Whether the journal has the current lease, upstream and data directory state, rather than
-    /// outdated values.
+    /// Whether the journal's lease, upstream and data directory state are current.
     has_current_knowledge: bool,
     /// Whether the running server was started outside of Surus.
     unmanaged: bool,
@@ -294,8 +292,7 @@ fn set_up_own_node(world: &mut World, case: Case, state_name: &str) {
 
 /// Returns the knowledge that the node had when it stopped, either current or outdated.
 fn stored_knowledge(world: &World, case: Case, upstream: Option<usize>) -> NodeFlow {
-    // An epoch has only one holder, so a node never remembers the epoch of another node's lease as
-    // its epoch.
+    // An epoch has only one holder, so a node never remembers another node's epoch as its own.
     let epoch =
         EPOCH - u64::from(!(case.has_current_knowledge && case.lease_holder == LeaseHolder::Mine));
     let known = if case.has_current_knowledge { upstream } else { Some(2) };
@@ -397,8 +394,7 @@ fn daemon_can_be_stopped_in_every_state_while_paused() {
     assert_covered("→ giving_up_vote", &walked, &never);
 }
 
-/// Asserts that every transition whose text contains `part` was covered, except for those in
-/// `never`.
+/// Asserts that every transition whose text contains `part` was covered, except those in `never`.
 #[track_caller]
 fn assert_covered(part: &str, walked: &Coverage, never: &[&str]) {
     let mut missing = uncovered(NodeFlow::ID, walked);

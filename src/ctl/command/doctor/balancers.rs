@@ -9,8 +9,7 @@ use crate::ctl::select::Member;
 use surus_pure::config::Tags;
 use surus_pure::doctor::{Finding, Severity};
 
-/// Longest acceptable health check interval, in ms. A slower load balancer detects a new leader
-/// late.
+/// Longest acceptable health check interval. A slower load balancer detects a new leader late.
 const CHECK_INTERVAL_MAX_MS: u64 = 10_000;
 
 /// The load balancers that send leader health checks to one member.
@@ -21,9 +20,8 @@ pub struct HealthChecks {
 }
 
 impl HealthChecks {
-    /// Parses a member's response. Returns `None` if the member can never become the leader or does
-    /// not report its load balancers. A member reports them only after its first minute, and only
-    /// to an admin.
+    /// Parses a member's response. Returns `None` if the member can never lead or does not report
+    /// its load balancers. A member reports them only after its first minute, and only to an admin.
     pub fn of(member: &Member, answer: &Value) -> Option<HealthChecks> {
         let rows = answer["balancers"].as_array()?;
         // A client on the member's own host may connect through the member's advertised address.
@@ -106,8 +104,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the findings for members that have observed the given load balancers and intervals
-    /// (in ms).
+    /// Returns the findings for members that observed the given load balancers and intervals (ms).
     fn found(seen: &[&[(&str, u64)]]) -> Vec<(Severity, Option<String>, String)> {
         let members: Vec<HealthChecks> =
             seen.iter().enumerate().map(|(at, seen)| health_checks(at, seen)).collect();

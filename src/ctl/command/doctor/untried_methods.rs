@@ -6,8 +6,7 @@ use serde_json::Value;
 
 use surus_pure::doctor::{Finding, Severity};
 
-/// Names of the methods that a member has not used in the last 30 days, or `None` if the member
-/// does not report them.
+/// The methods that a member has not used for 30 days, or `None` if it does not report them.
 pub type Untried = Option<BTreeSet<String>>;
 
 /// Extracts the untried methods from a member's `GET /doctor` response.

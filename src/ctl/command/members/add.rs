@@ -1,5 +1,4 @@
-//! Implements `members add`, which prints the configuration for a new node with a new join token
-//! (CON-8).
+//! `members add`: prints the configuration for a new node with a new join token (CON-8).
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -12,7 +11,6 @@ use crate::ctl::client::{Client, OutageTimer};
 use crate::ctl::command::tokens;
 use crate::ctl::render::table::line;
 
-/// The interval between polls of the member list.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum wait for the new member, which has to copy the data first.
 const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);

@@ -25,7 +25,6 @@ pub fn path_of(name: &str) -> String {
     format!("/members/{}", utf8_percent_encode(name, NON_ALPHANUMERIC))
 }
 
-/// Makes a member a voter or a non-voter.
 pub fn set_vote(client: &Client, name: &str, vote: bool) -> Outcome {
     let answer = client.change("PATCH", &path_of(name), Some(&json!({"vote": vote})))?;
     match answer.code {
@@ -82,9 +81,8 @@ pub fn remove(client: &Client, request: &RemoveMember) -> Outcome {
     Ok(())
 }
 
-/// Reports, from the member's row, whether it can be removed even though it is reachable. No
-/// dry-run request is sent, because version 0.1.0 treats a request with any parameter besides
-/// `dry_run` as a real removal.
+/// Reports from its row whether a member can be removed while reachable. No dry run is sent,
+/// because version 0.1.0 treats a request with any parameter besides `dry_run` as a real removal.
 fn report_removable(row: &Value) -> Outcome {
     let why = row.get("not_removable").ok_or(
         "the queried member runs an older version of Surus that does not support this check; \
@@ -121,8 +119,7 @@ pub fn replace(client: &Client, request: &ReplaceMember) -> Outcome {
     }
     let lost = RemoveMember {
         name: request.name.clone(),
-        // An earlier invocation may have removed the member and exited before the replacement
-        // became a voter.
+        // An earlier run may have removed the member and exited before its replacement could vote.
         if_exists: !is_voter(&next) && was_removed(client, &request.name),
         even_if_alive: false,
         dry_run: false,
@@ -137,8 +134,7 @@ pub fn replace(client: &Client, request: &ReplaceMember) -> Outcome {
     Ok(())
 }
 
-/// Polls until the member is a voter. Failed requests are retried because daemons may be
-/// restarting.
+/// Polls until the member is a voter. Retries failures because daemons may be restarting.
 fn await_vote(client: &Client, name: &str, timeout: Duration) -> Outcome {
     let started = Instant::now();
     loop {

@@ -1,5 +1,4 @@
-//! `members check`: checks that all members have the same state after the same Raft log entry
-//! (CON-17).
+//! `members check`: checks that all members have the same state at the same Raft index (CON-17).
 use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::Duration;
@@ -18,8 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A member's last applied entry and the digest of its state after that entry.
 type State = (u64, String);
 
-/// Compares the members' states. Also exits with 1 if a member is unreachable, because its state
-/// may differ.
+/// Compares the members' states. An unreachable member may differ, so it also causes exit code 1.
 pub fn check(client: &Client) -> Outcome {
     let body = client.cluster()?;
     let members = body["surus"]["members"].as_object().cloned().unwrap_or_default();
@@ -51,8 +49,7 @@ fn state(client: &Client, member: &Value) -> Option<State> {
     Some((state["entry"].as_u64()?, state["digest"].as_str()?.to_owned()))
 }
 
-/// Compares the digests. Returns `None` if the members are at different entries and cannot be
-/// compared.
+/// Compares the digests. Returns `None` if the members are at different entries.
 fn compare_states(states: &BTreeMap<String, State>) -> Option<Outcome<String>> {
     let mut by_digest: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let entry = states.values().next().map_or(0, |(entry, _)| *entry);

@@ -37,8 +37,7 @@ pub fn move_member(client: &Client, args: &MoveMember) -> Outcome {
     Err(format!("no member accepted the new address of {}", args.name).into())
 }
 
-/// Sends the new address to all other members concurrently, so that a frozen daemon does not delay
-/// the rest.
+/// Sends the new address to all other members concurrently, so that a frozen daemon delays none.
 fn notify_members(
     client: &Client,
     args: &MoveMember,
@@ -73,8 +72,7 @@ mod tests {
         TcpListener::bind("127.0.0.1:0").expect("a free port")
     }
 
-    /// Notifies n1 and n2, which both use `listener`, that n3 has moved. Returns whether each
-    /// member responded.
+    /// Notifies n1 and n2, both at `listener`, that n3 has moved. Returns whether each responded.
     fn notify_via(listener: &TcpListener, wait: Duration) -> Vec<(String, bool)> {
         let at = listener.local_addr().expect("the listener has an address");
         let member = json!({"api_url": format!("http://{at}/patroni")});

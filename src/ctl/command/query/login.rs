@@ -12,11 +12,9 @@ use surus_pure::config::Secret;
 /// User, password, database and SSL mode, resolved by libpq's rules: command-line options, then
 /// PGUSER and related variables, then ~/.pgpass. Empty values are treated as unset.
 pub struct Login {
-    /// The database user.
     pub user: String,
     /// The password. If `None`, it is looked up in ~/.pgpass.
     pub password: Option<String>,
-    /// The database.
     pub database: String,
     /// The SSL mode. If `None`, the connection is encrypted when the server supports it.
     pub sslmode: Option<String>,
@@ -39,8 +37,7 @@ impl Login {
         Ok(Login { user, password, database, sslmode: first(&["PGSSLMODE"]) })
     }
 
-    /// Returns the connection parameters for a member's row in `/cluster`, or `None` if its address
-    /// is unknown.
+    /// Returns the connection parameters for a `/cluster` row, or `None` if its address is unknown.
     pub fn at(&self, row: &Value) -> Option<Connection> {
         let host = row["host"].as_str()?.to_owned();
         let port = u16::try_from(row["port"].as_u64()?).ok()?;

@@ -56,9 +56,8 @@ fn initial_handshake_reflects_founding_record() {
     assert_eq!(announced(&member), (cluster_id, status));
 }
 
-/// The first lease uses the file's ttl, because the dynamic configuration reaches the Raft log only
-/// later. A member that the file keeps as a non-voter may be far away, and a majority should not
-/// depend on it.
+/// The first lease uses the file's ttl, because the dynamic configuration reaches the Raft log
+/// later. A non-voter in the file may be far away, and a majority should not depend on it.
 #[test]
 fn new_cluster_uses_ttl_and_voters_from_file() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -71,8 +70,7 @@ fn new_cluster_uses_ttl_and_voters_from_file() {
     assert_eq!((options.ttl_ms, options.voters_max), (40_000, 3));
 }
 
-/// Otherwise a promise made while forming the cluster would be sent as soon as any other write has
-/// finished.
+/// Otherwise a promise made while forming the cluster would be sent when any other write finishes.
 #[tokio::test]
 async fn only_founding_record_writes_are_awaited() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -1,8 +1,7 @@
 use super::*;
 
-/// Two guards would be unaware of each other (promise P1). In a restarted container, however, the
-/// recorded PID may belong to an unrelated thread, and that must not prevent a new guard from being
-/// armed.
+/// Two guards would be unaware of each other (P1). In a restarted container, however, the recorded
+/// PID may belong to an unrelated thread, which must not prevent a new guard from being armed.
 #[test]
 fn pidfd_failure_blocks_new_guard_only_if_identity_matches() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -36,8 +35,7 @@ fn disarm_waits_for_acknowledgment() {
     assert!(bell != before && guard.page.has_acknowledged(bell) && guard.armed().is_none());
 }
 
-/// The waiting thread also polls PostgreSQL and runs the flows, which must not stall for three
-/// seconds.
+/// The waiting thread also polls PostgreSQL and runs the flows, which must not stall for 3 s.
 #[tokio::test]
 async fn slow_guard_does_not_block_other_tasks() {
     let guard = Guard::without_process(1, crate::os::clock::now() + 60_000);
@@ -57,8 +55,7 @@ async fn slow_guard_does_not_block_other_tasks() {
 fn guard_is_recognized_after_binary_is_replaced() {
     let dir = tempfile::tempdir().expect("a directory");
     let program = dir.path().canonicalize().expect("the directory exists").join("surus");
-    // Copy in a separate process. A file that this process wrote may still be open in a child of
-    // another test.
+    // Copy in a subprocess. A file written here may still be open in a child of another test.
     let install = || Command::new("cp").arg("/bin/sleep").arg(&program).status();
     assert!(install().is_ok_and(|ended| ended.success()));
     let mut guard = Command::new(&program).arg("60").spawn().expect("the process starts");

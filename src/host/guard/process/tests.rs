@@ -23,8 +23,7 @@ fn guard_of(data: &Path) -> Guard {
     }
 }
 
-/// Returns the number of stops, the duration of the first stop, and whether the postmaster has
-/// exited.
+/// Returns the number of stops, the first stop's duration, and whether the postmaster has exited.
 fn counters(guard: &Guard) -> (u64, u64, u32) {
     let page = &guard.page;
     let (count, took) = (page.fenced_count.load(SeqCst), page.fence_last_ms.load(SeqCst));
@@ -129,8 +128,7 @@ fn server_is_tracked_only_if_start_time_matches() {
     assert_eq!([start + 1, start].map(tracked_pid), [0, pid]);
 }
 
-/// The kernel reuses PIDs, and no scan would find the next server in a directory that was moved.
-/// Promise P1.
+/// The kernel reuses PIDs, and no scan would find the next server in a moved directory (P1).
 #[test]
 fn new_server_with_reused_pid_is_tracked() {
     let home = tempfile::tempdir().expect("a directory");

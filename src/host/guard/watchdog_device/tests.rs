@@ -89,8 +89,7 @@ fn previous_reset_is_read_from_sysfs() {
     assert_eq!(outcome, [true, true, false, true, false]);
 }
 
-/// If the daemon is killed while PostgreSQL stops and the next daemon is not the leader, the
-/// machine must not be reset.
+/// A daemon killed while PostgreSQL stops must not cause a reset if the next daemon does not lead.
 #[test]
 fn device_left_running_by_earlier_daemon_is_disarmed() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -50,8 +50,7 @@ pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
     Ok(messages)
 }
 
-/// Updates the components that can reject a new value. A rejected value leaves the old one in
-/// effect.
+/// Updates the components that can reject a new value, in which case the old one stays in effect.
 fn apply_rejectable_changes(
     context: &Rc<NodeContext>,
     old: &Config,
@@ -83,8 +82,7 @@ fn apply_rejectable_changes(
     {
         changed.refuse("restapi.listen", &why);
         new.restapi.listen = old.restapi.listen.clone();
-        // The connect address is usually derived from the listen address, and would direct other
-        // members to a closed port.
+        // The connect address usually derives from the listen address and would name a closed port.
         if changed.touches("restapi.connect_address") {
             changed.refuse("restapi.connect_address", &why);
             new.restapi.connect_address = old.restapi.connect_address.clone();
@@ -94,8 +92,7 @@ fn apply_rejectable_changes(
 
 /// Updates the components that hold copies of the old values.
 async fn propagate_changes(context: &Rc<NodeContext>, old: &Config, changed: &mut Change) {
-    // Always do this, because the password may be stored only in the home directory of PostgreSQL's
-    // OS user.
+    // Always do this, because the password may be stored only in the PostgreSQL OS user's home.
     reconnect(context);
     record_address_change(context, old);
     let keys = ["raft.password", "raft.password_previous", "raft.token", "raft.token_file"];

@@ -25,11 +25,9 @@ use surus_pure::patroni::admin::restart::STARTED;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 
-/// Timeout for a cancelled task to finish.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Patroni's default for `pg_ctl_timeout`. It applies if no other setting limits the duration of a
-/// start.
+/// Patroni's default for `pg_ctl_timeout`. It applies if no other setting limits the start time.
 const START_MAX: Duration = Duration::from_secs(60);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PROPOSE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -241,8 +239,7 @@ fn reinitialize(
     Ok(())
 }
 
-/// Waits until the running build has been cancelled. A forced reinitialize is acknowledged only
-/// after that.
+/// Waits until the running build is cancelled. Only then is a forced reinitialize acknowledged.
 async fn until_build_cancelled(context: &Rc<NodeContext>) {
     let in_progress = || {
         let doing = context.seen.borrow().shown.doing;

@@ -1,5 +1,4 @@
-//! Archives the WAL that a former primary has not archived yet, before its data directory is
-//! changed.
+//! Archives a former primary's unarchived WAL before its data directory is changed.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -22,8 +21,7 @@ pub const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same timeout while there is no leader. This node may have the only data that can lead, so
 /// its start must not wait for a hanging archive.
 const LEADERLESS_ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout without a leader for archiving and for copying the files that the archive does not
-/// accept.
+/// Timeout without a leader for archiving and for copying the files that the archive rejects.
 const LEADERLESS_TOTAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that one attempt to archive retained files may spend on rejected files. The archive may
 /// already have them, and other files are queued behind them.
@@ -34,8 +32,7 @@ const RETRY_INTERVAL_MS: Millis = 10_000;
 /// a failing file.
 const LIBRARY_BACKOFF_MS: Millis = 600_000;
 
-/// Returns the completed segments that this stopped server has not archived and that have no
-/// archive status file.
+/// Returns this stopped server's completed, unarchived segments that have no archive status file.
 ///
 /// # Errors
 /// Returns an error if this cannot be determined.
@@ -55,9 +52,8 @@ pub async fn segments_without_status(
     Ok(if waits { found } else { Vec::new() })
 }
 
-/// Archives the pending WAL and retains any file that the archive rejects. Call this before a
-/// stopped server is rewound, started as a standby, moved or removed. Archiving is limited to
-/// `at_most`.
+/// Archives the pending WAL for up to `at_most` and retains any file that the archive rejects. Call
+/// this before a stopped server is rewound, started as a standby, moved or removed.
 ///
 /// # Errors
 /// Returns an error if WAL could be neither archived nor retained.
@@ -69,9 +65,8 @@ pub async fn archive_pending(
     archive_or_retain(context, server, at_most, Originals::Stay, || Ok(())).await
 }
 
-/// Like [`archive_pending`], for a data directory that is about to be removed. Archiving can take a
-/// long time, so `may_remove` is called afterwards, before any file is moved out of the data
-/// directory.
+/// Like [`archive_pending`], for a data directory about to be removed. Archiving can take a long
+/// time, so `may_remove` is called afterwards, before any file is moved out of the directory.
 ///
 /// # Errors
 /// Returns an error if WAL could be neither archived nor retained, or if the data directory may no
@@ -256,8 +251,7 @@ async fn archive_retained(context: &NodeContext, server: &Server) -> Result<(), 
     }
 }
 
-/// Returns true if the local PostgreSQL archiver is active. A standby leaves all archiving to the
-/// leader.
+/// Returns true if PostgreSQL's own archiver is active. A standby leaves archiving to the leader.
 fn leads(context: &NodeContext) -> bool {
     let seen = context.seen.borrow();
     context.view().lease.held && seen.server.sql.as_ref().is_some_and(|sql| !sql.in_recovery)

@@ -59,8 +59,7 @@ pub async fn apply_configuration(
         );
         return Ok(());
     }
-    // If the server rejects the login (the password was changed), take the role from the signal
-    // file.
+    // If the server rejects the login (changed password), take the role from the signal file.
     let observed = context.seen.borrow().server.sql.as_ref().map(|sql| sql.in_recovery);
     let in_recovery = match observed {
         Some(in_recovery) => in_recovery,
@@ -95,9 +94,8 @@ pub async fn apply_configuration(
 }
 
 /// Returns the upstream to write into a running standby's files; the outer `None` means unknown.
-/// The `node` flow also reports no upstream before it has selected one, for example after a replica
-/// build. The files then still contain the upstream that the standby streams from, and removing it
-/// would stop replication.
+/// The `node` flow also reports no upstream before it selects one, as after a replica build. The
+/// files then still contain the upstream in use, and removing it would stop replication.
 fn upstream_to_configure(
     context: &NodeContext,
     server: &Server,

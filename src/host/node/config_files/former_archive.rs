@@ -9,10 +9,9 @@ use surus_pure::problem::Problem;
 
 pub(super) const RESTORE_COMMAND: &str = "restore_command";
 
-/// Returns the restore_command of the previously followed site, read from the most recently written
-/// files. The configuration no longer contains it, but PostgreSQL needs it until a leader of this
-/// cluster accepts writes. Returns `None` if no site was followed or the command is no longer
-/// needed.
+/// Returns the previously followed site's restore_command from the last written files. The
+/// configuration no longer contains it, but PostgreSQL needs it until a leader of this cluster
+/// accepts writes. Returns `None` if no site was followed or the command is no longer needed.
 pub(super) fn former_archive_command(
     context: &NodeContext,
     server: &Server,

@@ -1,6 +1,5 @@
-//! Checks changed settings that are valid but require something this host lacks: a library,
-//! certificate files or memory. A running server would continue, but the next start of every node
-//! would fail.
+//! Checks for valid setting changes that require something this host lacks: a library, certificate
+//! files or memory. A running server would continue, but every node's next start would fail.
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use surus_pure::postgres::guc::settings::Parameters;

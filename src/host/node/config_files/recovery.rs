@@ -21,8 +21,7 @@ pub fn restored(server: &Server, method: &CustomMethod) -> Result<Restored, Prob
     Ok(recovery::restored(&method, &auto))
 }
 
-/// Removes from postgresql.auto.conf the settings that the method's section also sets, because that
-/// file would take precedence.
+/// Removes the settings in the method's section from postgresql.auto.conf, which takes precedence.
 fn prefer_section(server: &Server, how: &Restored) -> Result<(), Problem> {
     let (files, path) = (server.files(), server.data_dir.join("postgresql.auto.conf"));
     let Some(auto) = files.read(&path)? else { return Ok(()) };

@@ -1,5 +1,4 @@
-//! Omits stored settings and rules that PostgreSQL rejects from its files, so that the node stays
-//! in service.
+//! Omits stored settings and rules that PostgreSQL rejects, so that the node stays in service.
 use crate::log::redact;
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
@@ -55,10 +54,9 @@ pub(super) fn omit_refused(settings: &mut Parameters, verdict: &Verdict, kinds: 
     }
 }
 
-/// Returns the text of pg_hba.conf, or `None` to keep the current file. A rejected rule cannot be
-/// skipped, because the rules below it might admit a client that it was meant to deny. The rules
-/// that Surus last wrote are therefore kept; if there are none, only the rules above it are
-/// written.
+/// Returns the text of pg_hba.conf, or `None` to keep the file. A rejected rule cannot be skipped,
+/// because later rules might admit a client that it was meant to deny. The rules that Surus last
+/// wrote are therefore kept; if there are none, only the rules above it are written.
 pub(super) fn hba_text(server: &Server, entries: &[Entry], verdict: &Verdict) -> Option<String> {
     let rules: Vec<&Entry> = entries.iter().filter(|entry| entry.kind == Kind::Hba).collect();
     let above = rules.iter().take_while(|rule| !verdict.refuses(rule));

@@ -45,8 +45,7 @@ async fn operator_sync_names_apply_until_surus_manages_them() {
     assert_eq!(synchronous_standby_names(&node.context, &server), ours);
 }
 
-/// PostgreSQL uses the last value that it reads, and the operator's file is included after Surus's
-/// default.
+/// PostgreSQL uses the last value read, and the operator's file is included after Surus's default.
 #[test]
 fn operator_synchronized_standby_slots_take_precedence() {
     let base = "include 'postgresql.base.conf'\n";

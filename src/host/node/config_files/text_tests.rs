@@ -1,5 +1,4 @@
-//! Tests the configuration files that a node renders for each role, upstream and data directory
-//! state.
+//! Tests the configuration files rendered for each role, upstream and data directory state.
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 
@@ -121,8 +120,7 @@ async fn settings_are_adjusted_to_control_file_and_binary() {
     assert!(unknown.is_err(), "the control file exists but cannot be read");
 }
 
-/// Clients wait until the names take effect, and running the binary takes as long as half a
-/// switchover.
+/// Clients wait until the names take effect, and running the binary costs half a switchover.
 #[actix::test]
 async fn sync_standby_names_are_written_without_validation() {
     let node = node("");
@@ -141,8 +139,7 @@ async fn managed_sync_names_override_alter_system() {
     assert!(win().await);
 }
 
-/// After promotion the standby's own slot would be in the list, and its consumers would wait
-/// forever.
+/// After promotion the standby's own slot would be listed, and its consumers would wait forever.
 #[actix::test]
 async fn standby_omits_synchronized_standby_slots() {
     let node = node("");
@@ -377,8 +374,7 @@ async fn wal_level_is_logical_when_logical_slot_is_needed() {
     assert_eq!(level().await.as_deref(), Some("logical"));
 }
 
-/// Every node has a slot for each other member, so with a lower limit no node could restart. Rule
-/// PR-2.
+/// Every node has a slot for each other member, so with a lower limit none could restart (PR-2).
 #[actix::test]
 async fn limits_are_raised_to_fit_data_directory() {
     let node = node("");
@@ -503,8 +499,7 @@ async fn reload_checks_that_hba_rules_load() {
     assert!(warned.starts_with("could not check whether PostgreSQL can load"), "{warned}");
 }
 
-/// Otherwise PostgreSQL would lose its restore_command, and recovery of a restored cluster would
-/// end before its target.
+/// Otherwise a restored cluster would lose its restore_command and end recovery before its target.
 #[actix::test]
 async fn reload_during_bootstrap_keeps_files() {
     let node = node("");

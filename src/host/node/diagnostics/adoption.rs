@@ -85,8 +85,7 @@ async fn synchronous(server: &Server, ours: &Value) -> Option<String> {
     })
 }
 
-/// Returns the server's synchronous_standby_names. For a stopped server, the value is read from its
-/// configuration file.
+/// Returns the server's synchronous_standby_names, from its configuration file if it is stopped.
 async fn effective_standby_names(server: &Server) -> Option<String> {
     if let Ok(session) = server.session("Surus adoption").await {
         let query = format!("SELECT pg_catalog.current_setting('{NAMES}')");

@@ -1,5 +1,4 @@
-//! Logs warnings about certificates that expire soon, in addition to `doctor` and the metrics
-//! (SEC-29).
+//! Warns of certificates that expire soon, in addition to `doctor` and the metrics (SEC-29).
 use std::sync::Arc;
 
 use crate::node::NodeContext;
@@ -19,8 +18,7 @@ pub fn warn_of_expiry(context: &NodeContext) {
 }
 
 /// Like [`warn_of_expiry`], for a witness, which runs no periodic maintenance. Also publishes the
-/// REST certificate's expiry, which is the only local state that a witness exposes through the REST
-/// API.
+/// REST certificate's expiry, the only local state that a witness exposes through the REST API.
 pub fn watch_as_witness(context: &NodeContext) {
     let expires_at = context.rest.certificate_expires_at();
     context.local.send_if_modified(|local| {

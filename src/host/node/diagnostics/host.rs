@@ -1,5 +1,4 @@
-//! Collects host facts for `doctor`: disks, memory, certificates, the archive, and the daemon's
-//! systemd service.
+//! Collects host facts for `doctor`: disks, memory, certificates, archive and systemd service.
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -129,8 +128,7 @@ async fn is_refused((host, port): (&str, u16), moves: bool) -> bool {
     tried.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
-/// Returns the keys whose files contain a different certificate than the one in use. Certificates
-/// are compared by expiry time.
+/// Returns the keys whose certificate file differs in expiry time from the certificate in use.
 fn pending_certificates(
     config: &Config,
     rest_expiry: Option<i64>,
@@ -146,8 +144,7 @@ fn pending_certificates(
     waiting.collect()
 }
 
-/// Returns the last second at which the certificates in `file` are valid. For a chain, the earliest
-/// expiry applies.
+/// Returns the last second at which all certificates in `file`, which may be a chain, are valid.
 fn expiry_of(key: &str, file: &Path) -> Option<i64> {
     let chain = certificates(key, &file.to_string_lossy()).ok()?;
     chain.iter().filter_map(expires_at).min()
@@ -187,8 +184,7 @@ fn service_in(cgroup: &str) -> Option<&str> {
 }
 
 /// Parses the output of `systemctl show`. Returns `None` unless `pid` is the service's main
-/// process, because a daemon that was started manually in a session of another service does not
-/// belong to that service.
+/// process, because a daemon started manually in another service's session does not belong to it.
 fn service_of(name: &str, output: &str, pid: u32) -> Option<Service> {
     let value = |key: &str| {
         let mut lines = output.lines().filter_map(|line| line.split_once('='));
@@ -251,8 +247,7 @@ mod tests {
         assert!(not_listening_at(None).await.is_empty());
     }
 
-    /// Writes a certificate that is valid for `days` days to the files of `tls`, and returns its
-    /// contents.
+    /// Writes a certificate valid for `days` days to the files of `tls`, and returns its contents.
     fn write_certificate(tls: &ServerTls, days: &str) -> Vec<u8> {
         let made = std::process::Command::new("openssl")
             .args(["req", "-new", "-x509", "-nodes", "-subj", "/CN=rest", "-days", days])

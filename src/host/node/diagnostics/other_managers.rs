@@ -27,8 +27,7 @@ pub fn running() -> Vec<&'static str> {
     found
 }
 
-/// Returns the manager that a NUL-separated command line from /proc belongs to. Patroni runs as a
-/// Python script.
+/// Returns the manager in a NUL-separated command line from /proc. Patroni runs as a Python script.
 fn manager_in(cmdline: &str) -> Option<&'static str> {
     let mut words = cmdline.split('\0').map(|word| word.rsplit('/').next().unwrap_or_default());
     let first = words.next()?;
@@ -58,8 +57,7 @@ fn uses_data_dir(cluster: &Path, data_dir: &Path, files: Files<'_>) -> bool {
     })
 }
 
-/// Returns true if the first word outside comments is `auto`. Debian treats a missing file as
-/// `auto`.
+/// Returns true if the first non-comment word is `auto`. Debian treats a missing file as `auto`.
 fn is_automatic(text: Option<&str>) -> bool {
     let lines = text.unwrap_or_default().lines();
     let mut words = lines.map(|line| line.split('#').next().unwrap_or_default().trim());

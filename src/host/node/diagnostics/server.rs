@@ -8,7 +8,6 @@ use crate::postgres::Server;
 use surus_pure::config::overridden;
 use surus_pure::postgres::version::{Feature, Version};
 
-/// Timeout for a response from PostgreSQL.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Queries the WAL file that last failed to archive. A standby is skipped unless it archives
@@ -34,8 +33,7 @@ const TRUST_RULES: &str = "SELECT pg_catalog.string_agg(pg_catalog.concat_ws(' '
 pub struct ServerFacts {
     /// Name of the WAL file that last failed to archive; `None` if archiving has succeeded since.
     pub refused_wal: Option<String>,
-    /// The databases that were created with a different collation version; `None` if there are
-    /// none.
+    /// The databases created with a different collation version; `None` if there are none.
     pub other_collations: Option<String>,
     /// Parameters of the dynamic configuration that are overridden on this node, each with the
     /// location of the effective value.

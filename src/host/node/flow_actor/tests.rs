@@ -146,7 +146,6 @@ fn idle(node: &FakeNode) -> FlowActor {
     actor
 }
 
-/// Queries whether a flow is running a child flow.
 #[derive(Message)]
 #[rtype(result = "bool")]
 struct HasChild;
@@ -158,8 +157,7 @@ impl Handler<HasChild> for FlowActor {
     }
 }
 
-/// Otherwise the successor would receive no situations and would keep running after its state is
-/// left.
+/// Otherwise the successor would receive no situations and would outlive its state.
 #[actix::test]
 async fn late_child_result_does_not_detach_successor() {
     let [own, other] = [(); 2].map(|()| FakeNode::new(""));

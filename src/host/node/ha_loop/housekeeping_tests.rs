@@ -16,8 +16,7 @@ use surus_pure::node::archive_bypass::Standby;
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::version::Version;
 
-/// Sets up a primary whose standby n2 streams through a slot, and which has another slot that
-/// belongs to no member.
+/// Sets up a primary with a slot through which n2 streams, and a slot that belongs to no member.
 fn make_leader(node: &FakeNode) {
     node.lease(1);
     node.context.seen.borrow_mut().node_state = Some(State::Leading);
@@ -146,8 +145,7 @@ async fn standby_housekeeping_runs_every_step() {
     assert_eq!(std::fs::metadata(log).expect("the log file exists").len(), 0);
 }
 
-/// Otherwise a callback that manages the leader's address would never release it, or never acquire
-/// it.
+/// Otherwise a callback that manages the leader's address would never release or acquire it.
 #[actix::test]
 async fn each_iteration_notifies_callbacks_of_role() {
     let node = FakeNode::new("");

@@ -250,8 +250,7 @@ async fn node_refusing_remote_commands_ignores_replicated_commands() {
     }
 }
 
-/// A keep_data method must not find its data removed, and a no_leader method must not wait for a
-/// leader.
+/// A keep_data method must keep its data, and a no_leader method must not wait for a leader.
 #[actix::test]
 async fn build_methods_keep_their_flags() {
     let tools = "  create_replica_methods: [delta, archive]\n  \
@@ -272,8 +271,7 @@ async fn standby_cluster_uses_its_configured_replica_methods() {
     assert_eq!(found, [("archive", true)]);
 }
 
-/// Each of these inputs determines whether this node remains leader, steps down or stops
-/// PostgreSQL.
+/// Each input determines whether this node remains leader, steps down or stops PostgreSQL.
 #[actix::test]
 async fn situation_includes_local_and_consensus_observations() {
     let node = FakeNode::new("");

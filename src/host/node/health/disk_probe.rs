@@ -49,9 +49,8 @@ fn write_block(server: &Server) -> Result<Child, Problem> {
     command.spawn().context("could not probe the disk of the data directory")
 }
 
-/// Returns the error message for a full, read-only or faulty disk, or `None` if the write
-/// succeeded. Such a disk does not hang: PostgreSQL gets the same error and exits by itself if its
-/// WAL is affected.
+/// Returns the error of a full, read-only or faulty disk, or `None` on success. Such a disk does
+/// not hang: PostgreSQL gets the same error and exits by itself if its WAL is affected.
 async fn write_error(writing: Child) -> Option<String> {
     let output = writing.wait_with_output().await.ok()?;
     let stderr = String::from_utf8_lossy(&output.stderr);

@@ -15,7 +15,6 @@ use crate::postgres::Server;
 use surus_pure::config::Config;
 use surus_pure::doctor::{Disk, Trend};
 
-/// Sampling interval.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Records the free space once per minute.

@@ -208,8 +208,7 @@ fn fingerprint(context: &NodeContext) -> (Option<bool>, bool, bool) {
     (in_recovery, seen.server.postmaster_alive, seen.server.sql_failure.is_some())
 }
 
-/// The facts of a poll. On error, the failure (if any) and whether the control file shows that the
-/// server is in recovery.
+/// A poll's facts, or else the failure (if any) and whether the control file shows recovery.
 type PollResult = Result<SqlFacts, (Option<SqlFailure>, Option<bool>)>;
 
 async fn query(context: &NodeContext) -> PollResult {

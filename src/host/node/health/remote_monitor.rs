@@ -140,16 +140,14 @@ async fn inspect_remote(
     Some(facts)
 }
 
-/// Returns the number of consecutive inspections under the same configuration that found the slot
-/// in use.
+/// Returns how many consecutive inspections under the same configuration found the slot in use.
 fn slot_busy_count(context: &NodeContext, config_version: u64) -> u8 {
     let seen = context.seen.borrow();
     let last = seen.remote.as_ref().filter(|facts| facts.config_version == config_version);
     last.map_or(0, |facts| facts.slot_busy_looks)
 }
 
-/// Returns the facts of the first host that accepts writes, or otherwise of the first host that
-/// responds.
+/// Returns the facts of the first host that accepts writes, or else of the first that responds.
 async fn probe_hosts(
     context: &Rc<NodeContext>,
     server: &Server,

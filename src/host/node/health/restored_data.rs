@@ -1,6 +1,5 @@
-//! Detects data that an operator puts into the data directory while the node waits for a replica
-//! build. It may be the only copy of the data that can lead, and without a leader the wait never
-//! ends.
+//! Detects data that an operator puts into the data directory while the node awaits a replica
+//! build. It may be the only copy that can lead, and without a leader the wait never ends.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,9 +10,8 @@ use crate::postgres::datadir::size::exact_bytes_in;
 use surus_pure::cluster::facts::{DataDirectory, Phase};
 use surus_pure::problem::{Problem, problem};
 
-/// Interval between checks. The data is accepted once its size has been stable for this long,
-/// because `cp` may write the control file long before the last table, and a server must not start
-/// on incomplete data.
+/// Interval between checks. The data is accepted once its size is stable for this long, because
+/// `cp` may write the control file long before the last table, and a server needs complete data.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Checks for such data periodically while the daemon runs.

@@ -25,9 +25,8 @@ pub async fn record_writes(context: &NodeContext) {
 }
 
 /// Returns the timeline on which the current data was a second primary, or 0 if there is none or
-/// this node has since led on it. The arbiter must not mistake that timeline for a leader's.
-/// Returns [`ANY_TIMELINE`] if the record is unreadable; the node may lead again once it is
-/// readable.
+/// this node has since led on it. The arbiter must not mistake it for a leader's. Returns
+/// [`ANY_TIMELINE`] if the record is unreadable; the node may lead again once it is readable.
 pub async fn second_primary_timeline(context: &NodeContext) -> u32 {
     read_record(context).await.unwrap_or_else(|problem| {
         context.warn_once(&format!(
@@ -104,8 +103,7 @@ fn unleased_write_timeline(context: &NodeContext) -> Option<u32> {
     )
 }
 
-/// Returns true if there is a guard, or if an earlier daemon run's guard may not have been found
-/// yet.
+/// Returns true if there is a guard, or if an earlier daemon run's guard may still be undiscovered.
 fn is_guarded(context: &NodeContext) -> bool {
     let deadline = lock(&context.guarding.deadline);
     deadline.guard.is_some() || !deadline.knows_guard
@@ -149,8 +147,7 @@ mod tests {
         );
     }
 
-    /// Otherwise its commits would be mistaken for the commits of a leader that started the same
-    /// timeline (P2).
+    /// Otherwise its commits would be mistaken for those of a leader of the same timeline (P2).
     #[actix::test]
     async fn second_primary_writes_are_reported_until_node_leads() {
         let node = FakeNode::new("");

@@ -141,9 +141,8 @@ pub fn adopted(context: &Rc<NodeContext>) {
     }
 }
 
-/// Calls `on_role_change` for a standby that has become the standby leader. `/standby_leader`
-/// already returns 200, so a script that moves an address need not wait for the comparison with the
-/// remote cluster.
+/// Calls `on_role_change` for a new standby leader. `/standby_leader` already returns 200, so a
+/// script that moves an address need not wait for the comparison with the remote cluster.
 pub fn became_standby_leader(context: &NodeContext) {
     let serves = context.seen.borrow().server.sql.is_some();
     let reported = context.seen.borrow().called.role;
@@ -164,8 +163,7 @@ pub fn stopped(context: &Rc<NodeContext>, role: Role) {
     }
 }
 
-/// Calls `on_role_change` if the new upstream changes the role, or else `on_reload` if the upstream
-/// has changed.
+/// Calls `on_role_change` if the new upstream changes the role, or else `on_reload` if `changed`.
 pub fn upstream_updated(context: &Rc<NodeContext>, changed: bool) {
     let role = context.standby_role();
     if context.seen.borrow().called.role.is_some_and(|reported| reported != role) {
@@ -176,8 +174,7 @@ pub fn upstream_updated(context: &Rc<NodeContext>, changed: bool) {
 }
 
 /// Waits for the callbacks of a stop, which would be killed with the daemon. `on_stop` may still be
-/// removing the leader's address from this host. Does not wait if PostgreSQL keeps running, as it
-/// does in pause mode.
+/// removing the leader's address. Does not wait if PostgreSQL keeps running, as in pause mode.
 pub async fn finish(context: &NodeContext) {
     if context.seen.borrow().server.postmaster_alive {
         return;
@@ -196,7 +193,6 @@ pub async fn finish(context: &NodeContext) {
     }
 }
 
-/// Calls `on_reload`.
 pub fn reloaded(context: &Rc<NodeContext>) {
     call(context, Action::OnReload, current_role(context));
 }

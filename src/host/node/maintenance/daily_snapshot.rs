@@ -1,6 +1,5 @@
-//! Keeps a daily snapshot of the cluster state for the last few days next to the Raft log (CON-14).
-//! The snapshots allow recovery from damaged Raft logs and show what a configuration was before a
-//! mistaken change.
+//! Keeps the last few daily snapshots of the cluster state next to the Raft log (CON-14). They
+//! allow recovery from damaged Raft logs and show the configuration before a mistaken change.
 //!
 //! Other locations are deliberately not supported. To survive the loss of a disk, the operator must
 //! copy the snapshots elsewhere.
@@ -25,7 +24,6 @@ use surus_pure::problem::{Problem, ResultExt};
 
 /// Name of the snapshot directory in `raft.data_dir`.
 const BACKUP_DIR: &str = "backup";
-/// Number of snapshots to retain.
 const RETAINED_SNAPSHOTS: usize = 7;
 /// Length of the date prefix of a formatted wall-clock time.
 const DATE_CHARS: usize = 10;
@@ -38,8 +36,7 @@ const KEY_TIMEOUT: Duration = Duration::from_secs(1);
 pub async fn run_daily_snapshots(context: Rc<NodeContext>) {
     let mut last_error: Option<Problem> = None;
     while !context.is_over.get() {
-        // The old members trust a snapshot only by this node's current key, so rewrite it after a
-        // renewal.
+        // Old members trust a snapshot only by this node's current key, so rewrite it on renewal.
         match key_rotation::renew(&context).await {
             Ok(true) => remove_today(&context).await,
             Ok(false) => {}
@@ -193,8 +190,7 @@ mod tests {
         );
     }
 
-    /// Members of the old cluster do not trust a node that was started from a snapshot without its
-    /// key.
+    /// Members of the old cluster do not trust a node started from a snapshot without its key.
     #[tokio::test]
     async fn snapshot_waits_for_its_key() {
         let (reply, key) = oneshot::channel();

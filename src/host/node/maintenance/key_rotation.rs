@@ -1,5 +1,4 @@
-//! Rotates this node's key once it is old enough (SEC-15), if the cluster configuration enables
-//! rotation.
+//! Rotates this node's key once it is old enough (SEC-15), if the cluster enables rotation.
 //!
 //! A state file next to the Raft log records since when the key has been in use. If an operator
 //! changes the key, its age restarts from zero.
@@ -17,8 +16,7 @@ use crate::os::procfs::blocking;
 use crate::os::{clock, private_file};
 use surus_pure::problem::{Problem, ResultExt};
 
-/// The state file in `raft.data_dir`. It contains the key and the Unix time at which the key was
-/// first observed.
+/// The file in `raft.data_dir` that holds the key and the Unix time at which it was first observed.
 const STATE_FILE: &str = "key-since";
 /// Minimum key age for rotation, in seconds. Each node authenticates with only its last few keys,
 /// so a member that was away for longer than those lasted could not communicate with any other. It

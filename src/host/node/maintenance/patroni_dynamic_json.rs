@@ -1,11 +1,9 @@
-//! Saves the dynamic configuration to the file in the data directory where Patroni keeps its copy,
-//! so that a migration back to Patroni finds the current values. Surus never takes any settings
-//! from this file.
+//! Saves the dynamic configuration to Patroni's file in the data directory, so that a migration
+//! back to Patroni finds the current values. Surus never takes any settings from this file.
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use surus_pure::problem::Problem;
 
-/// Name of the file in the data directory.
 pub const CACHE: &str = "patroni.dynamic.json";
 
 /// Writes the replicated configuration if the data directory contains a cluster.

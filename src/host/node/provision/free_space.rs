@@ -1,5 +1,4 @@
-//! Checks that there is enough free disk space for a repair. A failed check changes nothing, and
-//! the flow retries.
+//! Checks the free disk space for a repair. A failed check changes nothing, and the flow retries.
 use std::rc::Rc;
 
 use crate::node::NodeContext;
@@ -16,8 +15,7 @@ use surus_pure::operation::{Source, WipePermission};
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
 
-/// Checks the free space for a base backup of `source`. Existing data that will be removed counts
-/// as free.
+/// Checks the free space for a base backup of `source`. Data that will be removed counts as free.
 ///
 /// # Errors
 /// Returns an error if there is not enough space. The message lists what can be removed.
@@ -142,8 +140,7 @@ fn classify(problem: Problem) -> Refusal {
     }
 }
 
-/// Checks the free space for a new base backup in addition to the data that is about to be moved
-/// aside.
+/// Checks the free space for a new base backup in addition to the data to be moved aside.
 ///
 /// # Errors
 /// Returns an error if there is not enough space. The message lists what can be removed.
@@ -177,8 +174,7 @@ mod tests {
         Source { member: "n2".into(), host: to.host, port: to.port, slot: None }
     }
 
-    /// Otherwise the old data would be moved aside, and the next base backup would spend hours
-    /// filling the disk.
+    /// Otherwise the old data would be moved aside, and the backup would fill the disk for hours.
     #[actix::test]
     async fn backup_next_to_old_data_needs_space_for_source() {
         let node = FakeNode::new(LOGINS);

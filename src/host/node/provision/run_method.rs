@@ -16,8 +16,7 @@ use crate::postgres::provision::progress::{CopyEvent, CopyProgress, ThroughputMe
 use surus_pure::config::ReplicaMethod;
 use surus_pure::problem::{Problem, problem};
 
-/// Time without new data after which pg_basebackup is considered hung. It reports progress every
-/// second.
+/// Time without new data after which pg_basebackup, which reports every second, is considered hung.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Minimum interval between size measurements of a custom method's data. The actual interval is at
 /// least ten times the duration of a measurement.
@@ -145,8 +144,7 @@ mod tests {
         assert!(!hangs(0, false, STALL_TIMEOUT * 20), "the source is writing a checkpoint");
     }
 
-    /// Otherwise every base backup of a large cluster would be aborted after ten minutes and
-    /// restarted.
+    /// Otherwise every base backup of a large cluster would be restarted after ten minutes.
     #[test]
     fn base_backup_continues_while_data_arrives() {
         let started = Instant::now();

@@ -29,8 +29,7 @@ pub use surus_pure::cluster::slots::logical::wanted;
 
 /// Name of the file in the state directory that stores this node's record of the slots.
 const STATE_FILE: &str = "logical_slots";
-/// SQLSTATEs for a slot copy that can no longer be advanced: its WAL has been removed, or it is in
-/// an unusable state.
+/// SQLSTATEs for a slot copy that cannot be advanced: its WAL is gone, or its state is unusable.
 const UNUSABLE_SQLSTATES: [&str; 2] = ["58P01", "55000"];
 
 /// Returns the number of permanent logical slots whose consumers could resume on this node.

@@ -113,9 +113,8 @@ mod tests {
         assert!(checks_slots(true).await && !checks_slots(false).await);
     }
 
-    /// The slot of a lost member retains WAL until the disk is full. An operator's consumer that is
-    /// temporarily away could not resume without its slot, and no slot is dropped during a pause
-    /// (PA-43).
+    /// A lost member's slot retains WAL until the disk is full. An operator's temporarily absent
+    /// consumer could not resume without its slot, and no slot is dropped during a pause (PA-43).
     #[actix::test]
     async fn slot_ttl_runs_only_for_unreachable_members() {
         let runs = async |name: &str, physical: bool, pause: Option<Pause>| {

@@ -65,8 +65,7 @@ pub async fn start(
     server.start(&without, RECOVERY_MAX, ready).await.map(|_| false)
 }
 
-/// Records that the server is about to start without restore_command, and spawns the task that
-/// re-enables the command.
+/// Records that the server will start without restore_command, and spawns a task to re-enable it.
 fn disable_restore_command(context: &Rc<NodeContext>) {
     let mut seen = context.seen.borrow_mut();
     seen.archive_bypass.disable_command();
@@ -117,8 +116,7 @@ async fn reenable_restore_command(context: Rc<NodeContext>) {
     }
 }
 
-/// Returns what recovery is doing without an upstream, or `None` if that is unknown or the standby
-/// is streaming.
+/// Returns what recovery is doing without an upstream, or `None` if unknown or streaming.
 async fn recovery_activity(context: &NodeContext) -> Option<String> {
     let server = context.server().ok().filter(|_| !streams(context))?;
     server.startup_activity().await

@@ -88,9 +88,8 @@ async fn login(context: &Rc<NodeContext>, source: &Source) -> Result<(), Problem
     context.server()?.probe(&from).await.map(|_| ())
 }
 
-/// Watches recovery for a limited time, or until this replica streams. PostgreSQL returns to the
-/// upstream only after restore_command has exited, and shuts down if the command is killed by a
-/// signal.
+/// Watches recovery for `at_most`, or until this replica streams. PostgreSQL returns to the
+/// upstream only after restore_command has exited, and shuts down if a signal kills the command.
 ///
 /// # Errors
 /// Returns an error if one run of restore_command takes longer than `at_most`.
@@ -188,8 +187,7 @@ mod tests {
         }
     }
 
-    /// Otherwise a replica that is meant to stay a day behind would replay a mistake within
-    /// seconds.
+    /// Otherwise a replica meant to stay a day behind would replay a mistake within seconds.
     #[actix::test]
     async fn delayed_replica_never_bypasses_archive() {
         for (tags, may_bypass) in [("nofailover", false), ("nostream", false), ("nosync", true)] {

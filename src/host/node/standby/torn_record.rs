@@ -9,11 +9,9 @@ use surus_pure::node::torn_record::{ForkWatch, suspect_position};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
-/// Interval between two checks.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Checks the standby periodically until the daemon exits. This is a separate task because it may
-/// wait for the disk.
+/// Checks the standby periodically, forever. This is a separate task as it may wait for the disk.
 pub(crate) async fn keep_repairing(context: Rc<NodeContext>) {
     let (mut watch, mut previous) = (ForkWatch::default(), None);
     loop {

@@ -1,5 +1,4 @@
-//! State shared by the flows of a node: the configuration, the server, the journal, and handles to
-//! consensus and the REST API.
+//! State shared by a node's flows: configuration, server, journal, and consensus and REST handles.
 mod pending_requests;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -38,7 +37,6 @@ pub use pending_requests::{PendingRequests, RestartReply};
 
 /// The node state that flows and their operations can access.
 pub struct NodeContext {
-    /// Raft ID of this node.
     pub id: RaftId,
     /// The most recently loaded configuration file.
     pub config: Arc<std::sync::RwLock<Arc<Config>>>,
@@ -48,9 +46,7 @@ pub struct NodeContext {
     pub journal: RefCell<Journal>,
     /// The consensus actor, which runs on its own thread.
     pub consensus: Addr<Consensus>,
-    /// The REST interface.
     pub rest: Rc<Interface>,
-    /// The guard of this node.
     pub guarding: GuardState,
     /// The latest cluster view published by consensus.
     pub view: watch::Receiver<Arc<View>>,
@@ -62,7 +58,6 @@ pub struct NodeContext {
     pub wake: Wake,
     /// The last observed state of the local PostgreSQL, and this node's in-memory state.
     pub seen: RefCell<LocalState>,
-    /// Pending operator requests.
     pub asked: PendingRequests,
     /// Progress of the current or most recent replica build.
     pub copying: RefCell<CopyOutput>,
@@ -90,8 +85,7 @@ pub struct GuardState {
     pub process: RefCell<Option<Rc<Guard>>>,
     /// The lease deadline, shared with consensus.
     pub deadline: SharedDeadline,
-    /// Lock held while finding or starting a guard, because concurrent attempts would not see each
-    /// other.
+    /// Lock held while finding or starting a guard, as concurrent attempts cannot see each other.
     pub one_at_a_time: Arc<tokio::sync::Mutex<()>>,
     /// True if a flow has disarmed the guard and no flow has armed it since.
     pub disarmed: Cell<bool>,
@@ -165,8 +159,7 @@ impl NodeContext {
         self.server.borrow().clone().ok_or_else(|| "a witness does not run PostgreSQL".into())
     }
 
-    /// Returns the server for a start, and connects to it at the configured address and port from
-    /// now on.
+    /// Returns the server for a start, and uses the configured address and port from now on.
     ///
     /// # Errors
     /// Returns an error on a witness, which has no server.
@@ -197,15 +190,13 @@ impl NodeContext {
         Ok(server)
     }
 
-    /// Returns the member record that is published to the other nodes. Until a running PostgreSQL
-    /// restarts, the record contains the address that it listens on, even if the configuration file
-    /// has changed.
+    /// Returns the member record published to the other nodes. Until a running PostgreSQL restarts,
+    /// the record has the address that it listens on, even if the configuration file has changed.
     pub fn member(&self) -> Member {
         let mut member = member_of(&self.config());
         if self.listens_elsewhere() {
             let known = self.view().cluster.members.get(&self.id).map(|it| it.conn_url.clone());
-            // A newly started daemon may have published the configured URL before it found the
-            // server.
+            // A new daemon may have published the configured URL before it found the server.
             let known = known.filter(|conn_url| *conn_url != member.conn_url);
             member.conn_url = known.or_else(|| self.conn_url_in_use()).unwrap_or(member.conn_url);
         }
@@ -275,8 +266,7 @@ impl NodeContext {
     }
 }
 
-/// Overrides the reported state while an operation runs. The override ends when the operation
-/// finishes or is cancelled.
+/// Overrides the reported state until an operation finishes or is cancelled.
 pub struct StateOverride(Rc<NodeContext>, u64);
 
 impl Drop for StateOverride {

@@ -44,11 +44,9 @@ pub struct LocalState {
     pub called: CallbackState,
     /// Progress of a bootstrap method that restores a cluster.
     pub creation: Creation,
-    /// The state of PostgreSQL's settings.
     pub settings: SettingsState,
     /// The identity and flush state of the data directory's contents.
     pub local_copy: LocalCopy,
-    /// Housekeeping state.
     pub upkeep: HousekeepingState,
     /// The bypass of a hanging restore_command.
     pub archive_bypass: ArchiveBypass,
@@ -72,13 +70,11 @@ pub struct LocalState {
     pub warnings: Warnings,
     /// Failures of the `node` flow that were logged within the last minute.
     pub complaints: LogRateLimiter,
-    /// Backoff after the next pg_rewind attempt if it must be postponed; zero if the last attempt
-    /// was not postponed.
+    /// Backoff if the next pg_rewind attempt is postponed; zero if the last one was not.
     pub rewind_pause: Duration,
     /// State of the `node` flow; `None` until it has started.
     pub node_state: Option<State>,
-    /// Facts from the last inspection of the remote server; `None` unless this node is a standby
-    /// leader.
+    /// Facts from the remote server's last inspection; `None` unless this node is a standby leader.
     pub remote: Option<RemoteFacts>,
 }
 
@@ -89,8 +85,7 @@ pub struct Observed {
     pub data: DataDirectory,
     /// True if PostgreSQL is running but its control file is no longer in the data directory.
     pub data_is_gone: bool,
-    /// True if the node is waiting for a replica build and someone else has put a cluster into the
-    /// data directory.
+    /// True if someone else put a cluster into the data directory while the node awaits a build.
     pub data_is_back: bool,
     /// True while a probe write in pg_wal has been blocked for longer than the ttl.
     pub disk_hangs: bool,
@@ -116,11 +111,9 @@ pub struct Observed {
     /// Cached switch point from the parent timeline (if any), keyed by the server's timeline and
     /// start time; `None` if not read yet.
     pub left: Option<((u32, String), Option<Switch>)>,
-    /// Cached second-primary record of the current data directory, keyed by its copy ID; `None` if
-    /// not read yet.
+    /// The data directory's cached second-primary record, by copy ID; `None` if not read yet.
     pub beside: Option<(CopyId, Option<SecondPrimary>)>,
-    /// The end of the WAL that a standby had when its recovery started; `None` if not determined
-    /// yet.
+    /// A standby's end of WAL when its recovery started; `None` if not determined yet.
     pub held_wal: Option<HeldWal>,
     /// Progress of a standby's WAL reception.
     pub(crate) reception: Reception,
@@ -152,9 +145,8 @@ impl Observed {
         self.disk_hangs || recovers && self.lacks_segment
     }
 
-    /// Returns the timeline on which no commit has been acknowledged yet, because its commits have
-    /// only waited for a name that matches no standby. Clears the record, because the names are
-    /// about to change.
+    /// Returns the timeline on which no commit has been acknowledged yet, as all waited for a name
+    /// that matches no standby. Clears the record, because the names are about to change.
     pub fn take_first_names(&mut self) -> Option<u32> {
         let shown = self.sql.as_ref().filter(|sql| self.names_unchanged_since_promotion(sql));
         let waits = shown.is_some_and(|sql| waits_for_nobody(&sql.synchronous_standby_names));
@@ -168,7 +160,6 @@ impl Observed {
     }
 }
 
-/// The published state and role.
 #[derive(Default)]
 pub struct PublishedState {
     /// The state while an operation runs; `None` if the observed state is published.
@@ -186,8 +177,7 @@ pub struct PublishedState {
 /// The most recently invoked callbacks.
 #[derive(Default)]
 pub struct CallbackState {
-    /// The role passed to the last start or role change callback; `None` if none has been invoked
-    /// yet.
+    /// The role passed to the last start or role change callback; `None` before the first.
     pub role: Option<Role>,
     /// True if `on_stop` has been invoked since the last start.
     pub stop: bool,
@@ -196,21 +186,17 @@ pub struct CallbackState {
 /// Progress of a bootstrap method that restores a cluster.
 #[derive(Default)]
 pub struct Creation {
-    /// True if the cluster was created from existing data, so PostgreSQL previously ran in another
-    /// role.
+    /// True if the cluster was created from existing data, so PostgreSQL had another role before.
     pub adopts: bool,
-    /// True if the data directory holds a completed restore that has not been published as the
-    /// cluster yet.
+    /// True if the data directory holds a completed restore not yet published as the cluster.
     pub is_finished: bool,
     /// Progress of the restored cluster's recovery; `None` if no recovery is being awaited.
     pub recovery: Option<RecoveryProgress>,
 }
 
-/// The state of PostgreSQL's settings.
 #[derive(Default)]
 pub struct SettingsState {
-    /// Settings that are pending a restart, as a map from name to an object with `old_value` and
-    /// `new_value`.
+    /// Pending-restart settings by name, each an object with `old_value` and `new_value`.
     pub pending_restart: serde_json::Map<String, serde_json::Value>,
     /// True from a reload that changes the listen addresses until PostgreSQL is started on them.
     pub listens_elsewhere: bool,
@@ -219,11 +205,9 @@ pub struct SettingsState {
     /// PostgreSQL's configuration load time at the last query of pending-restart settings; empty if
     /// there has been no query yet or the last one failed.
     pub loaded: String,
-    /// Settings that a standby must run with above their configured values, as (name, configured,
-    /// raised).
+    /// Settings that a standby must raise above the configured value: (name, configured, raised).
     pub raised: Vec<(String, String, String)>,
-    /// True if the most recently written files keep the restore_command of a site that this cluster
-    /// used to follow.
+    /// True if the last written files keep the restore_command of a formerly followed site.
     pub keeps_left_archive: bool,
     #[doc(hidden)]
     #[deprecated(note = "unused; see `LocalState::archive_bypass`")]
@@ -246,12 +230,10 @@ pub struct SettingsState {
 pub struct LocalCopy {
     /// The copy ID; 0 if the data directory has none.
     pub id: CopyId,
-    /// True if the data was flushed after the build or rewind and no server has started on it
-    /// since.
+    /// True if the data was flushed after the build or rewind and no server has run on it since.
     pub is_flushed: bool,
 }
 
-/// Housekeeping state.
 #[derive(Default)]
 pub struct HousekeepingState {
     /// Unclaimed replication slots, each with the time since which it has been unclaimed.
@@ -266,8 +248,7 @@ pub struct HousekeepingState {
     /// Time (CLOCK_BOOTTIME, ms) of the next attempt to archive that WAL through archive_library
     /// after a failure; 0 means immediately.
     pub library_at: Millis,
-    /// Name of the retained file at which the last attempt ran out of time; empty if it reached all
-    /// files.
+    /// The retained file at which the last attempt ran out of time; empty if it reached all files.
     pub refused_last: String,
     /// The most recently logged primaries other than the leader.
     pub second_primaries: String,
@@ -320,8 +301,7 @@ impl LocalState {
 /// Progress of archiving the history files of the timelines below the leader's timeline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchivedHistories {
-    /// The leader's timeline and its server's start time. archive_mode may be different after a
-    /// restart.
+    /// The leader's timeline and its server's start time. A restart may change archive_mode.
     pub of: (u32, String),
     /// Number of attempts that the archive rejected.
     pub attempts: u32,

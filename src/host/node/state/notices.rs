@@ -8,11 +8,9 @@ const DROPPED_NOTICE_MS: Millis = 3_600_000;
 /// Notices about this node. They are informational; no decision depends on them.
 #[derive(Clone, Debug, Default)]
 pub struct Notices {
-    /// The most recently dropped scheduled action and its time (CLOCK_BOOTTIME, ms); `None` if
-    /// there is none.
+    /// The last dropped scheduled action, if any, and its time (CLOCK_BOOTTIME, ms).
     dropped: Option<(String, Millis)>,
-    /// The upstream that this standby could follow only after a rewind, and why; `None` if it can
-    /// follow.
+    /// The upstream that this standby can follow only after a rewind, and why; `None` otherwise.
     upstream: Option<String>,
     /// The reason why the current switchover is waiting for its candidate.
     pub(crate) switchover_obstacle: String,

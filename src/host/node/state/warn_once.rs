@@ -1,10 +1,8 @@
-//! Deduplicates warnings that every HA loop iteration may repeat. Each is logged once for as long
-//! as its cause persists.
+//! Deduplicates warnings that the HA loop repeats. Each is logged once while its cause persists.
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Time without a repetition after which a message counts as new, because its cause must have
-/// disappeared in between.
+/// Time without a repetition after which a message counts as new, as its cause must have ended.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
 /// The messages of the last ten minutes, each with the time of its last repetition.

@@ -45,8 +45,7 @@ async fn lost_quorum_is_reported_only_after_having_quorum() {
     );
 }
 
-/// A hang causes another member to be elected. A stop removes this member from the synchronous
-/// standbys.
+/// A hang causes another member's election. A stop removes this one from the synchronous standbys.
 #[actix::test]
 async fn facts_report_hangs_and_pending_stop() {
     let node = FakeNode::new("");

@@ -32,8 +32,7 @@ pub enum Needs {
     Primary,
 }
 
-/// Runs a bootstrap step, and retries it if it failed because the guard stopped PostgreSQL. There
-/// is no timeout.
+/// Runs a bootstrap step, and retries it without a timeout if the guard stopped PostgreSQL.
 ///
 /// # Errors
 /// Returns the step's error if the guard has not stopped the server in the meantime and the lease

@@ -9,8 +9,7 @@ use crate::os::clock;
 use crate::postgres::testing::control_data;
 use surus_pure::postgres::guc::recovery::Restored;
 
-/// Returns a node that bootstraps its cluster with the method `pitr`, which runs the command
-/// `restore`.
+/// Returns a node that bootstraps its cluster with the method `pitr`, which runs `restore`.
 fn restoring() -> FakeNode {
     let more = "bootstrap: {dcs: {ttl: 30}, method: pitr, pitr: {command: DIR/bin/restore}}\n";
     let node = FakeNode::new(more);
@@ -58,8 +57,7 @@ async fn successful_method_without_data_is_run_again() {
     assert_eq!(std::fs::read_to_string(&ran).expect("the method ran").lines().count(), 2);
 }
 
-/// The restored server becomes a primary. The control file is read between the two guard checks
-/// (P1).
+/// The restored server becomes a primary. The control file is read between the guard checks (P1).
 #[actix::test]
 async fn restored_server_is_not_started_after_guard_exits() {
     let node = restoring();
@@ -81,8 +79,7 @@ async fn restored_server_is_not_started_after_guard_exits() {
     assert!(refused.says("the guard is not armed"), "{refused}");
 }
 
-/// Otherwise the next daemon run would start the backup without those files and never reach the
-/// target.
+/// Otherwise the next daemon run would start the backup without those files and miss the target.
 #[actix::test]
 async fn recovery_is_marked_started_only_after_files_are_written() {
     let node = restoring();
@@ -206,8 +203,7 @@ async fn bootstrap_pg_hba_is_appended_to_initdb_rules() {
     }
 }
 
-/// Otherwise the conflict would show only after initdb has finished, and its result would be moved
-/// aside.
+/// Otherwise the conflict would show only after initdb, whose result would be moved aside.
 #[actix::test]
 async fn port_in_use_is_detected_on_listen_address() {
     let mut own = FakeNode::new("").context.postgresql().expect("the section");

@@ -59,8 +59,7 @@ async fn leader_is_stopped_if_no_guard_can_be_started() {
     assert!(!running.exits_successfully(), "the server was killed by a signal");
 }
 
-/// The flow disarmed the guard of an earlier server. The current server must not continue without a
-/// guard (P1).
+/// The flow disarmed an earlier server's guard. The current server must not run unguarded (P1).
 #[actix::test]
 async fn missing_guard_is_detected_after_earlier_disarm() {
     let node = FakeNode::new("");
@@ -178,8 +177,7 @@ async fn only_parent_of_missing_data_directory_is_created() {
     assert!(parent.is_dir() && !server.data_dir.exists());
 }
 
-/// A device that is closed without the magic close character resets a host whose PostgreSQL was
-/// stopped cleanly.
+/// Closing the device without the magic character resets a host whose PostgreSQL stopped cleanly.
 #[actix::test]
 async fn disarming_guard_disarms_watchdog() {
     let node = FakeNode::with_watchdog();

@@ -17,8 +17,7 @@ use surus_pure::problem::Problem;
 const FAST_STOP_MAX: Duration = Duration::from_millis(FAST_STOP_MS_MAX);
 
 /// Restarts a standby that is being promoted without its restore_command, which hangs or may have
-/// caused PostgreSQL to exit. The next operation that repoints or starts the server writes the
-/// command to the files again.
+/// made PostgreSQL exit. The next operation that repoints or starts the server restores it.
 ///
 /// # Errors
 /// Returns an error if the server does not stop, the guard is no longer armed, or the server does
@@ -36,8 +35,7 @@ pub async fn restart_with_archive(context: &Rc<NodeContext>) -> Result<(), Probl
 }
 
 /// Restarts a server that has finished recovery except for its recovery_end_command, which hangs or
-/// has caused it to exit. The server continues as a primary on its new timeline, and the command is
-/// not run again.
+/// made it exit. The server continues as a primary on its new timeline without rerunning it.
 ///
 /// # Errors
 /// Returns an error if the server does not stop, the guard is no longer armed, or the server does

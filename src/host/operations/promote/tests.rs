@@ -10,8 +10,7 @@ use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::Sync;
 use surus_pure::postgres::guc::recovery::setting_in;
 
-/// Otherwise the promotion would be treated as unguarded, PostgreSQL would be stopped and the lease
-/// released.
+/// Otherwise the promotion would count as unguarded, stopping PostgreSQL and releasing the lease.
 #[actix::test]
 async fn promotion_survives_daemon_restart() {
     let node = FakeNode::new("");
@@ -46,8 +45,7 @@ async fn data_of_different_cluster_is_not_promoted() {
     assert!(refused.says("refusing to start it"), "{refused}");
 }
 
-/// The standbys would be considered synchronous but lack the first commits, which wait for no
-/// standby (P2).
+/// The standbys would count as synchronous but lack the first commits, which wait for none (P2).
 #[actix::test]
 async fn leader_is_not_promoted_again_while_sync_standbys_are_set() {
     let node = FakeNode::armed("");
@@ -76,8 +74,7 @@ async fn reserved_timeline_is_not_started_twice() {
     assert_eq!((leads_again(4).await, leads_again(3).await), (true, false));
 }
 
-/// Such commits may have been acknowledged, and a standby that lacks them would be considered
-/// synchronous (P2).
+/// Such commits may be acknowledged, and a standby without them would count as synchronous (P2).
 #[actix::test]
 async fn unverified_commit_wait_is_not_recorded() {
     let node = FakeNode::new("");
@@ -153,8 +150,7 @@ async fn until_queried(queries: std::sync::mpsc::Receiver<bool>) {
     tokio::time::timeout(Duration::from_secs(30), is_queried).await.expect("the query is sent");
 }
 
-/// PostgreSQL's own checkpoint takes minutes, and a member that needs a rewind would have to wait
-/// for it.
+/// PostgreSQL's own checkpoint takes minutes, and a member that needs a rewind would wait for it.
 #[actix::test]
 async fn checkpoint_follows_promotion_immediately() {
     let node = FakeNode::armed("");
@@ -175,8 +171,7 @@ async fn checkpoint_follows_promotion_immediately() {
     until_queried(queries).await;
 }
 
-/// With max_standby_streaming_delay = -1, replay would wait for their queries forever, and no
-/// client could write.
+/// With max_standby_streaming_delay = -1, their queries would block replay and all writes forever.
 #[actix::test]
 async fn promotion_checks_for_conflicting_sessions() {
     let node = FakeNode::armed("");

@@ -19,8 +19,7 @@ use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::{Machine, Record};
 use surus_pure::operation::{Method, ReinitOptions};
 
-/// Otherwise files that an interrupted base backup left in the tablespaces would block every
-/// further attempt.
+/// Otherwise an interrupted base backup's files in the tablespaces would block every retry.
 #[actix::test]
 async fn every_remote_host_is_queried_for_tablespaces() {
     let own = FakeNode::new("").context.postgresql().expect("the section");
@@ -93,8 +92,7 @@ async fn replica_method_gets_only_replication_password() {
 const COPIES_NOTHING: &str =
     "  create_replica_methods: [tool]\n  tool: {command: 'true', keep_data: true}\n";
 
-/// The newest binaries were selected because the cluster's version was unknown when the daemon
-/// started.
+/// The newest binaries were selected because the cluster's version was unknown at daemon startup.
 #[actix::test]
 async fn new_node_selects_binaries_of_cluster_version() {
     let node = FakeNode::new(&format!("{COPIES_NOTHING}  bin_dir: DIR/old/bin\n"));

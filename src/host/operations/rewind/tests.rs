@@ -141,8 +141,7 @@ async fn blocked_upstream_is_reported_during_pause() {
     assert!(notices(None).await.is_empty());
 }
 
-/// The rewind discards that WAL, and the cluster would know only what the previous leader last
-/// reported.
+/// The rewind discards that WAL, and the cluster would know only the previous leader's last report.
 #[actix::test]
 async fn lost_commits_are_counted_before_rewind() {
     let node = diverged("");
@@ -161,8 +160,7 @@ async fn rewind_without_enough_space_is_not_started() {
     assert!(refused.says("MB required"), "{refused}");
 }
 
-/// Otherwise, with one disk for data and WAL, a rewind that could have freed space would never
-/// start.
+/// Otherwise, with one disk for data and WAL, a rewind that could free space would never start.
 #[actix::test]
 async fn old_wal_is_removed_before_space_check() {
     let logins = "{superuser: {username: boss, sslmode: disable}, replication: {username: rep}}";

@@ -63,8 +63,7 @@ async fn start_waits_for_delayed_pg_ctl() {
     assert!(pg_ctl.wait().expect("pg_ctl exits").success());
 }
 
-/// A reload changed the port. After the restart nothing responds on the old port, so the promotion
-/// would fail.
+/// A reload changed the port. After the restart, a promotion through the old port would fail.
 #[actix::test]
 async fn promotion_restart_uses_configured_port() {
     let node = FakeNode::new("");
@@ -198,8 +197,7 @@ async fn started_marker_is_written_in_order() {
     assert_eq!((seen, server.unfinished()), (Ok(before), after));
 }
 
-/// Otherwise load balancers would get a 503 from a server that accepts clients, for as long as its
-/// settings are being compared.
+/// Otherwise load balancers would get a 503 from a ready server while its settings are compared.
 #[actix::test]
 async fn started_server_is_in_service_immediately() {
     let node = FakeNode::new("");
@@ -298,8 +296,7 @@ async fn ship_wal_fails_if_archive_command_fails() {
     assert!(is_shipped("").await, "archiving is suspended, so a switchover does not wait");
 }
 
-/// Starts a server that writes the file `stops` when it is signalled to stop, and exits once the
-/// file `over` exists.
+/// Starts a server that writes the file `stops` on a stop signal, and exits once `over` exists.
 async fn slow_to_stop(server: &Server) -> Process {
     let stops = "trap 'echo > stops; until test -e over; do sleep 0.01; done; exit' INT";
     let script = format!("{stops}; echo > ready; while :; do sleep 0.01; done");
@@ -314,8 +311,7 @@ async fn has_written(server: &Server, name: &str) {
     }
 }
 
-/// The shutdown checkpoint may take minutes, during which load balancers would keep routing clients
-/// to the server.
+/// Otherwise load balancers would route clients to the server for minutes of shutdown checkpoint.
 #[actix::test]
 async fn server_is_reported_as_stopping_until_exit() {
     let node = FakeNode::new("");
@@ -399,8 +395,7 @@ async fn checkpoints_of(ms: u64) -> usize {
     queries.try_iter().count()
 }
 
-/// Otherwise the leader would spend minutes flushing during shutdown, while no other member could
-/// accept writes.
+/// Otherwise the leader would flush for minutes during shutdown, while no member accepts writes.
 #[actix::test]
 async fn checkpoint_is_written_before_it_is_reported() {
     assert!(checkpoints_of(0).await > 0);
@@ -412,8 +407,7 @@ async fn long_checkpoint_is_repeated() {
     assert!(checkpoints_of(250).await > 1);
 }
 
-/// Otherwise the child would be awaited as a starting server, and the start would fail when it
-/// exits.
+/// Otherwise the child would be awaited as a starting server, and its exit would fail the start.
 #[actix::test]
 async fn orphaned_child_is_not_taken_for_server() {
     let node = FakeNode::new("");
@@ -425,8 +419,7 @@ async fn orphaned_child_is_not_taken_for_server() {
     assert!(refused.says("contains no cluster to start"), "{refused}");
 }
 
-/// Returns a node that has attempted to start a standby on flushed data. The start fails because no
-/// PostgreSQL is installed.
+/// Returns a node that tried to start a standby on flushed data and failed for lack of PostgreSQL.
 async fn after_standby_start() -> FakeNode {
     let node = FakeNode::new("");
     node.install_programs();

@@ -16,16 +16,14 @@ pub enum Readers {
     AsBefore,
 }
 
-/// Returns true if the text contains a secret. Comments are ignored, because sample files mention
-/// passwords in them.
+/// Returns true if the text has a secret outside comments, where sample files mention passwords.
 pub fn holds_secret(text: &str) -> bool {
     text.lines().any(|line| !line.trim_start().starts_with('#') && redacted_text(line) != line)
 }
 
-/// Returns the mode for a new file. It keeps the read permissions of the existing file, to the
-/// extent that the directory permits access. A new settings file inherits them from the
-/// postgresql.conf next to it, because on some distributions every user reads the port from that
-/// file.
+/// Returns the mode for a new file. It keeps the existing file's read permissions as far as the
+/// directory permits access. A new settings file inherits them from the postgresql.conf next to it,
+/// because on some distributions every user reads the port from that file.
 pub fn mode_of(path: &Path, dir: &Path, readers: Readers) -> io::Result<u32> {
     if readers == Readers::Owner {
         return Ok(0o600);

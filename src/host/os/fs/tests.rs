@@ -117,8 +117,7 @@ mod slow {
         assert_eq!(owners(&theirs), [account.uid; 3]);
     }
 
-    /// The PostgreSQL OS user chooses the path of the server log, and the last lines of that log are
-    /// published.
+    /// The PostgreSQL OS user chooses the path of the server log, whose last lines are published.
     #[test]
     fn user_controlled_path_is_read_without_root_privileges() {
         if !has_root() {

@@ -58,8 +58,7 @@ fn process_in_exec_is_found_by_its_environment() {
     assert!(stays);
 }
 
-/// Otherwise a server that cannot be inspected for lack of file descriptors would be started a
-/// second time. Promise P1.
+/// Otherwise a server that cannot be inspected for lack of descriptors would be started twice (P1).
 #[test]
 fn only_exited_process_is_treated_as_absent() {
     let pid = std::process::id().cast_signed();
@@ -143,8 +142,7 @@ fn process_identity_includes_boot_id() {
     );
 }
 
-/// A killed process does not exit while it is stuck on a hung disk, so waiting without a timeout
-/// would hang too.
+/// A killed process stuck on a hung disk does not exit, so an unbounded wait would hang too.
 #[test]
 fn process_surviving_sigkill_is_reported_after_timeout() {
     let survives = || Ok(vec![i32::MAX]);

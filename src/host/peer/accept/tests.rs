@@ -100,8 +100,7 @@ async fn connections_per_node_are_limited() {
     assert_eq!(left, kept, "the confirmed and the newest connections remain");
 }
 
-/// Without free descriptors, accept fails ten times a second, and logging every failure could fill
-/// the disk.
+/// Without free descriptors, accept fails ten times a second, and logging each could fill the disk.
 #[tokio::test]
 async fn repeated_accept_failure_is_logged_once() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
@@ -142,8 +141,7 @@ async fn unknown_client_does_not_evict_member_handshake() {
     assert_eq!(slots.len(), 3);
 }
 
-/// Otherwise the third of three members that connect from one unknown address, as behind NAT, would
-/// be refused.
+/// Otherwise the third member to connect from one unknown address, as behind NAT, would be refused.
 #[tokio::test]
 async fn peer_that_echoes_challenge_is_confirmed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");

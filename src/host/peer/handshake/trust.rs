@@ -1,5 +1,4 @@
-//! Decides whether to trust a peer, based on its `Hello`, its keys, and the password or token that
-//! admits it.
+//! Decides whether to trust a peer from its `Hello`, its keys, and its password or token.
 use super::{Failure, HelloFrame, Side};
 use crate::os::clock;
 use crate::peer::hello::{self, End, Hello, NONCE_BYTES, clip};

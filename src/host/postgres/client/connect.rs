@@ -71,8 +71,7 @@ pub async fn connect(to: &Connection, mut config: Config) -> Result<Open, Refusa
     }
 }
 
-/// Returns the path of the running server's socket, or `None` if the socket is not to be used or
-/// the server has none.
+/// Returns the running server's socket path, or `None` if it has none or it is not to be used.
 pub(crate) async fn socket_path(to: &Connection) -> Result<Option<PathBuf>, Refusal> {
     if to.host.starts_with('/') {
         return Ok(Some(Path::new(&to.host).join(format!(".s.PGSQL.{}", to.port))));
@@ -208,8 +207,7 @@ mod tests {
     use crate::postgres::testing::{fatal, listening};
     use surus_pure::postgres::conninfo::parse_conninfo;
 
-    /// Simulates a server without TLS that requests a cleartext password, and records what it
-    /// receives.
+    /// Simulates a non-TLS server that requests a cleartext password, and records what it receives.
     async fn ask_for_password(
         mut client: impl AsyncRead + AsyncWrite + Unpin,
         received: &mut String,
@@ -279,8 +277,7 @@ mod tests {
         assert!(received.starts_with('\x16') && received.contains("postgresql"), "{received:?}");
     }
 
-    /// The listen backlog of a frozen server is full, so a thread that waited for a free slot would
-    /// be leaked.
+    /// A frozen server's listen backlog is full, so a thread waiting for a free slot would leak.
     #[test]
     fn connect_to_frozen_server_socket_does_not_block() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -295,8 +292,7 @@ mod tests {
         assert!(opened.last().is_some_and(Result::is_err), "{opened:?}");
     }
 
-    /// While the data directory's disk is hung, the monitor repeatedly tries to connect and times
-    /// out.
+    /// While the data directory's disk is hung, the monitor's connection attempts keep timing out.
     #[tokio::test]
     async fn hung_lock_file_read_blocks_only_one_thread() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -10,8 +10,7 @@ const SQLSTATE_PREFIX: &str = "(SQLSTATE ";
 pub enum Refusal {
     /// No server is listening, or the server is starting or stopping.
     NotThere(Problem),
-    /// The server is up but refuses the login, because of the role, the password, pg_hba.conf, TLS
-    /// or the connection limit.
+    /// The server is up but refuses the login (role, password, pg_hba.conf, TLS, connection limit).
     Denied(Problem),
     /// The server accepted the login and then returned an error.
     Failed(Problem),
@@ -53,10 +52,9 @@ impl From<Refusal> for Problem {
 pub(crate) fn refusal(address: &str, error: &tokio_postgres::Error) -> Refusal {
     let message = describe_error(error);
     let code = error.code().map(SqlState::code).unwrap_or_default();
-    // A server that is starting, stopping or recovering reports 57P0x. Any other code, such as a
-    // refused login, a connection limit or a database that accepts no connections, comes from a
-    // server that is up. The server is also up if the client gives up because it has no password or
-    // GSSAPI was requested.
+    // A starting, stopping or recovering server reports 57P0x. Any other code, as for a refused
+    // login, a connection limit or a database that accepts no connections, means that it is up. It
+    // is also up if the client gives up because it has no password or GSSAPI was requested.
     let up = !code.is_empty() && !code.starts_with("57P0");
     let gave_up = ["password missing", "authentication error"];
     let auth_requested =
@@ -71,9 +69,8 @@ pub(crate) fn refusal(address: &str, error: &tokio_postgres::Error) -> Refusal {
     }
 }
 
-/// Returns the SQLSTATE at the end of a server error, or `None` if the text is not such an error.
-/// Only the end is examined, because a role or slot name earlier in the text may look like a
-/// SQLSTATE.
+/// Returns the SQLSTATE at the end of a server error, or `None` for other text. Only the end is
+/// examined, because a role or slot name earlier in the text may look like a SQLSTATE.
 pub fn sqlstate(text: &str) -> Option<&str> {
     text.strip_suffix(')')?.rsplit_once(SQLSTATE_PREFIX).map(|(_, code)| code)
 }

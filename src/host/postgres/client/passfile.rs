@@ -27,7 +27,6 @@ impl Server {
     }
 
     /// Updates the passwords of existing lines that match `lines` in host, port, database and user.
-    /// No lines are added.
     pub async fn renew_passfile(&self, lines: String) -> Result<(), Problem> {
         let (path, owner) = (self.pgpass.clone(), self.run_as.clone());
         let renew = move |present: &str| renewed(present, &lines);
@@ -123,8 +122,7 @@ fn change(files: Files<'_>, path: &Path, by: impl FnOnce(&str) -> String) -> Res
     if changed.is_empty() { files.remove(path) } else { files.write_private(path, &changed) }
 }
 
-/// Returns `present` with each line replaced by the new line for the same server and user, if there
-/// is one.
+/// Returns `present` with each line replaced by the new line for the same server and user, if any.
 fn renewed(present: &str, new: &str) -> String {
     let is_new = |line: &str| new.lines().any(|other| other == line);
     let now = |line| {
@@ -195,8 +193,7 @@ mod tests {
 
     use super::*;
 
-    /// When daemons share a password file, no line is lost and no daemon removes another's
-    /// temporary file.
+    /// Daemons that share a password file lose no lines and keep each other's temporary files.
     #[test]
     fn concurrent_passfile_writers_lose_no_lines() {
         let dir = tempfile::tempdir().expect("a temporary directory");

@@ -16,8 +16,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for name resolution. A hung DNS server does not indicate a problem with PostgreSQL.
 const DNS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Waits until the server responds to a new connection or turns out not to be listening. There is
-/// no timeout.
+/// Waits without a timeout until the server responds to a new connection or is not listening.
 pub async fn wait_for_response(to: &Connection) {
     match socket_path(to).await {
         Ok(Some(path)) => probe_socket(&path).await,
@@ -47,8 +46,7 @@ async fn probe_tcp<T: Iterator<Item = SocketAddr>>(lookup: impl Future<Output = 
     }
 }
 
-/// Closes the connection without sending anything, so that the server logs nothing unless
-/// `log_connections` is on.
+/// Closes the connection without sending anything, so that only `log_connections` logs it.
 async fn disconnect(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     stream.shutdown().await.ok();
     stream.read_u8().await.ok();

@@ -30,7 +30,6 @@ pub struct Session {
 /// The result of a statement.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
-    /// Column names.
     pub names: Vec<String>,
     /// Column types, or empty if they are unknown.
     pub types: Vec<Type>,
@@ -39,8 +38,7 @@ pub struct Table {
 }
 
 impl Session {
-    /// Opens a session with a short `statement_timeout`. `pg_stat_statements` does not record its
-    /// statements.
+    /// Opens a session with a short `statement_timeout` that `pg_stat_statements` does not track.
     ///
     /// # Errors
     /// Returns a [`Refusal`] if the server is unavailable or refuses the login.
@@ -122,8 +120,7 @@ impl Session {
         (timeout, limit): (Duration, Option<Duration>),
     ) -> Result<Session, Refusal> {
         let connecting = tokio::time::timeout(timeout, connect::connect(to, config));
-        // A server that is starting or stopping reports that immediately, so a timeout means that
-        // the server is up but busy.
+        // A starting or stopping server says so at once, so a timeout means that it is up but busy.
         let (client, driver) = connecting.await.map_err(|_| {
             Refusal::Failed(problem!("{}:{} did not respond in time", to.host, to.port))
         })??;
@@ -149,9 +146,8 @@ impl Session {
     /// Returns the result of the last statement in `sql`, or `None` if it has no result, like
     /// `CREATE TABLE`.
     pub async fn table(&self, sql: &str) -> Result<Option<Table>, Problem> {
-        // Only a prepared statement reports column types. Ignore a failure here: multiple
-        // statements cannot be prepared together, and an invalid statement reports its error when
-        // it runs.
+        // Only a prepared statement reports column types. Ignore a failure: multiple statements
+        // cannot be prepared together, and an invalid one reports its error when it runs.
         let prepared = self.client.prepare(sql).await.ok();
         let types = prepared.iter().flat_map(|statement| statement.columns());
         let types: Vec<Type> = types.map(|column| column.type_().clone()).collect();
@@ -210,8 +206,7 @@ impl Drop for Session {
 }
 
 /// Returns the name of a column whose value is not UTF-8. PostgreSQL does not convert names and
-/// statements from a database with a different encoding, and the driver panics when such a value is
-/// accessed.
+/// statements from a database with another encoding, and the driver panics on such a value.
 fn non_utf8_column(message: &SimpleQueryMessage) -> Option<&str> {
     let SimpleQueryMessage::Row(row) = message else { return None };
     let mut columns = row.columns().iter().enumerate();
@@ -253,8 +248,7 @@ mod tests {
     use super::*;
     use crate::postgres::testing::{fatal, listening, server_with_row};
 
-    /// A login trigger that writes would make every standby inaccessible, so that none could become
-    /// the leader.
+    /// A login trigger that writes would make every standby inaccessible, so that none could lead.
     #[tokio::test]
     async fn session_refused_by_login_trigger_is_retried_without_it() {
         for (code, tried) in [("25006", vec![false, true]), ("28P01", vec![false])] {
@@ -321,8 +315,7 @@ mod tests {
         assert_eq!(opened.map(drop), Ok(()));
     }
 
-    /// Otherwise the daemon would crash at every poll, and so would `surus ctl query`. Source:
-    /// dalibo/pg_activity#149.
+    /// Otherwise every poll and `surus ctl query` would crash. Source: dalibo/pg_activity#149.
     #[tokio::test]
     async fn non_utf8_result_is_an_error() {
         let (listener, to) = listening().await;
@@ -360,8 +353,7 @@ mod tests {
         assert_eq!(unlimited.limit, None);
     }
 
-    /// Such a server is up but busy. If it were classified as starting, no problem would be
-    /// reported.
+    /// Such a server is up but busy. If it counted as starting, no problem would be reported.
     #[tokio::test]
     async fn login_timeout_is_reported_as_failure() {
         let (_silent, to) = listening().await;

@@ -18,16 +18,14 @@ pub struct ConfFiles {
     pub pg_hba: Option<String>,
     /// Contents of pg_ident.conf, or `None` to leave the file unchanged.
     pub pg_ident: Option<String>,
-    /// Rules for a missing pg_hba.conf (`bootstrap.pg_hba`), appended to the rules in the data
-    /// directory. A base backup of a server that stores its configuration elsewhere contains no
-    /// rules.
+    /// Rules for a missing pg_hba.conf (`bootstrap.pg_hba`), appended to those in the data
+    /// directory. A base backup of a server that stores its configuration elsewhere has no rules.
     pub hba_where_missing: Vec<String>,
     /// The signal file to start with.
     pub signal: Signal,
     /// Additional postmaster arguments, in the form `--name=value`.
     pub arguments: Vec<String>,
     /// Whether to keep the recovery settings that a custom bootstrap wrote to postgresql.auto.conf.
-    /// Otherwise they are removed.
     pub keep_auto_conf: bool,
     /// Whether Surus manages synchronous_standby_names. If so, a value set with ALTER SYSTEM is
     /// removed, because it would take precedence.
@@ -71,9 +69,8 @@ impl Server {
         }
     }
 
-    /// Returns true if a server whose configuration file is `running` does not read the files
-    /// written here, because it was started with a different directory or file name. This call
-    /// blocks.
+    /// Returns true if a server started with the configuration file `running` does not read the
+    /// files written here, because its directory or name differs. This call blocks.
     pub fn is_read_elsewhere(&self, running: &str) -> bool {
         let (running, own) = (Path::new(running), self.conf_file());
         let file_id = |file: &Path| {
@@ -83,8 +80,7 @@ impl Server {
         running.is_absolute() && running != own && file_id(running) != file_id(&own)
     }
 
-    /// Returns the file name of the original configuration, which the generated postgresql.conf
-    /// includes.
+    /// Returns the name of the original configuration file, which the generated one includes.
     pub fn base_conf(&self) -> String {
         format!("{}.base.conf", self.conf_name)
     }
@@ -97,8 +93,7 @@ impl Server {
         (!is_found).then(|| format!("--config_file={}", file.display()))
     }
 
-    /// Writes the files whose contents differ. Returns false if all three were up to date. This
-    /// call blocks.
+    /// Writes the files that differ. Returns false if all three were up to date. This call blocks.
     pub fn write_conf_files(&self, files: &ConfFiles) -> Result<bool, Problem> {
         self.held.record_conf_generation(files.number);
         self.make_inner_config_dir()?;
@@ -186,8 +181,7 @@ impl Server {
         self.fallback_contents("pg_hba.conf", lines)
     }
 
-    /// Returns the backup copy, which is complete, or else the file in the data directory with
-    /// `lines` appended.
+    /// Returns the backup copy, which is complete, or else the data directory's file plus `lines`.
     fn fallback_contents(&self, name: &str, lines: &[String]) -> Result<Option<String>, Problem> {
         let spare = self.data_dir.join(format!("{name}.backup"));
         if let Some(text) = self.files().read(&spare)? {
@@ -299,9 +293,8 @@ fn copy_symlink(files: Files<'_>, path: &Path, base: &Path) -> Result<bool, Prob
     linked.context(format_args!("could not create symlink {}", base.display())).map(|()| true)
 }
 
-/// Returns `text` without the includes of files and directories that do not exist here, which would
-/// prevent PostgreSQL from starting. Debian's configuration includes `conf.d`, and the backup copy
-/// may come from another host.
+/// Returns `text` without includes of missing files and directories, which would keep PostgreSQL
+/// from starting. Debian includes `conf.d`, and the backup copy may come from another host.
 pub(crate) fn without_missing_includes(
     text: &str,
     dir: &Path,

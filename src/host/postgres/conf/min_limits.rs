@@ -7,8 +7,7 @@ use crate::postgres::Server;
 use surus_pure::postgres::version::{Feature, Version};
 use surus_pure::problem::Problem;
 
-/// File with the progress of each subscription: 16 bytes per origin, between a 4-byte magic number
-/// and a 4-byte checksum.
+/// Subscription progress file: a 4-byte magic number, 16 bytes per origin, and a 4-byte checksum.
 const ORIGINS: &str = "pg_logical/replorigin_checkpoint";
 
 impl Server {

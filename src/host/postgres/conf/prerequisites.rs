@@ -108,8 +108,7 @@ impl Server {
         method.eq_ignore_ascii_case("io_uring") && io_uring::is_refused(self.run_as.as_ref()).await
     }
 
-    /// Returns the first TLS file setting that would prevent PostgreSQL from starting, and the
-    /// reason.
+    /// Returns the first TLS file setting that would prevent PostgreSQL from starting, and why.
     async fn unusable_tls_file(&self, changed: &Parameters) -> Option<(&'static str, String)> {
         let is_about_tls = |name: &&str| given(changed, name).is_some();
         if !TLS_FILES.iter().chain(&["ssl"]).any(is_about_tls) {
@@ -155,8 +154,7 @@ impl Server {
         meta.is_ok_and(|meta| refuses_key(meta.uid(), meta.mode(), own))
     }
 
-    /// Returns the value of a setting after the changes, or `None` if PostgreSQL does not report
-    /// it.
+    /// Returns a setting's value after the changes, or `None` if PostgreSQL does not report it.
     async fn changed_setting(&self, changed: &Parameters, name: &str) -> Option<String> {
         match given(changed, name) {
             Some(value) => Some(value.to_owned()),
@@ -212,8 +210,7 @@ pub(crate) fn exceeds_memory(shared_buffers: &str, meminfo: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// Otherwise a change of `log_directory` would be rejected as if the directory were not
-    /// writable.
+    /// Otherwise a change of `log_directory` would be rejected as if it were not writable.
     #[tokio::test]
     async fn setting_is_not_rejected_if_access_check_cannot_run() {
         let dir = tempfile::tempdir().expect("a directory");

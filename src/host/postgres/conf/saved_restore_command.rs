@@ -1,5 +1,4 @@
-//! Saves the restore_command that a replica method's tool wrote, if the method's configuration
-//! requests that.
+//! Saves the restore_command that a replica method's tool wrote, if the method is so configured.
 //!
 //! The command is not left in postgresql.auto.conf, where it would permanently override the
 //! generated files. It is stored in the state directory and added to the standby configuration
@@ -27,8 +26,7 @@ impl Server {
         Ok(setting_in(&self.auto_conf().await?, NAME).filter(|command| !command.is_empty()))
     }
 
-    /// Saves the command for the lifetime of this copy. `None` removes the command saved for an
-    /// earlier copy.
+    /// Saves the command for the lifetime of this copy. `None` removes an earlier copy's command.
     pub async fn save_restore_command(&self, command: Option<String>) -> Result<(), Problem> {
         let (server, path) = (self.clone(), self.restore_command_path());
         blocking(move || match command {

@@ -1,5 +1,4 @@
-//! Finds the settings and authentication rules that PostgreSQL rejects, before a server has to read
-//! them.
+//! Finds the settings and authentication rules that PostgreSQL rejects, before a server reads them.
 //!
 //! A running server ignores a configuration that it cannot load, but its next start then fails on
 //! every node. The `postgres` binary is therefore run on the configuration in a scratch directory.
@@ -48,7 +47,6 @@ pub(crate) struct Subject<'a> {
     pub base: Option<&'a Path>,
 }
 
-/// An entry that PostgreSQL rejects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub entry: Entry,
@@ -88,8 +86,7 @@ impl Verdict {
         self.refusals().any(|refusal| refusal.entry == *entry)
     }
 
-    /// Returns the reason why the check is incomplete. Entries may then be invalid even though they
-    /// were not rejected.
+    /// Returns why the check is incomplete. Entries that were not rejected may then be invalid.
     pub(crate) fn failure(&self) -> Option<&Problem> {
         self.failure.as_ref()
     }
@@ -116,8 +113,7 @@ impl Server {
         Ok(found.into_iter().map(|refusal| (refusal.entry.name, refusal.reason)).collect())
     }
 
-    /// Finds the entries that PostgreSQL rejects. The binary is not run if `previous` has the
-    /// result for the same entries.
+    /// Finds the entries that PostgreSQL rejects, reusing `previous` if it covers the same entries.
     pub(crate) async fn check_entries(&self, subject: Subject<'_>, previous: &Verdict) -> Verdict {
         let Subject { entries, segment_bytes, .. } = subject;
         let mut verdict = Verdict::default();
@@ -157,8 +153,7 @@ impl Server {
             wanted.cloned().collect()
         };
         let mut trial = Trial::begin(self, scope).await?;
-        // Check each kind separately, because PostgreSQL validates only the last value of a
-        // parameter in a file.
+        // Check each kind separately, as PostgreSQL validates only a parameter's last value.
         let parameters = read(&trial, of_kind(Kind::Parameter), found).await?;
         read(&trial, of_kind(Kind::Recovery), found).await?;
         read(&trial, of_kind(Kind::StandbyCluster), found).await?;

@@ -15,19 +15,16 @@ use surus_pure::postgres::connection_security::requires_channel_binding;
 use surus_pure::problem::{Problem, problem};
 
 const MARKER_PREFIX: &str = "bootstrap";
-/// Name of the pg_hba file that allows local connections without a password while the restored
-/// passwords are unknown.
+/// The pg_hba file that allows passwordless local connections while restored passwords are unknown.
 const TRUSTING_HBA: &str = "surus_recovery_hba.conf";
 
-/// Phase of a cluster bootstrap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     /// The bootstrap method is running or was interrupted.
     Restoring,
     /// The bootstrap method succeeded.
     Restored,
-    /// The recovery settings have been written. From now on PostgreSQL itself tracks whether
-    /// recovery has finished.
+    /// The recovery settings are written. PostgreSQL itself now tracks whether recovery finished.
     Recovering,
     /// The operator's script succeeded.
     Scripted,
@@ -43,7 +40,6 @@ const PHASES: [(Phase, &str); 4] = [
 /// Contents of the marker file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BootstrapMarker {
-    /// Phase that the bootstrap has reached.
     pub phase: Phase,
     /// `initdb`, or the name of the custom method.
     pub method: String,
@@ -62,8 +58,7 @@ impl BootstrapMarker {
     }
 
     pub fn of_method(method: &CustomMethod) -> BootstrapMarker {
-        // The marker outlives the process that wrote it, so the hash must be the same in every
-        // build.
+        // The marker outlives its process, so the hash must be the same in every build.
         let fingerprint = format!("{:08x}", crc32fast::hash(format!("{method:?}").as_bytes()));
         BootstrapMarker { phase: Phase::Restoring, method: method.name.clone(), fingerprint }
     }
@@ -173,8 +168,7 @@ impl Server {
         self.files().write(&dir.join(name), &text)
     }
 
-    /// Writes the pg_hba file that allows only local connections, without a password, and returns
-    /// its path.
+    /// Writes the pg_hba file that allows only passwordless local connections. Returns its path.
     pub async fn write_trusting_hba(&self, text: String) -> Result<String, Problem> {
         let (path, server) = (trusting_hba(&self.data_dir), self.clone());
         let name = path.display().to_string();

@@ -21,10 +21,8 @@ const SECOND_PRIMARY_FILE: &str = "beside";
 /// The timeline on which a copy acted as a second primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecondPrimary {
-    /// The timeline ID.
     pub timeline: u32,
-    /// The timeline history, oldest switch first. Empty if there is no history, and `None` if it
-    /// has not been read yet.
+    /// The timeline history, oldest switch first and possibly empty; `None` if not read yet.
     pub way: Option<Vec<Switch>>,
 }
 

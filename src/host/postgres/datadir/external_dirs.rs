@@ -55,8 +55,7 @@ pub fn external_dirs(
     Ok(found)
 }
 
-/// Returns the WAL files in a directory, together with PostgreSQL's related files. This call
-/// blocks.
+/// Returns the WAL files and PostgreSQL's related files in a directory. This call blocks.
 pub fn wal_in(files: Files<'_>, dir: &Path) -> Result<Vec<PathBuf>, Problem> {
     entries_where(files, dir, is_wal_name)
 }
@@ -68,8 +67,7 @@ pub fn is_in_tablespace(path: &Path) -> bool {
     numbers.is_some_and(|(major, catalog)| all_digits(major) && all_digits(catalog))
 }
 
-/// Returns the directory that a symlink points to, or `None` if `link` is not a symlink or is
-/// dangling.
+/// Returns the target directory of `link`, or `None` if it is not a symlink or is dangling.
 fn link_target(files: Files<'_>, link: &Path) -> Result<Option<PathBuf>, Problem> {
     let target = files.at(link, || {
         let is_link = fs::symlink_metadata(link)?.is_symlink();

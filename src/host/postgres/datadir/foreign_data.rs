@@ -13,9 +13,8 @@ use crate::postgres::process::backends::{real_path, server_directories};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 impl Server {
-    /// Returns the identity of the control file, or an empty string if there is none. The identity
-    /// consists of the inode and the creation time, because PostgreSQL updates the file in place.
-    /// This call blocks.
+    /// Returns the identity of the control file, or an empty string if there is none. PostgreSQL
+    /// updates the file in place, so the identity is its inode and creation time. This call blocks.
     ///
     /// # Errors
     /// Returns an error if the file cannot be checked. If it were treated as absent, foreign data
@@ -48,8 +47,7 @@ impl Server {
         // pg_basebackup renames its manifest last, and may have outlived the daemon.
         let is_copy = exists("backup_manifest.tmp")?
             || mark.starts_with("basebackup\n") && exists("backup_manifest")?;
-        // An interrupted initdb leaves neither file, so a server has run here or a backup was
-        // restored.
+        // An interrupted initdb leaves neither file, so a server ran or a backup was restored.
         Ok(exists("postmaster.opts")? || !is_copy && exists("backup_label")?)
     }
 
@@ -89,8 +87,7 @@ impl Server {
     /// Returns an error if a sibling that may be a cluster cannot be inspected.
     pub(crate) fn clusters_elsewhere(&self, real: &Path) -> Result<Vec<PathBuf>, Problem> {
         let mut found = self.sibling_clusters(real)?;
-        // Directories of other OS users are often inaccessible, and share nothing with this
-        // cluster.
+        // Other OS users' directories are often inaccessible, and share nothing with this one.
         found.extend(
             server_directories()?.into_iter().filter(|dir| self.may_be_cluster(dir) == Ok(true)),
         );
@@ -119,8 +116,7 @@ impl Server {
     }
 }
 
-/// Returns a subdirectory that PostgreSQL did not create and that is a mount point or contains a
-/// cluster.
+/// Returns a subdirectory not created by PostgreSQL that is a mount point or contains a cluster.
 fn foreign_data_inside(files: Files<'_>, data_dir: &Path) -> Result<Option<PathBuf>, Problem> {
     for path in files.entries(data_dir)?.into_iter().filter(|path| !is_postgres_directory(path)) {
         let stat = || Ok((fs::symlink_metadata(&path)?, fs::metadata(data_dir)?.dev()));

@@ -20,20 +20,17 @@ const FREE_SPACE_MIN: u64 = 64 * MB;
 const MB: u64 = 1024 * 1024;
 /// Timeout for the size query, during which the source server has to stat every file.
 const SIZE_QUERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// Magic numbers of ZFS, btrfs and bcachefs. These file systems may compress data, so file sizes do
-/// not predict disk usage.
+/// Magic numbers of ZFS, btrfs and bcachefs, where compression decouples disk usage from file size.
 const COMPRESSING_FILE_SYSTEMS: [i64; 3] = [0x2fc1_2fc1, 0x9123_683e, 0xca45_1a4e];
 /// Suffixes under which a data directory is moved aside.
 const SUFFIXES: [&str; 5] = ["diverged", "failed", "rewind", "failed_bootstrap", "unknown"];
-/// Queries the size of the default tablespaces only, because other tablespaces may be on other
-/// disks.
+/// Queries the size of the default tablespaces only, because others may be on other disks.
 const SIZE_QUERY: &str = "SELECT sum(pg_catalog.pg_tablespace_size(oid))::text \
     FROM pg_catalog.pg_tablespace WHERE spcname IN ('pg_default', 'pg_global')";
 
 /// A data directory that was moved aside and still exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MovedAsideDir {
-    /// Path of the directory.
     pub path: PathBuf,
     /// Size of its files in bytes; unreadable ones count as 0.
     pub bytes: u64,
@@ -93,8 +90,7 @@ impl Server {
         }
     }
 
-    /// Returns the bytes that removing the data directory frees, excluding the moved-aside
-    /// directories inside it.
+    /// Returns the bytes that removing the data directory frees, excluding moved-aside directories.
     fn reclaimable_bytes(&self, kept: &[MovedAsideDir]) -> u64 {
         let inside = kept.iter().filter(|one| one.path.starts_with(&self.data_dir));
         let retained = inside.map(|one| one.bytes).sum();
@@ -127,8 +123,7 @@ impl Server {
         kept
     }
 
-    /// Returns the moved-aside directories next to and inside the data directory whose suffix
-    /// satisfies `wanted`.
+    /// Returns the moved-aside directories beside and in the data directory with a `wanted` suffix.
     pub(crate) fn moved_aside(&self, wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
         let real = self.files().at(&self.data_dir, || fs::canonicalize(&self.data_dir));
         let real = real.unwrap_or_else(|_| self.data_dir.clone());
@@ -178,8 +173,7 @@ fn insufficient_space(dir: &Path, free: u64, needed: u64, kept: &[MovedAsideDir]
     )
 }
 
-/// Returns the size of a server's default tablespaces in bytes, or `None` if the query fails or
-/// times out.
+/// Returns the size in bytes of a server's default tablespaces, or `None` on failure or timeout.
 pub async fn size_of(to: &Connection) -> Option<u64> {
     let ask = async {
         let session = Session::open_without_timeout(to, "Surus size").await?;

@@ -15,9 +15,8 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 /// pg_controldata's message for a control file that PostgreSQL refuses to start with.
 /// pg_controldata still prints the contents and exits successfully.
 const DAMAGED: &str = "CRC checksum does not match value stored in";
-/// Maximum size of the used part of a control file (PG_CONTROL_MAX_SAFE_SIZE in PostgreSQL's
-/// `pg_control.h`). For any file of at least this size, pg_controldata prints the contents and
-/// exits successfully.
+/// Maximum used size of a control file (PG_CONTROL_MAX_SAFE_SIZE in PostgreSQL's `pg_control.h`).
+/// pg_controldata prints any file of at least this size and exits successfully.
 const CONTROL_BYTES_MAX: usize = 512;
 /// Marker for a complete base backup on which no server has run yet.
 pub const COPIED: &str = "copied";
@@ -26,7 +25,6 @@ pub const STARTED: &str = "started";
 /// Marker for a cluster whose removal has started, so that parts of it are missing.
 pub const CLEARING: &str = "clear";
 
-/// The result of an inspection.
 #[derive(Clone, Debug, Default)]
 pub struct Inspected {
     /// State of the directory: empty, incomplete, broken or present.
@@ -41,9 +39,7 @@ pub struct Inspected {
     pub started_by_us: bool,
     /// Whether a postmaster is running and its files show that it is not in recovery.
     pub running_as_primary: bool,
-    /// Whether standby.signal exists.
     pub standby_signal: bool,
-    /// Whether recovery.signal exists.
     pub recovery_signal: bool,
     /// Contents of backup_label, which indicates a backup that has not been recovered yet. `None`
     /// if the file is missing or cannot be parsed.
@@ -132,8 +128,7 @@ impl Server {
             signal if signal < 0 => return Err(output.failure("pg_controldata")),
             _ => {}
         }
-        // pg_controldata fails in the same way for a truncated file and for a transient error
-        // opening it.
+        // pg_controldata fails alike for a truncated file and a transient error opening it.
         let (server, path) = (self.clone(), self.data_dir.join("global/pg_control"));
         let content = blocking(move || server.files().read_bytes(&path)).await??;
         let failed = output.failure("pg_controldata");
@@ -141,8 +136,7 @@ impl Server {
         if is_complete { Err(failed) } else { Ok(Err(failed)) }
     }
 
-    /// Returns the running PostgreSQL processes of this data directory. Blocks for about a
-    /// millisecond.
+    /// Returns this data directory's running PostgreSQL processes. Blocks for about 1 ms.
     ///
     /// # Errors
     /// Returns an error if they cannot be determined, in which case a server may be running.
@@ -200,8 +194,7 @@ impl Server {
         Ok(named.context(format_args!("could not stat {shown}"))? == working_dir)
     }
 
-    /// Returns a matcher for the configured data directory and the working directory of the known
-    /// postmaster.
+    /// Returns a matcher for the data directory and the known postmaster's working directory.
     pub(crate) fn place(&self, known: Option<i32>) -> Result<DirMatcher, Problem> {
         let dir = match self.held.dir() {
             Some(dir) => Some(dir),

@@ -33,9 +33,8 @@ const WAL: &str = "wal";
 const TABLESPACE: &str = "tablespace";
 
 impl Server {
-    /// Records the locations of the cluster. After a removal or a move, the cluster no longer owns
-    /// any external directory, but the next copy belongs on the same disk. A failure is only
-    /// logged. This call blocks.
+    /// Records the cluster's locations. After a removal or a move it owns no external directory,
+    /// but the next copy belongs on the same disk. A failure is only logged. This call blocks.
     pub(crate) fn record_locations(&self) {
         let recorded = self.locations().and_then(|text| {
             let (files, state_file) = (self.files(), self.locations_file());
@@ -78,8 +77,7 @@ impl Server {
     pub(crate) fn missing_disk(&self) -> Result<Option<String>, Problem> {
         let Some(mount) = self.recorded(MOUNT)?.pop() else { return Ok(None) };
         if self.state_dir.starts_with(&mount) {
-            // The state file was stored on the same file system, so all of its contents have been
-            // moved.
+            // The state file was on the same file system, so all of its contents have been moved.
             return Ok(None);
         }
         let (at, is_there) = (mount.display(), is_mounted(self.files(), &mount));
@@ -103,8 +101,7 @@ impl Server {
         missing.map_or(Ok(()), |problem| Err(problem.into()))
     }
 
-    /// Returns the external WAL directory of the most recent cluster in this data directory. This
-    /// call blocks.
+    /// Returns the external WAL directory of this data directory's last cluster. This call blocks.
     pub(crate) fn recorded_waldir(&self) -> Result<Option<PathBuf>, Problem> {
         Ok(self.recorded(WAL)?.pop())
     }
@@ -122,8 +119,7 @@ impl Server {
             left.extend(wal_in(files, &dir)?);
         }
         for dir in self.recorded(TABLESPACE)? {
-            // Validate the path, because the PostgreSQL OS user could have written anything to the
-            // state file.
+            // Validate the path, because the PostgreSQL OS user can write to the state file.
             if is_in_tablespace(&dir) && files.exists(&dir)? {
                 left.push(dir);
             }
@@ -197,8 +193,7 @@ impl Server {
         }
     }
 
-    /// Returns the recorded paths for a key. The result is empty if the record is for a different
-    /// data directory.
+    /// Returns the recorded paths for a key, or none if the record is for another data directory.
     fn recorded(&self, key: &str) -> Result<Vec<PathBuf>, Problem> {
         let text = self.files().read(&self.locations_file())?.unwrap_or_default();
         let of = |key: &str| -> Vec<PathBuf> {

@@ -1,5 +1,4 @@
-//! Locks the data directory. If two daemons shared a directory, each would stop the other's
-//! PostgreSQL.
+//! Locks the data directory. Two daemons that shared one would stop each other's PostgreSQL.
 //!
 //! The lock is a file next to the data directory, because the directory itself can be renamed and
 //! recreated. If no file can ever be created there, the directory cannot be renamed either, and is
@@ -22,8 +21,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Server {
     /// Locks the data directory for as long as a clone of this value exists. If locking is
-    /// impossible, for example on a file system without lock support, the daemon continues without
-    /// the lock.
+    /// impossible, as on a file system without lock support, the daemon continues without the lock.
     ///
     /// # Errors
     /// Returns an error if another daemon holds the lock or the lock file cannot currently be

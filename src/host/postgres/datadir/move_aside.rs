@@ -26,8 +26,7 @@ const EXCLUDED_PREFIX: &str = "pgsql_tmp.data";
 /// A move in progress.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Move {
-    /// Suffix of the new names, such as `failed` or `failed.2`. No destination with this suffix
-    /// existed before the move.
+    /// Suffix of the new names, such as `failed` or `failed.2`. It was unused before the move.
     tail: String,
     /// The data directory with symlinks resolved.
     real: PathBuf,
@@ -56,8 +55,7 @@ impl Server {
         self.held.changing(move || server.move_aside_blocking(&suffix, catalog.as_deref())).await?
     }
 
-    /// Returns the number of existing directories that were moved aside with this suffix, or 0 if
-    /// they cannot be listed.
+    /// Returns the number of moved-aside directories with this suffix, or 0 if listing them fails.
     pub fn moved_aside_count(&self, suffix: &str) -> usize {
         let is_of = |end: &str| {
             let number = end.strip_prefix('.').and_then(|end| end.strip_prefix(suffix));
@@ -124,8 +122,7 @@ impl Server {
         })
     }
 
-    /// Returns true if a move was interrupted, so that part of the cluster is still here. This call
-    /// blocks.
+    /// Returns true if an interrupted move left part of the cluster here. This call blocks.
     pub(crate) fn is_partly_moved(&self) -> Result<bool, Problem> {
         Ok(self.interrupted_move()?.is_some())
     }
@@ -152,8 +149,7 @@ impl Server {
         Ok(started)
     }
 
-    /// Moves everything that is still in its old location, and returns the new location of the
-    /// cluster.
+    /// Moves everything still in its old location, and returns the cluster's new location.
     pub(crate) fn finish_move(
         &self,
         started: &Move,
@@ -224,8 +220,7 @@ fn destination_in_use(
     Ok(None)
 }
 
-/// Creates a directory into which the entries of `dir` can be renamed, next to `dir` if possible
-/// and otherwise inside it.
+/// Creates a directory to rename the entries of `dir` into, next to `dir` or else inside it.
 fn create_destination(files: Files<'_>, dir: &Path, tail: &str) -> Result<PathBuf, Problem> {
     if let Some(started) = destination_in_use(files, dir, tail)? {
         return Ok(started);
@@ -240,8 +235,7 @@ fn create_destination(files: Files<'_>, dir: &Path, tail: &str) -> Result<PathBu
     Ok(inside)
 }
 
-/// Creates the sibling directory `beside`. Returns false if the entries of `dir` cannot be renamed
-/// into it.
+/// Creates the sibling `beside`. Returns false if the entries of `dir` cannot be renamed into it.
 fn try_create_sibling(files: Files<'_>, dir: &Path, beside: &Path) -> bool {
     let is_made = create_dir_like(files, dir, beside).is_ok() && same_device(dir, beside);
     if !is_made {
@@ -259,8 +253,7 @@ fn ends_with(dir: &Path, tail: &str) -> bool {
     dir.to_string_lossy().ends_with(&format!(".{tail}"))
 }
 
-/// Returns `suffix`, with a number appended if one of `dirs` or one of their existing destinations
-/// already has that suffix.
+/// Returns `suffix`, numbered if one of `dirs` or their existing destinations already has it.
 fn unused_suffix(files: Files<'_>, dirs: &[PathBuf], suffix: &str) -> Result<String, Problem> {
     let is_free = |path: &PathBuf| match files.at(path, || fs::symlink_metadata(path)) {
         Ok(_) => Ok(false),
@@ -324,8 +317,7 @@ fn create_dir_like(files: Files<'_>, model: &Path, new: &Path) -> io::Result<()>
         if fs::metadata(new)?.uid() != meta.uid() {
             std::os::unix::fs::chown(new, Some(meta.uid()), None)?;
         }
-        // Ignore a failure, because the owner may not be a member of the group of a directory that
-        // root created.
+        // Ignore a failure, because the owner may not be in the group of a root-created directory.
         let _ = std::os::unix::fs::chown(new, None, Some(meta.gid()));
         fs::set_permissions(new, Permissions::from_mode(meta.mode() & 0o7777))
     })

@@ -9,8 +9,7 @@ use crate::os::fs::inside;
 use crate::postgres::Server;
 use surus_pure::postgres::guc::recovery::setting_in;
 
-/// Permission bits that PostgreSQL rejects on the data directory: group write access and any access
-/// for others.
+/// Permission bits that PostgreSQL rejects on the data directory: group write and any for others.
 const DIRECTORY_REFUSED: u32 = 0o027;
 /// Permission bits that PostgreSQL rejects on the private key: any access except the owner's.
 const KEY_REFUSED: u32 = 0o077;
@@ -26,8 +25,7 @@ impl Server {
         let named = setting_in(conf, "ssl_key_file").unwrap_or_else(|| "server.key".into());
         let Some(inside) = inside(dir, &named) else { return };
         let key = dir.join(inside);
-        // A root-owned key may be group-readable, and the target of a symlink does not belong to
-        // the cluster.
+        // Root's key may be group-readable, and a symlink's target does not belong to the cluster.
         let own = files.at(&key, || fs::symlink_metadata(&key)).ok();
         if let Some(own) = own.filter(|own| own.is_file() && own.uid() == meta.uid()) {
             self.restrict(&key, &own, KEY_REFUSED);

@@ -21,8 +21,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 pub(crate) const STAGING: &str = ".surus-copy";
 
 impl Server {
-    /// Removes the cluster: first its external tablespaces and WAL, then the contents of the data
-    /// directory.
+    /// Removes the cluster: first external tablespaces and WAL, then the data directory's contents.
     ///
     /// Fails while a PostgreSQL process uses the directory, or if the directory contains neither a
     /// cluster nor an unfinished copy. If a move aside was interrupted, completes that move
@@ -117,8 +116,7 @@ pub(crate) fn remove(files: Files<'_>, path: &Path) -> Result<(), Problem> {
 }
 
 /// Creates the data directory if it is missing, owned by the PostgreSQL OS user and inaccessible to
-/// other users. Group read access from `initdb --allow-group-access` is preserved. This call
-/// blocks.
+/// others. Group read access from `initdb --allow-group-access` is preserved. This call blocks.
 pub fn make_data_dir(dir: &Path, owner: Option<&Account>) -> Result<(), Problem> {
     let create_error = |error: io::Error| format!("could not create {}: {error}", dir.display());
     let files = Files::of(owner);
@@ -292,8 +290,7 @@ mod tests {
         assert_eq!(server.unfinished(), Ok(None));
     }
 
-    /// Otherwise the rest would be removed without checking that another member is the leader.
-    /// Promise P4.
+    /// Otherwise the rest would be removed without checking that another member leads (P4).
     #[tokio::test]
     async fn removal_does_not_start_if_symlink_is_unresolvable() {
         let dir = tempfile::tempdir().expect("a directory");

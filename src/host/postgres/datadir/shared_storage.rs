@@ -83,8 +83,7 @@ impl Server {
     }
 }
 
-/// Returns true if both paths refer to the same directory. A bind mount gives one directory two
-/// canonical paths.
+/// Returns true if both paths refer to one directory. A bind mount gives it two canonical paths.
 fn is_same_directory(one: &Path, other: &Path) -> bool {
     one == other || matches!((DirId::of(one), DirId::of(other)), (Ok(a), Ok(b)) if a == b)
 }

@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 use crate::os::fs::{Files, is_not_data};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Returns the total size in bytes of all files under `dir`. Symlinks are followed only for pg_wal
-/// and tablespaces. Unreadable entries are skipped, so the result is a lower bound. This call
-/// blocks.
+/// Returns the total size of all files under `dir`. Symlinks are followed only for pg_wal and
+/// tablespaces. Unreadable entries are skipped, so the result is a lower bound. This call blocks.
 pub fn bytes_in(files: Files<'_>, dir: &Path) -> u64 {
     files.below(dir, || Ok(measure(dir).bytes)).unwrap_or(0)
 }
@@ -99,8 +98,7 @@ mod tests {
         assert!(exact_bytes_in(Files::of(None), &data).is_err(), "a tablespace is missing");
     }
 
-    /// When root runs `cp -a`, a directory gets its owner only after all of its contents have been
-    /// copied.
+    /// When root runs `cp -a`, a directory gets its owner only after its contents are copied.
     #[test]
     fn exact_size_fails_on_unreadable_directory() {
         let account = Account::by_name("nobody").ok().filter(|_| geteuid().is_root());

@@ -192,8 +192,7 @@ mod tests {
     use crate::postgres::process::pidfd::ProcessHandle;
     use crate::postgres::testing::Process;
 
-    /// The server keeps writing to the moved directory although the original path is empty. Promise
-    /// P1.
+    /// The server keeps writing to the moved directory although the original path is empty (P1).
     #[tokio::test]
     async fn populating_is_refused_while_moved_server_runs() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -218,8 +217,7 @@ mod tests {
         assert_eq!(releases.map(release_reports_errors), [false, false, true, true, true, false]);
     }
 
-    /// Otherwise a daemon that is restarted in the meantime would start PostgreSQL on an incomplete
-    /// backup.
+    /// Otherwise a daemon restarted in the meantime would start PostgreSQL on an incomplete backup.
     #[tokio::test]
     async fn data_directory_is_marked_during_base_backup() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -18,8 +18,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 const WAL: &str = "pg_wal";
 /// The other directories that may be symlinks. None of them contains data.
 const DIRECTORIES: [&str; 3] = ["log", "pg_log", "pg_stat_tmp"];
-/// Temporary name of a symlink. It starts with a dot so that the directory is still treated as
-/// empty.
+/// Temporary name of a symlink. It starts with a dot so that the directory still counts as empty.
 const TEMPORARY_LINK: &str = ".surus-link";
 
 impl Server {
@@ -210,8 +209,7 @@ impl Server {
     fn recorded_links(&self) -> Result<Vec<(PathBuf, PathBuf)>, Problem> {
         let record = self.files().read(&self.links_file())?.unwrap_or_default();
         let links = record.lines().filter_map(|line| line.split_once(' '));
-        // Validate the names, because the PostgreSQL OS user could have written anything to the
-        // file.
+        // Validate the names, because the PostgreSQL OS user can write anything to the file.
         let links = links.filter(|(name, _)| !name.contains('/') && !name.starts_with('.'));
         Ok(links.map(|(name, target)| (self.data_dir.join(name), target.into())).collect())
     }
@@ -238,8 +236,7 @@ fn may_be_symlink(dir: &Path) -> bool {
     DIRECTORIES.iter().any(|name| dir.ends_with(name))
 }
 
-/// Formats a symlink as a line of the state file. Returns `None` if the line could not be parsed
-/// again.
+/// Formats a symlink as a line of the state file. Returns `None` if it could not be parsed again.
 fn line(link: &Path, target: &Path) -> Option<String> {
     let (name, target) = (link.file_name()?.to_str()?, target.to_str()?);
     let is_plain = !name.contains([' ', '\n']) && !target.contains('\n');

@@ -1,6 +1,5 @@
-//! Preserves this server's certificate and key if they are stored in the data directory. pg_rewind
-//! or a base backup would replace them with another server's, which clients that verify the host
-//! name reject.
+//! Preserves this server's certificate and key if they are in the data directory. pg_rewind or a
+//! base backup would replace them with another server's, which fails host name verification.
 //!
 //! The files are saved in the state directory and restored at the next start. Either both or
 //! neither are restored, because PostgreSQL does not start with a key that does not match its
@@ -29,8 +28,7 @@ const SETTINGS: [&str; 2] = ["ssl_cert_file", "ssl_key_file"];
 type Texts = BTreeMap<String, String>;
 
 impl Server {
-    /// Saves the files. Call it before they can be replaced with another server's. A failure is
-    /// only logged.
+    /// Saves the files before they can be replaced with another server's. A failure is only logged.
     pub(crate) async fn save_tls_files(&self) {
         if let Err(problem) = self.try_save_tls_files().await {
             tracing::warn!(%problem, "could not save this server's certificate; it may be lost");
@@ -54,8 +52,7 @@ impl Server {
 
     fn save_files(&self, named: &[String]) -> Result<(), Problem> {
         let (files, saved) = (self.files(), self.saved_tls_files_path());
-        // Keep the files from an earlier call, because the directory may now contain a partial copy
-        // of another server.
+        // Keep an earlier call's files, as the directory may now hold part of another server.
         if files.exists(&saved)? {
             if !self.has_run_since(&saved) {
                 return Ok(());
@@ -122,8 +119,7 @@ impl Server {
     }
 }
 
-/// Returns true if the certificate has expired. The source's certificate then works for more
-/// clients.
+/// Returns true if the certificate has expired. The source's then works for more clients.
 fn has_expired(text: &str) -> bool {
     let certificate = CertificateDer::from_pem_slice(text.as_bytes()).ok();
     let now = i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX);
@@ -199,8 +195,7 @@ mod tests {
         assert!(error.says("syntax error"), "{error}");
     }
 
-    /// Weeks may pass between saving and restoring, and the operator may have repaired the server
-    /// in the meantime.
+    /// Weeks may pass between saving and restoring, in which the operator may repair the server.
     #[tokio::test]
     async fn outdated_certificate_is_not_restored() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -227,8 +222,7 @@ mod tests {
         }
     }
 
-    /// The daemon may run as root, and the PostgreSQL OS user can write to the file in which the
-    /// paths are saved.
+    /// The daemon may run as root, and the PostgreSQL OS user can write to the file of saved paths.
     #[test]
     fn paths_outside_data_directory_are_rejected() {
         let data = Path::new("/data");

@@ -1,5 +1,4 @@
-//! Manages the server log, which receives all of PostgreSQL's output unless the logging collector
-//! is running.
+//! Manages the server log, which receives PostgreSQL's output unless the logging collector runs.
 //!
 //! The file is on the same disk as the Raft log and must not fill it. PostgreSQL writes to it for
 //! as long as it runs, which may be years.
@@ -27,14 +26,12 @@ pub(crate) const CURRENT_LOGFILES: &str = "current_logfiles";
 const FIRST_LINE: &str = ", compiled by ";
 
 impl Server {
-    /// Returns the path of the server log, which PostgreSQL writes until its logging collector
-    /// takes over.
+    /// Returns the server log's path. PostgreSQL writes it until the logging collector takes over.
     pub fn log_path(&self) -> PathBuf {
         self.state_dir.join("postgresql.log")
     }
 
-    /// Returns the last log lines of a server that has exited, formatted as the suffix of a
-    /// message. This call blocks.
+    /// Returns an exited server's last log lines as a message suffix. This call blocks.
     pub fn log_tail(&self) -> String {
         self.log_since(0)
     }
@@ -89,8 +86,7 @@ impl Server {
         let line = |at: usize| text[..at].rfind('\n').map_or(0, |end| end + 1);
         let start = text.rfind(FIRST_LINE).map(line);
         Some(match form {
-            // Parsing must begin at the start of a record, or the following records could not be
-            // separated.
+            // Parsing must begin at a record boundary, or later records could not be separated.
             "csvlog" => records::from_csv(&text[start?..]),
             "jsonlog" => records::from_json(&text[start?..]),
             _ => text[start.unwrap_or(0)..].to_owned(),
@@ -134,8 +130,7 @@ impl Server {
         emptied.context(format_args!("could not truncate {}", self.log_path().display()))
     }
 
-    /// Copies only the end of the log, which may have grown without bound while the daemon was not
-    /// running.
+    /// Copies only the end of the log, which may have grown without bound while no daemon ran.
     fn copy_log(&self) -> io::Result<()> {
         let mut log = self.open_log(OpenOptions::new().read(true))?;
         log.seek(SeekFrom::Start(log.metadata()?.len().saturating_sub(LOG_BYTES_MAX)))?;
@@ -159,8 +154,7 @@ fn read_tail(mut log: File, start: u64) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Number of lines before the fatal line that are also kept, because they can name an invalid
-/// setting.
+/// Number of lines kept before the fatal line, because they can name an invalid setting.
 const CONTEXT_LINES: usize = 3;
 
 /// Returns the index of the last fatal line. Earlier fatal lines terminated a session or, as in

@@ -17,24 +17,20 @@ use crate::postgres::process::pidfd::ProcessHandle;
 use lagging_replicas::{LAGGING_QUERY, LaggingWalsender, REPLICA_TIMEOUT};
 use surus_pure::problem::Problem;
 
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Timeout for the archiver when it is the only process left. Any remaining WAL is archived later.
 const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for logical decoding clients, measured from the start of the shutdown. The shutdown
-/// checkpoint waits for these clients, and their slots keep their positions if they are
-/// disconnected.
+/// Timeout for logical decoding clients, from the start of the shutdown. The shutdown checkpoint
+/// waits for these clients, and their slots keep their positions if they are disconnected.
 const LOGICAL_CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Queries the logical walsenders through their slots, because their titles do not distinguish them
 /// from physical walsenders.
 const LOGICAL_WALSENDERS_QUERY: &str = "SELECT active_pid FROM pg_catalog.pg_replication_slots \
     WHERE slot_type OPERATOR(pg_catalog.=) 'logical' AND active_pid IS NOT NULL";
-/// Queries the clients that receive WAL without replaying it, such as pg_receivewal or a backup
-/// tool.
+/// Queries the clients that receive WAL without replaying it, like pg_receivewal or a backup tool.
 const RECEIVERS_QUERY: &str = "SELECT pid FROM pg_catalog.pg_stat_replication \
     WHERE replay_lsn IS NULL AND state OPERATOR(pg_catalog.=) 'streaming'";
-/// Maximum time for which such a client may make no progress. It receives the remaining WAL on its
-/// next connection.
+/// Timeout without progress for such a client. It gets the remaining WAL on its next connection.
 const RECEIVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Server {
@@ -98,8 +94,7 @@ impl Server {
         false
     }
 
-    /// Returns the titles of all walsenders. The title of a physical walsender contains the LSN
-    /// that it has sent.
+    /// Returns the titles of all walsenders. A physical walsender's title contains its sent LSN.
     async fn walsenders(&self) -> Result<Vec<String>, Problem> {
         let server = self.clone();
         let read_titles = move || {
@@ -134,8 +129,7 @@ impl Clients {
         }
     }
 
-    /// Terminates the walsenders of stalled replicas. `since` is the time since the start of the
-    /// shutdown.
+    /// Terminates the walsenders of stalled replicas. `since` is the time since the shutdown began.
     fn terminate_stalled_replicas(&self, since: Duration) {
         let stalled = self.behind.iter().filter(|one| one.is_stalled(since));
         stalled.for_each(|one| terminate(&one.held, "a replica"));

@@ -45,8 +45,7 @@ impl Server {
         // Leave an unparsable lock file to PostgreSQL, which reports the problem.
         let Ok(file) = postmaster_pid::parse(&text) else { return Ok(()) };
         let alive = Pid::from_raw(file.pid).is_some_and(|pid| test_kill_process(pid).is_ok());
-        // A lock file in the data directory may have been copied from the leader by a base backup
-        // or a rewind.
+        // A base backup or a rewind may have copied the leader's lock file to the data directory.
         let is_inside = socket.parent().is_some_and(|dir| dir == self.data_dir);
         let ours = is_inside || Path::new(&file.data_dir) == self.data_dir;
         if !alive || !ours || is_server(file.pid)? {
@@ -61,9 +60,8 @@ impl Server {
         self.files().remove(socket)
     }
 
-    /// Removes a lock file that stays empty. A server that is killed during startup can leave such
-    /// a file, which prevents all later starts. A server that is currently starting fills it
-    /// immediately.
+    /// Removes a lock file that stays empty. A server killed during startup can leave such a file,
+    /// which prevents all later starts. A starting server fills it immediately.
     fn remove_empty_lock(&self, lock: &Path) -> Result<(), Problem> {
         std::thread::sleep(EMPTY_LOCK_GRACE_PERIOD);
         if self.files().read(lock)?.is_none_or(|text| !text.is_empty()) {

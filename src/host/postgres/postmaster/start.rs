@@ -26,7 +26,6 @@ use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::settings::directories;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// The state in which a start is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ready {
     /// PostgreSQL accepts connections, or is a standby with hot_standby off.
@@ -39,8 +38,7 @@ pub enum Ready {
 
 /// Polling interval for a starting server.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Timeout for the children of a failed postmaster to exit. On a busy host they may be stalled for
-/// seconds.
+/// Timeout for a failed postmaster's children to exit. On a busy host they may stall for seconds.
 const CHILD_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The setting that lists the socket directories.
 const SOCKETS: &str = "unix_socket_directories";
@@ -48,8 +46,7 @@ const SOCKETS: &str = "unix_socket_directories";
 const BUILT_IN_SOCKET_DIRS: [&str; 2] = ["/var/run/postgresql", "/run/postgresql"];
 
 impl Server {
-    /// Writes the configuration files and starts PostgreSQL. Returns the postmaster's PID once the
-    /// server is `ready`.
+    /// Writes the configuration files and starts PostgreSQL. Returns its PID once it is `ready`.
     ///
     /// After `timeout`, returns an error and leaves the server running.
     pub async fn start(
@@ -236,8 +233,7 @@ impl Server {
         Ok((pid, exit))
     }
 
-    /// Starts tracking a child that has not been reaped yet, so that its PID cannot have been
-    /// reused.
+    /// Starts tracking a child that is not yet reaped, so that its PID cannot have been reused.
     fn track_child(&self, pid: i32) -> Result<(), Problem> {
         let handle = ProcessHandle::open(pid).context("could not open a pidfd for PostgreSQL")?;
         handle.into_iter().for_each(|process| self.held.set(Arc::new(process)));
@@ -252,8 +248,7 @@ impl Server {
             log.try_clone().context("could not duplicate the file descriptor of the server log")?;
         let mut command = Command::new(self.program("postgres"));
         command.arg("-D").arg(&self.data_dir);
-        // An included file may name a different data directory, such as the cluster that a
-        // distribution created.
+        // An included file may name another data directory, such as a distribution's cluster.
         command.arg(format!("--data_directory={}", self.data_dir.display()));
         command.args(self.conf_argument());
         command.args(&files.arguments).current_dir("/");
@@ -295,8 +290,7 @@ impl Server {
         match Session::open(&self.connection, "Surus start").await {
             // The server is up. A refused login is reported by the operation that needs it.
             Err(Refusal::Denied(_)) if ready == Ready::Accepting => true,
-            // Logins are checked both after recovery and in hot standby, so use the control file to
-            // distinguish the two.
+            // Hot standby also checks logins, so the control file tells whether recovery ended.
             Err(Refusal::Denied(_)) => self.control().await.is_ok_and(|at| at.out_of_recovery()),
             Err(Refusal::NotThere(_) | Refusal::Failed(_)) => false,
             Ok(_) if ready == Ready::Accepting => true,

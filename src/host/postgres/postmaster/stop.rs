@@ -17,8 +17,7 @@ use surus_pure::postgres::wal::expand_archive_command;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// State of a stopped cluster according to its control file. All fields have default values if the
-/// file is unreadable.
+/// A stopped cluster's state from its control file. All fields are defaults if it is unreadable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stopped {
     /// Timeline of the latest checkpoint, or 0 if the control file is unreadable.
@@ -26,8 +25,7 @@ pub struct Stopped {
     /// LSN of the latest checkpoint. After a clean shutdown of a primary, this is the shutdown
     /// checkpoint.
     pub checkpoint: Lsn,
-    /// Whether the shutdown was clean, in or out of recovery. False if the control file is
-    /// unreadable.
+    /// Whether the shutdown was clean, in or out of recovery. False if the file is unreadable.
     pub clean: bool,
     /// The most forceful method that was needed to stop the server.
     pub by: StoppedBy,
@@ -46,10 +44,8 @@ pub enum StoppedBy {
 
 /// Timeout for an immediate shutdown, after which SIGKILL is sent.
 const IMMEDIATE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for the remaining processes of a server that has shut down, such as an archiver whose
-/// command ignores signals.
+/// Timeout for processes left after a shutdown, such as an archiver whose command ignores signals.
 const REMAINING_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for killed processes to exit.
 const KILL_WAIT: Duration = Duration::from_secs(30);
 /// Time for which a stop keeps retrying while it cannot determine whether a server is running.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -205,8 +201,7 @@ impl Server {
         Ok(program.timeout(crate::postgres::TOOL_TIMEOUT).run().await?.stdout.trim().to_owned())
     }
 
-    /// Runs archive_command for a file in pg_wal, with the data directory as the working directory,
-    /// as PostgreSQL does.
+    /// Runs archive_command for a file in pg_wal, from the data directory, as PostgreSQL does.
     pub async fn archive(
         &self,
         command: &str,
@@ -216,8 +211,7 @@ impl Server {
         self.archive_from(command, &format!("pg_wal/{file}"), file, timeout).await
     }
 
-    /// Like [`Server::archive`], for a file at `path`, which is absolute or relative to the data
-    /// directory.
+    /// Like [`Server::archive`], for `path`, which is absolute or relative to the data directory.
     pub async fn archive_from(
         &self,
         command: &str,
@@ -242,16 +236,14 @@ impl Server {
             .map(|_| ())
     }
 
-    /// Waits until the current postmaster exits and returns its PID. Returns `None` immediately if
-    /// no postmaster is found.
+    /// Waits until the current postmaster exits and returns its PID, or `None` if there is none.
     pub async fn watch_postmaster(&self) -> Option<i32> {
         let handle = self.postmaster_handle().await.ok().flatten()?;
         handle.exited().await;
         Some(handle.pid)
     }
 
-    /// Returns a handle of the running postmaster. Scans for the process unless it is already
-    /// tracked.
+    /// Returns a handle of the running postmaster. Scans for it unless it is already tracked.
     ///
     /// # Errors
     /// Returns an error if no postmaster is tracked and the scan fails.

@@ -39,9 +39,8 @@ impl DirId {
         Ok(DirId { device: (found.stx_dev_major, found.stx_dev_minor), inode: found.stx_ino })
     }
 
-    /// Returns the identity of a process's working directory. Returns `None` if the process has
-    /// exited or its working directory is `/`, as it is for a server that has not yet changed to
-    /// its data directory.
+    /// Returns the identity of a process's working directory. Returns `None` if it has exited or is
+    /// in `/`, like a server that has not yet changed to its data directory.
     ///
     /// # Errors
     /// Returns an error if the working directory cannot be read.
@@ -63,7 +62,6 @@ impl DirId {
 /// A `postgres` process whose working directory is a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerProcess {
-    /// Process ID.
     pub pid: i32,
     /// Whether this is a child of a postmaster (recognized by its title) or a single-user server,
     /// as opposed to a postmaster.
@@ -85,8 +83,7 @@ impl ServerProcess {
     }
 }
 
-/// Returns true for a single-user or bootstrap command line. PostgreSQL recognizes these options
-/// only as the first argument.
+/// Returns true for a single-user or bootstrap command line. PostgreSQL requires that option first.
 fn is_single_user(title: &str) -> bool {
     matches!(title.split('\0').nth(1), Some("--single" | "--boot"))
 }
@@ -99,8 +96,7 @@ pub struct DirMatcher {
 }
 
 impl DirMatcher {
-    /// Matches the directory at `data_dir`, and also the directory `also`, which was at that path
-    /// earlier.
+    /// Matches the directory at `data_dir`, and `also`, which was at that path earlier.
     ///
     /// # Errors
     /// Returns an error if the path cannot be resolved. A missing directory is not an error.
@@ -149,8 +145,7 @@ pub fn is_server(pid: i32) -> Result<bool, Problem> {
     Ok(is_server_name(name.trim_ascii_end()))
 }
 
-/// Returns the working directories of all PostgreSQL server processes on this host. This call
-/// blocks.
+/// Returns the working directories of this host's PostgreSQL server processes. This call blocks.
 ///
 /// # Errors
 /// Returns an error if a process could not be inspected, because it might be a server.
@@ -227,8 +222,7 @@ mod tests {
         assert_eq!((before, elsewhere, after), (Ok(true), Ok(false), Ok(true)));
     }
 
-    /// `/` is the working directory of a server before it changes to its data directory, and of
-    /// many other programs.
+    /// Many other programs run in `/`, as does a server before it enters its data directory.
     #[test]
     fn process_in_root_directory_has_no_dir_id() {
         let dir = tempfile::tempdir().expect("a directory");

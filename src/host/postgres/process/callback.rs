@@ -50,10 +50,8 @@ pub struct Call<'a> {
     pub command: &'a str,
     /// The role of PostgreSQL, as Patroni names it.
     pub role: &'a str,
-    /// Name of the cluster.
     pub scope: &'a str,
-    /// Epoch of the latest lease, passed as `SURUS_EPOCH` so that a script can detect that it runs
-    /// late.
+    /// The latest lease epoch, passed as `SURUS_EPOCH` so that a script can detect that it is late.
     pub epoch: u64,
     /// Name of the leader, passed as `SURUS_LEADER`. Empty if there is no leader.
     pub leader: &'a str,
@@ -83,7 +81,6 @@ pub struct CallbackResult {
     pub at: String,
     /// Exit code, or `None` if the command could not be run.
     pub code: Option<i32>,
-    /// Duration in ms.
     pub took_ms: u64,
 }
 
@@ -140,8 +137,7 @@ impl Callbacks {
         }
     }
 
-    /// Takes the tasks of the running and queued callbacks, so that later calls no longer kill
-    /// them.
+    /// Takes the tasks of the running and queued callbacks, so that later calls cannot kill them.
     pub fn take_running(&mut self) -> Vec<JoinHandle<()>> {
         self.running.take().into_iter().chain(self.reloading.take()).collect()
     }
@@ -166,8 +162,7 @@ impl Callbacks {
         }));
     }
 
-    /// Queues a callback, replacing a queued callback of the same kind because that one is
-    /// obsolete.
+    /// Queues a callback, replacing an obsolete queued callback of the same kind.
     fn enqueue(&mut self, action: Action, program: Program) {
         let mut queue = lock(&self.queue);
         queue.waiting.retain(|(other, _)| *other != action);
@@ -277,8 +272,7 @@ mod tests {
         assert!(logged.contains("moved #3 on_stop replica demo"), "{logged}");
     }
 
-    /// The mode can change at any time. Obsolete callbacks must not run, and all later callbacks
-    /// must run.
+    /// The mode can change at any time. Obsolete callbacks must not run, and all later ones must.
     #[tokio::test]
     async fn replacing_callback_discards_queued_callbacks() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -32,8 +32,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub use output::{OnLine, Output, Stream, TAIL_LINES, quoted};
 
-/// An external command that has not been started yet. Pass secrets through files or `env`, never
-/// through `args`.
+/// An external command not yet started. Pass secrets through files or `env`, never `args`.
 #[derive(Clone, Debug)]
 pub struct Program {
     argv: Vec<OsString>,
@@ -44,8 +43,7 @@ pub struct Program {
     /// processes may outlive the command.
     mark: Option<String>,
     secret: Option<Arc<OwnedFd>>,
-    /// User namespace mapping under which the command sees a different uid, or `None` for no
-    /// mapping.
+    /// User namespace mapping, if any, under which the command sees a different uid.
     uid_map: Option<String>,
 }
 
@@ -64,8 +62,7 @@ impl Program {
         }
     }
 
-    /// Creates a command by splitting a command line with shell quoting rules, without running a
-    /// shell.
+    /// Creates a command by splitting a command line with shell quoting rules, without a shell.
     pub fn from_command_line(
         command: &str,
         mark: &Path,
@@ -95,8 +92,7 @@ impl Program {
         self
     }
 
-    /// Adds `--name=FILE`, where FILE is an in-memory file that contains `secret` and that only
-    /// this command can open.
+    /// Adds `--name=FILE`, an in-memory file with `secret` that only this command can open.
     pub fn secret_arg(self, name: &str, secret: &str) -> Result<Program, Problem> {
         let fd = in_memory(secret)
             .context(format_args!("could not create an in-memory file for --{name}"))?;
@@ -124,8 +120,7 @@ impl Program {
         self
     }
 
-    /// Returns the program's path if no executable exists there. A name without a slash is searched
-    /// for in PATH.
+    /// Returns the program's path if no executable is there. A bare name is searched for in PATH.
     pub fn missing(&self) -> Option<String> {
         use std::os::unix::fs::PermissionsExt;
         let is_executable = |path: &Path| {
@@ -148,8 +143,7 @@ impl Program {
         name.map_or_else(|| "program".into(), |name| name.to_string_lossy().into_owned())
     }
 
-    /// Runs the command to completion. A non-zero exit code is an error that includes the last
-    /// lines of output.
+    /// Runs the command to completion. A non-zero exit code is an error with the last output lines.
     pub async fn run(self) -> Result<Output, Problem> {
         self.run_with(&mut |_, _| true).await
     }

@@ -34,8 +34,7 @@ pub struct ProcessHandle {
 }
 
 impl ProcessHandle {
-    /// Opens a handle, or returns `None` if the process does not exist. Requires a running tokio
-    /// reactor.
+    /// Opens a handle, or returns `None` if the process does not exist. Requires a tokio reactor.
     ///
     /// # Errors
     /// Returns an error on any other failure, in which case the process may exist.
@@ -60,8 +59,7 @@ impl ProcessHandle {
         Ok(ProcessHandle { pid, fd })
     }
 
-    /// Opens a handle for a child of this process. Returns `None` if the child has exited or its
-    /// PID has been reused.
+    /// Opens a handle for this process's child, or `None` if it has exited or its PID was reused.
     ///
     /// # Errors
     /// Returns an error if this cannot be determined.
@@ -84,7 +82,6 @@ impl ProcessHandle {
         poll(&mut polled, Some(&now)).is_ok_and(|ready| ready > 0)
     }
 
-    /// Waits until the process has exited.
     pub async fn exited(&self) {
         // An error means that the reactor is shutting down, not that the process has exited.
         if self.fd.readable().await.is_ok() {
@@ -158,14 +155,12 @@ impl PostmasterTracker {
         self.marked.store(true, Ordering::SeqCst);
     }
 
-    /// Returns true if this run of the daemon has marked the data directory, and therefore created
-    /// its contents.
+    /// Returns true if this daemon run marked the data directory, and thus created its contents.
     pub(crate) fn has_marked(&self) -> bool {
         self.marked.load(Ordering::SeqCst)
     }
 
-    /// Allocates a generation number. Call it before assembling the contents of the configuration
-    /// files.
+    /// Allocates a generation number. Call it before assembling the configuration files.
     pub fn next_conf_generation(&self) -> u64 {
         self.files.0.fetch_add(1, Ordering::SeqCst) + 1
     }

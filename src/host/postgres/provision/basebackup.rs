@@ -44,8 +44,7 @@ pub struct Call<'a> {
     pub command: &'a str,
     /// Additional arguments, which are not split.
     pub arguments: Vec<String>,
-    /// Whether the method may reuse existing data in the directory. Otherwise the directory must be
-    /// empty.
+    /// Whether the method may reuse existing data. Otherwise the directory must be empty.
     pub keep_data: bool,
 }
 

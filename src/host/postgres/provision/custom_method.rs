@@ -22,9 +22,8 @@ pub fn command(method: &ReplicaMethod) -> &str {
     if method.command.is_empty() { &method.name } else { &method.command }
 }
 
-/// Returns `--key=value` for every key in file order, followed by the four cluster arguments. A
-/// configured key with the name of a cluster argument keeps its position, but its value is
-/// overridden.
+/// Returns `--key=value` for every key in file order, followed by the four cluster arguments. A key
+/// named like a cluster argument keeps its position, but its value is overridden.
 pub fn arguments(method: &ReplicaMethod, call: &MethodCall<'_>) -> Vec<String> {
     let mut pairs: Vec<(String, String)> = method
         .extra

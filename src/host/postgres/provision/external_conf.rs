@@ -52,8 +52,7 @@ impl Server {
         self.keep_generated_conf()
     }
 
-    /// Removes the marker, after which the files belong to the cluster or the operator. This call
-    /// blocks.
+    /// Removes the marker, leaving the files to the cluster or the operator. This call blocks.
     pub(crate) fn keep_generated_conf(&self) -> Result<(), Problem> {
         self.files().remove(&self.state_dir.join("conf.made"))
     }

@@ -1,5 +1,4 @@
-//! Creates a new cluster with initdb or a custom bootstrap method, and runs the post_bootstrap
-//! script.
+//! Creates a cluster with initdb or a custom bootstrap method, and runs the post_bootstrap script.
 use std::path::Path;
 use std::time::Duration;
 
@@ -22,9 +21,8 @@ pub const POST_BOOTSTRAP_OPTIONS: &str =
 const CHILD_EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Server {
-    /// Creates an empty cluster in an empty data directory. The cluster is treated as unfinished
-    /// until [`Server::seal`] is called. `options` are complete arguments in the form `--name` or
-    /// `--name=value`.
+    /// Creates an empty cluster in an empty data directory. The cluster counts as unfinished until
+    /// [`Server::seal`]. `options` are complete arguments of the form `--name` or `--name=value`.
     pub async fn begin_initdb(
         &self,
         options: &[String],
@@ -52,8 +50,7 @@ impl Server {
     }
 
     /// Returns an initdb command that runs in the daemon's locale. Unless an option overrides them,
-    /// the cluster inherits its locale and encoding from there, as it does with Patroni or a manual
-    /// initdb.
+    /// the cluster inherits its locale and encoding from there, as with Patroni or a manual initdb.
     fn initdb_program(&self) -> Program {
         Program::new(self.program("initdb"), &self.state_dir, self.run_as.as_ref())
             .with_account_name()
@@ -164,8 +161,7 @@ impl Server {
     }
 
     /// Returns `to` with a host name for which libpq's `verify-full` accepts the server. The
-    /// certificate may contain only one of the server's names, and libpq checks only the name that
-    /// it is given.
+    /// certificate may contain only one of the server's names, and libpq checks only the given one.
     ///
     /// Returns `to` unchanged if `verify-full` is not in effect or psql cannot connect under any
     /// name. `passfile` returns the password file lines for a connection.

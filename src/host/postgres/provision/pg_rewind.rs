@@ -17,8 +17,7 @@ use surus_pure::problem::{Problem, problem};
 const FIRST_CHANGE: &str = "need to copy";
 
 impl Server {
-    /// Rewinds the stopped data directory to the point at which its history diverges from the
-    /// source's.
+    /// Rewinds the stopped data directory to where its history diverges from the source's.
     ///
     /// While pg_rewind runs, the directory is marked as unfinished (`rewind`). A failure before the
     /// first change removes the marker, unless the server was a crashed standby. A later failure
@@ -135,9 +134,8 @@ impl Server {
         Ok(None)
     }
 
-    /// Returns the options that make pg_rewind fetch missing WAL with restore_command, if one is
-    /// configured. Before PostgreSQL 15, pg_rewind only reads the configuration in the data
-    /// directory.
+    /// Returns the options that make pg_rewind fetch missing WAL with restore_command, if it is
+    /// set. Before PostgreSQL 15, pg_rewind only reads the configuration in the data directory.
     async fn archive_options(&self) -> Result<Vec<String>, Problem> {
         let named = self.version().await?.has(Feature::REWIND_CONFIG_FILE);
         if !named && self.conf_argument().is_some() {
@@ -181,8 +179,7 @@ impl Server {
         }
         if crashed {
             self.restrict_permissions("");
-            // Crash recovery runs first, and PostgreSQL refuses to run it while a signal file
-            // exists.
+            // Crash recovery runs first, and PostgreSQL refuses it while a signal file exists.
             self.write_signal(Signal::None)?;
         }
         Ok(())
@@ -224,8 +221,7 @@ mod tests {
         assert_eq!(meta.permissions().mode() & 0o777, 0o750);
     }
 
-    /// Crash recovery appends WAL that no other member has, even if the daemon dies in the
-    /// meantime.
+    /// Crash recovery appends WAL that no other member has, even if the daemon dies meanwhile.
     #[test]
     fn crashed_standby_is_marked_before_recovery() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,17 +1,14 @@
 //! Progress reports for a running base backup: bytes, throughput and tool output.
 use std::time::Instant;
 
-/// Progress of a base backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CopyProgress {
-    /// Bytes copied so far.
     pub bytes_done: u64,
     /// Total bytes to copy, or 0 if unknown.
     pub bytes_total: u64,
     /// Average throughput since the first report, or 0 until there is a second report.
     pub bytes_per_second: u64,
-    /// Whether all data has been received. The tool then syncs it to disk and reports no further
-    /// progress.
+    /// Whether all data has been received. The tool then syncs it and reports no further progress.
     pub is_received: bool,
 }
 

@@ -37,7 +37,6 @@ FROM entry LEFT JOIN tablespace
     ON path LIKE './pg_tblspc/%' AND id = pg_catalog.split_part(path, '/', 3)
 WHERE NOT is_dir";
 
-/// A file in the source's data directory.
 #[derive(Clone, Debug)]
 pub(crate) struct SourceFile {
     /// Path relative to the data directory.
@@ -73,8 +72,7 @@ pub(crate) struct Growth {
 }
 
 impl Server {
-    /// Returns the growth of each file system if the data directory is rewound to a source with
-    /// these files.
+    /// Returns the growth of each file system in a rewind to a source with these files.
     pub(crate) async fn rewind_growth(
         &self,
         source: Vec<SourceFile>,

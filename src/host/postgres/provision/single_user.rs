@@ -4,8 +4,7 @@ use crate::postgres::datadir::staging::syncfs_reports_errors;
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Prevents the checkpoint after recovery from removing WAL that pg_rewind needs from before the
-/// point of divergence.
+/// Keeps the post-recovery checkpoint from removing pre-divergence WAL that pg_rewind needs.
 const KEEP_WAL: &str = "wal_keep_size=1TB";
 /// Makes crash recovery start by syncing the whole file system once. By default it syncs each of at
 /// least a thousand files separately, which takes seconds on a busy disk.

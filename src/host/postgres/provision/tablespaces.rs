@@ -1,6 +1,5 @@
-//! Tracks the tablespaces of a base backup in progress. pg_basebackup populates them before it
-//! creates their symlinks, and does not clean them up if it fails. Every later attempt would then
-//! reject them.
+//! Tracks the tablespaces of a running base backup. pg_basebackup populates them before it creates
+//! their symlinks, and leaves them behind if it fails. Every later attempt would then reject them.
 //!
 //! A directory is attributed to the base backup if it contained no cluster of this version
 //! beforehand. Invariant: nothing else is removed.
@@ -14,8 +13,7 @@ use crate::postgres::datadir::remove::remove;
 use crate::postgres::process::backends::real_path;
 use surus_pure::problem::Problem;
 
-/// File in the state directory. Each line contains a directory and the prefix of the names that the
-/// base backup creates in it.
+/// State file in which each line has a directory and the prefix of the base backup's names in it.
 const TABLESPACES_FILE: &str = "copied-tablespaces";
 const LOCATIONS_QUERY: &str = "SELECT string_agg(pg_tablespace_location(oid), E'\\n') FROM pg_catalog.pg_tablespace \
      WHERE pg_tablespace_location(oid) LIKE '/%'";
@@ -35,8 +33,7 @@ pub async fn tablespaces_of(to: &Connection) -> Vec<PathBuf> {
     }
 }
 
-/// Returns the local path of a tablespace at `location` on the source, according to
-/// `--tablespace-mapping`.
+/// Returns the local path of the source's tablespace `location`, per `--tablespace-mapping`.
 fn mapped(location: &Path, options: &[String]) -> PathBuf {
     let pairs = options.iter().filter_map(|option| option.strip_prefix("--tablespace-mapping="));
     let mut pairs = pairs.filter_map(|pair| pair.split_once('='));

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use crate::postgres::Server;
 
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive polls that must find replay waiting before sessions are terminated.
 const WAITING_POLLS_MAX: u32 = 5;
@@ -29,8 +28,7 @@ fn terminate_query(seconds: u32) -> String {
 }
 
 impl Server {
-    /// Terminates sessions that block replay for more than a few seconds, until the future is
-    /// dropped.
+    /// Terminates sessions that block replay for over a few seconds, until the future is dropped.
     pub async fn terminate_conflicting_sessions(&self) -> Infallible {
         let mut polls = 0;
         loop {

@@ -17,8 +17,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Polling interval while the server leaves recovery.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Maximum time for a newly started process to install its signal handlers. The HA loop is blocked
-/// during this wait.
+/// Timeout for a new process to install its signal handlers. The HA loop is blocked meanwhile.
 const SIGNAL_HANDLER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Queries the timeline and the WAL position. The query needs a transaction ID, which a server in
@@ -39,8 +38,7 @@ const RECEIVED_TIMELINE_QUERY: &str =
     "SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver()";
 
 impl Server {
-    /// Promotes the server and waits until it accepts writes. Returns its new timeline and WAL
-    /// position.
+    /// Promotes the server and waits until it accepts writes. Returns its new timeline and LSN.
     pub async fn promote(&self, timeout: Duration) -> Result<(u32, Lsn), Problem> {
         self.promote_with(None, timeout).await
     }
@@ -65,8 +63,7 @@ impl Server {
                 server.held.record_promotion(pid)?;
                 server.files().signal(&server.data_dir.join("promote"))
             };
-            // Write the file under the lock, because a late write would promote the next server
-            // that is started.
+            // Write the file under the lock, because a late write would promote the next server.
             self.held.changing(request).await??;
             postmaster.signal(Signal::USR1).context(format_args!(
                 "could not signal the postmaster, process {}",
@@ -116,8 +113,7 @@ impl Server {
         Ok(Some((newest.max(control.timeline), control.checkpoint)))
     }
 
-    /// Returns the highest timeline among the segments in pg_wal, or 0 if there are none. This call
-    /// blocks.
+    /// Returns the highest timeline of the segments in pg_wal, or 0 without any. This call blocks.
     fn newest_timeline(&self) -> Result<u32, Problem> {
         let segments = self.files().entries(&self.data_dir.join("pg_wal"))?;
         let timeline = |path: &PathBuf| {

@@ -11,12 +11,10 @@ use surus_pure::cluster::failover::promotion_progress::has_begun;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Time for which recovery may wait for a segment before the segment is treated as missing. It is
-/// long because a base backup that may have taken hours is at stake, and the upstream may only be
-/// temporarily unreachable.
+/// Time after which a segment that recovery waits for counts as missing. It is long because a base
+/// backup that may have taken hours is at stake, and the upstream's outage may be temporary.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Identifies one execution of a command by PID and start time, because a PID can be reused.
@@ -34,8 +32,7 @@ impl Server {
         self.wait_for_hang(timeout, |server| server.child_of_recovery(true)).await
     }
 
-    /// Returns true if PostgreSQL exited during a recovery with a restore_command, before it
-    /// started a new timeline.
+    /// Returns true if PostgreSQL exited during archive recovery, before it started a new timeline.
     ///
     /// # Errors
     /// Returns an error if this cannot be determined.
@@ -60,9 +57,8 @@ impl Server {
         Ok(has_begun(timeline, self.control().await?.min_recovery_timeline))
     }
 
-    /// Waits until recovery has waited too long for the same WAL segment, and returns the segment
-    /// name. Time during which restore_command runs is not counted, because it may be fetching the
-    /// segment from a slow archive.
+    /// Waits until recovery has waited too long for one WAL segment, and returns its name. Time in
+    /// restore_command is not counted, because it may be fetching the segment from a slow archive.
     pub async fn wait_for_missing_segment(&self) -> String {
         let mut wait = SegmentWait::default();
         loop {
@@ -109,8 +105,7 @@ impl Server {
         }
     }
 
-    /// Returns the replay LSN and the segment named in the title of the startup process. Each is
-    /// `None` if it is unavailable.
+    /// Returns the replay LSN and the segment in the startup process's title, where available.
     pub async fn replay_progress(&self) -> (Option<Lsn>, Option<String>) {
         let activity = self.startup_activity().await;
         let segment =

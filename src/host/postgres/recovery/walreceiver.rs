@@ -6,9 +6,7 @@ use rustix::process::Signal;
 use crate::postgres::Server;
 use surus_pure::problem::{Problem, problem};
 
-/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Timeout for the WAL receiver to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after the first SIGTERM at which an unresponsive WAL receiver is killed, because it could
 /// resume and acknowledge commits. PostgreSQL then terminates all sessions and restarts recovery.
@@ -58,8 +56,7 @@ impl Server {
         }
     }
 
-    /// Signals a child process of this server. It is not an error if the process has already
-    /// exited.
+    /// Signals a child process of this server. It is not an error if it has already exited.
     async fn signal_child(&self, pid: i32, signal: Signal) -> Result<(), Problem> {
         let Some(postmaster) = self.postmaster_handle().await? else { return Ok(()) };
         if let Some(child) = postmaster.child(pid)? {

@@ -159,8 +159,7 @@ impl Server {
         ))
     }
 
-    /// Returns the ancestors of `timeline` from its history file, or `None` if that file does not
-    /// exist.
+    /// Returns the ancestors of `timeline` from its history file, or `None` if that is missing.
     pub fn own_history(&self, timeline: u32) -> Result<Option<Vec<Switch>>, Problem> {
         let file = self.data_dir.join(format!("pg_wal/{timeline:08X}.history"));
         self.files().read(&file)?.map(|text| timeline_history::parse(&text)).transpose()

@@ -1,5 +1,4 @@
-//! Creates logical replication slots on a primary, copies them to replicas, and advances them
-//! there.
+//! Creates logical slots on a primary, copies them to replicas, and advances them there.
 //!
 //! Up to PostgreSQL 16, a slot cannot be created on a replica at the position of the primary's
 //! slot. The slot's state file is therefore read from the primary, staged in the state directory,
@@ -27,8 +26,7 @@ use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
 
 const APPLICATION_NAME: &str = "Surus slots";
-/// Name prefix of the staged files in the state directory, each of which contains a slot's state in
-/// Base64.
+/// Name prefix of the staged files in the state directory. Each holds a slot's state in Base64.
 const STAGED_PREFIX: &str = "slot.";
 /// Separator between the state and the Base64-encoded snapshot in a staged file.
 const SNAPSHOT_SEPARATOR: char = ':';
@@ -36,8 +34,7 @@ const SNAPSHOT_SEPARATOR: char = ':';
 const FILE_BYTES_MAX: u32 = 16 << 20;
 
 impl Server {
-    /// Creates a logical slot. Waits without a timeout until all current transactions have
-    /// finished.
+    /// Creates a logical slot. Waits without a timeout for all current transactions to finish.
     ///
     /// # Errors
     /// Returns PostgreSQL's error, for example if the database or the plugin does not exist, or
@@ -190,9 +187,8 @@ impl Server {
         files.sync_dir(&dir)
     }
 
-    /// Sets the `synced` flags of the logical slots as `plan` requires, and returns the names of
-    /// the changed slots. SQL cannot change this flag, so PostgreSQL must be stopped. This call
-    /// blocks.
+    /// Sets the `synced` flags of the logical slots as `plan` requires, and returns the changed
+    /// slots' names. SQL cannot change this flag, so PostgreSQL must be stopped. This call blocks.
     pub(crate) fn set_synced_flags(&self, plan: &Synchronization) -> Result<Vec<String>, Problem> {
         self.refuse_running()?;
         let (files, mut changed) = (self.files(), Vec::new());

@@ -6,7 +6,6 @@ use surus_pure::cluster::slots::Step;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
-/// The result of a request to change slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SlotChanges {
     /// Names of slots that were created or recreated.
@@ -85,8 +84,7 @@ fn create_statement(name: &str) -> String {
     )
 }
 
-/// Returns the statement that advances a slot, unless the slot has become active or is already
-/// further ahead.
+/// Returns the statement that advances a slot, unless it is active or already further ahead.
 fn advance_statement(name: &str, to: Lsn) -> String {
     format!(
         "SELECT pg_catalog.pg_replication_slot_advance(slot_name, '{to}') \

@@ -1,5 +1,4 @@
-//! Creates or alters the roles that replication and pg_rewind need, without logging their
-//! passwords.
+//! Creates or alters the roles for replication and pg_rewind, without logging their passwords.
 use postgres_protocol::password;
 
 use crate::postgres::Server;
@@ -46,8 +45,7 @@ const REWIND_FUNCTIONS: [&str; 4] = [
 impl Server {
     /// Creates or alters each role in order. Only password verifiers are sent to the server.
     pub async fn create_roles(&self, roles: &[Role]) -> Result<(), Problem> {
-        // Retry, so that one slow login does not abandon a bootstrap whose restore may have taken
-        // hours.
+        // Retry, so that one slow login does not abandon a restore that may have taken hours.
         let session = Session::open_with_retries(&self.connection, "Surus roles").await?;
         session.run(DISABLE_LOGGING).await?;
         let md5 = session.value("SHOW password_encryption").await?.as_deref() == Some("md5");

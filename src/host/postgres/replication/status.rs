@@ -97,8 +97,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 impl Monitor {
     /// Queries the facts once, and reconnects once if the connection was lost. Takes at most about
-    /// 5 s, unless `to` has a longer statement timeout. If `to` has changed, the old connection is
-    /// closed.
+    /// 5 s, unless `to` has a longer statement timeout. Closes the old connection if `to` changed.
     ///
     /// # Errors
     /// Returns a [`Refusal`]. During the backoff after a refused login, the same refusal is
@@ -107,8 +106,7 @@ impl Monitor {
         if self.connection != *to {
             *self = Monitor { connection: to.clone(), ..Monitor::default() };
         }
-        // Take the session out, so that a partially read session is not reused after a failure or
-        // cancellation.
+        // Take the session out, so that a failure or cancellation leaves no partially read one.
         if let Some(session) = self.session.take() {
             match query_facts(&session, PREPARED_FACTS_QUERY).await {
                 Ok(facts) => {

@@ -21,12 +21,10 @@ const IS_ANY_WAITING: &str =
     "SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_activity WHERE wait_event = 'SyncRep')";
 /// Maximum number of standby status reports that are triggered to release waiting commits.
 const REPORTS_MAX: usize = 10;
-/// Queries, on a standby, a transaction ID above all transactions that it has replayed. Returns
-/// NULL on a primary.
+/// Queries a transaction ID above all that a standby has replayed. Returns NULL on a primary.
 const NEXT_TRANSACTION: &str = "SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN \
     pg_catalog.txid_snapshot_xmax(pg_catalog.txid_current_snapshot()) END";
-/// Maximum number of transactions to examine. If there were more, some are assumed to have
-/// committed.
+/// Maximum number of transactions to examine. If there are more, some count as committed.
 const TRANSACTIONS_MAX: u32 = 10_000;
 
 impl Server {
@@ -121,8 +119,7 @@ async fn probe_commit(
             Err(_) => return Ok(None),
         },
     };
-    // Cancel only after the check, so that the canceled test commit is not mistaken for a client's
-    // commit.
+    // Cancel only after the check, so that the test commit is not mistaken for a client's.
     watcher.run(&format!("SELECT pg_catalog.pg_cancel_backend({pid})")).await?;
     Ok(Some(observed))
 }
@@ -142,8 +139,7 @@ async fn wait_for_sync_rep(
     Ok(watcher.value(&none_committed_query(first)).await?.as_deref() == Some("t"))
 }
 
-/// Returns the query that checks that no transaction from `first` on has been committed or
-/// prepared.
+/// Returns the query that checks that no transaction from `first` on was committed or prepared.
 fn none_committed_query(first: u64) -> String {
     format!(
         "SELECT CASE WHEN next - {first} > {TRANSACTIONS_MAX} THEN false ELSE NOT EXISTS (

@@ -34,15 +34,13 @@ const FAILURES_MAX: u32 = 2;
 /// Timeout for preserving one file.
 const COPY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Script that copies to a temporary name first, so that a file with the final name is always
-/// complete and durable.
+/// Script that copies through a temporary name, so that the final file is complete and durable.
 const COPY_SCRIPT: &str = r#"set -e
 rm -f -- "$2"/*.part
 cp -p -- "$1" "$2/$3.part"
 sync -- "$2/$3.part" 2>/dev/null || sync
 mv -- "$2/$3.part" "$2/$3""#;
 
-/// The result of archiving the waiting files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveOutcome {
     /// Names of the files that were archived, in processing order.
@@ -117,8 +115,7 @@ impl Server {
     }
 
     /// Runs archive_command for the `waiting` files of a stopped server, and marks each success as
-    /// archived. Gives up after two consecutive failures, after one run that times out, or after
-    /// `timeout`.
+    /// archived. Gives up after two consecutive failures, one timed-out run, or `timeout`.
     pub async fn archive_waiting(
         &self,
         command: &str,
@@ -222,9 +219,8 @@ impl Server {
         Ok(dir)
     }
 
-    /// Renames a previously preserved file that has the same name but different contents. It
-    /// belongs to an earlier cluster in this location, and may not be in any archive. This call
-    /// blocks.
+    /// Renames a preserved file that has the same name but different contents. It belongs to an
+    /// earlier cluster in this location, and may not be in any archive. This call blocks.
     fn rename_conflicting(&self, source: &Path, preserved: &Path) -> Result<(), Problem> {
         let files = self.files();
         if !files.exists(preserved)? || self.are_equal(source, preserved)? {
@@ -287,8 +283,7 @@ impl Server {
         )
     }
 
-    /// Creates a directory next to the data directory, as the PostgreSQL OS user if that user has
-    /// write access.
+    /// Creates a directory next to the data directory, as the PostgreSQL OS user if permitted.
     async fn create_sibling_dir(&self, dir: &Path) -> Result<(), Problem> {
         let metadata = self.files().at(dir, || fs::symlink_metadata(dir));
         if metadata.is_ok_and(|meta| meta.is_dir()) {

@@ -17,8 +17,7 @@ impl Server {
     /// Returns an error if pg_wal cannot be read.
     pub fn segments_without_status(&self) -> Result<Vec<String>, Problem> {
         let all = self.files().entries(&self.data_dir.join("pg_wal"))?;
-        // Skip unreadable files, because they may be the reason why the operator requested a
-        // reinitialization.
+        // Skip unreadable files, because they may be why the operator is reinitializing.
         let last = all.iter().rev().find_map(|path| self.segment(path).ok().flatten());
         let Some(last) = last else { return Ok(Vec::new()) };
         let [_, last] = last.files_from(last.begin);

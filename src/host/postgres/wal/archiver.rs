@@ -1,5 +1,4 @@
-//! Archives files through the running server's archiver, because no other process can call its
-//! archive_library.
+//! Archives files through the running server's archiver, as only it can call archive_library.
 //!
 //! The archiver handles history files first and then the oldest segment, and does not continue
 //! until that file is archived. A request that the library rejects is therefore withdrawn. If this
@@ -85,8 +84,7 @@ impl Server {
         self.archive_by_server(file, at_most).await
     }
 
-    /// Withdraws the requests that an earlier run of the daemon left for the running server's
-    /// archiver.
+    /// Withdraws the requests that an earlier daemon run left for the running server's archiver.
     ///
     /// # Errors
     /// Returns an error if the status files cannot be read or removed.
@@ -158,8 +156,7 @@ impl Server {
 
     fn request_archiving(&self, file: &str) -> Result<(), Problem> {
         self.withdraw_all()?;
-        // PostgreSQL may remove a segment that has a `.done` file, even if it also has a `.ready`
-        // file.
+        // PostgreSQL may remove a segment with a `.done` file, even if it also has a `.ready` file.
         self.files().remove(&self.status_path(file, "done"))?;
         self.files().write(&self.status_path(file, "ready"), OWN_STATUS_CONTENT)
     }
@@ -177,8 +174,7 @@ impl Server {
         let (preserved, temporary, destination) =
             (self.unarchived_dir().join(file), wal.join(TEMPORARY_SEGMENT), wal.join(file));
         if self.files().exists(&destination)? {
-            // Otherwise the file in pg_wal would be archived instead, and the preserved file
-            // removed.
+            // Otherwise the file in pg_wal would be archived, and the preserved one removed.
             return match self.are_equal(&preserved, &destination)? {
                 true => Ok(()),
                 false => Err(problem!(

@@ -16,8 +16,7 @@ use surus_pure::problem::{Problem, problem};
 /// Part of pg_waldump's message if no WAL follows an LSN.
 const NOTHING_FOLLOWS: &str = "could not find a valid record";
 
-/// Errors from reading the header of a segment that PostgreSQL has just renamed, removed or
-/// created.
+/// Errors from reading the header of a segment that PostgreSQL just renamed, removed or created.
 const NOT_WRITTEN: [ErrorKind; 2] = [ErrorKind::NotFound, ErrorKind::UnexpectedEof];
 
 /// Timeout for reading a complete segment, which may be as large as 1 GB.
@@ -29,8 +28,7 @@ const SEGMENT_READ_TIMEOUT: Duration = Duration::from_secs(120);
 const OVERLAP: u64 = 1 << 20;
 
 impl Server {
-    /// Returns the end of a timeline's WAL, and the number of commits from `begin` on. Does not
-    /// modify anything.
+    /// Returns the end of a timeline's WAL, and the number of commits from `begin` on. Only reads.
     ///
     /// # Errors
     /// Returns an error if the WAL at `begin` has been removed or pg_waldump cannot be run.
@@ -117,8 +115,7 @@ impl Server {
         Ok(Some((Lsn(last.begin.0.saturating_sub(overlap)), last)))
     }
 
-    /// Returns the segment in this file, or `None` if the file is not a segment or has not been
-    /// used yet.
+    /// Returns the segment in this file, or `None` if it is not a segment or is still unused.
     pub(crate) fn segment(&self, path: &Path) -> Result<Option<Segment>, Problem> {
         let name = path.file_name().and_then(|name| name.to_str());
         let Some(name) = name.filter(|name| name.len() == 24) else { return Ok(None) };
@@ -145,8 +142,7 @@ async fn scan_records(
     };
     let output = program.run_any(&mut on_line).await?;
     let details = quoted(&output.tail);
-    // pg_waldump always reports an error at the end of the WAL. If it was killed, it did not get
-    // that far.
+    // pg_waldump always reports an error at the end of the WAL, unless it was killed earlier.
     if output.code < 0 {
         return Err(problem!(
             "could not read the WAL after {end}: {}",
@@ -160,8 +156,7 @@ async fn scan_records(
     Ok((end, commits))
 }
 
-/// Reads the header of a file. It is opened in non-blocking mode, because opening a FIFO would
-/// block forever.
+/// Reads the header of a file, opened as non-blocking because opening a FIFO would block forever.
 fn head(path: &Path) -> io::Result<[u8; HEAD_BYTES]> {
     let mut file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     let mut head = [0; HEAD_BYTES];

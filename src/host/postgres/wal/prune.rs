@@ -67,8 +67,7 @@ impl Server {
     }
 
     /// Returns false if there is no space for another WAL segment. A promotion creates one, and
-    /// PostgreSQL would crash doing so. Returns true if the free space is unknown. This call
-    /// blocks.
+    /// would crash PostgreSQL. Returns true if the free space is unknown. This call blocks.
     pub fn has_space_for_segment(&self) -> bool {
         let (files, dir) = (self.files(), self.data_dir.join("pg_wal"));
         let Ok(space) = files.at(&dir, || Ok(statvfs(dir.as_path())?)) else { return true };
@@ -121,8 +120,7 @@ mod tests {
     use super::*;
     use crate::postgres::testing::{Process, control_data, with_programs};
 
-    /// The last checkpoint of this cluster is at 0/3000060, so recovery starts in the third
-    /// segment.
+    /// This cluster's last checkpoint is at 0/3000060, so recovery starts in the third segment.
     #[tokio::test]
     async fn unneeded_wal_is_removed_when_disk_is_low() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,7 +1,6 @@
 //! Access control for changes: first the allowlist, then authentication by certificate or password.
-//! Reads are unrestricted. If none of these rules is configured, changes are accepted only from
-//! this host and from members, because a configuration change can make every node run an arbitrary
-//! command.
+//! Reads are unrestricted. If none of these is configured, changes are accepted only from this host
+//! and members, because a configuration change can make every node run an arbitrary command.
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -44,8 +43,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Returns a client that was admitted without a password. Such rules have no roles, so the
-    /// client is an admin.
+    /// Returns a client admitted without a password. Such rules have no roles, so it is an admin.
     fn without_login(request: &HttpRequest) -> Caller {
         let name = match (request.conn_data::<Local>(), request.conn_data::<Certified>()) {
             (Some(Local(uid)), _) => format!("uid {uid}"),
@@ -103,8 +101,7 @@ pub async fn check(request: &HttpRequest, handle: &Handle) -> Result<Caller, Rep
     Err(Reply::text(403, REMOTE_CHANGE_REFUSED))
 }
 
-/// Returns true if a proxy forwarded the request, in which case the source address does not
-/// identify the client.
+/// Returns true if a proxy forwarded the request, so the source address is not the client's.
 fn is_forwarded(request: &HttpRequest) -> bool {
     PROXY_HEADERS.iter().any(|name| request.headers().contains_key(*name))
 }
@@ -143,8 +140,7 @@ pub async fn is_admin(request: &HttpRequest, handle: &Handle) -> bool {
     }
 }
 
-/// Like [`check`], but with a timeout, because DNS may be unresponsive and reads must not block on
-/// other systems.
+/// Like [`check`], with a timeout because DNS may hang and reads must not block on other systems.
 pub async fn check_read(request: &HttpRequest, handle: &Handle) -> Result<Caller, Reply> {
     let checked = timeout(LOOKUP_TIMEOUT, check(request, handle)).await;
     checked.unwrap_or_else(|_| Err(Reply::text(503, LOOKUP_TIMED_OUT)))
@@ -252,8 +248,7 @@ async fn allowed(client: Option<IpAddr>, entries: &[String]) -> bool {
     false
 }
 
-/// Returns whether the address or network `entry` contains the client, or `None` if `entry` is a
-/// host name.
+/// Returns whether the address or network `entry` contains the client, or `None` for a host name.
 pub(crate) fn network_contains(entry: &str, client: IpAddr) -> Option<bool> {
     Network::parse(entry).map(|network| network.contains(client))
 }

@@ -24,8 +24,7 @@ pub struct RequestedChange(pub Map<String, Value>);
 /// The response header that contains the request ID.
 const HEADER: &str = "x-surus-request";
 
-/// Names a change in the log line of a panic. Each change runs in a separate task, outside the
-/// connection's task.
+/// Names a change in the log line of a panic. Each change runs in its own task.
 const SUBJECT: &str = "a REST request";
 
 /// The ID of a change request. It appears in the response, the log file and the audit record.
@@ -41,8 +40,7 @@ pub fn name(request: &HttpRequest, mut response: HttpResponse) -> HttpResponse {
     response
 }
 
-/// Authorizes and performs a change. The change completes and is recorded even if the client
-/// disconnects.
+/// Authorizes and performs a change, which completes and is recorded even if the client leaves.
 pub async fn change(request: &HttpRequest, payload: web::Payload, handle: &Handle) -> Reply {
     let at = clock::wall();
     request.extensions_mut().insert(Id(format!("{:016x}", random_id())));
@@ -108,8 +106,7 @@ fn record(request: &HttpRequest, handle: &Handle, event: Event) {
     }
     let (reply, outcome) = oneshot::channel();
     let command = Command::NoteEvent { event: event.clone() };
-    // Send the proposal immediately, so that the node gets it even if the REST API is about to move
-    // to another address.
+    // Send the proposal now, so that the node gets it even if the REST API is about to move.
     let sent = handle.requests.try_send(Request::Propose { command, reply });
     let request = request.clone();
     rt::spawn(contain(SUBJECT, async move {

@@ -17,7 +17,6 @@ const BYTES_MAX: usize = 1 << 20;
 const LINES_MAX: u32 = 10;
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// The local audit file.
 pub struct AuditFile {
     /// The writer, or `None` if the directory does not exist or is not writable.
     file: Option<Queue>,
@@ -33,7 +32,6 @@ struct Written {
 }
 
 impl AuditFile {
-    /// Opens the file.
     pub fn open(config: &Config) -> AuditFile {
         let dir = Some(&config.raft.data_dir).filter(|dir| dir.is_dir());
         let file = dir.map(|dir| log::file(&dir.join(NAME), BYTES_MAX)).transpose();
@@ -59,8 +57,7 @@ impl AuditFile {
 }
 
 impl Written {
-    /// Returns the number of requests omitted before this one, or `None` if this request must be
-    /// omitted too.
+    /// Returns the number of requests omitted before this one, or `None` to omit this one too.
     fn admit(&mut self, now: Instant) -> Option<u64> {
         let (since, lines) =
             self.window.filter(|(since, _)| now < *since + WINDOW).unwrap_or((now, 0));

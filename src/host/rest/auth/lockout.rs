@@ -11,13 +11,11 @@ use crate::rest::server::connection_limit::network_of;
 
 /// Delay before the response to a wrong password.
 pub const DELAY: Duration = Duration::from_millis(200);
-/// Number of wrong passwords within one [`WINDOW`] after which an address is blocked for another
-/// window.
+/// Number of wrong passwords within one [`WINDOW`] that blocks an address for another window.
 const MAX: u32 = 10;
 /// The corresponding limit for one IPv6 network.
 const PER_NETWORK_MAX: u32 = 100;
 const WINDOW: Duration = Duration::from_secs(60);
-/// Maximum number of tracked addresses.
 const ADDRESSES_MAX: usize = 1024;
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -61,9 +59,8 @@ impl Inner {
 }
 
 impl Guesses {
-    /// Returns true if this address or its network has sent too many wrong passwords. The network
-    /// limit does not apply to a preferred address, because other hosts in its network could
-    /// otherwise lock it out.
+    /// Returns true if this address or its network has sent too many wrong passwords. A preferred
+    /// address is exempt from the network limit, so that other hosts cannot lock it out.
     pub fn is_blocked(&self, address: IpAddr, is_preferred: bool, now: Instant) -> bool {
         let mut inner = self.lock();
         inner.failures.retain(|_, (since, _)| now < *since + WINDOW);
@@ -72,8 +69,7 @@ impl Guesses {
         limits(address).any(|(at, max)| applies(at) && count(at) >= max)
     }
 
-    /// Records a wrong password. At most once a second, returns the number of failures since the
-    /// last log line.
+    /// Records a wrong password. At most once a second, returns the count since the last log line.
     pub fn record_failure(&self, address: IpAddr, now: Instant) -> Option<u32> {
         TOTAL.fetch_add(1, Ordering::Relaxed);
         let mut inner = self.lock();
@@ -133,8 +129,7 @@ mod tests {
         assert_eq!((blocked_after, guesses.is_blocked(at(2, 1), false, now)), (Some(99), false));
     }
 
-    /// Guesses from many different networks must neither exhaust memory nor evict newer entries
-    /// first.
+    /// Guesses from many networks must neither exhaust memory nor evict newer entries first.
     #[test]
     fn oldest_addresses_are_evicted_at_capacity() {
         let (guesses, start) = (Guesses::default(), Instant::now());

@@ -23,8 +23,7 @@ use surus_pure::patroni::auth::roles::depends_on_login;
 /// checks and to all other requests.
 const MAX: u32 = 100;
 const SECOND: Duration = Duration::from_secs(1);
-/// Delay of a response beyond the limit. A health check still gets its response within 50 ms
-/// (SEC-43).
+/// Delay of a response beyond the limit. A health check is still answered within 50 ms (SEC-43).
 const DELAY: Duration = Duration::from_millis(40);
 const REFUSED: &str =
     "more than 100 requests came from this address within a second; wait one second and retry";
@@ -47,8 +46,7 @@ struct Counted {
 pub struct Rates(Mutex<Counted>);
 
 impl Rates {
-    /// Counts a request. Returns true if its address has made too many requests of that kind in
-    /// this second.
+    /// Counts a request. Returns true if its address has made too many of that kind in this second.
     fn is_too_fast(&self, address: IpAddr, may_be_check: bool, now: Instant) -> bool {
         let mut counted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if counted.since.is_none_or(|since| now >= since + SECOND) {
@@ -110,9 +108,8 @@ mod tests {
         );
     }
 
-    /// Returns the status code with which a request is refused after its address has made the given
-    /// numbers of health checks and other requests. The one-second window is set to outlast the
-    /// test.
+    /// Returns the status code that refuses a request after its address has made the given numbers
+    /// of health checks and other requests. The one-second window is set to outlast the test.
     async fn refused((method, path): (Method, &str), [checks, others]: [u32; 2]) -> Option<u16> {
         let file = "scope: s\nname: n\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                     restapi: {listen: 127.0.0.1}\n";

@@ -75,8 +75,7 @@ pub async fn check_only(handle: &Handle, body: Body<'_>) -> Reply {
 }
 
 /// Checks that every slot can be created and that the pg_hba.conf rules do not lock Surus out. If
-/// the change ends a pause, also checks that every second primary that would be demoted is named in
-/// `?demote=`.
+/// the change ends a pause, `?demote=` must name every second primary that would be demoted.
 fn may_change(handle: &Handle, next: &Value, query: &[(String, String)]) -> Result<(), Answer> {
     let demote = query.iter().filter(|(key, _)| key == "demote").map(|(_, name)| name.as_str());
     let demote: Vec<&str> = demote.collect();
@@ -87,8 +86,7 @@ fn may_change(handle: &Handle, next: &Value, query: &[(String, String)]) -> Resu
     })
 }
 
-/// Returns warnings about settings that have no effect and about members that the pg_hba.conf rules
-/// lock out.
+/// Returns warnings about ineffective settings and about members that pg_hba.conf locks out.
 fn warnings(handle: &Handle, before: Option<&Value>, after: &Value) -> Vec<String> {
     let locked_out = snapshot(handle, |snapshot| hba_check::warnings(snapshot, before, after));
     for warning in &locked_out {
@@ -190,8 +188,7 @@ pub async fn leader_is_down(handle: &Handle, body: Body<'_>) -> Reply {
     }
 }
 
-/// Requests the promotion of a standby cluster. The leader performs it once the request's
-/// conditions are met.
+/// Requests a standby cluster's promotion, which the leader performs once its conditions are met.
 pub async fn promote_cluster(handle: &Handle, body: Body<'_>) -> Reply {
     let body = match body.optional().await {
         Ok(body) => body,
@@ -297,7 +294,6 @@ pub async fn reinitialize(handle: &Handle, body: Body<'_>) -> Reply {
     }
 }
 
-/// Cancels a reinitialize.
 pub async fn delete_reinitialize(handle: &Handle) -> Reply {
     match send_request(handle, |reply| Request::CancelReinitialize { reply }).await {
         Ok(true) => Reply::text(200, "reinitialize cancelled"),

@@ -13,7 +13,6 @@ use surus_pure::config::Config;
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::postgres::guc::entries::{Effect, effect_of};
 
-/// Timeout for one member's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A member that has PostgreSQL.
@@ -49,8 +48,7 @@ pub async fn delegate(handle: &Handle, change: &Value) -> Result<(), Reply> {
             Err(problem) => failures.push(format!("{name}: {problem}")),
         }
     }
-    // If there is no such member yet, the first one validates the stored values before it writes
-    // them.
+    // If there is no such member yet, the first one validates the stored values before writing.
     if failures.is_empty() || effect == Effect::OnlyRemoves {
         return Ok(());
     }
@@ -65,8 +63,7 @@ pub async fn delegate(handle: &Handle, change: &Value) -> Result<(), Reply> {
 /// Returns the members that have PostgreSQL, the most recently reachable first.
 fn checkers(snapshot: &Snapshot) -> Vec<Checker> {
     let view = snapshot.view;
-    // Only a registered witness delegates. Otherwise a node could delegate to itself, or two nodes
-    // to each other, forever.
+    // Only a registered witness delegates. Otherwise delegation could loop forever.
     if view.cluster.members.get(&view.own_id).is_some_and(|own| !own.witness) {
         return Vec::new();
     }

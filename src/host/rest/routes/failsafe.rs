@@ -1,5 +1,4 @@
-//! Handles `POST /failsafe`: a promise to a leader that cannot reach this node on the Raft port
-//! (FS-27).
+//! Handles `POST /failsafe`: a promise to a leader that cannot reach this node's Raft port (FS-27).
 use super::admin::send_request;
 use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request};
@@ -7,8 +6,7 @@ use crate::rest::reply::Reply;
 use crate::rest::snapshot;
 use surus_pure::patroni::failsafe;
 
-/// Promises not to become leader while the requesting leader continues, or responds with the reason
-/// for refusing.
+/// Promises not to become leader while the requesting leader continues, or refuses with a reason.
 pub async fn promise(handle: &Handle, body: Body<'_>) -> Reply {
     let body = match body.required().await {
         Ok(body) => body,

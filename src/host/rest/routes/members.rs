@@ -61,8 +61,7 @@ fn member_name(path: &str) -> String {
     percent_decode_str(name.trim_matches('/')).decode_utf8_lossy().into_owned()
 }
 
-/// Changes the vote of the member named in the path, or the address at which this node connects to
-/// it.
+/// Changes the vote of the member named in the path, or the address at which this node dials it.
 pub async fn change(handle: &Handle, path: &str, body: Body<'_>) -> Reply {
     let (name, body) = match body.required().await {
         Ok(body) => (member_name(path), body),
@@ -102,7 +101,6 @@ async fn move_member(handle: &Handle, name: String, address: &str) -> Reply {
     wait_for_view(handle, done).await.unwrap_or_else(|| Reply::text(202, pending))
 }
 
-/// Grants or revokes a member's vote.
 async fn set_vote(handle: &Handle, name: String, vote: bool) -> Reply {
     let id = match snapshot(handle, |snapshot| members::to_vote(snapshot, &name, vote)) {
         Ok(id) => id,
@@ -188,7 +186,6 @@ pub async fn end_upgrade(handle: &Handle) -> Reply {
     wait_for_view(handle, is_final).await.unwrap_or_else(|| Reply::text(202, pending))
 }
 
-/// Waits for the outcome of a removal.
 async fn wait_for_removal(handle: &Handle, id: RaftId, name: &str, since: u64) -> Reply {
     let outcome = |view: &View| members::outcome(view, id, name, since).map(Reply::from);
     let pending = "the removal was requested but is not complete yet; check `surus ctl members`";

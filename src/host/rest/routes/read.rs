@@ -103,8 +103,7 @@ pub fn events(handle: &Handle) -> Reply {
     Reply::json(200, &snapshot(handle, events::body))
 }
 
-/// Handles `GET /snapshot`: the cluster state, including its secrets, in the format that `surus
-/// snapshot` saves.
+/// Handles `GET /snapshot`: the cluster state with its secrets, as `surus snapshot` saves it.
 pub async fn saved(handle: &Handle) -> Reply {
     let generated =
         request_from_node(handle, &SNAPSHOT_KEYS, |reply| Request::DrawSnapshotKey { reply });
@@ -119,8 +118,7 @@ pub async fn saved(handle: &Handle) -> Reply {
     }
 }
 
-/// Handles `GET /dump`. Only a `trusted` client sees the output of external commands and the audit
-/// events.
+/// Handles `GET /dump`. Only a `trusted` client sees external commands' output and audit events.
 pub async fn dump(handle: &Handle, trusted: bool) -> Reply {
     let mut value = collect_dump(handle).await;
     if !trusted {
@@ -155,8 +153,7 @@ fn key(handle: &Handle, path: &str) -> Reply {
     }
 }
 
-/// Returns the state of this node's replica build: its progress, and its state machine with the
-/// last attempts.
+/// Returns this node's replica build: its progress, and its state machine with the last attempts.
 fn replica_build(snapshot: &surus_pure::patroni::snapshot::Snapshot) -> Value {
     let build = snapshot.facts().and_then(|facts| facts.build.as_ref());
     let machine = snapshot.local.machines.iter().find(|machine| machine.flow == ReplicaBuild::ID);

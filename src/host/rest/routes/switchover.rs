@@ -1,5 +1,4 @@
-//! Handles switchover and failover requests: validates the request, proposes it to the Raft log and
-//! waits for its outcome.
+//! Validates a switchover or failover request, proposes it to the Raft log and awaits its outcome.
 use std::time::Duration;
 
 use serde_json::{Map, Value};
@@ -48,9 +47,8 @@ pub async fn post(handle: &Handle, body: Body<'_>, action: Action) -> Reply {
     watch(handle, &accepted, leader.as_deref()).await
 }
 
-/// Validates the request. If the cluster state forbids it, validation is retried briefly, because a
-/// conflicting schedule may just have been deleted on another node, or the candidate may just have
-/// come back.
+/// Validates the request. If the cluster state forbids it, retries briefly, because a conflicting
+/// schedule may just have been deleted on another node, or the candidate may just have returned.
 async fn validate(
     handle: &Handle,
     action: Action,
@@ -127,8 +125,7 @@ mod tests {
     use surus_pure::cluster::state::{Lease, Member, Purpose};
     use surus_pure::view::View;
 
-    /// A client that learned of a leader change from one node may contact another node that does
-    /// not know about it yet.
+    /// A client that learned of a leader change from one node may contact another that has not yet.
     #[tokio::test]
     async fn refusal_from_stale_view_is_revalidated() {
         let text = "scope: s\nname: a\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi: {listen: 'h:1'}\n";

@@ -24,7 +24,6 @@ pub async fn issue(handle: &Handle, body: Body<'_>) -> Reply {
     propose_and_reply(handle, Command::IssueToken { token }, Reply::json(200, &body)).await
 }
 
-/// Revokes the token named in the path.
 pub async fn revoke(handle: &Handle, path: &str) -> Reply {
     let id = path.trim_matches('/').rsplit('/').next().unwrap_or_default();
     match snapshot(handle, |snapshot| tokens::named(&snapshot.view.cluster, id)) {

@@ -7,12 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Maximum number of connections, provided that enough file descriptors are available.
 pub const CONNECTIONS_MAX: usize = 512;
-/// Maximum number of connections per address.
 const PER_ADDRESS_MAX: usize = 32;
-/// Maximum number of connections per IPv6 network.
 const PER_NETWORK_MAX: usize = 256;
-/// Maximum number of connections per preferred address: one that is on the allowlist, belongs to a
-/// member, or is loopback.
+/// Maximum number of connections per preferred address (allowlisted, a member's, or loopback).
 const PER_PREFERRED_MAX: usize = 128;
 /// Number of slots reserved for preferred addresses.
 const RESERVED_SLOTS: usize = 8;
@@ -50,8 +47,7 @@ impl Slots {
         Slots { max, taken: Arc::default() }
     }
 
-    /// Takes a slot for a connection from this address. Returns `None` if no slot is available to
-    /// it.
+    /// Takes a slot for a connection from this address. Returns `None` if none is available to it.
     pub fn take(&self, address: IpAddr, is_preferred: bool) -> Option<Slot> {
         let address = address.to_canonical();
         let mut taken = self.lock();

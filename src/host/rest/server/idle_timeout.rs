@@ -15,8 +15,7 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Request activity on one connection.
 struct Requests {
     in_progress: Cell<u32>,
-    /// When the last request finished, or when the connection was opened if there was no request
-    /// yet.
+    /// When the last request finished or, before any request, when the connection was opened.
     ended_at: Cell<Instant>,
 }
 

@@ -46,14 +46,12 @@ impl Interface {
         self.tls.replace(config)
     }
 
-    /// Returns the fingerprint of the node's self-signed certificate, or `None` if it presents
-    /// another certificate or none.
+    /// Returns the fingerprint of the node's self-signed certificate, if the node presents it.
     pub fn own_fingerprint(&self) -> Option<String> {
         self.tls.own_fingerprint()
     }
 
-    /// Returns the last second (Unix time) at which the presented certificate is valid, or `None`
-    /// if there is no certificate.
+    /// Returns the last second (Unix time) at which the presented certificate, if any, is valid.
     pub fn certificate_expires_at(&self) -> Option<i64> {
         self.tls.ends_at()
     }
@@ -133,8 +131,7 @@ mod tests {
         Handle::fake(text)
     }
 
-    /// The address may have been changed precisely so that some hosts can no longer reach the
-    /// server.
+    /// The address may have been changed precisely so that some hosts cannot reach the server.
     #[actix::test]
     async fn moved_server_closes_old_address() {
         let free = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));

@@ -36,7 +36,6 @@ use crate::tls::libpq::fingerprint;
 /// Timeout for a client to close its side of a finished connection.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Marks an encrypted connection.
 pub struct Encrypted;
 
 /// Marks a connection whose client presented a valid certificate.
@@ -47,7 +46,6 @@ pub struct Certified {
     pub fingerprint: String,
 }
 
-/// State shared by all connections.
 #[derive(Clone)]
 struct ListenerState {
     slots: Slots,
@@ -171,8 +169,7 @@ impl ListenerState {
         map_config(app, |()| AppConfig::default())
     }
 
-    /// Wraps a service so that it serves only connections that get a slot. The rest are closed
-    /// immediately.
+    /// Wraps a service so that connections that get no slot are closed immediately.
     fn with_slot_limit<F>(
         &self,
         http: F,

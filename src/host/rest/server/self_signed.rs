@@ -1,5 +1,4 @@
-//! The self-signed certificate that a node generates for its REST API if `restapi.certfile` is not
-//! set (SEC-21).
+//! The REST API's self-signed certificate, generated if `restapi.certfile` is not set (SEC-21).
 //!
 //! Clients trust the certificate through a copy of its file, so every new certificate must be
 //! distributed to them. It is therefore valid for ten years, and is replaced early only if the
@@ -45,8 +44,7 @@ pub struct OwnCertificate {
 }
 
 impl OwnCertificate {
-    /// Loads the certificate from `raft.data_dir`, or generates a new one. Returns `None` if the
-    /// directory does not exist.
+    /// Loads or generates the certificate in `raft.data_dir`. Returns `None` if that is missing.
     ///
     /// # Errors
     /// Returns an error if a certificate cannot be generated or an existing file cannot be read.
@@ -70,8 +68,7 @@ impl OwnCertificate {
         if is_fresh(&cached, now_s) {
             return cached;
         }
-        // Serialize renewals. Otherwise the file could contain one certificate while clients are
-        // presented another.
+        // Serialize renewals. Otherwise the file and the presented certificate could differ.
         let _lock = self.renewal.lock().unwrap_or_else(PoisonError::into_inner);
         match load_or_generate(&self.path, &self.names, now_s) {
             Ok(fresh) => {
@@ -152,16 +149,14 @@ fn parse_pair(text: &[u8]) -> Option<CertifiedKey> {
     CertifiedKey::from_der(vec![certificate], key, &default_provider()).ok()
 }
 
-/// Generates a certificate and key and writes them to the file. If the write fails, they are used
-/// until the next start.
+/// Generates and saves a certificate and key. If saving fails, they are used until the next start.
 fn generate(
     path: &Path,
     names: &[ServerName<'static>],
     now_s: u64,
 ) -> Result<CertifiedKey, Problem> {
     const GENERATION_FAILED: &str = "could not generate a certificate for the REST API";
-    // Also include the machine's host name. It differs in every new container, so a change does not
-    // trigger a new certificate.
+    // Also include the host name. Every new container changes it, so that triggers no renewal.
     let own = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let own = ServerName::try_from(own).ok().filter(|own| !names.contains(own));
     let names = names.iter().chain(&own).map(|name| name.to_str().into_owned());

@@ -30,7 +30,6 @@ use crate::tls::libpq::{certificates, expires_at};
 use surus_pure::config::{Config, ServerTls, VerifyClient};
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Timeout for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// ALPN name of the protocol.
@@ -41,8 +40,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 /// A plain or encrypted connection.
 pub type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 
-/// The protocols accepted for new connections. A reload changes them without affecting open
-/// connections.
+/// The protocols accepted for new connections. A reload does not affect open connections.
 pub struct Tls(RwLock<Protocols>);
 
 #[derive(Clone)]
@@ -101,8 +99,7 @@ impl Tls {
         configured.or_else(|| earliest_expiry(&protocols.own.as_ref()?.cached()))
     }
 
-    /// Reloads the certificate files of `restapi` if they have changed, as the next connection
-    /// would. This call blocks.
+    /// Reloads changed `restapi` certificate files, as the next connection would. This call blocks.
     pub fn renew(&self) {
         let configured = self.0.read().unwrap_or_else(PoisonError::into_inner).configured.clone();
         if let Some(configured) = configured {
@@ -243,8 +240,7 @@ pub fn subject(certificate: &CertificateDer<'_>) -> String {
     read.map_or_else(|_| String::from("unreadable"), |(_, read)| read.subject().to_string())
 }
 
-/// The ctime of the certificate file and of the key file, since the Unix epoch. It also reflects
-/// changes of owner and mode.
+/// The certificate and key files' ctime (Unix time), which also reflects owner and mode changes.
 type ChangeTimes = [Option<Duration>; 2];
 
 /// The kernel gives changes within a few milliseconds the same timestamp. A change after this
@@ -258,8 +254,7 @@ fn change_times(config: &ServerTls) -> ChangeTimes {
     })
 }
 
-/// Returns the timestamps to cache. Returns empty ones if another change could still get the same
-/// timestamp.
+/// Returns the timestamps to cache, or empty ones if another change could get the same timestamp.
 fn cacheable(at: ChangeTimes) -> ChangeTimes {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let is_settled = at.iter().flatten().all(|at| now.abs_diff(*at) > TIMESTAMP_GRANULARITY);

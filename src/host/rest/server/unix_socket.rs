@@ -20,8 +20,7 @@ const BACKLOG: i32 = 64;
 /// Marks a connection on the Unix socket with the UID of its client.
 pub struct Local(pub u32);
 
-/// Opens the socket. On failure, logs a warning and returns `None`; local operators then need the
-/// password too.
+/// Opens the socket. On failure, warns and returns `None`; local operators then need the password.
 pub fn open(config: &Config) -> Option<UnixListener> {
     let dir = Some(&config.raft.data_dir).filter(|dir| dir.is_dir())?;
     let path = dir.join(NAME);

@@ -20,8 +20,7 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Creates the file for an empty database. The file and its directory entry are durable on
-    /// return.
+    /// Creates the file for an empty database. It and its directory entry are durable on return.
     pub fn create(path: &Path) -> io::Result<()> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -58,8 +57,7 @@ impl Mark {
         self.value
     }
 
-    /// Records that `value` commits are acknowledged. This is a single small write, which is never
-    /// torn.
+    /// Records that `value` commits are acknowledged, in a single small write that is never torn.
     pub fn write(&mut self, value: u64) -> io::Result<()> {
         self.file.write_all_at(&render(value), 0)?;
         self.value = value;

@@ -44,8 +44,7 @@ pub struct Database {
     waker: Waker,
     db: Db,
     file: File,
-    /// Kept open so that a commit needs no new file descriptor, because connections may have
-    /// exhausted them (SEC-40).
+    /// Kept open so that a commit needs no new descriptor; connections may exhaust them (SEC-40).
     blobs: Dir,
     mark: Mark,
     counts: BTreeMap<Vec<u8>, u64>,
@@ -182,8 +181,7 @@ fn open_sled(config: &Config) -> io::Result<Db> {
     }
 }
 
-/// Durably creates the directory with owner-only permissions, or restricts the permissions of an
-/// existing directory.
+/// Durably creates the directory with owner-only permissions, or restricts an existing one.
 fn create_directory(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         let is_private = fs::metadata(path)?.permissions().mode() & 0o077 == 0;
@@ -255,8 +253,7 @@ pub fn damaged(what: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, what.into())
 }
 
-/// Converts a sled error. Operating system errors keep their kind; all other errors are treated as
-/// corruption.
+/// Converts a sled error. OS errors keep their kind; all other errors are treated as corruption.
 pub fn from_sled(e: sled::Error) -> io::Error {
     match e {
         sled::Error::Io(e) if e.raw_os_error().is_some() => e,

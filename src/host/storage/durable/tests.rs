@@ -52,8 +52,7 @@ fn partial_snapshot_is_not_read() {
     assert!(!partial.exists());
 }
 
-/// `log.dir` may be the same directory and is created first. Every OS user could then read the
-/// node's keys.
+/// `log.dir` may be the same directory and is created first. Any user could then read the keys.
 #[test]
 fn existing_directory_is_made_private() {
     let dir = tempfile::tempdir().expect("a directory");

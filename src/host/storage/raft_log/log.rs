@@ -29,7 +29,6 @@ const BOUNDS: &[u8] = b"b";
 const ENTRIES_BEGIN: &[u8] = b"e\0\0\0\0\0\0\0\0";
 const ENTRIES_END: &[u8] = b"e\xff\xff\xff\xff\xff\xff\xff\xff";
 
-/// An open Raft log.
 pub struct SledLog {
     database: Database,
     tree: Tree,
@@ -46,9 +45,8 @@ struct Bounds {
 const EMPTY: Bounds = Bounds { first: 1, last: 0 };
 
 impl SledLog {
-    /// Opens or creates the log and validates every record. Damage is reported as
-    /// `ErrorKind::InvalidData`. This state directory must then never vote again, so the node needs
-    /// a new identity.
+    /// Opens or creates the log and validates every record. Damage is reported as `InvalidData`.
+    /// This state directory must then never vote again, so the node needs a new identity.
     pub fn open(path: &Path) -> io::Result<(SledLog, Loaded)> {
         let database = Database::open(path)?;
         let in_context = |e: io::Error| {
@@ -190,8 +188,7 @@ fn parse_entry((key, body): &record::Record) -> io::Result<LogEntry> {
     Ok((index, term, bytes.to_vec()))
 }
 
-/// Checks that entries are contiguous and that their terms never decrease. Used both when writing
-/// and when reading.
+/// Checks, on both write and read, that entries are contiguous and their terms never decrease.
 fn check_entries(entries: &[LogEntry]) -> Result<(), Problem> {
     for pair in entries.windows(2) {
         let ((index, term, _), (next, next_term, _)) = (&pair[0], &pair[1]);

@@ -40,8 +40,7 @@ pub struct LogWrite {
     pub keys: Option<Vec<PrivateKey>>,
 }
 
-/// A node's private key. It is stored together with the Raft ID, so that neither can be lost
-/// without the other.
+/// A node's private key. It is stored with the Raft ID, so that neither can be lost alone.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PrivateKey(pub [u8; 32]);
 
@@ -64,18 +63,15 @@ impl fmt::Debug for PrivateKey {
     }
 }
 
-/// Identity of this state directory. Its Raft ID is generated once and never reused by another
-/// directory.
+/// Identity of this state directory. Its Raft ID is generated once and never reused by another.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// Raft ID of this node.
     pub raft_id: u64,
     /// ID of the cluster, or `None` until the node belongs to one.
     pub cluster_id: Option<String>,
     /// Number of `surus recover` runs in the history of the cluster.
     pub cluster_epoch: u64,
-    /// The signature on the key of the snapshot from which this node started the cluster, or `None`
-    /// if it did not.
+    /// The signature on the key of the snapshot from which this node started the cluster, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub voucher: Option<Voucher>,
 }
@@ -93,8 +89,7 @@ pub struct Loaded {
     pub identity: Option<Identity>,
     /// The cluster formation record, or `None` until the node has taken part in forming a cluster.
     pub genesis: Option<Value>,
-    /// The node's keys, the current one first. Empty until the first start of a version that
-    /// supports node keys.
+    /// The node's keys, the current one first. Empty until a version with node keys starts.
     pub keys: Vec<PrivateKey>,
 }
 

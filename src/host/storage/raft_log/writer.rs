@@ -12,8 +12,7 @@ use super::{LogStore, LogWrite};
 /// Sequence numbers and submission times of the pending writes, oldest first.
 type Pending = Arc<Mutex<VecDeque<(u64, Instant)>>>;
 
-/// Passes writes to a dedicated thread. Dropping this value waits until all submitted writes are
-/// complete.
+/// Passes writes to a dedicated thread. Dropping this value waits for all submitted writes.
 pub struct LogWriter {
     jobs: Option<Sender<(u64, LogWrite)>>,
     pending: Pending,
@@ -116,8 +115,7 @@ mod tests {
         assert_eq!(writer.age_of_oldest_pending(), None);
     }
 
-    /// The database is closed afterwards, so a promise that was still queued would be lost when the
-    /// process exits.
+    /// The database is closed afterwards, so a still queued promise would be lost on exit.
     #[test]
     fn drop_waits_for_submitted_writes() {
         let (permit, wait) = channel();

@@ -26,8 +26,7 @@ pub(crate) fn check_validity(certificate: &CertificateDer<'_>, now: UnixTime) ->
     Ok(())
 }
 
-/// Returns the last second at which the certificate is valid, as a Unix timestamp, or `None` if it
-/// cannot be parsed.
+/// Returns the last second (Unix time) at which the certificate is valid, or `None` if unparsable.
 pub(crate) fn expires_at(certificate: &CertificateDer<'_>) -> Option<i64> {
     parsed(certificate).ok().map(|it| it.validity().not_after.timestamp())
 }

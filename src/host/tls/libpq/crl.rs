@@ -10,8 +10,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 type Crl = CertificateRevocationListDer<'static>;
 
-/// Returns all CRLs in the file and the directory. As in libpq, a missing file or directory is
-/// ignored.
+/// Returns all CRLs in the file and the directory. As in libpq, either may be missing.
 ///
 /// # Errors
 /// Returns an error if a file is unreadable or contains no CRL.
@@ -37,8 +36,7 @@ fn lists_in(keyword: &str, path: &Path) -> Result<Vec<Crl>, Problem> {
     }
 }
 
-/// Returns the files in a directory that OpenSSL would read, whose names consist of eight digits,
-/// `.r` and a number.
+/// Returns the files in a directory that OpenSSL would read: eight digits, `.r` and a number.
 fn hashed_crl_files(dir: &str) -> Result<Vec<PathBuf>, Problem> {
     let entries = match std::fs::read_dir(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),

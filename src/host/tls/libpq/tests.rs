@@ -121,8 +121,7 @@ fn expired_crl_fails_verification() {
     assert_eq!([0, 5].map(is_trusted), [true, false]);
 }
 
-/// Otherwise a server with a certificate for one name would be accepted under another. libpq
-/// behaves the same way.
+/// Otherwise a certificate for one name would be accepted under another. libpq does the same.
 #[test]
 fn common_name_is_used_only_without_alternative_names() {
     let dir = tempfile::tempdir().expect("a directory");

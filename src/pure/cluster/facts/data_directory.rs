@@ -3,8 +3,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::postgres::wal::lsn::Lsn;
 
-/// The contents of the data directory, as far as they can be determined without starting
-/// PostgreSQL.
+/// The contents of the data directory, as far as they are known without starting PostgreSQL.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum DataDirectory {
     #[default]

@@ -18,8 +18,7 @@ impl PollSequence {
         self.last_started
     }
 
-    /// Registers the completion of poll `number`. Returns true if its result is newer than all
-    /// results so far.
+    /// Records that poll `number` has completed. Returns true if its result is the newest so far.
     pub fn is_newest(&mut self, number: u64) -> bool {
         let is_newer = number > self.last_reported;
         self.last_reported = self.last_reported.max(number);

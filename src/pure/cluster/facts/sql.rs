@@ -32,8 +32,7 @@ pub struct SqlFacts {
     /// Time of the last configuration load, as text. Not sent to other nodes.
     #[serde(skip)]
     pub conf_load_time: String,
-    /// On a primary, the timeline being written. On a standby, the newest timeline received or
-    /// replayed.
+    /// On a primary, the timeline being written. On a standby, the newest received or replayed.
     pub timeline: u32,
     /// The parent of the current timeline and the switch point. `None` if there is no parent, the
     /// history could not be read, or the server is a standby managed by an older version.
@@ -51,8 +50,7 @@ pub struct SqlFacts {
     pub receive_lsn: Lsn,
     /// End of the WAL that a standby has replayed. Zero on a primary.
     pub replay_lsn: Lsn,
-    /// True if a standby may have more WAL than its positions show, and the amount could not be
-    /// determined.
+    /// True if a standby may have more WAL than its positions show, and the amount is unknown.
     #[serde(default)]
     pub end_is_unknown: bool,
     /// PID of a standby's startup process, which changes after every backend crash. Zero on a
@@ -73,19 +71,16 @@ pub struct SqlFacts {
     /// Standby: it has streamed nothing for some time although its source is ahead.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reception_stalled: bool,
-    /// `streaming` or `in archive recovery`; `None` for a primary, and for a standby that does
-    /// neither.
+    /// `streaming` or `in archive recovery`; `None` for a primary or a standby that does neither.
     pub replication_state: Option<String>,
-    /// The last upstream WAL position reported to a standby's walreceiver. Zero if there is no
-    /// walreceiver.
+    /// The last upstream WAL position reported to a standby's walreceiver. Zero without one.
     pub latest_end_lsn: Lsn,
     /// Rows of `pg_stat_replication`, sorted by name. Columns that the monitoring role may not read
     /// are empty.
     pub replication: Vec<Walsender>,
     /// The effective setting as PostgreSQL shows it. May be empty.
     pub synchronous_standby_names: String,
-    /// The effective setting, such as `on` or `remote_apply`. Empty if reported by an older
-    /// version.
+    /// The effective setting, such as `on` or `remote_apply`. Empty for an older version.
     #[serde(default)]
     pub synchronous_commit: String,
     /// True if Surus set `synchronous_standby_names`, false if the operator did.
@@ -115,8 +110,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Value of [`SqlFacts::beside_on`] when the node cannot currently read the state file that records
-/// that timeline.
+/// Value of [`SqlFacts::beside_on`] while the node cannot read the state file with that timeline.
 pub const ANY_TIMELINE: u32 = u32::MAX;
 
 impl SqlFacts {
@@ -134,8 +128,7 @@ impl SqlFacts {
     }
 
     /// Returns true if this standby may have more WAL than it reports. PostgreSQL reports a receive
-    /// LSN only after the standby has replayed the WAL that it had at startup and has begun to
-    /// stream.
+    /// LSN only after it has replayed the WAL that it had at startup and has begun to stream.
     pub fn may_hold_more(&self) -> bool {
         self.in_recovery && self.receive_lsn == Lsn(0)
     }
@@ -159,15 +152,13 @@ impl SqlFacts {
         self.writes_on(*timeline) && self.synchronous_standby_names == *names
     }
 
-    /// Returns true if this server wrote its current timeline without a lease, so that none of that
-    /// WAL is a leader's.
+    /// Returns true if this server wrote its timeline without a lease, so none of it is a leader's.
     pub fn wrote_without_lease(&self) -> bool {
         self.beside_on != 0 && [self.timeline, ANY_TIMELINE].contains(&self.beside_on)
     }
 
     /// Returns true if this server accepts writes on `timeline`. A server in recovery, such as a
-    /// cascading upstream or a leader that lost its lease before promotion, has written nothing on
-    /// it.
+    /// cascading upstream or a leader that lost its lease before promotion, wrote nothing on it.
     pub fn writes_on(&self, timeline: u32) -> bool {
         !self.in_recovery && self.timeline == timeline
     }
@@ -184,16 +175,14 @@ impl SqlFacts {
         senders.any(|sender| Some(&sender.client_addr) != first)
     }
 
-    /// Returns true if this server streams `timeline` from another server, and therefore has no
-    /// locally written WAL on it.
+    /// Returns true if this server streams `timeline`, and thus has no locally written WAL on it.
     pub fn streams_on(&self, timeline: u32) -> bool {
         let streams = self.replication_state.as_deref() == Some("streaming");
         self.in_recovery && streams && self.timeline == timeline
     }
 
     /// Returns true if this server has the WAL of `timeline` up to `end` (exclusive). A position on
-    /// another timeline is ignored, because that WAL may be the abandoned tail of an earlier
-    /// leader.
+    /// another timeline is ignored, because that WAL may be an earlier leader's abandoned tail.
     pub fn has_received(&self, timeline: u32, end: Lsn) -> bool {
         self.timeline == timeline && self.position() >= end
     }
@@ -241,8 +230,7 @@ pub struct Slot {
     pub active: bool,
     /// The oldest LSN that the slot retains, or zero if it retains no WAL.
     pub restart_lsn: Lsn,
-    /// True if PostgreSQL invalidated the slot because it retained too much WAL. No client can use
-    /// it any more.
+    /// True if PostgreSQL invalidated the slot for retaining too much WAL. No client can use it.
     #[serde(default)]
     pub lost: bool,
     /// Database of a logical slot. Empty for a physical slot.
@@ -251,8 +239,7 @@ pub struct Slot {
     /// Output plugin of a logical slot. Empty for a physical slot.
     #[serde(default)]
     pub plugin: String,
-    /// LSN up to which the consumer of a logical slot has confirmed receipt. Zero for a physical
-    /// slot.
+    /// LSN up to which a logical slot's consumer has confirmed receipt. Zero for a physical slot.
     #[serde(default)]
     pub confirmed_flush_lsn: Lsn,
     /// The oldest transaction whose deleted catalog rows the slot retains, or 0 if none.
@@ -264,8 +251,7 @@ pub struct Slot {
     /// True if PostgreSQL (17 and later) synchronizes this copy of the leader's slot.
     #[serde(default)]
     pub synced: bool,
-    /// True for a logical slot whose consumer can resume on the next leader (PostgreSQL 17 and
-    /// later).
+    /// True for a logical slot whose consumer can resume on the next leader (PostgreSQL 17+).
     #[serde(default)]
     pub failover: bool,
 }
@@ -276,8 +262,7 @@ impl Slot {
         if self.restart_lsn == Lsn(0) { 0 } else { end.since(self.restart_lsn) }
     }
 
-    /// Returns true if an `ignore_slots` rule matches the slot, so that only the operator manages
-    /// it.
+    /// Returns true if an `ignore_slots` rule matches the slot, so only the operator manages it.
     pub fn is_ignored(&self, rules: &[IgnoredSlot]) -> bool {
         let covers = |rule: &IgnoredSlot| {
             rule.covers(&self.name, self.physical, &self.database, &self.plugin)

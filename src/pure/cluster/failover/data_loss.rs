@@ -12,8 +12,7 @@ use super::timelines::Timelines;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::{Lineage, Switch, timeline_collision};
 
-/// Tolerance of one WAL page. A reported LSN may be in the middle of a record, which a crash
-/// discards.
+/// Tolerance of one WAL page. A reported LSN may be inside a record, which a crash discards.
 const PAGE_BYTES: u64 = 8192;
 
 /// The WAL lost in one leader change, as far as it is known.
@@ -35,7 +34,6 @@ pub struct Loss {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Found {
-    /// Name of the member.
     pub member: String,
     /// Number of commits in the WAL that the leader lacks.
     pub commits: u64,
@@ -168,8 +166,7 @@ mod tests {
         assert_eq!((parts(false), parts(true)), (None, Some(switch_points(&[(1, 700)])[0])));
     }
 
-    /// The first timeline has no parent to count from, but the loss must still be reported. Promise
-    /// P2.
+    /// The first timeline has no parent to count from, but the loss must still be reported (P2).
     #[test]
     fn second_primary_on_timeline_1_loses_wal_after_switch_point() {
         let leader =

@@ -23,9 +23,8 @@ impl ClusterState {
         self.former_sets().map(|sync| sync.ended_at).max().unwrap_or(0)
     }
 
-    /// Returns true for a synchronous standby that still has to detach from the last leader, so
-    /// that its position is not final. Other standbys need not detach, because no commit waits for
-    /// them.
+    /// Returns true for a synchronous standby that has yet to detach from the last leader, so that
+    /// its position is not final. Other standbys need not detach, because no commit waits for them.
     pub fn is_to_detach(&self, facts: &Facts) -> bool {
         let is_standby = facts.sql.as_ref().is_some_and(|sql| sql.in_recovery);
         let is_named = |sync: &Sync| sync.sync_standby.contains(&facts.name);
@@ -76,8 +75,7 @@ mod tests {
         Command::LeaseOver { epoch: 4, reason: String::new(), last: None, judged_at: None }
     }
 
-    /// A leader that released its lease acknowledges nothing further, so a switchover does not wait
-    /// for standbys to detach.
+    /// A leader that released its lease acknowledges nothing more, so a switchover needs no detach.
     #[test]
     fn detach_is_required_only_after_expiry_with_quorum() {
         let key = Some(NodeKey([7; 32]));

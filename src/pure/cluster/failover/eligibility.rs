@@ -27,7 +27,6 @@ use position::{check_lag, check_timeline, effective_position, reported_position}
 /// A member together with its facts.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
-    /// The member's Raft ID.
     pub id: u64,
     /// The member's entry in the replicated state.
     pub member: &'a Member,
@@ -41,8 +40,7 @@ pub struct Election<'a> {
     pub cluster: &'a ClusterState,
     /// The effective dynamic configuration.
     pub dynamic: &'a Dynamic,
-    /// The known timeline switch points: the recorded ones, plus the one that the last leader
-    /// reported in its facts.
+    /// The known timeline switch points: the recorded ones, plus the last leader's reported one.
     pub timelines: &'a Timelines,
     /// The furthest LSN that the last leader is known to have reached, or zero if unknown.
     pub optime: Lsn,
@@ -52,11 +50,9 @@ pub struct Election<'a> {
     /// The last leader's timeline, provided that no leader has started a newer one. A member on a
     /// newer timeline was promoted manually. `None` if unknown.
     pub led_on: Option<u32>,
-    /// The candidate named in the effective request, if any. It may lag, because the operator has
-    /// chosen it deliberately.
+    /// The effective request's candidate, if any. It may lag, because the operator chose it.
     pub wanted: Option<&'a str>,
-    /// Whether that request is a failover, in which case the candidate may also be outside the
-    /// synchronous set.
+    /// Whether that request is a failover, whose candidate may be outside the synchronous set.
     pub forced: bool,
     /// Whether the leader is still running. Only a standby may then succeed it. A streaming standby
     /// may lag, because it receives the remaining WAL before the leader's shutdown completes.
@@ -167,8 +163,7 @@ pub fn may_create<'a>(member: &Member, fresh: Option<&'a Facts>) -> Result<&'a F
     Ok(facts)
 }
 
-/// Checks whether this member may become the leader in this election. `all` lists every member,
-/// including the last leader.
+/// Checks whether this member may win this election. `all` includes the last leader.
 ///
 /// # Errors
 /// Returns the first reason why it may not.
@@ -208,8 +203,7 @@ pub fn eligible(
 }
 
 /// Returns true if an operator started this member as a primary during a pause without promoting
-/// it. Its WAL and the last leader's WAL then share one timeline, and no other member could
-/// distinguish them.
+/// it. Its WAL then shares the last leader's timeline, and no member could distinguish them.
 fn shares_timeline(election: &Election, member: &Member, facts: &Facts) -> bool {
     let led_on = election.led_on.filter(|_| election.cluster.is_paused() && !election.leader_runs);
     let sql = facts.sql.as_ref().filter(|sql| !sql.in_recovery && led_on == Some(sql.timeline));

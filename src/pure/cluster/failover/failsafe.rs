@@ -1,5 +1,4 @@
-//! The closed set of members that may become the leader while `failsafe_mode` is on, stored in the
-//! Raft log.
+//! The closed set of members that may lead while `failsafe_mode` is on, stored in the Raft log.
 //!
 //! A leader can continue without a majority as long as no other member becomes writable. It knows
 //! every member that could, because no lease is granted outside this set and only the leader

@@ -27,8 +27,7 @@ impl LastLeader {
         if self.on < cluster.binds_from { LastLeader::default() } else { self }
     }
 
-    /// Returns the recorded timelines plus the leader's own timeline, because the leader may have
-    /// failed before recording it.
+    /// Returns the recorded timelines plus the leader's own, which it may have failed to record.
     pub fn timelines(&self, cluster: &ClusterState) -> Timelines {
         let mut known = cluster.timelines.clone();
         let newer = known.newest().is_none_or(|newest| newest < self.on);
@@ -38,9 +37,8 @@ impl LastLeader {
         known
     }
 
-    /// Returns the highest LSN that the leader is known to have reached in the history of the
-    /// newest timeline. WAL of an earlier timeline beyond its switch point has already been
-    /// abandoned.
+    /// Returns the leader's highest known LSN in the history of the newest timeline. WAL of an
+    /// earlier timeline beyond its switch point has already been abandoned.
     pub fn optime(&self, cluster: &ClusterState, timelines: &Timelines) -> Lsn {
         let kept = |on, at| timelines.shared_position(on, at).map_or(at, |(_, kept)| kept);
         let status = &cluster.status;

@@ -133,8 +133,7 @@ mod tests {
         );
     }
 
-    /// WAL that the new leader has is not lost. No loss is estimated for a leader that reported
-    /// nothing.
+    /// WAL that the new leader has is not lost. No loss is estimated for a leader without a report.
     #[test]
     fn loss_is_not_recorded_without_evidence() {
         let lost = |timeline, reported| {

@@ -60,9 +60,8 @@ impl ClusterState {
         self.failover_in_force || self.pause.as_ref().is_none_or(|pause| pause.handing_over)
     }
 
-    /// Returns the timeline on which this member's PostgreSQL accepts writes without the lease
-    /// because of a manual intervention, or `None` if it does not. A `guarded` server has held a
-    /// lease and is excluded.
+    /// Returns the timeline, if any, on which this member's PostgreSQL accepts writes without the
+    /// lease after a manual intervention. A `guarded` server has held a lease and is excluded.
     ///
     /// A manual promotion may complete as the pause ends, or later. Outside a pause, a primary on
     /// timeline 1 is a former leader, because no promotion creates that timeline.
@@ -126,8 +125,7 @@ impl ClusterState {
         self.end_pause_without_leader();
     }
 
-    /// Completes a pending resume if there is no lease holder, because there is then no guard to
-    /// wait for.
+    /// Completes a pending resume if there is no lease holder, and thus no guard to wait for.
     pub(crate) fn end_pause_without_leader(&mut self) {
         if self.lease.is_none() {
             self.pause.take_if(|pause| pause.resumed.is_some());

@@ -10,8 +10,7 @@ use crate::postgres::wal::timeline_history::Switch;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Phases {
-    /// The connection to the previous leader closed. The connection to a host that stops responding
-    /// stays open.
+    /// The connection to the previous leader closed. It stays open if the host stops responding.
     pub noticed: Option<Millis>,
     /// The previous leader's lease expired or was released.
     pub lease_over: Option<Millis>,
@@ -45,11 +44,9 @@ impl Phases {
 pub struct LeaderChange {
     /// Epoch of the new leader's lease.
     pub epoch: u64,
-    /// Name of the new leader.
     pub leader: String,
     /// Switch point of the new leader's timeline, which identifies its row in `history`. `None` if
     /// the leader started no timeline or the arbiter did not observe it.
     pub left: Option<Switch>,
-    /// Times of the phases.
     pub phases: Phases,
 }

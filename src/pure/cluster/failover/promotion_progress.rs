@@ -1,5 +1,4 @@
-//! Defines the timeouts for a promotion. Surus waits for slow WAL replay, but not for stalled
-//! replay.
+//! Defines the timeouts for a promotion. Surus waits for slow WAL replay, unless it stalls.
 //!
 //! PostgreSQL accepts writes only after it has replayed all the WAL that it has, however long that
 //! takes. Stopping it would discard this work, because replay resumes from the last restartpoint.
@@ -14,11 +13,9 @@ const REPLAY_STALL_MS: Millis = 110_000;
 /// Timeout for one run of restore_command when the archive may hold WAL that no member received.
 const NEEDED_ARCHIVE_TIMEOUT_MS: Millis = 300_000;
 
-/// Timeouts of a promotion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PromotionTimeouts {
-    /// Timeout for one run of restore_command, in ms. After it, PostgreSQL is promoted without the
-    /// archive.
+    /// Timeout for one restore_command run. After it, PostgreSQL is promoted without the archive.
     pub restore_ms: Millis,
     /// Time without replay progress after which the promotion has failed, in ms.
     pub standstill_ms: Millis,

@@ -23,8 +23,7 @@ pub fn rank(election: &Election, candidates: &[Candidate]) -> (Option<u64>, Vec<
     (best.map(|(_, c)| c.id), verdicts)
 }
 
-/// Returns the name of the best candidate in `among`. `all` contains every member, including the
-/// last leader.
+/// Returns the name of the best candidate in `among`. `all` is every member, even the last leader.
 pub fn furthest<'a>(
     election: &Election,
     all: &[Candidate],
@@ -75,8 +74,7 @@ fn failed_promotion(facts: &Facts) -> u32 {
     if is_last { facts.failed_timeline } else { 0 }
 }
 
-/// Returns the verdict for one candidate. `is_passed` is true if another eligible member is further
-/// ahead than `best`.
+/// Returns one candidate's verdict. `is_passed` is true if an eligible member is ahead of `best`.
 fn verdict(
     cluster: &ClusterState,
     candidate: &Candidate,

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
-/// Maximum number of recorded timelines.
 const TIMELINES_MAX: usize = 10_000;
 
 /// The parent and the switch point of every timeline that a leader of this cluster started or had
@@ -28,8 +27,7 @@ impl Timelines {
         self.0.last_key_value().map(|(timeline, _)| *timeline)
     }
 
-    /// Returns the parent and the switch point of `timeline`, or `None` if it is not in the history
-    /// of any known leader.
+    /// Returns the parent and switch point of `timeline`, if it is in a known leader's history.
     pub fn began(&self, timeline: u32) -> Option<Switch> {
         self.0.get(&timeline).copied()
     }
@@ -39,14 +37,12 @@ impl Timelines {
         self.0.values().any(|known| *known == switch)
     }
 
-    /// Returns true if a leader is known to have started a timeline strictly between `older` and
-    /// `newer`.
+    /// Returns true if a known leader started a timeline strictly between `older` and `newer`.
     pub fn began_between(&self, older: u32, newer: u32) -> bool {
         self.0.keys().any(|timeline| older < *timeline && *timeline < newer)
     }
 
-    /// Records the switch points from the history file of `timeline`, which are ordered oldest
-    /// first.
+    /// Records the switch points, oldest first, from the history file of `timeline`.
     pub fn record(&mut self, timeline: u32, switch_points: &[Switch]) {
         let next = switch_points.iter().skip(1).map(|switch| switch.timeline).chain([timeline]);
         self.0.extend(next.zip(switch_points.iter().copied()));
@@ -71,8 +67,7 @@ impl Timelines {
             let Some(began) = self.0.get(&on).filter(|began| began.timeline < on) else { break };
             (on, end) = (began.timeline, end.min(began.at));
         }
-        // A timeline older than all recorded timelines ended before the first recorded switch
-        // point.
+        // A timeline older than all recorded ones ended before the first recorded switch point.
         let first = switch_points.last().filter(|first| on < first.timeline)?;
         Some((on, end.min(first.at)))
     }

@@ -13,10 +13,9 @@ pub fn awaited(cluster: &ClusterState, name: Option<&str>) -> Vec<RaftId> {
     members.map(|(id, _)| *id).collect()
 }
 
-/// Returns the name of a member that reports having the WAL of this timeline up to `end`
-/// (exclusive). Ineligible members are ignored, and so are members outside the synchronous set if
-/// no candidate is named, because the arbiter would not choose them. The closure returns a member's
-/// facts.
+/// Returns the name of a member that reports having this timeline's WAL up to `end` (exclusive).
+/// Ineligible members are ignored, as are members outside the synchronous set if no candidate is
+/// named, because the arbiter would not choose them. The closure returns a member's facts.
 pub fn receiver<'a>(
     cluster: &'a ClusterState,
     facts_of: impl Fn(&RaftId) -> Option<&'a Facts>,

@@ -26,8 +26,7 @@ pub struct KnownKeys {
 }
 
 impl KnownKeys {
-    /// Adds a member that a peer has reported but the local Raft log does not contain yet. The Raft
-    /// log takes precedence.
+    /// Adds a member that a peer reported but the local Raft log, which takes precedence, lacks.
     pub fn add_reported_member(&mut self, id: RaftId, addr: &str, key: NodeKey) {
         if !self.removed.contains(&id) && !self.is_member(id) {
             self.members.insert(id, (addr.to_owned(), Some(key)));

@@ -1,12 +1,10 @@
-//! Removes a member permanently from the replicated state. The operator requests the removal, and
-//! the arbiter performs it.
+//! Permanent removal of a member, which the operator requests and the arbiter performs.
 use crate::cluster::RaftId;
 use crate::cluster::state::command::Outcome;
 use crate::cluster::state::{ClusterState, Member, REMOVED_MAX, RejectedRemoval};
 
 impl ClusterState {
-    /// Returns the reason why this member cannot be removed, based only on the replicated state, or
-    /// `None` if it can be removed.
+    /// Returns why the replicated state forbids removing this member, or `None` if it does not.
     pub fn objection_to_removal(&self, id: RaftId) -> Option<String> {
         let Some(member) = self.members.get(&id) else {
             return Some(format!("{id:016x} is not a member of the cluster"));
@@ -29,10 +27,9 @@ impl ClusterState {
         })
     }
 
-    /// Returns the reason for rejecting a request to remove this member. With `even_if_alive`, the
-    /// request is accepted for a synchronous standby, and the leader first removes it from the
-    /// synchronous set. A member that continues to stream would otherwise stay in the set
-    /// indefinitely.
+    /// Returns why a request to remove this member is rejected. With `even_if_alive`, it is
+    /// accepted for a synchronous standby, and the leader first removes that from the synchronous
+    /// set. A member that continues to stream would otherwise stay in the set indefinitely.
     pub fn objection_to_removal_request(&self, id: RaftId, even_if_alive: bool) -> Option<String> {
         let may_wait = even_if_alive && self.is_sync_standby_of_leader(id);
         self.objection_to_removal(id).filter(|_| !may_wait)

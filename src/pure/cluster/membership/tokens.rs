@@ -1,5 +1,4 @@
-//! Defines join tokens as stored in the Raft log (SEC-12, SEC-14): which nodes each token admits,
-//! and until when.
+//! Join tokens as stored in the Raft log (SEC-12, SEC-14): which nodes each admits, and until when.
 //!
 //! The log contains only the public half of a key that is derived from the token's secret. A node
 //! therefore cannot join using the contents of the log, a dump, or a backup of either.
@@ -12,19 +11,16 @@ use crate::problem::{Problem, problem};
 /// Number of hexadecimal digits of a token's key that form its ID.
 const ID_DIGITS: usize = 8;
 
-/// An issued join token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct IssuedToken {
     /// Public key with which a node that has the secret authenticates.
     pub key: NodeKey,
-    /// The kind of node that the token admits.
     pub role: TokenRole,
     /// Expiry time in seconds since the Unix epoch.
     pub until_s: u64,
     /// Number of remaining uses.
     pub uses: u32,
-    /// True if the operator has revoked the token.
     #[serde(default)]
     pub revoked: bool,
 }

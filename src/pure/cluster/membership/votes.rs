@@ -1,5 +1,4 @@
-//! Tracks non-voting members, which are designated by the operator or by a tag in their
-//! configuration file (CON-11).
+//! Tracks non-voters, designated by the operator or by a tag in their configuration file (CON-11).
 use crate::cluster::RaftId;
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::Outcome;

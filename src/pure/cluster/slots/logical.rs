@@ -53,8 +53,7 @@ pub struct LogicalSlotTracker {
     /// True if the node followed a leader at the last update. Its copies must be validated when it
     /// becomes the leader.
     follows: bool,
-    /// The timeline on which this node last led, as long as its slots are unchanged since then.
-    /// Otherwise 0.
+    /// The timeline on which this node last led, or 0 if its slots have changed since then.
     #[serde(default)]
     led_on: u32,
 }
@@ -70,8 +69,7 @@ struct State {
     /// True if the previous leader had the slot but the local copy was unusable, so that the
     /// consumer must start over.
     lost: bool,
-    /// True if the local copy was dropped. A slot of this name that appears later was created by
-    /// the operator.
+    /// True if the local copy was dropped. A later slot of this name was created by the operator.
     dropped: bool,
 }
 
@@ -170,8 +168,7 @@ impl LogicalSlotTracker {
         self.slots.iter().filter(is_due).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Marks a slot as ready because the operator wants it kept and accepts the consequences for
-    /// its consumer.
+    /// Marks a slot as ready because the operator accepts the consequences for its consumer.
     pub fn keep(&mut self, name: &str) {
         if let Some(state) = self.slots.get_mut(name) {
             *state = State { ready: true, ..State::default() };
@@ -198,8 +195,7 @@ impl LogicalSlotTracker {
         self.slots.retain(|name, _| wanted.contains(&name.as_str()) || exists(name));
     }
 
-    /// Returns true if the leader must create this slot. A lost slot is recreated only by the
-    /// operator.
+    /// Returns true if the leader must create this slot. Only the operator recreates a lost slot.
     pub fn is_missing(&self, name: &str, own: &[Slot]) -> bool {
         !own.iter().any(|slot| slot.name == name) && !self.is_lost(name)
     }

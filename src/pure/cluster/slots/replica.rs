@@ -1,5 +1,4 @@
-//! Compares a replica with its leader to decide what its copies of the permanent logical slots
-//! need.
+//! Compares a replica with its leader to decide what its copies of permanent logical slots need.
 //!
 //! Invariant: a copy that nothing advances is dropped. Otherwise it would retain WAL on the replica
 //! and deleted rows on the leader indefinitely.
@@ -27,9 +26,8 @@ pub struct Replica<'a> {
 }
 
 impl<'a> Replica<'a> {
-    /// Returns this node's view of the leader's slots, or `None` until the leader is known to be a
-    /// primary. The closure returns a member's latest facts. `never_leads` is true if this node's
-    /// tags forbid promotion.
+    /// Returns this node's view of the leader's slots, once the leader is known to be a primary.
+    /// The closure returns a member's latest facts. `never_leads` is true if tags forbid promotion.
     pub fn of_leader(
         (own, never_leads): (RaftId, bool),
         cluster: &'a ClusterState,
@@ -85,9 +83,8 @@ impl<'a> Replica<'a> {
         due.collect()
     }
 
-    /// Returns the names of the non-permanent slots that must be dropped so that PostgreSQL can
-    /// synchronize the leader's. A slot without `failover` was created for a consumer on this
-    /// standby, and is kept.
+    /// Returns the non-permanent slots to drop so that PostgreSQL can synchronize the leader's. A
+    /// slot without `failover` was created for a consumer on this standby, and is kept.
     pub fn superseded(&self, dynamic: &Dynamic) -> Vec<String> {
         let is_permanent =
             |slot: &Slot| dynamic.permanent_slots.iter().any(|p| p.name == slot.name);

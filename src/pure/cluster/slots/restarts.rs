@@ -13,8 +13,7 @@ const RESTART_AGAIN_MS: Millis = 60_000;
 /// Tracks a replica's past restarts and the slots that are waiting for the next restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restarts {
-    /// Time since which slots have been waiting for a restart (CLOCK_BOOTTIME, ms), or `None` if
-    /// none are waiting.
+    /// Since when slots have been waiting for a restart (CLOCK_BOOTTIME, ms), if any are.
     waits_since: Option<Millis>,
     /// The slots for which this replica was restarted, with the time of the restart.
     restarted_for: BTreeMap<String, Millis>,

@@ -4,8 +4,7 @@ use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::config::Dynamic;
 use crate::postgres::version::{Feature, Version};
 
-/// Returns the names of the idle logical slots to drop on a standby, excluding slots matched by
-/// `ignore_slots`.
+/// Returns the names of the idle logical slots to drop on a standby, excluding `ignore_slots`.
 ///
 /// In a standby cluster all such slots are dropped. They are left over from when the data belonged
 /// to a primary cluster, and their consumers would decode WAL written by another cluster. In other

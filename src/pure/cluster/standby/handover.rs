@@ -1,6 +1,5 @@
-//! Defines the handover token, which identifies the end of the WAL of a demoted cluster. The
-//! cluster that takes over is not promoted until it has replayed up to that point, so that no WAL
-//! is lost.
+//! Defines the handover token, which identifies the end of a demoted cluster's WAL. The cluster
+//! that takes over is promoted only after replaying up to that point, so that no WAL is lost.
 use std::fmt;
 use std::str::FromStr;
 

@@ -17,8 +17,7 @@ pub enum RemoteRelation {
     Unknown,
     /// The remote does not respond.
     Silent,
-    /// An unrelated cluster, which is never used as the source of replication, a rewind or a base
-    /// backup.
+    /// An unrelated cluster, which is never the source of replication, a rewind or a base backup.
     Foreign,
     /// The cluster that this cluster is a copy of. Also used if there is only an archive, which
     /// cannot be polled.
@@ -59,8 +58,7 @@ impl RemoteFacts {
     }
 }
 
-/// Returns the relation of the remote in `section` to a cluster with this system identifier,
-/// according to the last poll.
+/// Returns how the remote in `section`, as last polled, relates to this system identifier.
 pub fn relation(
     section: &StandbyCluster,
     facts: Option<&RemoteFacts>,

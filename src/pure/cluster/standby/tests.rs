@@ -189,8 +189,7 @@ fn restoring_section_cancels_promotion_request() {
     assert_eq!(primary.standby, None, "the section names nothing to follow");
 }
 
-/// Adding the section, whether by mistake or deliberately, does not discard commits that were
-/// acknowledged here.
+/// Adding the section, even by mistake, does not discard commits that were acknowledged here.
 #[test]
 fn acknowledged_commits_bind_until_leader_is_demoted() {
     let follows = |cluster: &ClusterState| cluster.only_follows(&cluster.dynamic());

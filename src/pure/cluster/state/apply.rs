@@ -150,8 +150,7 @@ impl ClusterState {
         // member that later renames itself to an existing name would impersonate that member.
         // Versions without node keys do not enforce this rule.
         let is_renamed = self.has_keys() && known.name != member.name;
-        // A key can be replaced but never removed, because any node could then claim this member's
-        // identity.
+        // A key can be replaced but not removed, because any node could then claim this identity.
         let member = super::Member { key: member.key.or(known.key), ..member };
         let conflicting = self.members.iter().find(|(other, known)| {
             **other != id
@@ -202,8 +201,7 @@ impl ClusterState {
             s.update_standby();
             s.initialize = Initialize::Done { system_identifier: sysid };
             s.initialize_failure = None;
-            // WAL from an earlier bootstrap attempt is not part of this cluster, whatever its
-            // timeline.
+            // An earlier bootstrap's WAL is not part of this cluster, whatever its timeline.
             (s.timelines, s.status) = (Timelines::default(), Status::default());
             if let Some(lease) = &mut s.lease {
                 lease.purpose = Purpose::Lead;
@@ -287,8 +285,7 @@ impl ClusterState {
         self.decisions.push(decision);
         let excess = self.decisions.len().saturating_sub(DECISIONS_MAX);
         let named = self.decisions.iter().rposition(|decision| decision.winner.is_some());
-        // A version without node keys discards that decision, and all members must have the same
-        // state.
+        // A version without node keys discards that decision, and all states must be equal.
         if let Some(last) = named.filter(|last| *last < excess && self.has_keys()) {
             self.decisions.swap(last, excess);
         }

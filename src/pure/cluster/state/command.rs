@@ -24,29 +24,20 @@ pub enum Command {
     SetMember {
         /// The member. Only that member may propose this command.
         id: RaftId,
-        /// The new description.
         member: Member,
     },
     /// The operator requests the removal of a lost member. The arbiter removes its vote and its
     /// member entry in one membership change, or refuses with a reason.
     RemoveMember {
-        /// The member to remove.
         id: RaftId,
-        /// Whether to remove the member even if it is reachable, for when the operator cannot stop
-        /// its daemon.
+        /// Whether to remove even a reachable member, for when the operator cannot stop its daemon.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         even_if_alive: bool,
     },
     /// The arbiter declined a removal.
-    KeepMember {
-        /// The member that remains.
-        id: RaftId,
-        /// The reason why the member was not removed.
-        reason: String,
-    },
+    KeepMember { id: RaftId, reason: String },
     /// The operator restores or revokes a member's vote.
     SetVote {
-        /// The member.
         id: RaftId,
         /// False if the member should remain or become a learner.
         vote: bool,
@@ -57,32 +48,25 @@ pub enum Command {
         token: IssuedToken,
     },
     /// The operator revokes a join token.
-    RevokeToken {
-        /// The token's key.
-        key: NodeKey,
-    },
+    RevokeToken { key: NodeKey },
     /// The arbiter's decision that `holder` may write.
     Grant {
         /// The number of this grant. It is refused unless it is the previous epoch plus 1.
         epoch: u64,
         /// The node that may write from now on.
         holder: RaftId,
-        /// The lease's ttl in ms.
         ttl_ms: u64,
         /// Whether the lease is for creating the cluster or for leading it.
         purpose: Purpose,
         /// The verdicts that led to this grant.
         decision: Decision,
-        /// The lowest timeline ID that the holder may start if it promotes, or 0 if none is
-        /// reserved.
+        /// The lowest timeline ID that the holder's promotion may start, or 0 if none is reserved.
         #[serde(default)]
         timeline: u32,
-        /// The copy ID of the data directory that was evaluated. `None` if an older version
-        /// proposed the grant.
+        /// The evaluated data directory's copy ID. `None` if an older version proposed the grant.
         #[serde(default)]
         copy: Option<CopyId>,
-        /// The configuration version under which the candidates were evaluated, or `None` for any
-        /// version.
+        /// The configuration version under which the candidates were evaluated; `None` for any.
         #[serde(default)]
         config_version: Option<u64>,
     },
@@ -90,10 +74,8 @@ pub enum Command {
     LeaseOver {
         /// Epoch of the expired lease.
         epoch: u64,
-        /// The reason why the lease ended.
         reason: String,
-        /// The holder's last reported WAL position, for elections after its failure. `None` if it
-        /// is unknown.
+        /// The holder's last reported WAL position, if known, for elections after its failure.
         #[serde(default)]
         last: Option<LastLeader>,
         /// The index that the arbiter had applied when it evaluated the lease, or `None` if it knew
@@ -105,24 +87,20 @@ pub enum Command {
     Release {
         /// Epoch of the released lease.
         epoch: u64,
-        /// The reason for the release.
         reason: String,
         /// The end of the holder's WAL after a clean shutdown. `None` if the shutdown was not clean
         /// or the server was not writable.
         shutdown: Option<Status>,
         /// The next leader in a planned switchover, or `None` to choose the best candidate.
         hand_over_to: Option<String>,
-        /// Whether a switchover or failover request was executed as far as possible and is no
-        /// longer pending.
+        /// Whether a switchover or failover request was executed as far as possible and has ended.
         #[serde(default)]
         carried_out: bool,
     },
     /// The holder proposes a new ttl for its lease. If the new ttl is shorter, its guard already
     /// enforces it.
     Retime {
-        /// Epoch of the lease.
         epoch: u64,
-        /// The new ttl in ms.
         ttl_ms: u64,
         /// The value of [`Lease::retimes`](super::Lease::retimes) known to the holder, so
         /// that a late proposal is refused.
@@ -131,7 +109,6 @@ pub enum Command {
     },
     /// The holder's guard has a deadline again after a pause, so its lease can expire from now on.
     EndPause {
-        /// Epoch of the lease.
         epoch: u64,
         /// Index of the entry that removed the pause from the configuration, so that a late
         /// proposal cannot end a later pause.
@@ -151,8 +128,7 @@ pub enum Command {
         /// Name of the replacement.
         candidate: String,
     },
-    /// The cluster was created. One entry sets its system identifier, its configuration and its
-    /// leader.
+    /// The cluster was created. One entry sets its system identifier, configuration and leader.
     Initialised {
         /// Epoch of the lease under which the cluster was created.
         epoch: u64,
@@ -177,8 +153,7 @@ pub enum Command {
         /// The verdict on each member. `winner` is `None`.
         decision: Decision,
     },
-    /// Replaces the dynamic configuration. If `expected` is set, does so only if the configuration
-    /// has that version.
+    /// Replaces the dynamic configuration, provided that it has version `expected` if that is set.
     SetConfig {
         /// The complete new configuration, as the operator wrote it.
         value: Value,
@@ -191,10 +166,7 @@ pub enum Command {
         patch: Value,
     },
     /// Requests a switchover or failover, replacing any earlier request.
-    SetFailover {
-        /// The new request.
-        request: FailoverRequest,
-    },
+    SetFailover { request: FailoverRequest },
     /// Cancels the requested switchover or failover.
     ClearFailover {
         /// The request to cancel, or `None` for any request.
@@ -227,11 +199,9 @@ pub enum Command {
     AddHistory {
         /// The parent timeline and its switch point, for Patroni's `history`.
         row: HistoryRow,
-        /// The new timeline.
         #[serde(default)]
         timeline: u32,
-        /// The history of the new timeline, oldest switch first. The last switch corresponds to
-        /// `row`.
+        /// The new timeline's history, oldest switch first. The last switch corresponds to `row`.
         #[serde(default)]
         way: Vec<Switch>,
     },
@@ -247,13 +217,11 @@ pub enum Command {
     },
     /// A member has responded to an operator's change request.
     NoteEvent {
-        /// The request, its author and its result. Only the member that received the request may
-        /// propose this.
+        /// The request, its author and its result. Only the receiving member may propose this.
         event: Event,
     },
     /// Records the event that the arbiter revokes the vote of an unreachable member.
     NoteDeadVoter {
-        /// The member.
         id: RaftId,
         /// How long the member has been unreachable, in seconds.
         silent_s: u64,
@@ -268,8 +236,7 @@ pub enum Command {
         /// The conditions for the promotion.
         order: Order,
     },
-    /// The standby leader has verified the promotion conditions. The cluster is a primary cluster
-    /// from now on.
+    /// The standby leader has verified the promotion conditions. This is now a primary cluster.
     LeaveStandby {
         /// Epoch of the standby leader's lease.
         epoch: u64,
@@ -277,8 +244,7 @@ pub enum Command {
         /// reserved for the promotion. `None` if an older version proposed this.
         #[serde(default)]
         timeline: Option<u32>,
-        /// The configuration version under which the conditions were evaluated, or `None` for any
-        /// version.
+        /// The configuration version under which the conditions were evaluated; `None` for any.
         #[serde(default)]
         config_version: Option<u64>,
     },
@@ -291,7 +257,6 @@ pub enum Command {
     },
 }
 
-/// The outcome of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     Done,

@@ -18,8 +18,7 @@ pub fn merge(into: &mut Value, patch: &Value) {
                 into.shift_remove(key);
             }
             Some(old) if old.is_object() && value.is_object() => merge(old, value),
-            // A new object is stored unchanged, because a null under `slots` defines a physical
-            // slot.
+            // A new object is stored as is, because a null under `slots` defines a physical slot.
             _ => {
                 into.insert(key.clone(), value.clone());
             }

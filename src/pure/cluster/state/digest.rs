@@ -1,5 +1,4 @@
-//! A digest of the replicated state. Members that have applied the same entries have the same
-//! digest (CON-17).
+//! A digest of the replicated state, equal on members that have applied the same entries (CON-17).
 use sha2::{Digest, Sha256};
 
 use super::ClusterState;

@@ -4,7 +4,6 @@ use super::command::Outcome;
 use super::events::Event;
 use crate::cluster::RaftId;
 
-/// Maximum number of stored events.
 pub const EVENTS_MAX: usize = 300;
 
 impl ClusterState {
@@ -32,8 +31,7 @@ impl ClusterState {
         }
     }
 
-    /// Records why a voter loses its vote. The membership change that follows has no field for the
-    /// reason.
+    /// Records why a voter loses its vote. The following membership change has no field for that.
     pub(crate) fn record_dead_voter(&mut self, id: RaftId, silent_s: u64) -> Outcome {
         let Some(name) = self.name_of(id) else {
             return Outcome::refused(format!("{id:016x} is not a member"));

@@ -1,5 +1,4 @@
-//! Cluster events other than leader changes: operator requests, and members joining and leaving
-//! (SEC-36).
+//! Cluster events other than leader changes: operator requests and membership changes (SEC-36).
 use serde::{Deserialize, Serialize};
 
 /// One event. Events are informational, and no decision depends on them.
@@ -30,8 +29,7 @@ pub struct Operator {
     pub code: u16,
     /// The message in the response, or empty if it had none.
     pub answer: String,
-    /// The ID in the response's `X-Surus-Request` header. Empty for events that predate request
-    /// IDs.
+    /// The ID in the response's `X-Surus-Request` header. Empty for events that predate these IDs.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub request: String,
 }

@@ -1,6 +1,5 @@
-//! Records the version of Surus that introduced each command. A member stops when it reads an entry
-//! that it does not understand, so no command is proposed until every member supports it (CON-21,
-//! CON-22).
+//! Records the Surus version that introduced each command. A member stops at an entry that it does
+//! not understand, so no command is proposed until every member supports it (CON-21, CON-22).
 use super::command::Command;
 use super::{ClusterState, Member};
 use crate::cluster::RaftId;
@@ -27,9 +26,8 @@ const LIVE_REMOVALS: Version = [0, 2, 0];
 const PROBES: Version = [0, 3, 0];
 
 impl Command {
-    /// Returns the first version that can read this command, or `None` if all versions can. A new
-    /// command must declare its version here, and so must an existing command when a new field is
-    /// set.
+    /// Returns the first version that can read this command, or `None` if all can. A new command
+    /// must declare its version here, and so must an existing command when a new field is set.
     fn since(&self) -> Option<Version> {
         match self {
             Command::SetMember { member, .. } => member.key.map(|_| KEYS),
@@ -115,8 +113,7 @@ impl ClusterState {
     }
 
     /// Checks that features of version `since` may be used. New features are enabled only once the
-    /// first key is registered, so that nothing else ends the period in which a downgrade is
-    /// possible.
+    /// first key is registered, so that nothing else makes a downgrade impossible.
     fn check_feature_enabled(&self, since: Version) -> Result<(), Problem> {
         if self.since() >= Some(since) {
             return Ok(());
@@ -127,14 +124,12 @@ impl ClusterState {
             .into())
     }
 
-    /// Returns true once a member has registered its key. Earlier versions cannot read such a
-    /// state.
+    /// Returns true once a member has registered its key. Earlier versions cannot read that state.
     pub fn has_keys(&self) -> bool {
         !self.revoked.is_empty() || self.members.values().any(|member| member.key.is_some())
     }
 
-    /// Returns the feature level of the cluster, which is the first version that can read this
-    /// state.
+    /// Returns the cluster's feature level, which is the first version that can read this state.
     pub fn feature_level(&self) -> String {
         let [major, minor, patch] = self.since().unwrap_or(FIRST);
         format!("{major}.{minor}.{patch}")
@@ -155,9 +150,8 @@ impl ClusterState {
         ))
     }
 
-    /// Returns the first version that can read this state, or `None` if all versions can. A field
-    /// that some versions do not know must be serialized only when it is set, and must declare its
-    /// version here.
+    /// Returns the first version that can read this state, or `None` if all can. A field unknown to
+    /// some versions must be serialized only when it is set, and must declare its version here.
     fn since(&self) -> Option<Version> {
         let phases = (!self.leader_changes.is_empty()).then_some(PHASES);
         let events = [self.events.is_empty(), self.losses.is_empty(), self.member_since.is_empty()];

@@ -23,8 +23,7 @@ pub struct Lease {
     /// proposal may still be in flight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lowest_ms: Option<u64>,
-    /// Number of changes of `ttl_ms`. A change that was proposed against a different count is
-    /// rejected.
+    /// Number of changes of `ttl_ms`. A change proposed against a different count is rejected.
     #[serde(default)]
     pub retimes: u64,
 }
@@ -54,14 +53,12 @@ pub enum Purpose {
 pub struct Sync {
     /// Name of the leader that the set belongs to.
     pub leader: String,
-    /// Names of the synchronous standbys, sorted. Each acknowledged commit is on all but at most
-    /// `quorum` of them.
+    /// The synchronous standbys, sorted. Each acknowledged commit is on all but at most `quorum`.
     pub sync_standby: Vec<String>,
     /// Number of these standbys that may lack a commit; 0 except with `synchronous_mode: quorum`.
     pub quorum: u32,
-    /// The copy ID that each member had when it was added. A different copy under the same name is
-    /// not guaranteed to have any commit. A member has no entry if it had no copy ID or was added
-    /// by an older version.
+    /// Each member's copy ID when it was added. Another copy under the same name is not guaranteed
+    /// to have any commit. A member has no entry if it had no copy ID or an older version added it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<String, CopyId>,
     /// The timeline reserved for the leader by the grant that created this set, or the timeline
@@ -135,8 +132,7 @@ pub struct FailoverRequest {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Decision {
-    /// Epoch of the grant. For a decision without a winner, the epoch that the grant would have
-    /// had.
+    /// Epoch of the grant. For a decision without a winner, the epoch that a grant would have had.
     pub epoch: u64,
     /// Name of the next leader, or `None` if no member is eligible.
     pub winner: Option<String>,
@@ -152,7 +148,6 @@ pub struct Decision {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Verdict {
-    /// Name of the member.
     pub member: String,
     /// `chosen`, `eligible`, or `refused`.
     pub outcome: String,

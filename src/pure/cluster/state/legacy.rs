@@ -143,8 +143,7 @@ fn apply_current(
     outcome
 }
 
-/// Returns the rows of 0.1.0 for timelines below `before`. They come first, and do not match a
-/// recorded switch point.
+/// Returns 0.1.0's rows for timelines below `before`. They come first and match no recorded switch.
 fn legacy_rows(cluster: &ClusterState, before: u32) -> Vec<HistoryRow> {
     let is_legacy = |row: &&HistoryRow| {
         let switch = Switch { timeline: row.timeline, at: row.lsn };

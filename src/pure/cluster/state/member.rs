@@ -23,11 +23,9 @@ pub struct Member {
     pub tags: Tags,
     /// True for a voter without PostgreSQL, which is never a candidate.
     pub witness: bool,
-    /// True after a clean shutdown, in which the member gives up its vote. Reset when the member
-    /// returns.
+    /// True after a clean shutdown, in which the member gives up its vote. Reset when it returns.
     pub left: bool,
-    /// The key that identifies the member to its peers. `None` if some member runs or ran a version
-    /// that cannot read keys.
+    /// The member's key for its peers. `None` if some member runs or ran a version without keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<NodeKey>,
 }

@@ -12,8 +12,7 @@ use super::config_patch::merge;
 use super::{ClusterState, MEMBERS_MAX, Member};
 use crate::problem::{Problem, problem};
 
-/// Maximum size of the dynamic configuration, in bytes of JSON. Its `standby_cluster` section is
-/// stored in the state twice.
+/// Maximum JSON size of the dynamic configuration. The state stores `standby_cluster` twice.
 const CONFIG_BYTES_MAX: usize = 1 << 20;
 
 /// Maximum total size of all member descriptions, in bytes of JSON.

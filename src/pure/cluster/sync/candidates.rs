@@ -32,8 +32,7 @@ pub(super) fn able(
     // The row of a rebooted host can belong to its connection from before the reboot, which
     // confirms nothing. Commits must not start to wait for such a row.
     unsure.retain(|(_, sender)| is_synchronous(sender) || sender.flush_lsn >= sql.flush_lsn);
-    // Facts may be a second old, so a standby that has just reconnected is chosen immediately if
-    // there is no other.
+    // Facts may be a second old, so a just reconnected standby is chosen if there is no other.
     let able = if sure.is_empty() { unsure } else { sure };
     // The lag of a single standby is measured against the leader.
     let best = match able.as_slice() {
@@ -67,8 +66,7 @@ fn sender_of<'a>(name: &str, sql: &'a SqlFacts) -> Option<&'a Walsender> {
 }
 
 /// Returns false if the standby's latest facts show that it follows the archive or nothing. Unless
-/// it has just reconnected, the leader's stream under its name then goes to another server, such as
-/// a clone of its host.
+/// it just reconnected, the stream under its name then goes to another server, such as a clone.
 pub(super) fn reports_streaming(facts: &Facts) -> bool {
     let streams = |sql: &SqlFacts| sql.replication_state.as_deref() == Some("streaming");
     facts.sql.as_ref().is_none_or(|sql| !sql.in_recovery || streams(sql))
@@ -157,8 +155,7 @@ mod tests {
         assert_eq!(candidates_with(streams("s/b", "10.1.0.2", "streaming")), 1);
     }
 
-    /// A clone of the member's host may have taken over its slot and be acknowledging commits in
-    /// its place.
+    /// A clone of the member's host may have taken over its slot and be acknowledging commits.
     #[test]
     fn member_reporting_no_streaming_is_last_resort() {
         let streams = |name: &str| Walsender {

@@ -4,8 +4,7 @@ use super::tests::{LEADER, dynamic, leading, member, published, step_with, with_
 use super::*;
 use crate::postgres::wal::lsn::Lsn;
 
-/// The leader's `pg_stat_replication` row contains only a name. Only the member knows which data it
-/// runs on.
+/// The leader's `pg_stat_replication` row has only a name. Only the member knows its own data.
 #[test]
 fn foreign_data_or_missing_copy_id_is_never_added_to_set() {
     let foreign = DataDirectory::Present {
@@ -44,8 +43,7 @@ fn standby_without_copy_id_is_awaited_but_not_in_set() {
     assert_eq!(found, Some(SyncStep::Apply(String::from("b"))));
 }
 
-/// The leader gets a copy ID at its next promotion. A recorded ID of 0 would then look like a
-/// different copy.
+/// The leader gets a copy ID at its next promotion. A recorded 0 would then look like another copy.
 #[test]
 fn leader_without_copy_id_is_recorded_without_one() {
     let cluster = ClusterState { sync: None, ..with_standbys(&[]) };

@@ -61,8 +61,7 @@ mod tests {
     use crate::cluster::sync::{STRICT_PLACEHOLDER, next_step};
     use crate::config::{Dynamic, SynchronousMode};
 
-    /// `b` was the leader with `a` as its synchronous standby. Now `a` is the leader, and no
-    /// standby is connected.
+    /// `b` led with `a` as its synchronous standby. Now `a` leads, and no standby is connected.
     fn taken_over(b: serde_json::Value) -> ClusterState {
         let copies = [("b".to_owned(), copy_of("b")), (LEADER.to_owned(), copy_of(LEADER))].into();
         let sync_standby = vec![LEADER.to_owned()];

@@ -1,5 +1,4 @@
-//! Implements quorum commit, in which a commit waits for the fastest `n` of the synchronous
-//! standbys.
+//! Implements quorum commit, in which a commit waits for the fastest `n` synchronous standbys.
 //!
 //! No single standby is then known to have all commits. Instead, the Raft log records a set in
 //! which each commit is on all but `quorum` members, as in Patroni. Among any `quorum + 1` members
@@ -62,8 +61,7 @@ impl Guarantee {
     }
 }
 
-/// Returns the lease holder's next step in quorum mode, or while the replicated set still has a
-/// quorum.
+/// Returns the lease holder's next step in quorum mode, or while the replicated set has a quorum.
 pub(super) fn next_step(inputs: &SyncInputs) -> Option<SyncStep> {
     let logged = inputs.logged();
     let quorum = logged.map_or(0, |sync| sync.quorum as usize);

@@ -60,8 +60,7 @@ fn two_stream(names: &str, sync_state: &str, since: &[&str]) -> SqlFacts {
     }
 }
 
-/// Returns the next step with the standbys `b` and `c`, of which `number` must acknowledge each
-/// commit.
+/// Returns the next step with standbys `b` and `c`, of which `number` must acknowledge each commit.
 fn step_of_two(
     cluster: &ClusterState,
     mode: SynchronousMode,
@@ -116,8 +115,7 @@ fn quorum_is_published_once_enough_standbys_caught_up() {
     );
 }
 
-/// The set allows one standby to lack commits. This remains true until commits wait for a single
-/// standby.
+/// The set allows one standby to lack commits, until commits wait for a single standby.
 #[test]
 fn switch_from_quorum_changes_setting_before_set() {
     let (on, any) = (SynchronousMode::On, two_stream("ANY 1 (b,c)", "quorum", &["b", "c"]));

@@ -81,8 +81,7 @@ pub(super) fn published(names: &[&str]) -> Option<SyncStep> {
     Some(SyncStep::Publish(with_standbys(names).sync))
 }
 
-/// If the next grant did not reduce the set to the leader either, the leader could never lead
-/// again.
+/// If the next grant did not reduce the set to the leader either, it could never lead again.
 #[test]
 fn leaders_standbys_stay_in_set_until_next_grant() {
     let counts = |leader: &str, names: &[&str], revoked: Vec<NodeKey>| {
@@ -123,8 +122,7 @@ fn reachable_standby_being_removed_leaves_set() {
     }
 }
 
-/// The leader's facts contain the LSN from which commits wait. Earlier facts do not cover `b`.
-/// Promise P2.
+/// The leader's facts contain the LSN from which commits wait. Earlier facts do not cover `b` (P2).
 #[test]
 fn standby_is_added_only_after_leader_reports_setting() {
     let (now, b) = (leading("b"), member("b", SqlFacts::default()));
@@ -161,10 +159,9 @@ fn standby_is_added_only_if_its_facts_agree() {
     assert_eq!(found, None, "the base backup is not finished");
 }
 
-/// The standby's facts may be a second old when it reconnects, and no commit may bypass it in the
-/// meantime. Alternatively, a clone of its host has taken over its slot and acknowledges commits
-/// while the member follows the archive. The member could then lead without the latest commits.
-/// Promise P2.
+/// The standby's facts may be a second old when it reconnects, and no commit may bypass it
+/// meanwhile. Or a clone of its host has taken over its slot and acknowledges commits while the
+/// member follows the archive. The member could then lead without the latest commits (P2).
 #[test]
 fn standby_not_reporting_streaming_is_awaited_but_not_in_set() {
     let reporting = |state: &str| {
@@ -184,8 +181,7 @@ fn standby_not_reporting_streaming_is_awaited_but_not_in_set() {
     }
 }
 
-/// The standby must have flushed exactly up to the LSN at which commits began to wait for it. One
-/// byte less is not enough.
+/// The standby must have flushed every byte up to the LSN at which commits began to wait for it.
 #[test]
 fn standby_is_added_exactly_at_wait_lsn() {
     let is_counted_on = |flushed| {

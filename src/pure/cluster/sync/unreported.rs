@@ -21,8 +21,7 @@ pub(crate) fn unheard(leader: &str, cluster: &ClusterState, reported: &[&Facts])
     unreported.filter_map(|name| as_logged(name, sync, cluster)).collect()
 }
 
-/// Builds a standby's facts from the replicated state. Returns `None` if the standby is no longer a
-/// member.
+/// Builds a standby's facts from the replicated state. Returns `None` if it is no longer a member.
 fn as_logged(name: &str, sync: &Sync, cluster: &ClusterState) -> Option<Facts> {
     let (raft_id, member) = cluster.member_named(name)?;
     let data = DataDirectory::Present {

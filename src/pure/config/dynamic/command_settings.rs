@@ -5,8 +5,7 @@ use serde_json::{Map, Value};
 
 use crate::config::{Callbacks, Dynamic, PermanentSlot};
 
-/// PostgreSQL parameters that load or run code, in addition to the names that end in `_command` or
-/// `_preload_libraries`.
+/// PostgreSQL parameters that load or run code, besides `*_command` and `*_preload_libraries`.
 const CODE_LOADING_PARAMETERS: [&str; 7] = [
     "archive_library",
     "dynamic_library_path",
@@ -71,8 +70,7 @@ fn runs_code(name: &str) -> bool {
         || CODE_LOADING_PARAMETERS.contains(&name.as_str())
 }
 
-/// Returns true if the slot's plugin is a path. PostgreSQL resolves a plain name only among the
-/// installed libraries.
+/// Returns true if the slot's plugin is a path. A plain name can only select an installed library.
 fn loads_a_file(slot: &PermanentSlot) -> bool {
     slot.logical.as_ref().is_some_and(|of| of.plugin.contains('/'))
 }

@@ -37,8 +37,7 @@ pub fn effective(config: &Postgresql, dynamic: &Dynamic) -> PostgresSettings {
 }
 
 impl Postgresql {
-    /// Returns the account that runs pg_rewind's queries: the rewind user if configured, otherwise
-    /// the superuser.
+    /// Returns the account for pg_rewind's queries: the rewind user if set, else the superuser.
     pub fn rewind_user(&self) -> &PgUser {
         self.rewind.as_ref().unwrap_or(&self.superuser)
     }
@@ -54,8 +53,7 @@ fn maps(local: &Map<String, Value>, all: &Map<String, Value>) -> Map<String, Val
     merged
 }
 
-/// Merges parameters. Names are case-insensitive, so a local parameter replaces every spelling of
-/// its name.
+/// Merges parameters. Names are case-insensitive, so a local parameter replaces every spelling.
 fn parameters(local: &Map<String, Value>, all: &Map<String, Value>) -> Map<String, Value> {
     let local = local.iter().filter(|(name, _)| !is_owned(name));
     let mut merged = all.clone();

@@ -22,8 +22,7 @@ pub struct IgnoredSlot {
 }
 
 impl IgnoredSlot {
-    /// Returns true if the rule matches a slot with these properties. A physical slot has no
-    /// database or plugin.
+    /// Returns true if the rule matches this slot. A physical slot has no database or plugin.
     pub fn covers(&self, name: &str, physical: bool, database: &str, plugin: &str) -> bool {
         let kind = if physical { "physical" } else { "logical" };
         let wanted = [&self.name, &self.kind, &self.database, &self.plugin];
@@ -41,8 +40,7 @@ pub fn covers_nothing(rule: &Value) -> bool {
     !rule.keys().all(known) || decodes && rule.get("type").is_some_and(|kind| kind == "physical")
 }
 
-/// Parses the rules from the dynamic configuration. An entry that cannot match is skipped with a
-/// warning.
+/// Parses the dynamic configuration's rules. An entry that cannot match is skipped with a warning.
 pub(crate) fn read(top: &Section) -> Vec<IgnoredSlot> {
     let list = top.get("ignore_slots").map(Node::value).unwrap_or_default();
     if list.as_array().into_iter().flatten().any(covers_nothing) {

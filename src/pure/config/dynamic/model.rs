@@ -1,5 +1,4 @@
-//! Defines the typed dynamic configuration, with defaults and limits applied. These settings are
-//! the same on every node.
+//! The typed dynamic configuration, with defaults and limits applied. It is the same on every node.
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -26,17 +25,14 @@ pub struct Dynamic {
     pub pause: bool,
     /// Number of newest history rows to retain. Zero means the maximum, [`HISTORY_MAX`].
     pub max_timelines_history: usize,
-    /// Whether the leader continues without a Raft majority while every member that could lead
-    /// promises to wait.
+    /// Whether the leader continues without a Raft majority while all candidates promise to wait.
     pub failsafe_mode: bool,
-    /// Time that a primary may take to start before another member may take over. Zero means
-    /// immediate failover.
+    /// Time that a primary may take to start before a failover. Zero means immediate failover.
     pub primary_start_timeout_ms: u64,
     /// Timeout for a clean shutdown of a primary in the synchronous modes. Zero means
     /// [`FAST_STOP_MS_MAX`].
     pub primary_stop_timeout_ms: u64,
-    /// Whether commits wait for all synchronous standbys, or for any `synchronous_node_count` of
-    /// them.
+    /// Whether commits wait for all synchronous standbys, or for any `synchronous_node_count`.
     pub synchronous_mode: SynchronousMode,
     /// Whether commits block while no synchronous standby is available.
     pub synchronous_mode_strict: bool,
@@ -47,8 +43,7 @@ pub struct Dynamic {
     pub maximum_lag_on_syncnode: i64,
     /// Time after which a slot that no member claims is dropped.
     pub member_slots_ttl_ms: u64,
-    /// Maximum number of voters, at least 1. If `None`, the arbiter uses `raft.voters_max` from its
-    /// local file.
+    /// Maximum number of voters, at least 1. If `None`, the arbiter uses its own `raft.voters_max`.
     pub voters_max: Option<usize>,
     /// Time after which an unreachable voter loses its vote if it reduces the tolerance for another
     /// failure. Zero disables this.
@@ -68,8 +63,7 @@ pub struct Dynamic {
     pub ignored_slots: Vec<IgnoredSlot>,
     /// The remote that this cluster follows. `None` for a primary cluster.
     pub standby_cluster: Option<StandbyCluster>,
-    /// True if the `standby_cluster` section was removed and the cluster follows the remote until
-    /// it may be promoted.
+    /// True if `standby_cluster` was removed and the cluster follows the remote until promotable.
     pub leaves_standby: bool,
     /// Warnings about adjusted and ignored settings.
     pub warnings: Vec<String>,
@@ -120,8 +114,7 @@ impl SynchronousMode {
     }
 }
 
-/// A configured slot that is maintained on the leader and on the members that may become the
-/// leader.
+/// A configured slot that is maintained on the leader and on the members that may succeed it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct PermanentSlot {
     /// The slot name, normalized for PostgreSQL.
@@ -138,7 +131,6 @@ pub struct PermanentSlot {
 /// The database and output plugin of a logical slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Decoding {
-    /// Name of the database.
     pub database: String,
     /// Name of the output plugin, for example `pgoutput` or `test_decoding`.
     pub plugin: String,
@@ -161,14 +153,12 @@ pub struct StandbyCluster {
     pub restore_command: Option<String>,
     /// Command that removes WAL that no standby needs from the archive, if any.
     pub archive_cleanup_command: Option<String>,
-    /// Replay delay on the standby leader in PostgreSQL notation, such as `5min`. `None` means no
-    /// delay.
+    /// Replay delay on the standby leader, if any, in PostgreSQL notation such as `5min`.
     pub recovery_min_apply_delay: Option<String>,
 }
 
 impl StandbyCluster {
-    /// Returns the hosts in the order in which they are tried. Empty if only an archive is
-    /// followed.
+    /// Returns the hosts in the order in which to try them. Empty if only an archive is followed.
     pub fn hosts(&self) -> Vec<HostPort> {
         let port = self.port.unwrap_or(5432);
         let names = self.host.iter().flat_map(|list| list.split(',')).map(str::trim);
@@ -176,8 +166,7 @@ impl StandbyCluster {
         names.map(|host| HostPort { host: host.to_owned(), port }).collect()
     }
 
-    /// Returns the remote's address for display and comparison: `a,b:5432`, or a placeholder for an
-    /// archive.
+    /// Returns the address for display and comparison: `a,b:5432`, or a placeholder for an archive.
     pub fn address(&self) -> String {
         match &self.host {
             Some(host) => format!("{host}:{}", self.port.unwrap_or(5432)),

@@ -1,5 +1,4 @@
-//! Finds parameters of the dynamic configuration that have no effect on a node because another
-//! setting overrides them.
+//! Finds parameters of the dynamic configuration that another setting overrides on a node.
 use serde_json::Value;
 
 use crate::config::value::scalar::text_of_setting;

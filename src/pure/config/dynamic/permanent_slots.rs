@@ -1,5 +1,4 @@
-//! Parses the permanent slots of the dynamic configuration, which exist without being claimed by a
-//! member.
+//! Parses the dynamic configuration's permanent slots, which exist without a member claiming them.
 use serde_json::Value;
 
 use crate::config::parse::reader::Section;

@@ -13,8 +13,7 @@ pub fn restarts(word: &str) -> Option<bool> {
     }
 }
 
-/// Reads the key from the dynamic configuration. The default, also for an empty value, is
-/// `restart`.
+/// Reads the key from the dynamic configuration. A missing or empty value means `restart`.
 pub(crate) fn read(top: &Section) -> bool {
     let Some(word) = top.filled_text("slots_copy") else { return true };
     restarts(&word).unwrap_or_else(|| {

@@ -131,8 +131,7 @@ fn standby_cluster_requires_wal_source() {
     assert_eq!(found.recovery_min_apply_delay.as_deref(), Some("5min"));
 }
 
-/// An out-of-range port must not silently become 5432, and a huge count must not become one
-/// standby.
+/// An out-of-range port must not silently become 5432, nor a huge count one standby.
 #[test]
 fn too_large_number_is_reported_or_saturates() {
     let read = |value: Value| Dynamic::from_value(Some(&value));

@@ -18,7 +18,6 @@ pub struct Place {
 }
 
 impl Place {
-    /// Creates a location in `source`.
     pub fn new(source: &Arc<str>, line: Option<usize>) -> Place {
         Place { source: source.clone(), line }
     }

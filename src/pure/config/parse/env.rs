@@ -213,8 +213,7 @@ fn list(text: &str, source: &Arc<str>) -> Node {
     })
 }
 
-/// Parses a variable as YAML. Line numbers are dropped, because they are meaningless for a
-/// variable.
+/// Parses a variable as YAML. Line numbers are dropped, because they are meaningless here.
 fn yaml(text: &str, source: &Arc<str>) -> Option<Node> {
     let node = yaml::parse(source, text, &Report::default()).ok()?;
     Some(Node::from_value(&node.value(), source))

@@ -33,8 +33,7 @@ pub fn load(path: &Path, text: &str, env: &BTreeMap<String, String>) -> Result<C
 }
 
 /// Parses and merges several texts. Later texts override earlier ones, and the environment
-/// overrides all. `path` is the file or directory that the operator specified. Each part has a name
-/// that is used in messages.
+/// overrides all. `path` is the operator's file or directory. Each part has a name for messages.
 pub fn read_parts(
     path: &Path,
     parts: &[(String, String)],
@@ -55,8 +54,7 @@ pub fn read_parts(
     Reading { config, faults, warnings }
 }
 
-/// Returns the merged texts as one value with the environment applied, or `None` if a text cannot
-/// be parsed.
+/// Returns the merged texts as one value with the environment applied, or `None` on a parse error.
 pub fn whole(
     path: &Path,
     parts: &[(String, String)],
@@ -117,8 +115,7 @@ fn affects_client(tree: &Node, key: &str) -> bool {
     is_read && (key.is_empty() || key.split('.').try_fold(tree, Node::get).is_some())
 }
 
-/// Returns the location of the dotted path `key` in these texts, or that of its section if the key
-/// is absent.
+/// Returns the location of the dotted path `key` in these texts, or of its section if it is absent.
 pub fn find_place(parts: &[(String, String)], key: &str) -> Option<Place> {
     let mut best: Option<(usize, Place)> = None;
     for (name, text) in parts {
@@ -214,8 +211,7 @@ fn refuses_commands(security: &Section) -> bool {
     security.word("remote_commands", &["accept", "refuse"]).is_some_and(|word| word == "refuse")
 }
 
-/// Warns about an empty `postgresql` section. It may be a mistake, and it turns the node into a
-/// witness.
+/// Warns about an empty `postgresql` section, which may be a mistake and makes the node a witness.
 fn warn_empty_postgresql_section(top: &Section) {
     if top.mentions("postgresql") && top.get("postgresql").is_none() {
         let message = "is empty, so this node is a witness without PostgreSQL; remove the key if that is \
@@ -235,8 +231,7 @@ fn raft(top: &Section) -> crate::config::Raft {
     daemon::raft(&section)
 }
 
-/// Returns the node's name. Like Patroni, this falls back to `postgresql.name`, which is where
-/// Spilo writes it.
+/// Returns the node's name. Like Patroni, falls back to `postgresql.name`, where Spilo writes it.
 fn name(top: &Section, postgresql: &Section) -> String {
     let section = match (top.get("name"), postgresql.get("name")) {
         (None, Some(_)) => postgresql,

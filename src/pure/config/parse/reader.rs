@@ -45,8 +45,7 @@ impl<'a> Section<'a> {
         self.node?.get(key)
     }
 
-    /// Like [`Section::get`], but also treats an empty string as absent, because templates write
-    /// unset values that way.
+    /// Like [`Section::get`], but an empty string, a template's unset value, also counts as absent.
     pub fn filled(&self, key: &str) -> Option<&'a Node> {
         let is_empty = |node: &&Node| match &node.kind {
             Kind::Scalar(Value::String(text)) => text.trim().is_empty(),
@@ -89,7 +88,6 @@ impl<'a> Section<'a> {
         self.report.fault(self.finding(key, message.into()));
     }
 
-    /// Reports a warning for `key`.
     pub fn warn(&self, key: &str, message: impl Into<String>) {
         self.report.warn(self.finding(key, message.into()));
     }
@@ -132,8 +130,7 @@ impl<'a> Section<'a> {
         text.unwrap_or_default()
     }
 
-    /// Returns a string value. An empty string is treated as absent, because templates write unset
-    /// values that way.
+    /// Returns a string value. An empty string, which templates write for unset values, is absent.
     pub fn filled_text(&self, key: &str) -> Option<String> {
         self.text(key).filter(|text| !text.trim().is_empty())
     }
@@ -148,15 +145,13 @@ impl<'a> Section<'a> {
         self.filled_text(key).map(PathBuf::from)
     }
 
-    /// Returns a boolean in any spelling that Patroni accepts. An empty string is treated as
-    /// absent.
+    /// Returns a boolean in any spelling that Patroni accepts. An empty string counts as absent.
     pub fn flag(&self, key: &str) -> Option<bool> {
         let node = self.filled(key)?;
         parse_bool(&node.value()).or_else(|| self.type_error(key, node, "true or false"))
     }
 
-    /// Returns the truth value by Python's rules, which Patroni applies to flags that it may also
-    /// pass to scripts.
+    /// Returns the truth value by Python's rules, as Patroni does for flags it may pass to scripts.
     pub fn truthy(&self, key: &str) -> bool {
         self.get(key).is_some_and(|node| python_truth(&node.value()))
     }
@@ -175,8 +170,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Returns one of the `allowed` keywords, matched case-insensitively. An empty string is
-    /// treated as absent.
+    /// Returns one of the `allowed` keywords, ignoring case. An empty string counts as absent.
     pub fn word(&self, key: &str, allowed: &[&str]) -> Option<String> {
         let text = self.filled_text(key)?;
         let found = allowed.iter().find(|word| word.eq_ignore_ascii_case(&text));
@@ -251,8 +245,7 @@ impl<'a> Section<'a> {
         self.parsed_address(key, &text, port_default)
     }
 
-    /// Like `address`, but for a listen address. An omitted host means all addresses of this
-    /// machine, `*`.
+    /// Like `address`, for a listen address. An omitted host means all local addresses, `*`.
     pub fn listening_address(&self, key: &str, port_default: u16) -> Option<HostPort> {
         let text = self.filled_text(key)?;
         self.parsed_listening(key, &text, port_default)

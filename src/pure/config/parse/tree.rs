@@ -13,7 +13,6 @@ use super::diagnostics::Place;
 pub struct Node {
     /// The file and line, or the environment variable, that the value came from.
     pub place: Place,
-    /// The value itself.
     pub kind: Kind,
 }
 

@@ -166,8 +166,7 @@ fn walk(node: &Node, path: &str, report: &Report) {
     }
 }
 
-/// Warns about `consul.register_service`, because clients may depend on Consul even though the
-/// cluster no longer does.
+/// Warns about `consul.register_service`, because clients may still depend on Consul.
 fn warn_consul_registration(path: &str, store: &Node, report: &Report) {
     let key = "register_service";
     if let Some(node) = store.get(key).filter(|node| path == "consul" && truth(node)) {

@@ -86,8 +86,7 @@ impl TreeBuilder<'_> {
         Node { place: Place::new(self.source, line_of(&raw.referenced)), kind }
     }
 
-    /// Returns the entries of a map, each located at the line of its key. The last of several
-    /// duplicate keys wins.
+    /// Returns a map's entries, each located at its key's line. The last duplicate key wins.
     fn entries(&self, pairs: Vec<RawPair>, path: &str) -> Vec<(String, Node)> {
         let mut entries: Vec<(String, Node)> = Vec::new();
         for (key, value) in pairs {
@@ -111,8 +110,7 @@ impl TreeBuilder<'_> {
         entries
     }
 
-    /// Reports a value that differs from the written text, which would make a password wrong or
-    /// empty.
+    /// Reports a value that differs from the written text, making a password wrong or empty.
     fn check(&self, key: &Location, node: &Node, path: &str) {
         let Kind::Scalar(value) = &node.kind else { return };
         let is_tag = |text: &str| text.starts_with('!') && !text.starts_with("!!");
@@ -205,8 +203,7 @@ fn as_yaml_1_1(value: Value, spelling: Option<&str>) -> Value {
 /// The parser's output before locations are resolved.
 enum Raw {
     Scalar(Value),
-    /// `.inf`, or a number that overflows. Patroni's parser treats it as a string, such as the
-    /// password `12e345`.
+    /// `.inf`, or a number that overflows, such as the password `12e345`. Patroni reads a string.
     Infinite,
     List(Vec<Spanned<Raw>>),
     Map(Vec<RawPair>),

@@ -1,5 +1,4 @@
-//! Defines the typed `bootstrap` section, which describes how the initial data of a cluster is
-//! created.
+//! Defines the typed `bootstrap` section, which describes how a cluster's initial data is created.
 use serde::Serialize;
 use serde_json::{Map, Value};
 

@@ -121,8 +121,7 @@ fn method(section: &Section, key: &str, name: &str) -> Option<CreateMethod> {
     }))
 }
 
-/// Reports recovery settings that conflict with each other or would shut the new cluster down
-/// before it starts.
+/// Reports recovery settings that conflict or would shut the new cluster down before it starts.
 fn check_recovery(own: &Section, conf: &Map<String, Value>) {
     let (parameters, _) = target_parameters(conf);
     if target_action(&parameters) == "shutdown" {

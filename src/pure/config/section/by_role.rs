@@ -1,5 +1,4 @@
-//! Handles PostgreSQL settings that apply to one role only, such as `parameters_primary` and
-//! `pg_hba_replica`.
+//! Handles role-specific PostgreSQL settings, such as `parameters_primary` and `pg_hba_replica`.
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -34,8 +33,7 @@ pub fn holds_parameters(key: &str) -> bool {
     without_role(key) == "parameters"
 }
 
-/// Parses the settings whose keys end in `_SUFFIX`. An empty value is treated as absent, as Patroni
-/// does for parameters.
+/// Parses the keys that end in `_SUFFIX`. An empty value is absent, as for Patroni's parameters.
 pub(crate) fn read(section: &Section, suffix: &str) -> RoleSettings {
     if section.entries().is_empty() {
         return RoleSettings::default();
@@ -55,8 +53,7 @@ pub(crate) fn read(section: &Section, suffix: &str) -> RoleSettings {
 }
 
 impl RoleSettings {
-    /// Returns this node's settings merged over the cluster-wide settings. Each key is replaced as
-    /// a whole.
+    /// Returns this node's settings merged over the cluster-wide ones. Each key is replaced whole.
     pub(crate) fn merged_over(&self, all: &RoleSettings) -> RoleSettings {
         let own = !self.parameters.is_empty();
         RoleSettings {

@@ -1,5 +1,4 @@
-//! Parses `restapi.ciphers`, a cipher list in OpenSSL notation, and selects from the cipher suites
-//! that Surus supports.
+//! Parses `restapi.ciphers`, an OpenSSL cipher list, and selects from the supported cipher suites.
 //!
 //! As in OpenSSL, the list applies to TLS 1.2. All TLS 1.3 suites are enabled unless the list names
 //! some of them.
@@ -7,8 +6,7 @@ use std::collections::BTreeSet;
 
 use crate::config::parse::reader::Section;
 
-/// The IANA number, the OpenSSL name, and the keywords that select the suite in addition to
-/// [`COMMON`].
+/// The IANA number, the OpenSSL name, and the keywords that select the suite besides [`COMMON`].
 type Suite = (u16, &'static str, &'static str);
 
 const TLS12: [Suite; 6] = [
@@ -51,8 +49,7 @@ pub(crate) fn read(section: &Section) -> Option<BTreeSet<u16>> {
 fn chosen(list: &str) -> (BTreeSet<u16>, Vec<&str>) {
     let (mut chosen, mut barred) = (BTreeSet::<u16>::new(), BTreeSet::<u16>::new());
     let mut unknown = Vec::new();
-    // The text after `@` specifies a security level or a sort order, which the supported suites do
-    // not need.
+    // The text after `@` is a security level or sort order, which the supported suites do not need.
     let keywords = list.split([':', ',', ' ']).filter_map(|word| word.split('@').next());
     for word in keywords.filter(|word| !word.is_empty()) {
         let found = selected(word.trim_start_matches(['!', '-', '+']));

@@ -12,9 +12,7 @@ use crate::config::value::host_port::is_loopback;
 use crate::config::value::scalar::parse_bool;
 use crate::config::{Credentials, Ctl, HostPort, JoinToken, Raft, RestApi, Secret, Watchdog};
 
-/// Default port of the REST API.
 pub const REST_PORT: u16 = 8008;
-/// Default Raft port.
 pub const RAFT_PORT: u16 = 2380;
 const VOTERS_MAX: i64 = 5;
 
@@ -219,8 +217,7 @@ pub(crate) fn listen(section: &Section, key: &str) -> (String, u16) {
     (others.chain([host]).collect::<Vec<_>>().join(","), port)
 }
 
-/// Parses one of the addresses before the last. `port` comes from the last address and applies to
-/// all.
+/// Parses one of the addresses before the last. `port` comes from the last and applies to all.
 fn earlier_host(section: &Section, key: &str, item: &str, port: u16) -> String {
     if item.parse::<Ipv6Addr>().is_ok() {
         return item.to_owned();

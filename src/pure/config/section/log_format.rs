@@ -22,7 +22,6 @@ enum Piece {
     },
 }
 
-/// A field of a log record.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub enum LogField {
     /// Local time, formatted according to `log.dateformat`.
@@ -39,9 +38,7 @@ pub enum LogField {
     Path,
     /// The line in the source file.
     Line,
-    /// The process ID.
     Process,
-    /// Name of the thread.
     Thread,
 }
 

@@ -39,8 +39,7 @@ pub struct Postgresql {
     pub port: u16,
     /// The address at which clients and other members reach the server.
     pub connect_address: HostPort,
-    /// The address of a connection pooler for this server, if any, for tools that ask where to
-    /// connect.
+    /// The address of this server's connection pooler, if any, for tools that ask where to connect.
     pub proxy_address: Option<HostPort>,
     /// Absolute path of the data directory.
     pub data_dir: PathBuf,
@@ -81,9 +80,8 @@ pub struct Postgresql {
 }
 
 impl Postgresql {
-    /// Returns the replica creation methods in order. A standby cluster has a separate cluster-wide
-    /// list of method names, which are defined in each node's file. That list defaults to
-    /// `basebackup`.
+    /// Returns the replica creation methods in order. A standby cluster has its own cluster-wide
+    /// list, by default `basebackup`, of methods that are defined in each node's file.
     pub fn methods(&self, standby: Option<&StandbyCluster>) -> Vec<ReplicaMethod> {
         let Some(standby) = standby else { return self.create_replica_methods.clone() };
         let names = standby.create_replica_methods.iter();
@@ -140,17 +138,12 @@ pub struct PostgresSettings {
     pub pg_ctl_timeout: Option<u64>,
 }
 
-/// Patroni's callbacks: optional commands that receive the action, the role and the scope as
-/// arguments.
+/// Patroni's callbacks: optional commands that receive the action, role and scope as arguments.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Callbacks {
-    /// After a start.
     pub on_start: Option<String>,
-    /// After a stop.
     pub on_stop: Option<String>,
-    /// After a restart.
     pub on_restart: Option<String>,
-    /// After a reload.
     pub on_reload: Option<String>,
     /// After a start in another role, a promotion, or the loss of leadership.
     pub on_role_change: Option<String>,
@@ -161,8 +154,7 @@ pub struct Callbacks {
 pub struct PgUser {
     /// Name of the role.
     pub username: String,
-    /// The password. `None` if the server requires none or the account authenticates with a
-    /// certificate.
+    /// The password. `None` if the server requires none or the account uses a certificate.
     pub password: Option<Secret>,
     /// libpq keywords for connection strings, such as sslmode and sslcert.
     #[serde(serialize_with = "redact::serialize_pairs")]

@@ -1,5 +1,4 @@
-//! Parses the `postgresql` section: the server's addresses, directories, accounts and replica
-//! creation methods.
+//! Parses the `postgresql` section: addresses, directories, accounts and replica creation methods.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -19,8 +18,7 @@ use crate::config::{
 use crate::postgres::guc::managed::{is_from_local, is_owned};
 use crate::postgres::guc::recovery::without_effect;
 
-/// The error for `sslpassword`. The commands that copy data would need the password on their
-/// command line.
+/// The error for `sslpassword`. The commands that copy data would need it on their command line.
 const KEY_PASSWORD_ERROR: &str = "a password-protected key is not supported; store the key without a password (openssl pkey \
      -in KEY -out KEY), make it readable only by the OS user that runs Surus, and remove this \
      setting";
@@ -45,8 +43,7 @@ pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgre
             "superuser" => account_security::check_superuser(&account, &user, use_unix_socket),
             _ => account_security::check_libpq_account(&account, &user),
         }
-        // libpq takes `krbsrvname` per connection, whereas Patroni configures it once for all
-        // accounts.
+        // libpq takes `krbsrvname` per connection, but Patroni sets it once for all accounts.
         user.options.extend(service.clone().map(|name| (String::from("krbsrvname"), name)));
         user
     };
@@ -104,8 +101,7 @@ fn base_name(section: &Section) -> String {
     name
 }
 
-/// Warns about parameters that must be equal on all nodes and therefore have no effect in a node's
-/// local file.
+/// Warns about parameters that must be equal on all nodes and thus have no effect in a local file.
 fn warn_managed_parameters(parameters: &Section) {
     for (name, _) in parameters.entries().iter().filter(|(name, _)| is_owned(name)) {
         let message = "has no effect here, because it must be the same on all nodes; set it in the dynamic \

@@ -7,8 +7,7 @@ use serde::Serialize;
 use crate::config::Secret;
 use crate::config::parse::reader::Section;
 
-/// The certificate that this node presents to its peers, and the CAs that must have signed their
-/// certificates.
+/// The certificate that this node presents to its peers, and the CAs that must have signed theirs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RaftTls {
     /// Certificate chain in PEM format, starting with the node's certificate.

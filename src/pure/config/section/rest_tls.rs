@@ -11,8 +11,7 @@ use crate::config::parse::reader::Section;
 /// The server-side TLS settings, present if a certificate is configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ServerTls {
-    /// Certificate chain in PEM format, starting with the server's certificate. Reloaded when the
-    /// file changes.
+    /// PEM certificate chain, starting with the server's own. Reloaded when the file changes.
     pub certfile: PathBuf,
     /// The private key in PEM format. It may also be contained in `certfile`.
     pub keyfile: PathBuf,
@@ -112,8 +111,7 @@ pub(crate) fn plain_changes(section: &Section, server: Option<&ServerTls>) -> bo
     word.as_deref() != Some("reads")
 }
 
-/// Parses the TLS keys of `ctl`. As in Patroni, the CA and the certificate default to the values in
-/// `restapi`.
+/// Parses the TLS keys of `ctl`. As in Patroni, the CA and certificate default to `restapi`'s.
 pub(crate) fn client(section: &Section, server: Option<&ServerTls>) -> ClientTls {
     let (certfile, keyfile) = (section.filled_path("certfile"), section.filled_path("keyfile"));
     let shared = server.filter(|tls| tls.cafile.is_some() && certfile.is_none());

@@ -1,5 +1,4 @@
-//! Parses `restapi.users`: the users of the REST API, each with a password or certificate and a
-//! role.
+//! Parses `restapi.users`: the REST API's users, each with a password or certificate and a role.
 use std::collections::BTreeSet;
 
 use serde::Serialize;
@@ -16,8 +15,7 @@ pub enum RestRole {
     Viewer,
     /// May perform routine on-call operations: switchover, restart, reinitialization and pause.
     Operator,
-    /// May change the membership and the configuration, which can run commands, and may read its
-    /// secrets.
+    /// May change the membership and configuration, which can run commands, and read its secrets.
     Admin,
 }
 
@@ -26,10 +24,8 @@ pub enum RestRole {
 pub struct RestUser {
     /// Name and password. A user without a password presents a certificate.
     pub login: Credentials,
-    /// Fingerprint of the certificate, as returned by [`fingerprint`]. `None` for a user with a
-    /// password.
+    /// The certificate's [`fingerprint`]. `None` for a user with a password.
     pub cert_sha256: Option<String>,
-    /// The user's role.
     pub role: RestRole,
 }
 

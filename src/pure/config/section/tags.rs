@@ -15,10 +15,8 @@ use crate::config::value::scalar::{parse_bool, parse_int, setting_text};
 const PAIRS: [(&str, &str); 2] = [("nofailover", "failover_priority"), ("nosync", "sync_priority")];
 const FLAGS: [&str; 6] =
     ["nofailover", "clonefrom", "noloadbalance", "nosync", "nostream", "novote"];
-/// The default priority.
 const DEFAULT_PRIORITY: i64 = 1;
 
-/// The tags of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Tags(Map<String, Value>);
@@ -30,8 +28,7 @@ impl From<Map<String, Value>> for Tags {
 }
 
 impl From<&Value> for Tags {
-    /// Reads the tags from a member's published JSON. Any value other than an object yields no
-    /// tags.
+    /// Reads the tags from a member's published JSON. Anything but an object yields no tags.
     fn from(shown: &Value) -> Tags {
         Tags(shown.as_object().cloned().unwrap_or_default())
     }
@@ -44,8 +41,7 @@ impl Tags {
         self.flag("nofailover").unwrap_or_else(|| self.number("failover_priority") <= 0)
     }
 
-    /// Returns the priority that breaks ties between candidates. The higher priority wins. Zero
-    /// with `nofailover: true`.
+    /// Returns the tie-breaking priority of a candidate. Higher wins. Zero with `nofailover: true`.
     pub fn failover_priority(&self) -> i64 {
         self.priority("nofailover", "failover_priority")
     }
@@ -56,8 +52,7 @@ impl Tags {
         self.flag("nosync").unwrap_or_else(|| self.number("sync_priority") <= 0)
     }
 
-    /// Returns the priority for becoming a synchronous standby. The higher priority wins. Zero with
-    /// `nosync: true`.
+    /// Returns the priority as a synchronous standby. Higher wins. Zero with `nosync: true`.
     pub fn sync_priority(&self) -> i64 {
         self.priority("nosync", "sync_priority")
     }
@@ -82,8 +77,7 @@ impl Tags {
         self.flag("nostream") == Some(true)
     }
 
-    /// Returns the node's failure domain, such as a server room or a site. It does not affect any
-    /// decision.
+    /// Returns the node's failure domain, such as a server room or a site. It affects no decision.
     pub fn zone(&self) -> Option<String> {
         self.get("zone").and_then(setting_text)
     }

@@ -8,8 +8,7 @@ use ipnet::{IpNet, ipv4_mask_to_prefix};
 pub struct Network(IpNet);
 
 impl Network {
-    /// Parses a network. Returns `None` if the text is not a network, in which case it may be a
-    /// host name.
+    /// Parses a network. Returns `None` for any other text, which may be a host name.
     pub fn parse(text: &str) -> Option<Network> {
         let (address, length) = text.split_once('/').map_or((text, None), |(a, b)| (a, Some(b)));
         let address: IpAddr = address.trim().parse().ok()?;

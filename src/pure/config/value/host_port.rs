@@ -16,7 +16,6 @@ pub struct HostPort {
     pub port: u16,
 }
 
-/// The error for text that is not a valid address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotAnAddress;
 
@@ -64,8 +63,7 @@ impl HostPort {
         HostPort::parse(rest.strip_prefix("//")?.split('/').next()?, port_default).ok()
     }
 
-    /// Returns true if both addresses are equivalent. Host names are compared case-insensitively,
-    /// and IPv6 addresses by value.
+    /// Returns true if the addresses are equal, ignoring host name case and IPv6 notation.
     pub fn is_same(&self, other: &HostPort) -> bool {
         let ip = |at: &HostPort| at.host.parse::<IpAddr>().ok();
         let is_same_ip = || ip(self).is_some() && ip(self) == ip(other);
@@ -85,8 +83,7 @@ impl HostPort {
     }
 }
 
-/// The lowest trailing number of an unbracketed IPv6 address that is read as a port when it could
-/// also be the last group.
+/// The lowest last group of an unbracketed IPv6 address that is read as a port when ambiguous.
 const BARE_PORT_MIN: u16 = 1024;
 
 /// Splits an address into the host, without brackets, and the optional port.

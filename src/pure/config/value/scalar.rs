@@ -1,9 +1,7 @@
-//! Parses and formats scalar values as Patroni does: booleans, numbers with units, and Python's
-//! string forms.
+//! Parses and formats scalars as Patroni does: booleans, numbers with units, and Python's strings.
 use serde_json::Value;
 
-/// Parses `on/true/yes/1` and `off/false/no/0` case-insensitively. Returns `None` for anything
-/// else.
+/// Parses `on/true/yes/1` and `off/false/no/0`, ignoring case. Returns `None` for anything else.
 pub fn parse_bool(value: &Value) -> Option<bool> {
     match value {
         Value::Bool(flag) => Some(*flag),
@@ -44,8 +42,7 @@ fn unit(name: &str) -> Option<(Family, f64)> {
 }
 
 /// Parses an integer: decimal (rounded), hexadecimal (`0x`) or octal (`0…`, `0o…`). If `base` names
-/// a unit, the value may have a unit of the same family and is converted to `base`. A value without
-/// a unit is in `base`.
+/// a unit, the value may have a unit of that family (by default `base`) and is converted to `base`.
 pub fn parse_int(value: &Value, base: Option<&str>) -> Option<i64> {
     match value {
         Value::Number(n) => n.as_i64().or_else(|| n.as_f64().and_then(round_to_integer)),
@@ -117,8 +114,7 @@ pub fn text_of_setting(name: &str, value: &Value) -> Option<String> {
     }
 }
 
-/// Formats a value as Python's `str()` does. Commands written for Patroni expect this form in their
-/// arguments.
+/// Formats a value as Python's `str()` does. Commands written for Patroni expect such arguments.
 pub fn python_text(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
@@ -161,8 +157,7 @@ fn python_quoted(text: &str) -> String {
     out
 }
 
-/// Returns the truth value by Python's rules: empty, zero, false and null are false. The string
-/// `false` is true.
+/// Returns Python's truth value: empty, zero, false and null are false. The string `false` is true.
 pub fn python_truth(value: &Value) -> bool {
     match value {
         Value::Null => false,

@@ -13,8 +13,7 @@ use crate::problem::{Problem, problem};
 /// initdb options that the operator may not set, because Surus sets them.
 pub const INITDB_FORBIDDEN: [&str; 5] = ["pgdata", "nosync", "pwfile", "sync-only", "version"];
 
-/// pg_basebackup options that the operator may not set, because Surus sets them or they would not
-/// produce a data directory.
+/// Forbidden pg_basebackup options: Surus sets them, or they would not produce a data directory.
 pub const BASEBACKUP_FORBIDDEN: [&str; 12] = [
     "pgdata",
     "format",
@@ -30,8 +29,7 @@ pub const BASEBACKUP_FORBIDDEN: [&str; 12] = [
     "target",
 ];
 
-/// pg_rewind options that the operator may not set, because Surus sets them or they would change
-/// the outcome.
+/// Forbidden pg_rewind options: Surus sets them, or they would change the outcome.
 pub const REWIND_FORBIDDEN: [&str; 10] = [
     "target-pgdata",
     "source-pgdata",
@@ -100,8 +98,7 @@ fn of_token(text: &str) -> CommandOption {
     }
 }
 
-/// Parses a name and value. `true` yields the bare option, while `false`, null and the empty string
-/// omit it.
+/// Parses a name and value. `true` yields the bare option; `false`, null and `""` omit it.
 fn of_pair(name: &str, value: &Node) -> Result<Option<CommandOption>, Problem> {
     let name = name.trim().trim_start_matches("--").to_string();
     let Kind::Scalar(value) = &value.kind else {

@@ -9,8 +9,7 @@ use crate::consensus::recovery::snapshot_file::Saved;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
-/// Node 1 holds the lease for creating the cluster. Entries up to index 9 were committed before its
-/// restart.
+/// Node 1 holds the lease to create the cluster. Entries up to 9 were committed before its restart.
 fn agreed(initialize: Initialize) -> AppliedState {
     let key = Some(NodeKey([7; 32]));
     let member = |name: &str| Member { name: name.into(), key, ..Member::default() };
@@ -135,8 +134,7 @@ fn demotion_to_learner_is_reported_once_and_detected_locally() {
     assert_eq!((takes(10, 1), takes(10, 2), takes(9, 2)), ((true, 1), (false, 1), (false, 0)));
 }
 
-/// A proposal that is reported as lost is proposed again, so a false report would execute a request
-/// twice.
+/// A proposal reported as lost is proposed again, so a false report would execute a request twice.
 #[test]
 fn proposal_is_reported_lost_only_if_in_no_log() {
     let proposed = || {

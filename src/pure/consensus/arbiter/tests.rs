@@ -12,8 +12,7 @@ fn cluster() -> ClusterState {
     ClusterState { initialize, members, epoch: 4, applied: 30, ..ClusterState::default() }
 }
 
-/// Returns the command that is due at 9 s, and whether WAL positions are requested. Member 2
-/// reports `last_leader`.
+/// Returns the command due at 9 s, and whether LSNs are requested. Member 2 reports `last_leader`.
 fn next(
     arbiter: &mut Arbiter,
     cluster: ClusterState,
@@ -106,8 +105,7 @@ fn granted_timeline_exceeds_reserved_and_observed() {
     assert_eq!((reserved(3), reserved(8)), (7, 9));
 }
 
-/// Otherwise the Raft log would show the server as never having led, and its commits could be lost
-/// with it. Promise P2.
+/// Otherwise the Raft log would show the server as never having led, risking its commits (P2).
 #[test]
 fn manually_promoted_server_keeps_its_timeline() {
     let begun = |pause, in_recovery| {

@@ -32,8 +32,7 @@ pub fn decide(
     (winner, decision)
 }
 
-/// Returns the member that would be chosen if `fresh` gave the facts of all responders and no
-/// operator request applied.
+/// Returns the member that would be chosen from the facts in `fresh`, without an operator request.
 pub fn next_leader<'a>(
     ctx: &Context<'a>,
     seen: &LeaderSeen,

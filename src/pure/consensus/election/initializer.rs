@@ -1,5 +1,4 @@
-//! Chooses the member that creates the cluster, or adopts its existing data, while the cluster does
-//! not exist yet.
+//! Chooses the member that creates a cluster that does not exist yet, or adopts its existing data.
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::eligibility::{Ineligible, may_create};
 use crate::cluster::state::{Decision, Verdict};
@@ -10,8 +9,7 @@ use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
 use crate::random;
 
-/// Time for which a new arbiter waits for the members to report the contents of their data
-/// directories.
+/// Time for which a new arbiter waits for the members to report on their data directories.
 const SURVEY_MS: Millis = 3000;
 
 /// Tracks failed attempts to create the cluster, as observed by this node.
@@ -148,8 +146,7 @@ impl Survey<'_> {
         (Some((has_data, at, preference, random_rank, id)), verdict)
     }
 
-    /// Returns whether the cluster would start from this member's existing data, and the position
-    /// at which that data ends.
+    /// Returns whether the cluster would start from this member's data, and where that data ends.
     ///
     /// # Errors
     /// Returns the reason why the cluster cannot be created on this member.
@@ -214,9 +211,8 @@ impl Survey<'_> {
         self.ctx.cluster.name_of(*member)
     }
 
-    /// Returns true once the backoff after the last failed attempt has elapsed. The backoff is 2,
-    /// 4, 8 and up to 60 s, regardless of which node made the attempt. Otherwise nodes that
-    /// alternate would never pause.
+    /// Returns true once the backoff after the last failed attempt has elapsed. It is 2, 4, 8 and
+    /// up to 60 s, whichever node failed. Otherwise nodes that alternate would never pause.
     fn backoff_has_elapsed(&self) -> bool {
         let Some(failure) = &self.ctx.cluster.initialize_failure else { return true };
         let attempts = failure.attempts;

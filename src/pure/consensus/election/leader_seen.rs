@@ -63,8 +63,7 @@ impl LeaderSeen {
         }
     }
 
-    /// Adopts another member's record if it is newer. This node may have restarted or joined since
-    /// the leader reported.
+    /// Adopts another member's record if it is newer. This node may have restarted or joined since.
     fn learn(&mut self, theirs: LastLeader) {
         let order = |last: &LastLeader| (last.epoch, last.on, last.at);
         if order(&theirs) > order(&self.last) {

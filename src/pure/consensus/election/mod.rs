@@ -36,8 +36,7 @@ const FURTHEST_STANDBY_WAIT_MS: Millis = 2000;
 /// Time to wait for the candidate that an operator named, if it is not connected (it may have just
 /// restarted) or is alive but slow to report its position.
 const NAMED_CANDIDATE_WAIT_MS: Millis = 2000;
-/// Maximum wait for synchronous standbys that have responded but are still streaming from the last
-/// leader.
+/// Maximum wait for synchronous standbys that have responded but still stream from the last leader.
 const DETACH_MS: Millis = 1000;
 /// Interval after which a decision without a winner is repeated, unless a fact changes earlier.
 const RETRY_DECISION_MS: Millis = 1000;
@@ -68,9 +67,8 @@ struct PositionRound {
 }
 
 impl PositionRound {
-    /// Returns true while a live standby has not responded although, at its last report, it was at
-    /// least as far ahead as all responders. Deciding without it could lose WAL that only it has
-    /// received.
+    /// Returns true while a live standby has not responded although its last report was at least as
+    /// far ahead as all responders. Deciding without it could lose WAL that only it has received.
     fn awaits_furthest_standby(&self, ctx: &Context, gossip: &Gossip) -> bool {
         let position = |id: &RaftId| {
             let facts = may_lead(ctx.cluster.members.get(id)?, gossip.facts_of(*id)).ok()?;
@@ -111,8 +109,7 @@ impl Election {
         self.start_wait = StartWait::default();
     }
 
-    /// Returns the time at which the positions for the last decision were complete, or `None` if no
-    /// election is in progress.
+    /// Returns when the last decision's positions were complete, or `None` outside an election.
     pub fn collected_at(&self) -> Option<Millis> {
         self.collected_at
     }

@@ -25,8 +25,7 @@ pub struct StartWait {
 /// A member that is worth waiting for.
 struct Awaited<'a> {
     name: &'a str,
-    /// True if the member's control file proves that it has more WAL. Otherwise that is unknown
-    /// until it runs.
+    /// True if the member's control file proves it has more WAL. Otherwise only a start can tell.
     is_proven: bool,
     /// The maximum wait for the member, measured from the start of the wait.
     limit_ms: Millis,
@@ -156,8 +155,7 @@ impl<'a> Best<'a> {
         !self.is_last_primary && !self.is_synchronous()
     }
 
-    /// Returns true if all daemons were restarted, so that no member knows the last primary's
-    /// position.
+    /// Returns true if all daemons restarted, so that no member knows the last primary's position.
     fn is_cold_start(&self) -> bool {
         self.seen.last_leader(self.ctx.cluster).epoch == 0
     }

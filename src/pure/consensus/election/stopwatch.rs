@@ -11,11 +11,9 @@ use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
 
-/// The time in ms after which a new leader whose commits are still blocked is recorded without that
-/// phase.
+/// Time after which a new leader whose commits are still blocked is recorded without that phase.
 const WAIT_MS: Millis = 60_000;
-/// The time in ms for which the arbiter keeps its role after a grant, in order to observe the
-/// promotion.
+/// Time for which the arbiter keeps its role after a grant, to observe the promotion.
 const PROMOTION_MS: Millis = 5_000;
 /// The interval in ms after which a record that was not applied is proposed again.
 const REPEAT_MS: Millis = 1000;
@@ -34,8 +32,7 @@ pub struct Timing {
     stays_until: Millis,
     /// The holder's timeline at the time of the grant, or 0 if unknown.
     timeline: u32,
-    /// The time of the last heartbeat from the most recent leader, or `None` if this arbiter has
-    /// seen none.
+    /// The time of the most recent leader's last heartbeat, or `None` if this arbiter saw none.
     last_heartbeat: Option<Millis>,
     phases: Phases,
     /// A completed leader change that is not yet committed, with the time of its last proposal.
@@ -44,8 +41,7 @@ pub struct Timing {
 
 impl Timing {
     /// Observes the lease and its holder, and returns the command to propose, if any.
-    /// `collected_at` is the time at which the WAL positions for the current election were
-    /// collected.
+    /// `collected_at` is when the WAL positions for the current election were collected.
     pub fn follow(
         &mut self,
         ctx: &Context,
@@ -63,8 +59,7 @@ impl Timing {
     }
 
     /// Returns true while a promotion is being measured, because another arbiter would not know
-    /// when it started. The period is limited, because the arbiter should not stay on the leader's
-    /// node.
+    /// when it started. The period is limited, as the arbiter should not stay on the leader's node.
     pub fn is_measuring(&self, now: Millis) -> bool {
         now < self.stays_until && (self.granted_at.is_some() || self.finished.is_some())
     }
@@ -117,17 +112,15 @@ impl Timing {
         self.granted_at = None;
     }
 
-    /// Tracks the established leader's last heartbeat, from which the next leader change is
-    /// measured.
+    /// Tracks the established leader's last heartbeat, from which the next change is measured.
     fn observe_leader(&mut self, ctx: &Context, gossip: &Gossip, holder: RaftId) {
         self.last_heartbeat =
             if holder == ctx.own.id { Some(ctx.now) } else { gossip.last_message_at(holder) };
         self.phases.noticed = gossip.disconnected_at(holder).and_then(|at| self.since(at));
     }
 
-    /// Proposes the record until it is committed. It is not proposed before the Raft log contains
-    /// keys, because until then any member may be downgraded to a version that would halt at it
-    /// (CON-22).
+    /// Proposes the record until it is committed, but not before the Raft log contains keys. Until
+    /// then any member may be downgraded to a version that would halt at it (CON-22).
     fn record(&mut self, ctx: &Context) -> Option<Command> {
         let (change, proposed_at) = self.finished.as_mut()?;
         if ctx.cluster.leader_changes.iter().any(|known| known.epoch == change.epoch) {
@@ -261,8 +254,7 @@ mod tests {
         assert!(!fixture.timing.is_measuring(5500), "the record is committed");
     }
 
-    /// The arbiter died together with the leader. The next arbiter starts while there is no leader
-    /// or during the promotion.
+    /// The arbiter died with the leader. The next one starts before or during the promotion.
     #[test]
     fn unobserved_phases_are_not_recorded() {
         let mut fixture = Fixture::new();

@@ -34,8 +34,7 @@ fn proposal_is_repeated_after_timeout() {
     assert!(election.may_propose(6_000));
 }
 
-/// The last proposal was the expiry of the previous lease. Throttling the grant would make clients
-/// wait one second longer.
+/// The last proposal was the previous lease's expiry. Throttling the grant would cost clients 1 s.
 #[test]
 fn decision_is_proposed_immediately() {
     let example = Example::of(ClusterState::default());

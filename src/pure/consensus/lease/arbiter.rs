@@ -82,8 +82,7 @@ impl Arbiter {
     }
 
     /// Defers a renewal until this arbiter has applied the entries committed before its election.
-    /// Dropping the renewal would be costly, because the holder sends the next one only after a
-    /// third of its timeout.
+    /// Dropping it would be costly, as the holder sends the next only after a third of its timeout.
     pub fn defer_renewal(&mut self, from: RaftId, renewal: Renewal) {
         self.deferred = Some((from, renewal));
     }
@@ -111,8 +110,7 @@ impl Arbiter {
         self.confirmed.push((index, context));
     }
 
-    /// Returns acknowledgments for the renewals whose round is confirmed and whose preceding
-    /// entries are applied.
+    /// Acknowledges the renewals whose round is confirmed and whose preceding entries are applied.
     pub fn take_acks(&mut self, ctx: &Context) -> Vec<(RaftId, Ack)> {
         if self.confirmed.is_empty() {
             return Vec::new();
@@ -141,8 +139,7 @@ impl Arbiter {
         self.expiry.confirm(now, epoch);
     }
 
-    /// Cancels a proposed lease expiry because the cluster is paused. Renewals are acknowledged
-    /// again.
+    /// Cancels a proposed lease expiry because of a pause. Renewals are acknowledged again.
     pub fn cancel_expiry(&mut self) {
         self.expiry.ending = None;
     }
@@ -174,8 +171,7 @@ mod tests {
         arbiter.take_acks(&ctx).iter().map(|(_, ack)| ack.renewal.serial).collect()
     }
 
-    /// A majority that confirmed the arbiter before a renewal arrived proves nothing about that
-    /// renewal (P1).
+    /// A majority that confirmed the arbiter before a renewal arrived proves nothing about it (P1).
     #[test]
     fn round_acknowledges_only_its_own_renewal() {
         let mut arbiter = Arbiter::new(2, 0);

@@ -19,7 +19,6 @@ pub type Nonce = [u64; 2];
 /// A lease renewal, sent by the holder and echoed in the arbiter's acknowledgment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Renewal {
-    /// The epoch of the lease.
     pub epoch: u64,
     /// The sequence number within the holder's process, starting at 1.
     pub serial: u64,
@@ -27,16 +26,13 @@ pub struct Renewal {
     pub nonce: Nonce,
 }
 
-/// An arbiter's acknowledgment of a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Ack {
     /// The acknowledged renewal.
     pub renewal: Renewal,
-    /// The arbiter's applied index. The holder does not act as leader before it has applied this
-    /// index.
+    /// The arbiter's applied index. The holder does not act as leader before it has applied it.
     pub applied: u64,
-    /// The longest ttl in ms for which the acknowledgment is valid, or `None` if the arbiter does
-    /// not send it.
+    /// The longest ttl for which the acknowledgment is valid, or `None` if the arbiter omits it.
     pub ttl_ms: Option<Millis>,
 }
 
@@ -50,9 +46,8 @@ pub fn renew_every(ttl_ms: Millis) -> Millis {
     (ttl_ms / 6).clamp(150, 2000)
 }
 
-/// Returns the renewal interval for a holder whose guard is backed by a watchdog device. PostgreSQL
-/// must be down before the watchdog resets the machine, which leaves less time for an
-/// acknowledgment.
+/// Returns the renewal interval for a holder whose guard is backed by a watchdog. PostgreSQL must
+/// be down before the machine is reset, which leaves less time for an acknowledgment.
 pub fn renew_every_with_watchdog(ttl_ms: Millis) -> Millis {
     renew_every(ttl_ms) * 3 / 4
 }
@@ -60,7 +55,6 @@ pub fn renew_every_with_watchdog(ttl_ms: Millis) -> Millis {
 /// The holder's timing state for one lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HeldLease {
-    /// The epoch of the lease.
     pub epoch: u64,
     /// The deadline before `reserve_ms` is subtracted.
     latest: Option<Millis>,
@@ -69,8 +63,7 @@ pub struct HeldLease {
     /// The secret from which nonces are derived, known only to this process.
     seed: u64,
     serial: u64,
-    /// The send time of the last renewal on this node's clock. `None` if none was sent yet or one
-    /// is due immediately.
+    /// The local send time of the last renewal. `None` if none was sent yet or one is due at once.
     pub last_sent: Option<Millis>,
     /// The ttl of the last renewal sent, and the ttl of the last renewal acknowledged.
     sent_ttl_ms: Millis,
@@ -188,8 +181,7 @@ impl HeldLease {
         self.deadline() != Some(NEVER) && self.is_bound_to(ttl_ms)
     }
 
-    /// Records that the guard of this epoch, if there is one, stops PostgreSQL no later than
-    /// `deadline`.
+    /// Records that the guard of this epoch, if any, stops PostgreSQL no later than `deadline`.
     pub fn guard_is_bound(&mut self, deadline: Millis) {
         self.bound = Some(deadline);
     }

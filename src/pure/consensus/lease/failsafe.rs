@@ -35,8 +35,7 @@ struct Round {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Proposed {
     members: BTreeSet<RaftId>,
-    /// The version of the member set that the proposal replaces. The proposal has no effect on any
-    /// other version.
+    /// The version of the member set that the proposal replaces. It has no effect on any other.
     expected: u64,
     at: Millis,
 }
@@ -53,8 +52,7 @@ pub struct Failsafe {
     /// The last proposal, or `None` if none is in flight.
     proposed: Option<Proposed>,
     rounds: BTreeMap<u64, Round>,
-    /// The time of the last acknowledgment from an arbiter, or `None` if there was none since the
-    /// daemon started.
+    /// The time of an arbiter's last acknowledgment, if there was one since the daemon started.
     acked_at: Option<Millis>,
     /// The time since which the deadline has depended on promises.
     since: Option<Millis>,
@@ -103,8 +101,7 @@ impl Failsafe {
         Some(Command::SetFailsafe { epoch, members, named_by, expected })
     }
 
-    /// Returns all other members that could become leader, or `None` if that set is not known for
-    /// certain.
+    /// Returns all other members that could become leader, or `None` if that set is uncertain.
     fn others(&self, ctx: &Context) -> Option<BTreeSet<RaftId>> {
         let known = ctx.cluster.failsafe.as_ref();
         let ours = known.filter(|known| known.named_by == ctx.own.life && !self.disable_pending)?;
@@ -204,8 +201,7 @@ mod tests {
         assert_eq!(named(11_000), eligible, "the proposal may have been lost");
     }
 
-    /// Returns a cluster in which node 1 is the leader and its daemon has registered all three
-    /// members.
+    /// Returns a cluster in which node 1 leads and its daemon has registered all three members.
     fn cluster_with_leader() -> Example {
         let known = Known { members: [1, 2, 3].into(), named_by: 7, ..Known::default() };
         Example::of(ClusterState {

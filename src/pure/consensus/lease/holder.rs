@@ -22,22 +22,17 @@ pub struct Holder {
     held: Option<HeldLease>,
     /// The newest epoch whose lease this node has asked to end, or `None` if it never has.
     relinquished_epoch: Option<u64>,
-    /// The epoch, sequence number and ttl of the last ttl change that this node proposed, and the
-    /// time of the proposal.
+    /// The epoch, sequence number and ttl of this node's last proposed ttl change, and its time.
     proposed_ttl: Option<((u64, u64, Millis), Millis)>,
-    /// The resume request for which the end of the pause was last proposed, and the time of the
-    /// proposal.
+    /// The resume request for which the end of the pause was last proposed, and when.
     proposed_end: Option<(u64, Millis)>,
-    /// The time at which to repeat the release of a lease that the Raft log still assigns to this
-    /// node.
+    /// When to repeat the release of a lease that the Raft log still assigns to this node.
     retry_release_at: Option<Millis>,
-    /// Whether the pause was in effect at the last renewal. A renewal is due immediately when this
-    /// changes.
+    /// Whether the pause was in effect at the last renewal. A change makes a renewal due at once.
     paused: bool,
     /// The members' promises, used while no arbiter responds.
     failsafe: Failsafe,
-    /// This node's promise to another leader. A lease held by this node is not usable until the
-    /// promise expires.
+    /// This node's promise to another leader. Its own lease is unusable until the promise expires.
     promised: Promised,
     /// The time in ms by which deadlines are moved earlier.
     reserve_ms: Millis,
@@ -92,8 +87,7 @@ impl Holder {
         }
     }
 
-    /// Synchronizes the holder with the applied cluster state, and returns the renewal that is due,
-    /// if any.
+    /// Synchronizes the holder with the applied cluster state, and returns the due renewal, if any.
     pub fn follow(&mut self, ctx: &Context, out: &mut Outbox) -> Option<Renewal> {
         let is_usable = |lease: &&Lease| {
             lease.holder == ctx.own.id && Some(lease.epoch) > self.relinquished_epoch
@@ -265,9 +259,8 @@ impl Holder {
         }
     }
 
-    /// Handles a request for a promise from a holder that cannot reach an arbiter. Returns `None`
-    /// if the promise is refused. Otherwise the inner value is the record that must be persisted
-    /// first, if it changed.
+    /// Handles a promise request from a holder that cannot reach an arbiter. Returns `None` if it
+    /// is refused. Otherwise the inner value is the record to persist first, if it changed.
     pub fn promise(
         &mut self,
         ctx: &Context,
@@ -294,8 +287,7 @@ impl Holder {
         self.held.as_ref().and_then(|held| self.failsafe.summary(ctx, held.deadline()))
     }
 
-    /// Returns true if this node's lease depends on promises, or another node's lease depends on
-    /// this node's promise.
+    /// Returns true if this node's lease depends on promises, or another's on this node's promise.
     pub fn is_failsafe(&self, now: Millis) -> bool {
         self.failsafe.is_active() || self.promised.is_active(now)
     }

@@ -47,7 +47,6 @@ impl Promised {
         self.record.get_or_insert(Promise { epoch: 0, ttl_ms });
     }
 
-    /// Returns true while the promise is active.
     pub fn is_active(&self, now: Millis) -> bool {
         now < self.until
     }

@@ -38,8 +38,7 @@ pub fn handle_join_request(
     if !ctx.role.is_inside {
         return;
     }
-    // The member that receives the request may be the only one that the joining node is connected
-    // to.
+    // The receiving member may be the only one that the joining node is connected to.
     let refusal =
         rejection_reason(ctx, id, &member, token).map(|reason| (reason.to_string(), false));
     if let Some((reason, is_running)) = refusal.or_else(|| name_conflict(ctx, gossip, id, &member))
@@ -73,8 +72,7 @@ pub fn handle_join_request(
         }
         return;
     }
-    // An entry that is not applied yet may use up or revoke the token. The node will repeat its
-    // request.
+    // An unapplied entry may use up or revoke the token. The node will repeat its request.
     let is_behind = |last: u64| token.is_some() && last > ctx.cluster.applied;
     let waits = |group: &Group| group.has_pending_conf() || is_behind(group.log().last().0);
     if raft.group().is_some_and(waits) {
@@ -223,8 +221,7 @@ mod tests {
         assert!(refusal(120).is_some_and(|why| why.says("nested deeper than 64 levels")));
     }
 
-    /// Otherwise the peer that forwards the request could give the member's identity to another
-    /// node.
+    /// Otherwise the forwarding peer could give the member's identity to another node.
     #[test]
     fn member_with_new_address_keeps_its_key() {
         let key = |number: u8| Some(NodeKey([number; 32]));

@@ -48,15 +48,13 @@ pub enum Traces {
     Managed(String),
 }
 
-/// An action that the node must take while forming a cluster. Actions are executed in order, after
-/// the records are durable.
+/// An action in forming a cluster. Actions are executed in order, after the records are durable.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FoundingOutput {
     Persist(FoundingRecord),
     Say {
         /// The peer's Raft address.
         addr: String,
-        /// The message.
         message: PeerMessage,
     },
     /// The Raft group exists and includes this node.
@@ -161,8 +159,7 @@ impl Founding {
         }
     }
 
-    /// Records that a peer belongs to an existing cluster, because that peer may be down at the
-    /// next attempt.
+    /// Records that a peer belongs to an existing cluster, as it may be down at the next attempt.
     fn record_existing_cluster(&mut self, greeting: &Greeting) {
         let Some(cluster_id) = greeting.standing.cluster_id.clone() else { return };
         let outside =

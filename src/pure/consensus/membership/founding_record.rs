@@ -21,16 +21,14 @@ pub struct FoundingRecord {
     /// Number of recoveries that the cluster has undergone. Restoring a snapshot adds 1000.
     #[serde(default)]
     pub cluster_epoch: u64,
-    /// A known member of an existing cluster. Once it is known, this node does not form a new
-    /// cluster.
+    /// A known member of an existing cluster. Once there is one, this node forms no new cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heard_of: Option<HeardOf>,
     /// The newest epoch whose lease this node has asked to end. The node never relies on that lease
     /// again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relinquished_epoch: Option<u64>,
-    /// The failsafe promise to a leader without an arbiter, if it is active or was active at the
-    /// last start.
+    /// The failsafe promise to a leader without an arbiter, if active now or at the last start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promise: Option<Promise>,
 }

@@ -1,5 +1,4 @@
-//! Forms a new Raft cluster or joins an existing one, and records which cluster this node belongs
-//! to.
+//! Forms a Raft cluster or joins an existing one, and records which cluster this node belongs to.
 use super::founding::{Founding, FoundingOutput};
 use super::founding_record::FoundingRecord;
 use crate::cluster::RaftId;
@@ -111,8 +110,7 @@ impl Joining {
         out.push(Output::Greeting(self.status()));
     }
 
-    /// Records that the lease of `epoch` was released. The record is persisted before the outputs
-    /// of this step.
+    /// Records that the lease of `epoch` was released. This is persisted before the step's outputs.
     pub fn relinquished(&mut self, out: &mut Outbox, epoch: u64) {
         self.record.relinquished_epoch = Some(epoch);
         out.save_record(self.record.clone());
@@ -184,8 +182,7 @@ mod tests {
     use crate::consensus::context::Example;
     use crate::consensus::message::{Genesis, HeardOf};
 
-    /// The same thread sends heartbeats and renewals, so waiting for a slow disk would lose the
-    /// lease.
+    /// The same thread sends heartbeats and renewals, so a slow disk would cost the lease.
     #[test]
     fn promise_expiry_does_not_wait_for_disk() {
         let record = FoundingRecord {

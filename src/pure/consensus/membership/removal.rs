@@ -141,8 +141,7 @@ mod tests {
         );
     }
 
-    /// In raft-rs, a leader that has removed itself remains the leader although it is no longer in
-    /// the group.
+    /// In raft-rs, a leader that has removed itself from the group remains the leader.
     #[test]
     fn arbiter_leaves_its_removal_to_successor() {
         let is_proposed = |id: RaftId| {

@@ -1,5 +1,4 @@
-//! This node's requests to the group, repeated until they are satisfied: to give up its vote, or to
-//! update its member record.
+//! This node's requests to give up its vote or update its member record, repeated until satisfied.
 use crate::cluster::Millis;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::Member;
@@ -15,7 +14,6 @@ const REPEAT_MS: Millis = 500;
 /// key. Until then an upgrade can be rolled back (CON-22).
 const KEYS_AFTER_MS: Millis = 600_000;
 
-/// This node's pending requests.
 #[derive(Default)]
 pub struct Requests {
     /// The ticket of the request to give up the vote.
@@ -30,9 +28,8 @@ pub struct Requests {
     logged: Option<LoggedMember>,
 }
 
-/// A cached summary of this node's record in the Raft log and of the cluster's key support. It is
-/// needed for every input, but changes only when entries are applied or the configuration file
-/// changes.
+/// A cached summary of this node's record in the Raft log and of the cluster's key support. Every
+/// input needs it, but it changes only when entries are applied or the configuration file changes.
 #[derive(Clone, Copy)]
 struct LoggedMember {
     /// The applied index at which the summary was computed.
@@ -88,8 +85,7 @@ impl Requests {
         self.leaving = None;
     }
 
-    /// Requests to give up this node's vote before it stops. The result is a receipt with this
-    /// ticket.
+    /// Asks to give up this node's vote before it stops. The result is a receipt with this ticket.
     pub fn give_up_vote(&mut self, ticket: u64) {
         (self.leaving, self.leave_asked_at) = (Some(ticket), 0);
     }
@@ -101,8 +97,7 @@ impl Requests {
         }
     }
 
-    /// Records that the configuration was reloaded, so the member record may have to be proposed
-    /// again.
+    /// Records a configuration reload, after which the member record may have to be proposed again.
     pub fn member_changed(&mut self) {
         (self.member_proposed_at, self.logged) = (None, None);
     }

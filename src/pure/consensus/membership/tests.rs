@@ -113,8 +113,7 @@ impl State {
         nodes
     }
 
-    /// Returns the voters after the next change, if the arbiter believes the given nodes to be
-    /// responsive.
+    /// Returns the voters after the next change, if the arbiter considers these nodes responsive.
     fn next_voters(&self, responsive: &[RaftId]) -> Vec<RaftId> {
         self.next_voters_in(self.cluster(), responsive)
     }
@@ -130,8 +129,7 @@ impl State {
         assert!(raft.role().is_settled, "{self:?}");
         let (mut membership, mut lease) = (Membership::new(0), lease::Arbiter::new(2, 0));
         let mut out = Outbox::default();
-        // The first step only records the unresponsive voters, and each change waits for the
-        // previous one.
+        // The first step only records unresponsive voters, and each change awaits the last.
         for now in [100, 200_000, 201_000] {
             let ctx = example.at(now);
             let gossip = Gossip::with_answers(&ctx, responsive);
@@ -237,8 +235,7 @@ fn maintenance_step_waits_for_previous_step() {
     assert_eq!(steps(300, true, true, ""), (true, false), "the wall-clock time is unknown");
 }
 
-/// Otherwise a voter that was unresponsive for one second would eventually be demoted, even if it
-/// has responded ever since.
+/// Otherwise a voter that was unresponsive for only one second would eventually be demoted.
 #[test]
 fn unresponsive_time_resets_with_each_response() {
     let state = State::of(&[1, 2, 3]);
@@ -331,8 +328,7 @@ fn arbiter_role_moves_away_from_established_holder() {
     );
 }
 
-/// A voter with a stalled disk cannot take over, and raft-rs drops all proposals while a transfer
-/// is pending.
+/// A voter with a stalled disk cannot take over, and raft-rs drops all proposals during a transfer.
 #[test]
 fn arbiter_being_demoted_backs_off_between_transfers() {
     let transfers = |now| {
@@ -366,8 +362,7 @@ fn manual_arbiter_transfer_requires_voter() {
     assert!(!transfers(false, false, 3) && !transfers(true, true, 3) && !transfers(true, false, 9));
 }
 
-/// The arbiter's write starts at 1 s and never completes. The other nodes have the entry and
-/// continue.
+/// The arbiter's write starts at 1 s and never completes. The others have the entry and continue.
 #[test]
 fn arbiter_with_stalled_disk_transfers_then_steps_down() {
     let (example, mut nodes) =
@@ -462,8 +457,7 @@ fn dead_voter_is_not_demoted_during_pause() {
     assert_eq!(five.next_voters_in(paused, &five.responsive), [1, 2, 3, 4, 5]);
 }
 
-/// The learner has just given up its vote, and would become an unresponsive voter if promoted
-/// again.
+/// The learner has just given up its vote, and would become an unresponsive voter if promoted.
 #[test]
 fn stopping_learner_is_not_promoted() {
     let state = State { learners: vec![3], responsive: vec![2, 3], ..State::of(&[1, 2]) };
@@ -528,8 +522,7 @@ fn leader_has_quorum_while_majority_responded_recently() {
     }
 }
 
-/// raft-rs waits indefinitely for the response to a snapshot. Node 3 sends only the responses that
-/// this test injects.
+/// raft-rs waits forever for the response to a snapshot. Node 3 sends only injected responses.
 #[test]
 fn lost_snapshot_is_resent() {
     let mut nodes = State { learners: vec![3], ..State::of(&[1, 2]) }.nodes();

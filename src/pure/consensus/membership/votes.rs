@@ -1,5 +1,4 @@
-//! Selects the learners to promote and the voters to demote (CON-11, CON-13). The arbiter makes
-//! these changes one at a time.
+//! Selects the learners to promote and the voters to demote, one at a time (CON-11, CON-13).
 use std::cmp::Reverse;
 
 use raft::eraftpb::ConfChangeType;
@@ -22,8 +21,7 @@ pub fn promote_learner(ctx: &Context, raft: &mut Raft, gossip: &Gossip) -> bool 
     true
 }
 
-/// Returns a learner that is reachable, is not leaving, is allowed to vote, and is nearly caught
-/// up.
+/// Returns a learner that is reachable, not leaving, allowed to vote, and nearly caught up.
 pub fn learner_that_can_vote(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId> {
     let group = raft.group()?;
     let last = group.log().last().0;
@@ -37,8 +35,7 @@ pub fn learner_that_can_vote(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Opt
     })
 }
 
-/// Returns a voter that should be demoted, provided that the responsive voters are a majority
-/// without it.
+/// Returns a voter that should be demoted, if the responsive voters are a majority without it.
 pub fn superfluous(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId> {
     let voters = raft.voters();
     let excluded = voters.iter().copied().find(|id| ctx.cluster.is_without_vote(*id));

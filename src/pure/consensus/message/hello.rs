@@ -8,11 +8,8 @@ use crate::cluster::RaftId;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HeardOf {
-    /// The cluster ID.
     pub cluster_id: String,
-    /// The member's name.
     pub name: String,
-    /// The member's Raft address.
     pub addr: String,
 }
 
@@ -36,7 +33,6 @@ pub struct FoundingStatus {
 pub struct Greeting {
     /// The Raft ID stored in the peer's state directory.
     pub id: RaftId,
-    /// The peer's name.
     pub name: String,
     /// The address at which the peer was dialed and responded.
     pub addr: String,
@@ -44,8 +40,7 @@ pub struct Greeting {
     /// address for the peer than the peer's configuration does.
     #[serde(default)]
     pub aliases: Vec<String>,
-    /// The address from the peer's configuration. It is the same for all receivers and is not
-    /// verified.
+    /// The address from the peer's configuration. It is the same for all receivers and unverified.
     #[serde(default)]
     pub raft_addr: String,
     /// The peer's progress in forming or joining a cluster.

@@ -14,11 +14,9 @@ use crate::consensus::message::PeerMessage;
 pub struct Targets {
     addrs: Vec<String>,
     keys: KnownKeys,
-    /// Members that the operator reported as moved, with the address in the Raft log at that time
-    /// and the new address.
+    /// Members that the operator reported as moved, with their logged address then and the new one.
     moved: BTreeMap<RaftId, [String; 2]>,
-    /// The applied index and the refused node at the last computation, or `None` if the targets
-    /// must be recomputed.
+    /// The applied index and refused node at the last computation; `None` forces a recomputation.
     computed_at: Option<(u64, Option<String>)>,
 }
 
@@ -37,10 +35,9 @@ impl Targets {
         self.computed_at = None;
     }
 
-    /// Records a member's new address as reported by the operator (CON-10). The member is also
-    /// dialed there until its address in the Raft log changes. A handshake from the new address
-    /// would not be sufficient, because a partitioned leader must not count a process with a stolen
-    /// key toward its majority.
+    /// Records a member's new address from the operator (CON-10). The member is also dialed there
+    /// until its address in the Raft log changes. A handshake from there would not suffice, because
+    /// a partitioned leader must not count a process with a stolen key toward its majority.
     pub fn record_move(&mut self, cluster: &ClusterState, id: RaftId, addr: String) {
         let Some(known) = cluster.members.get(&id) else { return };
         self.moved.insert(id, [known.raft_addr.clone(), addr]);

@@ -21,13 +21,11 @@ use crate::view::ReceivedFacts;
 /// that the serial numbers have restarted.
 const OUTDATED_MS: Millis = 60_000;
 
-/// The handshakes, facts and address books of the peers, and the facts that this node sends to
-/// them.
+/// The peers' handshakes, facts and address books, and the facts that this node sends to them.
 pub struct Gossip {
     /// The handshakes of the connected peers.
     pub(crate) greetings: BTreeMap<RaftId, Greeting>,
-    /// The time of each peer's last Raft message. A connection can outlive the peer at its other
-    /// end.
+    /// The time of each peer's last Raft message. A connection can outlive its peer.
     answered: BTreeMap<RaftId, Millis>,
     /// For each disconnected peer, the time of its last Raft message, if any, and the time of the
     /// disconnection.
@@ -38,15 +36,13 @@ pub struct Gossip {
     pub(crate) started_at: Millis,
     /// The latest facts of this node, as sent to its peers.
     own: Shared<Facts>,
-    /// The time since which the local PostgreSQL has been down with no operation in progress on it.
-    /// `None` otherwise.
+    /// Since when the local PostgreSQL has been down with no operation in progress, if it has.
     down_since: Option<Millis>,
     /// The arbiter that requested current facts, and the number of its round.
     asked_by: Option<(RaftId, u64)>,
     /// The address books that members have sent.
     pub(crate) books: BTreeMap<RaftId, Book>,
-    /// Raft address of the last node whose join request was rejected, which must be sent the
-    /// reason.
+    /// Raft address of the last node whose join was rejected, which must be sent the reason.
     pub(crate) last_rejected_addr: Option<String>,
 }
 
@@ -265,8 +261,7 @@ impl Gossip {
         Some((same.map_or(sql.flush_lsn, |old| old.waits_since), copies))
     }
 
-    /// Sends this node's facts to the arbiter if it requested this round, and otherwise to all
-    /// peers.
+    /// Sends this node's facts to the arbiter if it requested this round, or else to all peers.
     pub fn send_own(&mut self, ctx: &Context, out: &mut Outbox) {
         let message = PeerMessage::Facts(self.own.clone());
         match self.asked_by.filter(|(_, round)| self.own.round == *round) {

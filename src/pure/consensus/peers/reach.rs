@@ -23,8 +23,7 @@ const URGENT_PROBE_TICKS: u64 = 2;
 const PROBE_INTERVAL_MS: Millis = 1000;
 /// The time in ms for which the result of a probe is valid.
 const RESULT_VALID_MS: Millis = 2500;
-/// The time in ms that a member other than the holder has to reconnect to the arbiter after a
-/// restart.
+/// The time in ms that a non-holder has to reconnect to the arbiter after a restart.
 const RECONNECT_MS: Millis = 2000;
 
 /// The members that the arbiter and the other voters reach, within one Raft term.

@@ -11,8 +11,7 @@ use crate::consensus::context::Context;
 use crate::shared::Shared;
 use crate::view::ReceivedFacts;
 
-/// The interval in ms between requests. It is shorter than the minimum ttl, after which a report is
-/// no longer shown.
+/// The request interval in ms. It is shorter than the minimum ttl, after which a report is hidden.
 const REQUEST_INTERVAL_MS: Millis = 1000;
 
 /// The reports that the arbiter has relayed to this node.

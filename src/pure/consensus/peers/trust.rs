@@ -70,8 +70,7 @@ impl Gossip {
         members.map(|(id, member)| (*id, BookEntry::from(member))).collect()
     }
 
-    /// Stores a member's address book and returns true if it changed. A book with too many entries
-    /// is ignored.
+    /// Stores a member's address book and returns true if it changed. An oversized book is ignored.
     pub fn store_book(&mut self, from: RaftId, book: Book) -> bool {
         let is_new = book.len() <= MEMBERS_MAX && self.books.get(&from) != Some(&book);
         if is_new {

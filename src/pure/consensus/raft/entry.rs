@@ -28,11 +28,10 @@ pub struct LogWrite {
 }
 
 /// Returns the part of a Ready that must be written to disk. A change of only the commit index is
-/// deferred to the next write, because it can be learned again from the leader. There are two
-/// exceptions. A committed membership change must be known without a leader, because a last voter
-/// that restarts alone cannot learn from another node that it is the only voter. A committed pause
-/// must also be known, because a restarted daemon would otherwise stop a server that was promoted
-/// manually in the meantime.
+/// deferred to the next write, because it can be relearned from the leader. There are two
+/// exceptions. A committed membership change must be known without a leader, because no other node
+/// can tell a last voter that restarts alone that it is the only voter. A committed pause must also
+/// be known, or a restarted daemon would stop a server that was promoted manually in the meantime.
 pub fn write_of(ready: &raft::Ready, known: &HardState) -> Option<LogWrite> {
     let changes_membership = |entry: &Entry| entry.get_entry_type() != EntryType::EntryNormal;
     let must_be_known = |entry: &Entry| changes_membership(entry) || may_pause(entry);
@@ -85,8 +84,7 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Encodes the admission. Without a token, only the member is encoded, which every version can
-    /// read.
+    /// Encodes the admission. Without a token, this is a plain member, which every version reads.
     pub fn bytes(&self) -> Vec<u8> {
         let bytes = match self.token {
             Some(_) => serde_json::to_vec(self),
@@ -166,8 +164,7 @@ mod tests {
         );
     }
 
-    /// Every version can read a plain member. Only versions that support tokens can read an
-    /// admission by token.
+    /// Every version can read a plain member, but an admission by token needs token support.
     #[test]
     fn admission_round_trips_with_and_without_token() {
         for token in [None, Some(NodeKey([7; 32]))] {

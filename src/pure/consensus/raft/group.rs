@@ -43,17 +43,14 @@ pub struct Group {
     installing: BTreeMap<RaftId, u64>,
     /// Size in bytes of the entries committed since the last snapshot.
     bytes_since_snapshot: usize,
-    /// The current voters, sorted. They are cached because every input needs them and they rarely
-    /// change.
+    /// The sorted voters, cached because every input needs them and they rarely change.
     voters: Vec<RaftId>,
-    /// The term of the last applied entry, cached for the same reason. Zero if none was applied in
-    /// this daemon run.
+    /// The last applied entry's term, cached for the same reason. Zero if this run applied none.
     applied_term: u64,
 }
 
 impl Group {
-    /// Creates a node from its persisted state. `seed` replaces the random number generator of
-    /// raft-rs.
+    /// Creates a node from its persisted state. `seed` replaces the randomness of raft-rs.
     pub fn new(id: RaftId, log: MemoryLog, applied: u64, seed: u64) -> Group {
         let config = Config {
             id,
@@ -135,13 +132,11 @@ impl Group {
         self.raw.raft.prs().conf().to_conf_state()
     }
 
-    /// Returns the current voters, sorted.
     pub fn voters(&self) -> &[RaftId] {
         &self.voters
     }
 
-    /// Refreshes the cached voters. Called whenever an entry or a snapshot changes the raft-rs
-    /// configuration.
+    /// Called whenever an entry or a snapshot changes the raft-rs configuration.
     fn refresh_voters(&mut self) {
         self.voters = self.conf_state().voters;
         self.voters.sort_unstable();
@@ -170,8 +165,7 @@ impl Group {
         self.raw.raft.lead_transferee.is_some()
     }
 
-    /// Returns true if this node is the leader and a majority of voters responded in the current
-    /// check-quorum window.
+    /// Returns true if this node leads and a majority responded in this check-quorum window.
     pub fn has_active_majority(&self) -> bool {
         let voters = &self.voters;
         let active = voters
@@ -203,8 +197,7 @@ impl Group {
         self.voters() == [self.id()] && self.conf_state().voters_outgoing.is_empty()
     }
 
-    /// Reports unacknowledged snapshots as failed. Otherwise raft-rs would wait for the response
-    /// indefinitely.
+    /// Reports unacknowledged snapshots as failed. Otherwise raft-rs would wait indefinitely.
     fn repeat_snapshots(&mut self) {
         let waiting = |p: &raft::Progress| p.state == raft::ProgressState::Snapshot;
         let now: Vec<RaftId> = match self.is_leader() {
@@ -329,9 +322,8 @@ impl Group {
     }
 }
 
-/// Returns the election timeout in ticks. It is a function of the seed, term, role and elapsed
-/// time, so that runs are reproducible and two nodes whose timeouts collided do not collide
-/// indefinitely.
+/// Returns the election timeout in ticks. It depends on the seed, term, role and elapsed time, so
+/// that runs are reproducible and two nodes' timeouts do not collide indefinitely.
 fn election_ticks(seed: u64, term: u64, role: u64, ticks: u64) -> usize {
     let mut rng = seed ^ (term << 20) ^ (role << 16) ^ (ticks / 32);
     ELECTION_TICKS + (random::next(&mut rng) % ELECTION_TICKS as u64) as usize

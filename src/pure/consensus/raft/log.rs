@@ -8,20 +8,17 @@ use std::cell::Cell;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
-/// The maximum number of entries retained behind a snapshot, so that a slow follower can catch up
-/// without a snapshot.
+/// The most entries retained behind a snapshot, so that a slow follower can catch up from the log.
 const KEEP_ENTRIES: usize = 500;
 /// The maximum total data size of the retained entries, in bytes.
 const KEEP_BYTES: usize = 8 << 20;
 /// The number of applied entries after which a new snapshot is taken.
 pub const SNAPSHOT_EVERY: u64 = 2000;
-/// The size in bytes of applied entries after which a new snapshot is taken. A single entry may be
-/// as large as 4 MB.
+/// A new snapshot is taken after this many bytes of applied entries. One entry may be up to 4 MB.
 pub const SNAPSHOT_EVERY_BYTES: usize = 16 << 20;
 
 #[derive(Clone, Default)]
 pub struct MemoryLog {
-    /// The term, vote and commit index.
     pub hard_state: HardState,
     /// The current voters and learners.
     pub conf_state: ConfState,
@@ -30,8 +27,7 @@ pub struct MemoryLog {
     /// The index and term of the entry that precedes `entries`.
     offset: (u64, u64),
     entries: Vec<Entry>,
-    /// Whether a new snapshot is required, for example because a new member is not in the current
-    /// one.
+    /// Whether a new snapshot is required, for example because the current one lacks a new member.
     wanted: Cell<bool>,
 }
 
@@ -91,8 +87,7 @@ impl MemoryLog {
         self.snapshot = snapshot;
     }
 
-    /// Stores a local snapshot and discards the entries that are far behind it. Returns the first
-    /// retained index.
+    /// Stores a local snapshot, discards entries far behind it, and returns the first index kept.
     pub fn compact(&mut self, snapshot: Snapshot) -> u64 {
         let index = snapshot.get_metadata().index;
         self.wanted.set(false);

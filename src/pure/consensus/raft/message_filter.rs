@@ -101,8 +101,7 @@ fn is_too_deep(message: &Message) -> Option<String> {
     Some(format!("proposes an entry in which {why}"))
 }
 
-/// Rejects a proposal that is made in another member's name, changes the membership, or is reserved
-/// for the arbiter.
+/// Rejects a proposal that impersonates a member, changes the membership, or is arbiter-only.
 fn unauthorized_proposal(message: &Message) -> Option<String> {
     let from = message.from;
     let wrong = |entry: &Entry| {
@@ -143,8 +142,7 @@ fn makes_leader_too_early(raft: &Raft<MemoryLog>) -> Option<String> {
     too_early.then(|| String::from("would make this node the leader before its log is persisted"))
 }
 
-/// Returns true if the log has entries that are not persisted. raft-rs panics if such a node
-/// becomes leader.
+/// raft-rs panics if a node with unpersisted entries becomes leader.
 pub fn has_unpersisted_entries(raft: &Raft<MemoryLog>) -> bool {
     raft.raft_log.last_index() != raft.raft_log.persisted
 }
@@ -169,8 +167,7 @@ fn rewrites_history(raft: &Raft<MemoryLog>, message: &Message) -> Option<String>
     Some(format!("conflicts with committed entry {other}"))
 }
 
-/// Returns true if the configuration has a voter, has no duplicate or zero ID, and is not a joint
-/// configuration.
+/// Returns true if the configuration has a voter, has no duplicate or zero ID, and is not joint.
 pub fn is_valid_conf_state(membership: &ConfState) -> bool {
     let all: Vec<u64> = membership.voters.iter().chain(&membership.learners).copied().collect();
     let distinct: BTreeSet<u64> = all.iter().copied().collect();

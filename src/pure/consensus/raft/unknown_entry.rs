@@ -9,7 +9,6 @@ use crate::cluster::state::ClusterState;
 /// A committed entry or snapshot that this version cannot interpret.
 #[derive(Debug)]
 pub struct Unknown {
-    /// A description of the entry or snapshot.
     what: String,
     /// The part that could not be interpreted.
     why: String,
@@ -32,9 +31,8 @@ impl Unknown {
         )
     }
 
-    /// Detects a snapshot that looks like a valid cluster state but contains data unknown to this
-    /// version. The check runs before the snapshot is installed, so that the data on disk stays
-    /// readable by this version.
+    /// Detects a plausible snapshot that contains data unknown to this version. The check runs
+    /// before the snapshot is installed, so that the data on disk stays readable by this version.
     pub fn in_snapshot(message: &Message) -> Option<Unknown> {
         if message.get_msg_type() != MessageType::MsgSnapshot {
             return None;
@@ -59,8 +57,7 @@ mod tests {
 
     use super::*;
 
-    /// Any other unreadable snapshot is only rejected. Otherwise its sender could halt every
-    /// member.
+    /// Any other unreadable snapshot is only rejected, or its sender could halt every member.
     #[test]
     fn only_plausible_state_with_unknown_fields_is_newer_version() {
         let is_later = |voters: &[u64], state: &Value| {

@@ -64,8 +64,7 @@ impl HeldBack {
 
     /// Returns the messages that may be sent immediately, and true if no write is pending.
     pub fn admit(&mut self, now: Millis, batch: ReadyBatch) -> (Vec<Message>, bool) {
-        // Fast path: usually no write is pending and all messages are of one kind, so they are
-        // returned unchanged.
+        // Fast path: usually no write is pending and all messages are of one kind.
         let is_durable = !batch.wrote && self.pending.is_empty();
         if is_durable && batch.later.is_empty() {
             return (batch.at_once, true);
@@ -116,8 +115,7 @@ impl HeldBack {
 mod tests {
     use super::*;
 
-    /// Returns a batch with one independent message, one heartbeat response and one append
-    /// response.
+    /// Returns a batch of an independent message, a heartbeat response and an append response.
     fn batch(number: u64, wrote: bool, vote: bool) -> ReadyBatch {
         let message = |kind| {
             let mut message = Message::default();

@@ -1,5 +1,4 @@
-//! Recovers from the permanent loss of a majority by building the log with which one survivor
-//! continues alone.
+//! Recovers from permanent quorum loss by building the log with which one survivor continues alone.
 //!
 //! Every entry in the survivor's log is treated as committed, even if no other node acknowledged
 //! it, because the nodes that could contradict it are gone. The result is a snapshot in which the
@@ -33,15 +32,13 @@ pub struct Recovery {
     pub term: u64,
     /// The index of the last entry, at which the snapshot is taken.
     pub last_index: u64,
-    /// The term of the last entry. Of two logs, the one with the higher last term is more up to
-    /// date, regardless of length.
+    /// The last entry's term. A log with a higher one is more up to date, regardless of length.
     pub last_term: u64,
     /// The IDs and names of the previous voters. A name is empty if the log no longer contains it.
     pub voters_before: Vec<(RaftId, String)>,
     /// The IDs and names of the previous learners.
     pub learners_before: Vec<(RaftId, String)>,
-    /// The members of the synchronous set, if the survivor was not in it and may therefore lack
-    /// data.
+    /// The synchronous set, if the survivor was not in it and may therefore lack data.
     pub not_synchronous: Option<Vec<String>>,
     /// The state with which the survivor continues as the only voter.
     pub snapshot: Snapshot,
@@ -158,8 +155,7 @@ fn end_pause(cluster: &mut ClusterState) {
     }
 }
 
-/// Returns a snapshot of `cluster` at the given index and term, with the node `id` as the only
-/// voter.
+/// Returns a snapshot of `cluster` at the given index and term, with `id` as the only voter.
 pub(crate) fn snapshot(id: RaftId, index: u64, term: u64, cluster: &ClusterState) -> Snapshot {
     let mut conf = ConfState::default();
     conf.set_voters(vec![id]);
@@ -324,8 +320,7 @@ mod tests {
         assert_eq!((replay.cluster.applied, replay.cluster.config), (5, Some(json!({}))));
     }
 
-    /// The lease may belong to another node by now, or another leader may be relying on the promise
-    /// (P1).
+    /// Another node may hold the lease by now, or another leader may rely on the promise (P1).
     #[test]
     fn recovery_preserves_release_and_promise() {
         let genesis = Genesis { cluster_id: "c".into(), voters: vec![(1, Member::default())] };

@@ -17,19 +17,16 @@ use crate::cluster::state::{ClusterState, Initialize, Member};
 use crate::consensus::membership::founding::FoundingRecord;
 use crate::problem::{Problem, problem};
 
-/// The version of the file format.
 const FORMAT: u64 = 1;
 /// The JSON key of the checksum, which covers all other fields.
 const CHECKSUM_KEY: &str = "sha256";
-/// The amount added to the lease epoch and the cluster epoch on restore. The old cluster may have
-/// continued after the snapshot was saved, and a guard on this host may still be armed for one of
-/// its leases.
+/// The amount added to the lease and cluster epochs on restore. The old cluster may have continued
+/// after the snapshot, and a guard on this host may still be armed for one of its leases.
 const EPOCHS_AHEAD: u64 = 1000;
 /// The number of timelines that the old cluster may have started after the snapshot was saved. It
 /// is small because PostgreSQL looks for a history file for each one.
 const TIMELINES_AHEAD: u32 = 10;
 
-/// The contents of a snapshot file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Saved {
     format: u64,
@@ -37,7 +34,6 @@ pub struct Saved {
     pub surus: String,
     /// The namespace and scope.
     pub scope: String,
-    /// The ID of the Raft cluster.
     cluster_id: String,
     /// The wall-clock time of the snapshot, in ISO 8601 format.
     pub at: String,
@@ -102,13 +98,11 @@ impl Saved {
         Ok(Saved { format: FORMAT, surus, scope, cluster_id, at: wall, state, key })
     }
 
-    /// Returns this snapshot with the given key.
     pub fn with_key(self, key: Option<SnapshotKey>) -> Saved {
         Saved { key, ..self }
     }
 
-    /// Returns true if a cluster restored from this snapshot can prove that it supersedes the old
-    /// cluster.
+    /// Returns true if a cluster restored from this snapshot can prove it supersedes the old one.
     pub fn has_key(&self) -> bool {
         self.key.is_some()
     }

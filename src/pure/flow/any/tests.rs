@@ -160,8 +160,7 @@ fn cause_is_described_by_chart_vocabulary() {
     assert_eq!((describe("start"), cause_description("no_flow", "postgres_died")), (None, None));
 }
 
-/// Otherwise a shutdown with a lot to write would be aborted after one minute, and a switchover
-/// would be abandoned.
+/// Otherwise a write-heavy shutdown would be aborted after one minute, abandoning a switchover.
 #[test]
 fn flows_that_stop_postgres_receive_stop_timeout() {
     let start_as = StartAs::Primary { epoch: 1 };

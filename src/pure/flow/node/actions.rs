@@ -77,8 +77,7 @@ impl Node {
     }
 
     pub(super) fn take_epoch(&mut self, s: &Situation) {
-        // A reinitialization requested for a replica must not be applied to a node that has since
-        // become the leader.
+        // A replica's reinitialization request must not apply once the node has become the leader.
         self.reinit = None;
         let creates = matches!(s.lease, LeaseStatus::Mine { creates: true, .. });
         self.created_here = creates && (self.created_here || !self.own().has_copy());
@@ -139,8 +138,7 @@ mod tests {
         assert_eq!((node.state(), node.knowledge().failed_timeline), (State::ReleasingLease, 4));
     }
 
-    /// Otherwise two members whose scripts hang for longer than a ttl could keep a third member
-    /// from ever being tried (P7).
+    /// Otherwise two members whose scripts hang for over a ttl could starve a third member (P7).
     #[test]
     fn promotion_declined_by_script_is_recorded_as_failed() {
         let (_, step) = Machine::start(Node { reserved_timeline: 4, ..Node::default() });

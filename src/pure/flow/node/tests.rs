@@ -237,8 +237,7 @@ fn unresponsive_adopted_server_is_stopped_with_daemon() {
     }
 }
 
-/// A server that is not known to be managed keeps running. During an inspection, the shutdown waits
-/// for the result.
+/// A server not known to be managed keeps running. The shutdown awaits a running inspection.
 #[test]
 fn unadopted_server_keeps_running_when_daemon_stops() {
     for state_name in ["waiting_to_retry", "deciding", "blocked", "disarming"] {

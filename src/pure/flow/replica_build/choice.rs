@@ -34,8 +34,7 @@ impl ReplicaBuild {
         sources
     }
 
-    /// Returns the last round, counted from 1, in which copying from `member` failed, or 0 if it
-    /// never did.
+    /// Returns the last round (from 1) in which copying from `member` failed, or 0 if none did.
     fn last_failure(&self, member: &str) -> u32 {
         let last = self.failures.iter().rev().find(|failure| failure.source == member);
         last.map_or(0, |failure| failure.attempt + 1)
@@ -84,8 +83,7 @@ pub fn usable(
     (from..methods.len()).find(|at| can_run(&methods[*at]))
 }
 
-/// Returns the effective methods: all configured methods, unless the operator requested a specific
-/// one.
+/// Returns all configured methods, unless the operator requested a specific one.
 pub fn chosen(methods: Vec<Method>, reinit: &ReinitOptions) -> Vec<Method> {
     let basebackup = || Method { name: BASEBACKUP.into(), keep_data: false, no_leader: false };
     let mut methods = if methods.is_empty() { vec![basebackup()] } else { methods };

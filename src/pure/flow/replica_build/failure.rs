@@ -18,7 +18,6 @@ const ROUNDS_TO_CREATE: u32 = 5;
 pub struct Failure {
     /// The round, starting at 0.
     pub attempt: u32,
-    /// The name of the method.
     pub method: String,
     /// The source that was copied from, or empty if there was none.
     pub source: String,
@@ -44,8 +43,7 @@ impl ReplicaBuild {
             Input::Start | Input::Event(_) | Input::Done { .. } => return,
         };
         if self.trial.starts > 0 {
-            // For repeated starts on the same copy, keep only the last failure, so that it does not
-            // displace other failures.
+            // Keep only a copy's last failed start, so that repeats do not displace other failures.
             self.failures.pop();
         }
         self.failures.push(Failure {

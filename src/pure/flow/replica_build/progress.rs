@@ -3,8 +3,7 @@ use super::{Failure, ReplicaBuild, State};
 use crate::cluster::facts::BuildProgress;
 
 impl ReplicaBuild {
-    /// Returns the progress of the build in `state`. Byte counts are omitted, because only the host
-    /// tracks them.
+    /// Returns the build's progress in `state`, without the byte counts that only the host tracks.
     pub fn progress(&self, state: State) -> Option<BuildProgress> {
         let phase = match state {
             State::Waiting | State::Leaderless => "waiting for a source",

@@ -10,14 +10,12 @@ use crate::cluster::Millis;
 use crate::machine::Input;
 use crate::operation::{Report, StartFault};
 
-/// The number of PostgreSQL exits with an unclear cause after which a copy is replaced. With the
-/// backoff between them, this takes ten minutes, which is as long as recovery waits for missing
-/// WAL.
+/// The number of unexplained PostgreSQL exits after which a copy is replaced. With the backoff
+/// between them, this takes ten minutes, which is as long as recovery waits for missing WAL.
 const UNCLEAR_EXITS_MAX: u32 = 14;
 /// The number of unusable copies that are replaced with the ordinary backoff.
 const COPIES_WITHOUT_PENALTY: u32 = 3;
-/// The number of further unusable copies that each quadruple the backoff, from one minute up to
-/// four hours.
+/// How many further unusable copies each quadruple the backoff, from one minute to four hours.
 const PENALIZED_COPIES_MAX: u32 = 4;
 
 /// The failed starts of PostgreSQL on the current copy.

@@ -122,8 +122,7 @@ fn journal_failure_releases_no_orders() {
     assert!(frame.answer(stopped(1), &mut journal).is_err());
 }
 
-/// The recorded state entry survives resumes and transitions without a target, so a child stays
-/// attached to its parent.
+/// The state entry survives resumes and targetless transitions, so a child stays with its parent.
 #[test]
 fn resumed_parent_keeps_state_entry_of_its_record() {
     let run = Run { id: String::from("a"), arrived: 3, parent: String::new() };
@@ -150,8 +149,7 @@ fn resumed_parent_resumes_its_child() {
     assert_eq!(child, Some(child_of("a 1", true)));
 }
 
-/// Otherwise a daemon would complete its predecessor's shutdown and exit with code 0, and nothing
-/// would restart it.
+/// Otherwise a daemon would finish its predecessor's shutdown, exit with 0, and not be restarted.
 #[test]
 fn stopping_node_flow_starts_over() {
     let mut journal = Memory::default();
@@ -195,8 +193,7 @@ fn type_erased_machine_exposes_its_state() {
     assert_eq!(frame.machine().problem(), Some("no room"));
 }
 
-/// An older version may have used other state names. Every initial state is safe to enter from any
-/// condition.
+/// An older version may have used other state names. Every initial state is always safe to enter.
 #[test]
 fn incompatible_record_is_not_resumed() {
     let mut journal = Memory::default();

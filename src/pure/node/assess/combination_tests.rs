@@ -188,8 +188,7 @@ fn unqueryable_old_primary_is_stopped() {
     );
 }
 
-/// Foreign data and servers are never used as a leader, overwritten by a build, or run as a
-/// replica.
+/// Foreign data and servers are never used as a leader or replica, or overwritten by a build.
 #[test]
 fn foreign_data_is_never_used() {
     use Assessment::*;
@@ -212,8 +211,7 @@ fn foreign_data_is_never_used() {
     });
 }
 
-/// Leader assessments apply only to the lease holder, and replica assessments only to other
-/// members.
+/// Leader assessments apply only to the holder, and replica assessments only to other members.
 #[test]
 fn only_holder_is_assessed_as_leader() {
     use Assessment::*;

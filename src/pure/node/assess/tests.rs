@@ -61,8 +61,7 @@ fn leader_runs_as_primary_until_demotion_is_settled() {
     assert_eq!(at(Demotion::Settled), StandbyLeader);
 }
 
-/// A server whose files show that it was started as a primary is treated as one until it reports
-/// otherwise.
+/// A server whose files show a start as primary is treated as one until it reports otherwise.
 #[test]
 fn unresponsive_primary_may_be_writable() {
     let may = |running_as_primary, in_recovery| {
@@ -128,8 +127,7 @@ fn stopped_server_waits_until_pause_state_is_known() {
     assert_eq!(found(None, true), found(None, false));
 }
 
-/// Returns the assessment of a node with this data, after the closure has modified its inspection
-/// and situation.
+/// Assesses a node with this data, after `modify` has changed its inspection and situation.
 fn found(data: DataDirectory, modify: impl FnOnce(&mut Inspection, &mut Situation)) -> Assessment {
     found_of(data, |_| {}, modify)
 }
@@ -177,8 +175,7 @@ fn replica_refusing_login_is_not_stopped() {
     assert_eq!(accepts(true, true), Assessment::WritableWithoutLease, "the server is a primary");
 }
 
-/// The exhaustive test covers millions of combinations. These cases show directly which one is
-/// assessed wrongly.
+/// Unlike the exhaustive test's millions of combinations, these cases show directly what is wrong.
 #[test]
 fn member_without_lease_follows_waits_or_stops() {
     use Assessment::*;
@@ -303,8 +300,7 @@ fn foreign_data_and_servers_are_left_alone() {
     assert_eq!(assess(&own, &Situation { cluster, ..Situation::default() }), FailedBootstrap);
 }
 
-/// The server is adopted if no other primary can accept writes at the same time. Otherwise it is
-/// left to its operator.
+/// The server is adopted only if no other primary can accept writes at the same time.
 #[test]
 fn preexisting_server_is_adopted_or_left_alone() {
     use Assessment::*;
@@ -351,8 +347,7 @@ fn preexisting_server_is_adopted_or_left_alone() {
     assert_eq!(found(DataDirectory::Empty, asked), ReplicaToRebuild, "nothing is replaced");
 }
 
-/// A server that an operator stopped stays stopped. A server that this node stopped as part of a
-/// step is started again.
+/// A server stopped by an operator stays stopped. One stopped by this node's step is restarted.
 #[test]
 fn only_steps_started_by_this_node_continue_in_pause() {
     use Assessment::*;

@@ -212,8 +212,7 @@ fn sync_step(s: &Sources, lease: &LeaseStatus, own: Option<&Facts>) -> Option<Sy
 }
 
 /// Returns a handover if this standby leader lacks WAL that its cluster acknowledged before the
-/// demotion. The candidate is a member that has that WAL, because the remote can get it only from
-/// such a member.
+/// demotion. The candidate is a member with that WAL, because the remote has no other source of it.
 fn handover_for_missing_wal(s: &Sources) -> Option<HandOver> {
     let holds = |facts: &Facts| {
         let sql = facts.sql.as_ref()?;

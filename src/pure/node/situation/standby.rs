@@ -6,8 +6,7 @@ use crate::cluster::standby::remote::{RemoteRelation, is_behind_remote, relation
 use crate::config::StandbyCluster;
 use crate::operation::{Remote, Source};
 
-/// Returns the status for the effective `standby_cluster` section, using this node's poll of the
-/// remote.
+/// Returns the status for the effective `standby_cluster`, using this node's poll of the remote.
 pub(super) fn standby_status(s: &Sources, own: Option<&Facts>) -> StandbyStatus {
     let sql = own.and_then(|facts| facts.sql.as_ref());
     let facts = own.and_then(|facts| facts.remote.as_deref());
@@ -32,8 +31,7 @@ pub(super) fn standby_status(s: &Sources, own: Option<&Facts>) -> StandbyStatus 
             (true, None) => Demotion::Unknown,
             (true, Some(facts)) if facts.accepts_writes == Some(true) => Demotion::Settled,
             (true, Some(facts)) if is_demotion_abandoned(s, section, facts) => Demotion::Owed,
-            // An unresponsive remote may accept writes, so no member is promoted just to step down
-            // cleanly.
+            // An unresponsive remote may be writable, so no member is promoted just to step down.
             (true, Some(facts)) if facts.answered_by.is_none() && has_host => Demotion::Unknown,
             (true, Some(_)) => Demotion::Owed,
         },
@@ -51,9 +49,8 @@ fn remote(s: &Sources, section: &StandbyCluster) -> Remote {
 
 /// Returns true if the demotion was abandoned, so that this cluster, which never followed the
 /// remote, remains a primary cluster. That is the case if the section was removed and a later poll
-/// did not find the remote accepting writes. If the request names a WAL position, the promotion
-/// conditions must be met instead, because a stopped server cannot show that it has reached that
-/// position.
+/// did not find the remote writable. If the request names a WAL position, the promotion conditions
+/// must be met instead, because a stopped server cannot show that it has reached it.
 fn is_demotion_abandoned(
     s: &Sources,
     section: Option<&StandbyCluster>,

@@ -123,8 +123,7 @@ fn only_standby_leader_follows_remote() {
     assert_eq!((own.upstream, own.standby.relation), (None, RemoteRelation::Same));
 }
 
-/// A server that is left running at that point is killed by its guard, and the watchdog resets the
-/// machine.
+/// A server still running then is killed by its guard, and the watchdog resets the machine.
 #[test]
 fn pause_ends_on_resume_or_for_leader_declared_down() {
     let ends = |leader: RaftId, pause: Option<Pause>| {
@@ -277,8 +276,7 @@ fn switchover_candidate_must_be_acceptable_to_arbiter() {
     }
 }
 
-/// Returns the switchover that node a derives from the request in `cluster`, while b could take
-/// over.
+/// Returns the switchover that node a derives from `cluster`, while b could take over.
 fn hand_over_in(cluster: &ClusterState) -> Option<HandOver> {
     let (mut own, mut b) = (facts(1, "a", json!({})), facts(2, "b", json!({})));
     for known in [&mut own, &mut b] {
@@ -388,8 +386,7 @@ fn foreign_server_is_distinguished_from_unidentified() {
     assert_eq!((silent.in_recovery, silent.timeline, silent.foreign), (None, 0, false));
 }
 
-/// A server that is starting does not respond. A server that refuses Surus's login still serves its
-/// clients.
+/// A starting server does not respond. A server that refuses Surus's login still serves clients.
 #[test]
 fn server_refusing_login_accepts_connections() {
     let accepts = |sql: Option<SqlFacts>, sql_failure| {

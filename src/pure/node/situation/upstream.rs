@@ -1,5 +1,4 @@
-//! Chooses the server that this node streams from, and the servers from which it could take a base
-//! backup.
+//! Chooses the server that this node streams from, and the possible sources of a base backup.
 use std::cmp::Ordering;
 use std::iter;
 
@@ -58,8 +57,7 @@ pub(super) fn upstream(
         LeaseStatus::Nobody => None,
         LeaseStatus::Theirs { leader } => {
             let leader = leader.as_deref()?;
-            // A standby of a manually promoted member would diverge from the leader's history along
-            // with it.
+            // A manually promoted member's standby would diverge from the leader's history with it.
             let replicates = |f: &Facts| {
                 f.state == PgState::Running && f.sql.as_ref().is_none_or(|sql| sql.in_recovery)
             };
@@ -89,8 +87,7 @@ pub(super) fn timeline_behind_since(s: &Sources, lease: &LeaseStatus) -> Option<
     (own.in_recovery && !streams && is_elsewhere).then_some(lead.timeline)
 }
 
-/// Returns true if this standby leader will never receive `timeline`, because the remote writes on
-/// an older one.
+/// Returns true if this standby leader will never receive `timeline`, as the remote's is older.
 fn remote_lacks(s: &Sources, leader: &Facts, timeline: u32) -> bool {
     let polled = (leader.remote.as_deref(), s.cluster.system_identifier());
     let section = s.dynamic.standby_cluster.as_ref();
@@ -159,8 +156,7 @@ pub(super) fn clone_offers(
     ranked.into_iter().map(|(_, offer)| offer).collect()
 }
 
-/// Returns the number of connections that `member` already serves: replication streams, and builds
-/// that copy from it.
+/// Returns the number of replication streams and builds that `member` already serves.
 fn load(s: &Sources, member: &Facts) -> usize {
     let builds = |f: &&&Facts| f.build.as_ref().is_some_and(|b| b.source == member.name);
     let copies = s.heard.values().filter(|f| f.raft_id != s.own).filter(builds).count();

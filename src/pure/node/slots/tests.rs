@@ -33,8 +33,7 @@ fn slot_of_silent_member_is_left_to_expire() {
     assert!(follows.kept.contains(&"n2".to_owned()) && follows.unclaimed.is_empty());
 }
 
-/// The member has lost its state directory, so the Raft log lists it twice until its former ID is
-/// removed.
+/// The member lost its state directory, so the Raft log lists it twice until its old ID is removed.
 #[test]
 fn member_rejoining_with_new_id_keeps_slot() {
     let former = Member { name: "n2".into(), ..Member::default() };

@@ -9,8 +9,7 @@ fn status_facts(state: State, cluster: &ClusterState) -> StatusFacts<'_> {
     super::tests::status_facts(state, cluster, &UNKNOWN)
 }
 
-/// Returns the status message of n1 while n2 is the leader, or while there is no leader if `is_led`
-/// is false.
+/// Returns n1's status message while n2 is the leader, or without a leader if `is_led` is false.
 fn status_message(is_led: bool, state: State, modify: impl FnOnce(&mut StatusFacts)) -> String {
     let members = [(2, Member { name: "n2".into(), ..Member::default() })].into();
     let lease = is_led.then(|| Lease::new(2, 1, 2_000, Purpose::Lead));

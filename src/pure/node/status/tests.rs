@@ -42,8 +42,7 @@ fn nofailover_member_reports_tag_while_leaderless() {
     assert_eq!(waits(false), "following; there is no leader");
 }
 
-/// An operator who starts a single node and waits for it to become leader finds the reason in the
-/// log.
+/// An operator who starts a single node and waits for it to lead finds the reason in the log.
 #[test]
 fn node_outside_cluster_reports_what_it_waits_for() {
     let (cluster, data) = (ClusterState::default(), DataDirectory::Unknown);

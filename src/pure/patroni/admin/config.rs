@@ -218,8 +218,7 @@ fn slots(value: &Value) -> Result<(), &'static str> {
     )
 }
 
-/// Returns the strings of a list, skipping null entries, which result from items that contained
-/// only a comment.
+/// Returns the strings of a list, skipping the nulls that result from comment-only items.
 fn strings(value: &Value) -> Option<Vec<String>> {
     let items = value.as_array()?.iter().filter(|item| !item.is_null());
     items.map(|item| item.as_str().map(str::to_owned)).collect()

@@ -1,5 +1,4 @@
-//! Checks whether the pg_hba.conf rules in the dynamic configuration block required logins on this
-//! node.
+//! Checks whether the dynamic configuration's pg_hba.conf rules block required logins on this node.
 use serde_json::Value;
 
 use crate::config::hba_check::{Lockout, local_lockouts, peer_lockouts};

@@ -1,5 +1,4 @@
-//! Checks requests to end a pause, taking into account unreachable leaders and manually created
-//! primaries.
+//! Checks requests to end a pause, considering unreachable leaders and manually created primaries.
 use std::fmt;
 
 use serde_json::{Map, Value};
@@ -13,8 +12,7 @@ use crate::patroni::Answer;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::postgres::wal::lsn::Lsn;
 
-/// Returns the lease epoch of the leader that the operator declares down. `body` names it under
-/// `leader`.
+/// Returns the lease epoch of the leader that `body` declares down under the key `leader`.
 ///
 /// # Errors
 /// Returns an error if the pause is not waiting for that member, or the member is connected and can
@@ -44,8 +42,7 @@ pub fn leader_that_is_down(snapshot: &Snapshot, body: &Map<String, Value>) -> Re
     Ok(lease.epoch)
 }
 
-/// Performs the same check for a leader whose lease has expired but which may be continuing in
-/// `failsafe_mode`.
+/// Performs the same check for a leader whose expired lease may continue in `failsafe_mode`.
 fn last_leader_that_is_down(snapshot: &Snapshot, named: &str) -> Result<u64, Answer> {
     let cluster = &snapshot.view.cluster;
     let last = cluster.decisions.iter().rev().find_map(|decision| decision.winner.as_deref());
@@ -66,10 +63,8 @@ fn last_leader_that_is_down(snapshot: &Snapshot, named: &str) -> Result<u64, Ans
     }
 }
 
-/// A PostgreSQL server that runs as a primary in addition to the leader. One can be created
-/// manually during a pause.
+/// A primary that runs in addition to the leader. One can be created manually during a pause.
 pub struct SecondPrimary<'a> {
-    /// The name of the member.
     pub name: &'a str,
     timeline: u32,
     at: Lsn,
@@ -89,10 +84,9 @@ pub fn second_primaries<'a>(snapshot: &Snapshot<'a>) -> Vec<SecondPrimary<'a>> {
     })
 }
 
-/// Returns the members other than the leader that run as primaries of this cluster. There may be no
-/// leader, or its PostgreSQL may have been stopped manually. The result is empty outside a pause,
-/// when such a server is stopped immediately. `facts` returns the latest facts of a reachable
-/// member.
+/// Returns the non-leaders that run as primaries of this cluster. There may be no leader, or its
+/// PostgreSQL may have been stopped manually. The result is empty outside a pause, when such a
+/// server is stopped immediately. `facts` returns the latest facts of a reachable member.
 pub fn non_leader_primaries<'a>(
     cluster: &'a ClusterState,
     facts: impl Fn(RaftId) -> Option<&'a Facts>,

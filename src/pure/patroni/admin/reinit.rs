@@ -5,7 +5,6 @@ use crate::config::value::scalar::parse_bool;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
 
-/// A reinitialization request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reinit {
     /// Whether to cancel the running task instead of being refused because of it.
@@ -16,8 +15,7 @@ pub struct Reinit {
     pub method: Option<String>,
     /// A Surus extension: the only member to copy from, or `None` for any suitable member.
     pub source: Option<String>,
-    /// A Surus extension: an override for the methods' `keep_data`, or `None` for the configured
-    /// value.
+    /// A Surus extension that overrides the methods' `keep_data`. `None` uses the configured value.
     pub keep_data: Option<bool>,
 }
 
@@ -47,8 +45,7 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, A
     }
 }
 
-/// Returns the reason why the request cannot be executed, if any. The check runs before anything is
-/// stopped.
+/// Returns why the request cannot be executed, if so. The check runs before anything is stopped.
 fn validation_error(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
     let methods = snapshot.config.postgresql.as_ref().map(|p| p.create_replica_methods.as_slice());
     let methods = methods.unwrap_or_default();
@@ -87,8 +84,7 @@ fn text(value: Option<&Value>, key: &str) -> Result<Option<String>, Answer> {
     }
 }
 
-/// Parses a boolean in any of Patroni's spellings. Any other value is rejected, because this
-/// request deletes data.
+/// Parses a Patroni-style boolean. Other values are rejected, because this request deletes data.
 pub(crate) fn flag(value: Option<&Value>, key: &str) -> Result<Option<bool>, Answer> {
     let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
     let wrong = || Answer::new(400, format!("{key} must be true or false, not {value}"));

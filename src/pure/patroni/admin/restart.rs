@@ -6,11 +6,9 @@ use crate::patroni::Answer;
 use crate::patroni::format::units;
 use crate::patroni::snapshot::Snapshot;
 
-/// The key of the postmaster start time in a schedule. A schedule applies only to that server run,
-/// not to a later one.
+/// The key of the postmaster start time in a schedule, which applies only to that server run.
 pub const STARTED: &str = "postmaster_start_time";
 
-/// A parsed restart request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Restart {
     /// The time of the restart in ISO 8601 format, or `None` for an immediate restart.
@@ -22,12 +20,10 @@ pub struct Restart {
     pub postgres_version: Option<(String, u32)>,
     /// The start timeout in ms, or `None` for the default.
     pub timeout_ms: Option<u64>,
-    /// Whether to restart only if a restart is pending.
     pub restart_pending: bool,
 }
 
-/// Parses the keys of the body in their given order, and returns an error for the first invalid
-/// one.
+/// Parses the body's keys in their given order, and returns an error for the first invalid one.
 pub fn parse(body: &Map<String, Value>, now_epoch_s: u64) -> Result<Restart, Answer> {
     let mut restart = Restart::default();
     for (key, value) in body {

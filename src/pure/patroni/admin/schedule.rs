@@ -32,9 +32,8 @@ pub fn check(text: &str, now_epoch_s: u64, action: &str) -> Result<String, Answe
     Ok(isoformat(civil, offset))
 }
 
-/// Parses a timestamp in a common human format, and returns it with its offset, if it has one. A
-/// time without a date is on `today`, the current date at that offset. Returns `None` if the text
-/// is not a time.
+/// Parses a timestamp in a common human format, and returns it with its offset, if any. A time
+/// without a date is on `today`, the current date at that offset. Returns `None` for invalid text.
 pub fn read(
     text: &str,
     today: impl Fn(Option<Offset>) -> Date,

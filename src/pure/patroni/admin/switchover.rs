@@ -51,8 +51,7 @@ pub struct Accepted {
     pub action: Action,
     /// The request to append to the Raft log.
     pub request: FailoverRequest,
-    /// The lease epoch of the leader that the operator declared down, or `None` if the request
-    /// declares no leader down.
+    /// The lease epoch of the leader that the operator declared down, if any.
     pub replaces: Option<u64>,
 }
 
@@ -106,8 +105,7 @@ pub fn check(
     Ok(Accepted { action, request, replaces: None })
 }
 
-/// Returns the string value of `key`. An empty string or null is treated as absent, and other types
-/// are rejected.
+/// Returns the string at `key`. An empty string or null counts as absent. Other types are rejected.
 fn name(body: &Map<String, Value>, key: &str) -> Result<Option<String>, Answer> {
     match body.get(key) {
         None | Some(Value::Null) => Ok(None),
@@ -179,8 +177,7 @@ fn check_schedulable(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(
     }
 }
 
-/// Returns an error if a different switchover is already scheduled, because the new request would
-/// silently replace it.
+/// Fails if a different switchover is scheduled, because the new request would silently replace it.
 fn check_none_scheduled(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Answer> {
     let scheduled =
         snapshot.view.cluster.failover.as_ref().filter(|scheduled| *scheduled != request);

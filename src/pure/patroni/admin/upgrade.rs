@@ -50,8 +50,7 @@ mod tests {
     use crate::config::{Dynamic, load};
     use crate::view::{LocalView, View};
 
-    /// Returns the status text and the response code of a finalize request for members that run
-    /// `versions`.
+    /// Returns the status text and code of a finalize request for members that run `versions`.
     fn status_and_code(versions: [&str; 2], key: Option<NodeKey>) -> (String, u16) {
         let mut view = View { now: 9_000, own_id: 1, ..View::default() };
         view.raft.quorum_at = 9_000;

@@ -27,8 +27,7 @@ pub fn header(credentials: &Credentials) -> String {
     format!("Basic {}", BASE64_STANDARD.encode(pair))
 }
 
-/// Checks the received header against `credentials`, in a time that does not depend on where they
-/// differ.
+/// Checks the header against `credentials`, in a time that does not depend on where they differ.
 pub fn check(received: Option<&[u8]>, credentials: &Credentials) -> Result<(), Refusal> {
     let received = received.ok_or(Refusal::Missing)?;
     let expected = header(credentials);

@@ -1,6 +1,5 @@
-//! Serves `/tokens`: the join tokens recorded in the replicated state (SEC-14). No secret passes
-//! through this endpoint. The client keeps the token's secret and sends only the public key derived
-//! from it.
+//! Serves `/tokens`: the join tokens in the replicated state (SEC-14). No secret passes through
+//! this endpoint. The client keeps the token's secret and sends only the derived public key.
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -10,7 +9,6 @@ use crate::cluster::state::{ClusterState, Member};
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
 
-/// A request for a new token.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TokenRequest {

@@ -30,8 +30,7 @@ pub fn remove(value: &mut Value) {
     }
 }
 
-/// Returns the part of `text` that names the failed step and how it ended, without the command's
-/// output.
+/// Returns the part of `text` that names the failed step and how it ended.
 fn without_output(text: &str) -> &str {
     let marker_end =
         OUTPUT_MARKERS.iter().filter_map(|mark| Some(text.find(mark)? + mark.len())).min();

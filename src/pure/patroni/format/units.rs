@@ -10,8 +10,7 @@ pub fn bytes(text: &str) -> Option<i64> {
     parse_int(&Value::from(text), Some("B"))
 }
 
-/// Parses a duration and returns milliseconds. The number is in seconds unless it has the unit us,
-/// ms, s, min, h or d.
+/// Parses a duration into milliseconds. The unit is us, ms, s (the default), min, h or d.
 pub fn milliseconds(text: &str) -> Option<i64> {
     let seconds = parse_int(&Value::from(text), None).and_then(|s| s.checked_mul(1000));
     seconds.or_else(|| parse_int(&Value::from(text), Some("ms")))

@@ -11,8 +11,7 @@ pub fn liveness(snapshot: &Snapshot) -> bool {
     snapshot.view.cluster.pause_is_active() || is_making_progress(snapshot)
 }
 
-/// Returns true if this node's view was updated recently enough. The check involves neither SQL nor
-/// Raft.
+/// Returns true if this node's view is recent enough. The check involves neither SQL nor Raft.
 pub fn is_making_progress(snapshot: &Snapshot) -> bool {
     let primary = snapshot.facts().is_some_and(|f| f.role == Role::Primary && f.postmaster_alive);
     let grace_ms = snapshot.dynamic.ttl_ms * if primary { 1 } else { 2 };

@@ -4,7 +4,6 @@ use serde_json::Value;
 use crate::patroni::Answer;
 use crate::patroni::admin::reinit::flag;
 
-/// The options of a removal request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Removal {
     /// Whether to remove the member even if it is responding.
@@ -14,8 +13,7 @@ pub struct Removal {
 }
 
 impl Removal {
-    /// Parses a raw query string. A parameter without `=` means true, which is how `surus ctl`
-    /// sends it.
+    /// Parses a raw query string. A parameter without `=`, as `surus ctl` sends it, means true.
     ///
     /// # Errors
     /// Returns an error for an unknown parameter or a value that is not a boolean. If either were

@@ -1,5 +1,4 @@
-//! The series that Patroni does not have: Raft, the lease, the guard, leader changes and replica
-//! builds.
+//! The series that Patroni lacks: Raft, the lease, the guard, leader changes and replica builds.
 use super::super::snapshot::Snapshot;
 use super::{Page, certificates};
 use crate::patroni::admin::pause;
@@ -64,8 +63,7 @@ pub(super) fn own(page: &mut Page, snapshot: &Snapshot) {
     certificates::ends(page, snapshot);
 }
 
-/// Adds the observed phases of the last leader change, and the amount of WAL lost in leader
-/// changes.
+/// Adds the observed phases of the last leader change, and the WAL lost in leader changes.
 fn leader_change(page: &mut Page, snapshot: &Snapshot) {
     let change = snapshot.view.cluster.leader_changes.last();
     let seen = change.into_iter().flat_map(|change| change.phases.named());
@@ -84,8 +82,7 @@ fn leader_change(page: &mut Page, snapshot: &Snapshot) {
     );
 }
 
-/// Adds the replica build series. They are always present, so that alerts can be written before the
-/// first build.
+/// Adds the replica build series. They always exist, so that alerts can precede the first build.
 fn build(page: &mut Page, snapshot: &Snapshot) {
     let build = snapshot.facts().and_then(|facts| facts.build.clone());
     page.flag("surus_replica_build", "1 while a replica build is in progress.", build.is_some());

@@ -1,5 +1,4 @@
-//! Parses `backup_label`, which marks a data directory as a base backup that recovery must make
-//! consistent.
+//! Parses `backup_label`, which marks a base backup that recovery must make consistent.
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::Problem;
 

@@ -1,16 +1,12 @@
 //! Parses the output of `pg_basebackup --progress`.
 
-/// One progress report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// Bytes received so far, with a resolution of 1 kB.
     pub bytes_done: u64,
-    /// The server's estimate of the total, or zero if there is none. It may be less than
-    /// `bytes_done`.
+    /// The server's estimate, or zero if there is none. It may be less than `bytes_done`.
     pub bytes_total: u64,
-    /// Number of completed tablespaces.
     pub tablespaces_done: u32,
-    /// Total number of tablespaces in the base backup.
     pub tablespaces: u32,
 }
 
@@ -21,8 +17,7 @@ impl Progress {
     }
 }
 
-/// Parses a progress line such as `  23456/34567 kB (67%), 0/1 tablespace (…/base/1/1234)`. Returns
-/// `None` for other lines.
+/// Parses a progress line such as `  23456/34567 kB (67%), 0/1 tablespace (…/base/1/1234)`.
 pub fn parse(line: &str) -> Option<Progress> {
     let (amounts, rest) = line.trim().split_once(" kB (")?;
     let (done, total) = match amounts.split_once('/') {

@@ -1,5 +1,4 @@
-//! Parses the output of `pg_controldata`, which shows the cluster state recorded in the control
-//! file.
+//! Parses the output of `pg_controldata`, which shows the cluster state in the control file.
 //!
 //! Only C-locale output is supported; the host runs the command with `LC_ALL=C`.
 use std::collections::BTreeMap;
@@ -15,8 +14,7 @@ const WAL_SEGMENT_BYTES: u64 = 16 << 20;
 pub struct Control {
     /// The identity of the cluster, in decimal digits.
     pub system_identifier: String,
-    /// The cluster state as PostgreSQL prints it: `in production`, `shut down`, `in archive
-    /// recovery`, …
+    /// The state as printed, such as `in production`, `shut down` or `in archive recovery`.
     pub state: String,
     /// The catalog version, which differs between releases with incompatible data.
     pub catalog_version: String,
@@ -30,9 +28,7 @@ pub struct Control {
     pub min_recovery_end: Lsn,
     /// The timeline of the minimum recovery point; zero unless the cluster was in recovery.
     pub min_recovery_timeline: u32,
-    /// Whether data checksums are enabled.
     pub checksums: bool,
-    /// Size of a WAL segment in bytes.
     pub wal_segment_bytes: u64,
     /// Whether `wal_log_hints` is on. pg_rewind requires this setting or data checksums.
     pub wal_log_hints: bool,
@@ -54,8 +50,7 @@ impl Control {
         )
     }
 
-    /// Returns the timeline and LSN of the latest checkpoint or the minimum recovery point,
-    /// whichever is later.
+    /// Returns the later of the latest checkpoint and the minimum recovery point.
     pub fn position(&self) -> (u32, Lsn) {
         if self.min_recovery_end > self.checkpoint {
             (self.min_recovery_timeline.max(self.timeline), self.min_recovery_end)
@@ -65,7 +60,6 @@ impl Control {
     }
 }
 
-/// Parses the output of `pg_controldata`.
 pub fn parse(text: &str) -> Result<Control, Problem> {
     let fields: BTreeMap<&str, &str> = text
         .lines()

@@ -14,8 +14,7 @@ pub struct PostmasterPid {
     pub start_time: u64,
     /// The listen port, or `None` if it is not written yet.
     pub port: Option<u16>,
-    /// The first Unix socket directory as an absolute path, or `None` if there is none or it is not
-    /// written yet.
+    /// The absolute path of the first Unix socket directory, or `None` if none is written (yet).
     pub socket_dir: Option<String>,
     /// The first listen address, or `None` if there is none or it is not written yet.
     pub listen_addr: Option<String>,

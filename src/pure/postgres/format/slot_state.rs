@@ -1,5 +1,4 @@
-//! Reads and modifies `pg_replslot/NAME/state`, the file in which PostgreSQL stores a replication
-//! slot.
+//! Reads and modifies `pg_replslot/NAME/state`, in which PostgreSQL stores a replication slot.
 //!
 //! The format is ReplicationSlotOnDisk in PostgreSQL's slot.c, in native byte order. The fields
 //! that [`parse`] reads are the same in all versions since 9.4.

@@ -17,7 +17,6 @@ const WRITTEN: [&str; 4] = ["parameters", "recovery_conf", "pg_hba", "pg_ident"]
 const WRITTEN_OF_STANDBY_CLUSTER: [&str; 3] =
     ["restore_command", "archive_cleanup_command", "recovery_min_apply_delay"];
 
-/// The roles that can have role-specific settings.
 pub const ROLES: [Role; 3] = [Role::Primary, Role::Replica, Role::StandbyLeader];
 
 /// The kind of configuration that an entry belongs to.
@@ -86,8 +85,7 @@ pub fn of_settings(kind: Kind, section: &str, settings: &Parameters) -> Vec<Entr
     settings.iter().map(entry).collect()
 }
 
-/// Returns one entry for each rule. An empty list yields one blank entry, because it still
-/// produces a file.
+/// Returns one entry per rule. An empty list still produces a file, so it yields one blank entry.
 pub fn of_rules(kind: Kind, section: &str, lines: &[String]) -> Vec<Entry> {
     let mut texts: Vec<String> = Vec::new();
     for line in lines.iter().map(|line| line.trim_end_matches(['\n', '\r'])) {

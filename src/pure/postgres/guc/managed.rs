@@ -5,7 +5,6 @@ use serde_json::Value;
 use crate::config::value::scalar::{parse_bool, parse_int};
 use crate::postgres::version::{Feature, Version};
 
-/// The values that an owned parameter accepts.
 #[derive(Clone, Copy)]
 enum Accepts {
     /// An integer with this minimum.

@@ -22,7 +22,6 @@ pub enum Signal {
 }
 
 impl Signal {
-    /// Returns the file name within the data directory.
     pub fn file_name(self) -> &'static str {
         match self {
             Signal::Standby => "standby.signal",
@@ -56,7 +55,6 @@ pub const NAMES: [&str; 18] = [
     "trigger_file",
 ];
 
-/// Returns true if `name` is a recovery parameter.
 pub fn is_recovery(name: &str) -> bool {
     NAMES.iter().any(|own| own.eq_ignore_ascii_case(name))
 }
@@ -68,8 +66,7 @@ pub struct Upstream<'a> {
     pub primary_conninfo: &'a str,
     /// The replication slot, or `None` if there is none or another server is using it.
     pub primary_slot_name: Option<&'a str>,
-    /// Whether the configured slot is in use by another server. A temporary slot retains the WAL in
-    /// the meantime.
+    /// Whether another server uses the configured slot. A temporary slot retains the WAL meanwhile.
     pub lacks_its_slot: bool,
     /// The standby cluster settings, or `None` in a primary cluster.
     pub standby_cluster: Option<&'a StandbyCluster>,
@@ -183,8 +180,7 @@ pub struct Restored {
     pub keeps_signals: bool,
     /// Whether the recovery settings that the method wrote to postgresql.auto.conf are kept.
     pub keeps_auto_conf: bool,
-    /// The `recovery_target_action` from the configuration file or the method's output, or `None`
-    /// if neither sets it.
+    /// The `recovery_target_action` from the configuration file or the method's output, if any.
     pub action: Option<String>,
 }
 
@@ -232,9 +228,8 @@ pub fn sets_target(method: &CustomMethod, auto_conf: &str) -> bool {
     !TARGETS.iter().any(is_named) && TARGETS.iter().any(is_set)
 }
 
-/// Returns the value of the last line that sets `name`, parsed as PostgreSQL parses configuration
-/// files. Quotes and comments are removed, and case is preserved. This is the only parser for such
-/// lines.
+/// Returns the value of the last line that sets `name`, parsed as PostgreSQL does. Quotes and
+/// comments are removed, and case is preserved. This is the only parser for such lines.
 pub fn setting_in(text: &str, name: &str) -> Option<String> {
     let of_line = |line: &str| {
         let (key, rest) = split_name(line);
@@ -253,9 +248,8 @@ fn split_name(line: &str) -> (&str, &str) {
     line.split_at(line.find(ends).unwrap_or(line.len()))
 }
 
-/// Returns the unescaped value between an opening quote and its closing quote. PostgreSQL and its
-/// tools double each backslash, so backslashes would multiply if a value were read and rewritten
-/// without unescaping.
+/// Returns the unescaped value between a pair of quotes. PostgreSQL and its tools double each
+/// backslash, so backslashes would multiply if a value were rewritten without unescaping.
 fn unquoted(text: &str) -> String {
     let (mut out, mut bytes) = (Vec::<u8>::new(), text.bytes().peekable());
     while let Some(byte) = bytes.next() {

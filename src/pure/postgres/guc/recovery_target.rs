@@ -22,11 +22,9 @@ pub struct RecoveryEnd {
     pub lsn: Lsn,
     /// Commit time of the last replayed transaction, or `None` if none was replayed.
     pub time: Option<String>,
-    /// The configured target, such as `recovery_target_time = 2026-11-22 …`; empty if there is
-    /// none.
+    /// The configured target, such as `recovery_target_time = 2026-11-22 …`, or empty if unset.
     pub asked: String,
-    /// The reason that PostgreSQL recorded in the timeline history, such as `before 2026-11-22 …`
-    /// or `at restore point "x"`.
+    /// The reason in the timeline history, such as `before 2026-11-22 …` or `at restore point "x"`.
     pub reached: String,
 }
 
@@ -94,8 +92,7 @@ pub struct RecoveryProgress {
     pub lsn: Lsn,
     /// Commit time of the last replayed transaction, or `None` while the server does not respond.
     pub time: Option<String>,
-    /// Title of the startup process, such as `recovering 000000010000000000000003`; empty if
-    /// unknown.
+    /// Startup process title, such as `recovering 000000010000000000000003`; empty if unknown.
     pub doing: String,
     /// Whether replay is paused.
     pub paused: bool,

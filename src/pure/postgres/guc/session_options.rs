@@ -40,8 +40,7 @@ const OWN: &[(&str, &str)] = &[
     ("temp_file_limit", "-1"),
     // Otherwise queries that run every second would wait for parallel workers each time.
     ("max_parallel_workers_per_gather", "0"),
-    // Otherwise queries that run every second would fill the log of a server that logs all
-    // statements.
+    // Otherwise the queries run every second would flood a server that logs all statements.
     ("log_statement", "none"),
     ("log_duration", "off"),
     ("log_min_duration_statement", "-1"),
@@ -75,15 +74,13 @@ pub fn status_query_timeout_ms(retry_timeout_ms: u64) -> u32 {
     u32::try_from(retry_timeout_ms / 2).unwrap_or(u32::MAX).max(STATEMENT_MS)
 }
 
-/// Returns the `options` for the daemon's own sessions. A `statement_timeout_ms` of 0 disables the
-/// timeout.
+/// Returns the `options` for the daemon's sessions. A `statement_timeout_ms` of 0 means no timeout.
 pub fn session_options(statement_timeout_ms: u32) -> String {
     let timeout = statement_timeout_ms.to_string();
     text(COMMON.iter().chain(OWN).copied().chain([("statement_timeout", timeout.as_str())]))
 }
 
-/// Returns PGOPTIONS for PostgreSQL's tools (pg_basebackup, pg_rewind, psql), which may log in as
-/// any role.
+/// Returns PGOPTIONS for pg_basebackup, pg_rewind and psql, which may log in as any role.
 pub fn tool_options() -> String {
     text(COMMON.iter().copied().chain([("statement_timeout", "0")]))
 }
@@ -93,8 +90,7 @@ fn text<'a>(settings: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     settings.map(one).collect::<Vec<_>>().join(" ")
 }
 
-/// Escapes white space and backslashes, which would otherwise end or alter an argument in
-/// `options`.
+/// Escapes white space and backslashes, which would end or alter an argument in `options`.
 fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace(' ', "\\ ")
 }

@@ -20,7 +20,6 @@ pub struct Server<'a> {
     pub scope: &'a str,
     /// The value of `listen_addresses`, which may be `*`.
     pub listen_addresses: &'a str,
-    /// The listen port.
     pub port: u16,
     /// Directory of pg_hba.conf and pg_ident.conf, without a trailing slash.
     pub config_dir: &'a str,
@@ -48,7 +47,6 @@ const FORBIDDEN: [&str; 2] = ["data_directory", "config_file"];
 /// The computed parameters and the adjustments that were made to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rendered {
-    /// The parameters to write.
     pub parameters: Parameters,
     /// Parameters that were raised to the control file's values, as (name, configured, raised). A
     /// restart is pending for them.
@@ -120,8 +118,7 @@ fn has(known: &BTreeSet<String>, name: &str) -> bool {
     known.contains(name) || known.iter().any(|other| other.eq_ignore_ascii_case(name))
 }
 
-/// Returns a parameter value as text. A list of scalars is joined with commas, as PostgreSQL
-/// expects.
+/// Formats a parameter value. A list of scalars is joined with commas, as PostgreSQL expects.
 pub fn parameter_text(name: &str, value: &Value) -> Option<String> {
     match value {
         Value::Array(items) => {
@@ -182,8 +179,7 @@ fn force(server: &Server, parameters: &mut Parameters) {
     }
 }
 
-/// Raises each value that is below its bound in the control file, and returns the raised
-/// parameters.
+/// Raises each value below its bound in the control file, and returns the raised parameters.
 fn raise_to_control(
     parameters: &mut Parameters,
     control: &BTreeMap<String, String>,
@@ -192,8 +188,7 @@ fn raise_to_control(
     raise(parameters, CONTROL_BOUNDS.into_iter().filter_map(bound))
 }
 
-/// Raises each value that is below its bound, and returns the raised parameters as (name, given,
-/// raised).
+/// Raises each value below its bound, and returns the raised parameters as (name, given, raised).
 pub fn raise(
     parameters: &mut Parameters,
     bounds: impl IntoIterator<Item = (&'static str, u64)>,
@@ -211,8 +206,7 @@ pub fn raise(
     raised
 }
 
-/// Returns arguments that raise the values in `given` that are below their bounds in the control
-/// file.
+/// Returns arguments that raise the values in `given` to their bounds in the control file.
 pub fn raised_arguments(given: &[String], control: &BTreeMap<String, String>) -> Vec<String> {
     let pair = |argument: &String| {
         let (name, value) = argument.strip_prefix("--")?.split_once('=')?;
@@ -252,8 +246,7 @@ pub fn conf_text(include: &str, parameters: &Parameters, recovery: &Parameters) 
     text
 }
 
-/// Prepends a setting to the text of postgresql.conf, so that any other occurrence of the setting
-/// overrides it.
+/// Prepends a setting to the text of postgresql.conf, so that any other occurrence overrides it.
 pub fn with_default(text: &str, name: &str, value: &str) -> String {
     format!("{name} = {}\n{text}", quoted(value))
 }

@@ -41,8 +41,7 @@ fn reserved(all: &Parameters) -> Option<(&'static str, String)> {
     (reserved >= max).then(|| (name, why()))
 }
 
-/// Returns the numeric value of a setting, converted to `unit` if given. The name is matched
-/// case-insensitively.
+/// Returns a setting's numeric value, converted to `unit` if given. The name is case-insensitive.
 fn number(all: &Parameters, wanted: &str, unit: Option<&str>) -> Option<i64> {
     let (_, text) = all.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
     parse_int(&Value::from(text.as_str()), unit)

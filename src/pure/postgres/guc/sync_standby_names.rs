@@ -12,8 +12,7 @@ pub fn first_names(count: u32, names: &BTreeSet<String>) -> String {
     }
 }
 
-/// Formats a quorum-based standby list, `ANY n (a,b)`. A commit waits for any `count` of the
-/// standbys.
+/// Formats a quorum-based standby list, `ANY n (a,b)`. A commit waits for any `count` standbys.
 pub fn any_names(count: u32, names: &BTreeSet<String>) -> String {
     if names.is_empty() { String::new() } else { format!("ANY {} ({})", count.max(1), list(names)) }
 }
@@ -31,9 +30,8 @@ pub fn quoted(name: &str) -> String {
     if plain { name.to_string() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
-/// Returns the standbys that every commit waits for. That is all listed standbys if the count
-/// equals their number, and none if PostgreSQL can choose among them, as in `1 (a,b)` or `ANY 1
-/// (a,b)`.
+/// Returns the standbys that every commit waits for: all listed standbys if the count equals their
+/// number, and none if PostgreSQL can choose among them, as in `1 (a,b)` or `ANY 1 (a,b)`.
 pub fn waited_for(setting: &str) -> BTreeSet<String> {
     let (count, names) = read(setting).unwrap_or_default();
     if count == names.len() { names.into_iter().collect() } else { BTreeSet::new() }

@@ -12,18 +12,14 @@ use super::{Token, fields, lists, quoted, unreadable};
 /// A login as the server sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Login<'a> {
-    /// The origin of the connection.
     pub way: Origin,
     /// The database name, or `None` for physical replication, which has no database.
     pub database: Option<&'a str>,
-    /// The role name.
     pub user: &'a str,
 }
 
-/// The origin of a connection to the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// The server's Unix socket.
     Socket,
     /// TCP from this address.
     Address(IpAddr),
@@ -149,8 +145,7 @@ fn keyword(word: &Token) -> &str {
     if word.is_quoted { "" } else { &word.text }
 }
 
-/// Returns true for a pattern, a file of names or a group, which cannot be evaluated from the rule
-/// alone.
+/// Returns true for a pattern, a file of names or a group, which the rule alone cannot resolve.
 fn is_indirect(word: &Token) -> bool {
     word.text.starts_with('/') || keyword(word).starts_with(['@', '+'])
 }

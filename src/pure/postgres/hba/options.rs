@@ -1,12 +1,10 @@
-//! Checks that a pg_hba.conf rule has all options that its method requires and no conflicting
-//! options.
+//! Checks that a pg_hba.conf rule has all options that its method requires, and no conflicts.
 //!
 //! Source: the PostgreSQL manual, "LDAP Authentication", "RADIUS Authentication" and "OAuth
 //! Authorization/Authentication", and the errors that PostgreSQL 15 reports for such lines (an
 //! integration test compares them with a real server).
 
-/// Returns true if PostgreSQL accepts this combination of options. Every option must already be
-/// known to belong to `method`.
+/// Returns true if PostgreSQL accepts this combination. Every option must belong to `method`.
 pub fn are_compatible(method: &str, options: &[(&str, &str)]) -> bool {
     match method {
         "ldap" => is_valid_ldap(options).unwrap_or(false),
@@ -20,9 +18,8 @@ fn value<'a>(options: &[(&str, &'a str)], name: &str) -> Option<&'a str> {
     options.iter().find(|(option, _)| *option == name).map(|(_, value)| *value)
 }
 
-/// Checks that the LDAP options select either simple bind (a prefix or suffix) or search+bind,
-/// whose parameters may come from a URL. The server may be omitted, because PostgreSQL then looks
-/// it up in DNS.
+/// Checks that the options select either simple bind (a prefix or suffix) or search+bind, whose
+/// parameters may come from a URL. If the server is omitted, PostgreSQL looks it up in DNS.
 fn is_valid_ldap(options: &[(&str, &str)]) -> Option<bool> {
     let has = |names: &[&str]| names.iter().any(|name| value(options, name).is_some());
     let [base, attribute, filter] =
@@ -51,8 +48,7 @@ fn ldap_url_parts(url: &str) -> Option<[bool; 3]> {
     is_known.then(|| [path.is_some(), has(1), has(3)])
 }
 
-/// Checks the RADIUS options. Each list must have either one value per server or a single value for
-/// all servers.
+/// Checks that each list has either one value per server or a single value for all servers.
 fn is_valid_radius(options: &[(&str, &str)]) -> Option<bool> {
     let list = |name: &str| entries(value(options, name).unwrap_or_default());
     let servers = list("radiusservers")?.len();
@@ -80,8 +76,7 @@ fn entries(list: &str) -> Option<Vec<&str>> {
     parts.map(|part| Some(part.trim()).filter(is_entry)).collect()
 }
 
-/// Returns true if PostgreSQL accepts `text` as a port. PostgreSQL parses the leading digits and
-/// rejects 0.
+/// Returns true if PostgreSQL accepts `text` as a port. It parses the leading digits and rejects 0.
 fn is_port(text: &str) -> bool {
     let digits = text.trim_start().trim_start_matches(['+', '-']).trim_start_matches('0');
     digits.starts_with(|c: char| c.is_ascii_digit())

@@ -5,8 +5,7 @@ use std::str::FromStr;
 use crate::problem::Problem;
 use serde::{Deserialize, Serialize};
 
-/// A byte position in the WAL. PostgreSQL prints it as two hexadecimal halves, such as
-/// `16/B374D848`.
+/// A byte position in the WAL, printed as two hexadecimal halves, such as `16/B374D848`.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

@@ -18,7 +18,6 @@ pub struct Switch {
 pub struct Lineage {
     /// The system identifier in decimal digits, as pg_controldata prints it.
     pub system_identifier: String,
-    /// The server's current timeline.
     pub timeline: u32,
     /// The end of the server's WAL at the time of the query.
     pub position: Lsn,
@@ -26,8 +25,7 @@ pub struct Lineage {
     pub history: Vec<Switch>,
 }
 
-/// Parses a `0000000N.history` file, which has one `timeline LSN reason` entry per line and `#`
-/// comments.
+/// Parses a `0000000N.history` file, which has `timeline LSN reason` lines and `#` comments.
 pub fn parse(text: &str) -> Result<Vec<Switch>, Problem> {
     let mut switches: Vec<Switch> = Vec::new();
     for (number, line) in text.lines().enumerate() {
@@ -49,8 +47,7 @@ pub fn parse(text: &str) -> Result<Vec<Switch>, Problem> {
 pub const PLACEHOLDER_HISTORY: &str =
     "# set aside by Surus: an earlier leader may have begun this timeline\n";
 
-/// Returns true for a placeholder history, which has no entries. PostgreSQL never creates a
-/// timeline without a parent.
+/// Returns true for a history without entries. PostgreSQL never creates a parentless timeline.
 pub fn is_placeholder(text: &str) -> bool {
     parse(text).is_ok_and(|switches| switches.is_empty())
 }
@@ -81,12 +78,10 @@ pub enum LastRun {
     Standby { end: Lsn },
 }
 
-/// The result of a divergence check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Divergence {
     /// True if the local WAL is not, or may not be, part of the leader's history.
     pub yes: bool,
-    /// The reason for the result.
     pub because: String,
 }
 

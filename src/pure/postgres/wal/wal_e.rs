@@ -1,14 +1,11 @@
-//! Parses the output of `wal-e backup-list --detail LATEST` and decides whether that backup is
-//! worth fetching.
+//! Parses `wal-e backup-list --detail LATEST` and decides whether that backup is worth fetching.
 use super::lsn::Lsn;
 
-/// The latest backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backup {
     /// The LSN at which the backup starts.
     pub start: Lsn,
-    /// Size of the backed-up data directory in bytes, or `None` for file storage, which does not
-    /// list it.
+    /// Size of the backed-up data directory, or `None` for file storage, which does not list it.
     pub bytes: Option<u64>,
 }
 

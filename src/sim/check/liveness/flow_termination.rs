@@ -18,8 +18,7 @@ pub fn check_result_is_current(
     }
 }
 
-/// Checks that every working state has an operation or a child flow, and that no finished flow
-/// remains.
+/// Checks that every working state has an operation or child flow, and no finished flow remains.
 pub fn stalled_flow(hosts: &[Host]) -> Option<String> {
     let mut found = None;
     for host in hosts {

@@ -3,8 +3,7 @@
 use crate::engine::world::World;
 use surus_pure::cluster::Millis;
 
-/// The real time in ms shortly after which members publish their keys, because all of them have run
-/// for ten minutes.
+/// Shortly after this real time in ms, all members have run for ten minutes and publish their keys.
 const KEYS_MS: Millis = 590_000;
 
 /// Reports an entry that was written since the last check although the cluster had settled.

@@ -1,5 +1,4 @@
-//! Checks P7: a free lease is granted as soon as a member is eligible. No client can write until
-//! then.
+//! Checks P7: a free lease is granted once a member is eligible. No client can write until then.
 //!
 //! The arbiter's own logic selects the member, using the facts of all members that it can reach.
 use crate::check::connected_peers;
@@ -14,8 +13,7 @@ use surus_pure::cluster::state::ClusterState;
 /// not respond, the arbiter retries several times with increasing delays.
 const GRANT_MS_MAX: Millis = 30_000;
 
-/// Reports a violation if the lease has been free for too long while a member was eligible
-/// throughout.
+/// Reports a lease that has been free for too long while a member was eligible throughout.
 pub fn grant_is_overdue(world: &mut World) -> Option<String> {
     let (now, next) = (world.ctx.now, next_leader(world));
     let duration = world.checks.duration_of("free lease", next.is_some(), now);
@@ -25,8 +23,7 @@ pub fn grant_is_overdue(world: &mut World) -> Option<String> {
     ))
 }
 
-/// Returns the name of the member that the arbiter would choose from the current facts of all
-/// reachable members.
+/// Returns the member that the arbiter would choose from all reachable members' current facts.
 fn next_leader(world: &World) -> Option<String> {
     let state = world.checks.state.as_ref().filter(|state| is_checked(world, state))?;
     let arbiters = world.hosts.iter().filter(|host| term(host).is_some());
@@ -50,8 +47,7 @@ fn term(host: &Host) -> Option<u64> {
     group.is_leader().then(|| group.term())
 }
 
-/// Returns false if the lease waits for an operator request or another site, or if the network
-/// drops messages.
+/// Returns false if the lease waits for an operator or another site, or if messages are dropped.
 fn is_checked(world: &World, state: &ClusterState) -> bool {
     let is_free = state.lease.is_none() && state.system_identifier().is_some();
     let is_lossy = !world.ctx.healed && world.ctx.plan.link_profile.lost > 0;

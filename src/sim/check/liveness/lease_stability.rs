@@ -18,8 +18,7 @@ pub fn applied(world: &mut World, event: &ConsensusEvent) {
     let state = checks.state.as_ref().filter(|state| state.system_identifier().is_some());
     let Some(lease) = state.and_then(|state| state.lease.as_ref()) else { return };
     let is_new = *index > checks.applied && world.ctx.plan.flush_ms_max <= FLUSH_MS_MAX;
-    // The lease of a lost holder is honored for one `ttl`, and by the next arbiter for another
-    // `ttl`.
+    // A lost holder's lease is honored for one `ttl`, and by the next arbiter for another `ttl`.
     if is_new && checks.calm.has_lasted(2 * lease.ttl_ms + SETTLES_MS, now) {
         let what =
             format!("the lease of epoch {epoch} expired although the cluster was undisturbed");

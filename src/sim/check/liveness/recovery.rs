@@ -8,11 +8,9 @@ use surus_pure::cluster::Millis;
 use surus_pure::flow::node::{Node as NodeFlow, State};
 use surus_pure::machine::Flow;
 
-/// The longest time without a message, in ms, for which a standby is still considered to be
-/// streaming.
+/// The longest time without a message, in ms, for which a standby still counts as streaming.
 const STREAMS_MS: Millis = 2000;
 
-/// The reason why a cluster is not healthy.
 pub enum Missing<'a> {
     /// No server accepts writes.
     Leader,
@@ -52,8 +50,7 @@ pub fn streams(host: &Host, now: Millis) -> bool {
     server.and_then(|server| server.streamed_at).is_some_and(|at| now < at + STREAMS_MS)
 }
 
-/// Checks I-PR-2: a leader whose PostgreSQL starts too slowly steps down only if another member can
-/// lead.
+/// Checks I-PR-2: a leader whose PostgreSQL starts too slowly steps down only if another can lead.
 pub fn another_can_lead(checks: &mut Checks, host: &Host, now: Millis) {
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
     let leads = core.filter(|core| core.live_lease(host.clock.at(now)).is_some());
@@ -64,17 +61,15 @@ pub fn another_can_lead(checks: &mut Checks, host: &Host, now: Millis) {
     }
 }
 
-/// Checks that a daemon exits cleanly only on request, because the service manager does not restart
-/// it after a clean exit.
+/// Checks that a daemon exits cleanly only on request, because it is then not restarted.
 pub fn check_stop_was_requested(checks: &mut Checks, host: &Host) {
     if host.daemon.as_ref().is_some_and(|daemon| !daemon.requests.stop) {
         checks.violate("P7", format!("the daemon of {} exited without a stop request", host.name));
     }
 }
 
-/// Checks that a node forgets its previous upstream server after a build, which chooses an upstream
-/// itself. Otherwise the node would see nothing to do while its server waits for WAL from a
-/// different server.
+/// Checks that a node forgets its previous upstream after a build, which chooses its own. Otherwise
+/// the node would see nothing to do while its server waits for WAL from a different server.
 pub fn upstream_is_forgotten(checks: &mut Checks, host: &Host, (from, to): (State, State)) {
     let is_left =
         from == State::Building && matches!(to, State::Inspecting | State::WaitingToRetry);

@@ -1,5 +1,4 @@
-//! Checks P7: a settled cluster survives the loss of its leader, whichever other member is then the
-//! arbiter.
+//! Checks P7: a settled cluster survives losing its leader, whichever other member is then arbiter.
 //!
 //! No status output shows this. A replica may stream for months and still be ineligible when it is
 //! needed, because the synchronous set omits it, the Raft log does not know its copy ID, or an

@@ -1,5 +1,4 @@
-//! Checks P2: in synchronous mode no acknowledged commit is ever lost, and in asynchronous mode the
-//! loss is counted.
+//! Checks P2: synchronous mode never loses an acknowledged commit. Asynchronous loss is counted.
 use crate::engine::world::World;
 use crate::model::client::Commit;
 use crate::model::host::Host;
@@ -60,8 +59,7 @@ pub fn synchronous_set(world: &mut World, names: Vec<(String, Option<u64>)>) {
 /// Checks the lag of a member to which the newest arbiter granted the lease. Of the commits
 /// acknowledged up to the last leader position known to the arbiter, the member may lack no more
 /// than the operator allows. The check counts commits, because LSNs on different timelines are not
-/// comparable. A member that has since been given another cluster's data is skipped, because that
-/// data is rejected.
+/// comparable. A member since given another cluster's data, which is rejected, is skipped.
 pub fn lag(world: &World, lease: &Lease) -> Option<String> {
     let arbiters = world.hosts.iter().filter_map(|host| {
         let daemon = host.daemon.as_ref()?;
@@ -88,7 +86,6 @@ pub fn lag(world: &World, lease: &Lease) -> Option<String> {
 
 /// A writable leader's report, as received by a node.
 pub struct LeaderReport {
-    /// The leader's Raft ID.
     pub id: u64,
     /// The serial number of the facts that contained the report.
     pub serial: u64,

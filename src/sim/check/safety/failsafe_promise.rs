@@ -10,8 +10,7 @@ use surus_pure::consensus::lease::Promise;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::PeerMessage;
 
-/// Checks a message that is sent at `local` on the host's clock. A promise takes effect when it is
-/// sent.
+/// Checks a message sent at `local` on the host's clock. A promise takes effect when it is sent.
 pub fn message_sent(checks: &mut Checks, host: &Host, message: &PeerMessage, local: Millis) {
     let PeerMessage::Promised { epoch, ttl_ms, .. } = *message else { return };
     let until = local + ttl_ms;

@@ -26,8 +26,7 @@ pub fn two_primaries(world: &mut World) -> Option<String> {
         .then(|| format!("{names:?} respond to GET /primary with 200 at the same time"))
 }
 
-/// Returns true if the node is the primary according to its Raft log and last poll. This check is
-/// cheap.
+/// Cheaply checks whether the node is the primary according to its Raft log and last poll.
 fn considers_itself_primary(world: &World, host: &Host) -> bool {
     let responds = !host.frozen && !world.network.is_suspended(host.at);
     host.daemon.as_ref().filter(|_| responds).is_some_and(|daemon| {

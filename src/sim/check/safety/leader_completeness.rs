@@ -15,7 +15,6 @@ use surus_pure::cluster::state::{ClusterState, Sync};
 /// The largest cluster for which every subset of members is tried.
 const MEMBERS_MAX: usize = 9;
 
-/// A member whose daemon can respond to the arbiter.
 struct Member<'a> {
     id: RaftId,
     /// The facts that the member would report.
@@ -24,8 +23,7 @@ struct Member<'a> {
     lacks: Option<&'a Commit>,
 }
 
-/// Runs the check when the Raft log has ended a lease, because the next leader may be chosen from
-/// then on.
+/// Runs the check when the Raft log has ended a lease, because the next leader may then be chosen.
 pub fn lease_ended(world: &World) -> Option<String> {
     let cluster = newest(&world.hosts)?.cluster();
     if cluster.lease.is_none() { lacks_a_commit(world) } else { None }

@@ -1,6 +1,5 @@
-//! Checks I-SL for logical slots. A consumer either receives every change or has to resynchronize,
-//! and the latter happens only if another member was the leader in the meantime. No copy of its
-//! slot retains WAL forever.
+//! Checks I-SL for logical slots. A consumer receives every change, or has to resynchronize only if
+//! another member was the leader in the meantime. No copy of its slot retains WAL forever.
 use crate::model::consumer::Consumer;
 use crate::model::host::Host;
 use crate::postgres::slots::LogicalSlot;

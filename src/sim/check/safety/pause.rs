@@ -93,8 +93,7 @@ fn check_no_unrequested_change(checks: &mut Checks, host: &Host, operation: &Ope
 }
 
 /// Checks a change of the guard's deadline. A guard that has no deadline because of a pause must
-/// not get one before the pause ends. Otherwise it would stop PostgreSQL if the daemon were
-/// stopped.
+/// not get one before the pause ends, or it would stop PostgreSQL if the daemon were stopped.
 pub fn deadline_moves(
     checks: &mut Checks,
     host: &Host,
@@ -125,9 +124,8 @@ fn record_idle(checks: &mut Checks, host: &Host) {
     }
 }
 
-/// Checks that the lease holder continues to lead with a writable server that runs under its guard,
-/// even if the server was started manually during the pause. Otherwise requests for the leader
-/// would wait.
+/// Checks that the lease holder keeps leading with a writable server under its guard, even if the
+/// server was started manually during the pause. Otherwise requests for the leader would wait.
 fn check_keeps_leading(checks: &mut Checks, host: &Host, s: &Situation) {
     let LeaseStatus::Mine { epoch, creates: false } = s.lease else { return };
     let writes = s.local.postmaster_alive && s.local.in_recovery == Some(false);

@@ -42,8 +42,7 @@ pub fn copies_of_remote(world: &World) -> Option<String> {
     Some(format!("{} copied a foreign cluster", host.name))
 }
 
-/// Checks that every bootstrap step is complete before a node publishes the cluster that it
-/// created.
+/// Checks that every bootstrap step is complete before a node publishes its new cluster.
 pub fn published(checks: &mut Checks, host: &Host) {
     let cluster = host.postgres.cluster();
     let is_complete = cluster.is_some_and(|c| c.sealed && c.scripted && !c.recovers);

@@ -40,16 +40,14 @@ pub enum Rule {
     Stays,
     /// The slot retains all WAL after this LSN, because its client does not have that WAL.
     Holds(Lsn),
-    /// The slot retains no WAL before this LSN, unless it is active, because its client has that
-    /// WAL.
+    /// Unless active, the slot retains no WAL before this LSN, because its client has that WAL.
     Frees(Lsn),
     /// The slot is dropped, unless it is active.
     Goes,
 }
 
 /// Returns the LSN from which each client needs this node's WAL, by slot name. A member is omitted
-/// if its history has diverged, or if its data directory is not the copy that it reported to this
-/// node.
+/// if it has diverged, or if its data directory is not the copy that it reported to this node.
 pub fn needs(world: &World, at: usize) -> BTreeMap<String, Lsn> {
     let mut needs = BTreeMap::new();
     let host = &world.hosts[at];
@@ -118,8 +116,7 @@ impl Round<'_> {
         self.node.holds_lease && (!self.node.sql.in_recovery || follows_remote)
     }
 
-    /// Returns the rules for a slot that has not expired, given the value that [`clients`] returns
-    /// for its client.
+    /// Returns the rules for an unexpired slot, given its client's value in [`clients`].
     fn rules_of(&self, name: &str, is_reachable: Option<bool>) -> Vec<Rule> {
         let (node, slot) = (&self.node, self.slots.all.get(name));
         let shown = named(&node.sql.slots, name);
@@ -138,8 +135,7 @@ impl Round<'_> {
         if let (Some(need), Some(slot)) = (self.needs.get(name), slot) {
             let has = |at: Lsn| at <= *need;
             let leader_has = leaders.is_none_or(|slot| slot.is_some_and(|s| has(s.restart_lsn)));
-            // After a checkpoint that the decision did not know about, a slot may have to start
-            // later.
+            // After a checkpoint unknown to the decision, a slot may have to start later.
             let is_known = self.slots.redo_lsn == node.sql.redo_lsn;
             if has(slot.restart_lsn) && leader_has && is_known {
                 rules.push(Rule::Holds(*need));

@@ -8,8 +8,7 @@ use crate::model::host::Host;
 use surus_pure::config::SynchronousMode;
 use surus_pure::flow::node::State;
 
-/// Checks commits that a server has just acknowledged. `is_held` is true if synchronous standbys
-/// confirmed them.
+/// Checks newly acknowledged commits. `is_held` is true if synchronous standbys confirmed them.
 pub fn acknowledged(world: &mut World, at: usize, is_held: bool) {
     let (host, checks) = (&world.hosts[at], &mut world.checks);
     let Some(server) = &host.postgres.server else { return };

@@ -38,8 +38,7 @@ pub fn proposed(world: &World, at: usize, command: &Command) -> Option<String> {
 }
 
 /// Returns true in a standby cluster, after a disk loss or a reinitialization, and if this lease
-/// has ended. A restarted daemon may resume its switchover long after another member has taken
-/// over.
+/// has ended. A restarted daemon may resume its switchover long after another member took over.
 fn is_exempt(world: &World, epoch: u64) -> bool {
     let lost = world.checks.disks_lost > 0 || !world.checks.reinitialized.is_empty();
     let lease = newest(&world.hosts).and_then(|core| core.cluster().lease.as_ref());

@@ -2,8 +2,7 @@
 //! its timeline ID, so one leader's WAL would be mistaken for the other's.
 use crate::engine::world::World;
 
-/// Checks a timeline that this server creates at Surus's request. Timelines created manually or by
-/// another site are exempt.
+/// Checks a timeline created at Surus's request. Manual and other sites' timelines are exempt.
 pub fn begins(world: &mut World, at: usize, timeline: u32) {
     let host = &world.hosts[at];
     let is_checked = !world.ctx.plan.standby && !host.postgres.is_manually_promoted();

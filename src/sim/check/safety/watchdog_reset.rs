@@ -9,8 +9,7 @@ use crate::engine::world::World;
 use crate::model::host::Host;
 use surus_pure::cluster::state::Lease;
 
-/// Checks that the guard's deadline, which each renewal extends, has passed when the device resets
-/// this host.
+/// Checks that the guard's deadline, extended by each renewal, has passed when this host is reset.
 pub fn reset(host: &Host, ctx: &Context) -> Option<String> {
     let more = host.guard.process.as_ref()?.deadline().saturating_sub(host.local(ctx));
     let name = &host.name;

@@ -1,5 +1,4 @@
-//! Checks P6: no effect occurs before the journal record or Raft log entry that causes it is
-//! durable.
+//! Checks P6: no effect occurs before its journal record or Raft log entry is durable.
 use raft::eraftpb::{Message, MessageType};
 
 use crate::check::Checks;

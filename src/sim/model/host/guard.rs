@@ -18,8 +18,7 @@ impl Host {
         ctx.for_daemon(self.at, wait, DaemonEvent::PostgresDied);
     }
 
-    /// Passes the current deadline to a guard of an earlier incarnation that the daemon has just
-    /// found.
+    /// Passes the current deadline to a newly found guard of an earlier incarnation.
     pub fn find_guard(&mut self, ctx: &mut Context) {
         let local = self.local(ctx);
         let core = self.daemon.as_ref().map(|daemon| &daemon.core);

@@ -1,5 +1,4 @@
-//! Generates the operator actions of a plan: restarts, reinitializations, leader changes, pauses
-//! and settings.
+//! Generates operator actions: restarts, reinitializations, leader changes, pauses and settings.
 use crate::engine::rng::Rng;
 use crate::fault::random;
 use crate::fault::{Fault, Target};
@@ -32,8 +31,7 @@ impl Plan {
     }
 
     /// For one seed in three, adds immediate and scheduled switchovers and failovers to a named
-    /// member. In half of them the standbys fall behind and the leader fails before the request is
-    /// due.
+    /// member. In half of them the standbys lag and the leader fails before the request is due.
     pub(super) fn request_leader_changes(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x00DE_12ED);
         if self.standby || rng.below(3) != 0 {

@@ -55,8 +55,7 @@ async fn reload_applies_new_user_but_not_new_port() {
     );
 }
 
-/// Otherwise standbys would switch to the new address immediately, where nothing listens until the
-/// restart.
+/// Otherwise standbys would switch at once to an address where nothing listens until the restart.
 #[actix::test]
 async fn new_address_is_published_only_after_restart() {
     let node = FakeNode::new("");
@@ -131,8 +130,7 @@ fn connect(port: u16) -> Link {
     )
 }
 
-/// Sends a request and keeps the connection open. Returns the connection and the certificate that
-/// the server presented.
+/// Sends a request. Returns the still open connection and the server's certificate.
 async fn ask(mut link: Link) -> (Link, Vec<u8>) {
     let request_task = tokio::task::spawn_blocking(move || {
         let request = b"HEAD /liveness HTTP/1.1\r\nHost: localhost\r\n\r\n";
@@ -154,8 +152,7 @@ async fn ask(mut link: Link) -> (Link, Vec<u8>) {
 async fn reload_applies_only_usable_rest_certificate() {
     let node = FakeNode::new("");
     let dir = node.dir.path();
-    // Keep the socket bound so that no other process takes the port before the REST API listens on
-    // it.
+    // Keep the socket bound so that no other process takes the port before the REST API does.
     let free = tokio::net::TcpSocket::new_v4().expect("a socket");
     free.set_reuseaddr(true).expect("an option");
     free.bind(([127, 0, 0, 1], 0).into()).expect("a free port");

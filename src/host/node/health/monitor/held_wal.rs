@@ -1,6 +1,5 @@
-//! Determines how much WAL a standby had when it started. Until the standby streams, PostgreSQL
-//! reports only the replayed part. Streaming may start long after a power failure, or never if
-//! there is no leader.
+//! Determines how much WAL a standby had at startup. Until it streams, PostgreSQL reports only the
+//! replayed part. Streaming may start long after a power failure, or never without a leader.
 //!
 //! Invariant: a standby's facts are not published before the end of its WAL is known, unless they
 //! state that it is unknown.
@@ -46,8 +45,7 @@ async fn add_unreplayed_wal_within(
     }
 }
 
-/// Searches for the end of WAL. The search continues after the poll that started it has stopped
-/// waiting.
+/// Searches for the end of WAL, even after the poll that started the search has stopped waiting.
 async fn search(context: Rc<NodeContext>, wanted: HeldWal, replayed: Lsn) {
     let found = find(&context, replayed).await;
     if let Err(problem) = &found {
@@ -116,8 +114,7 @@ mod tests {
             assert_eq!(reported(&node, started, recovery_pid).await, (0x300_0088, false));
         }
         let calls = std::fs::read_to_string(calls).expect("pg_waldump was run");
-        // Otherwise a stale record in a recycled file would be accepted without the preceding
-        // record that it refers to.
+        // Otherwise a stale record in a recycled file would be accepted without its predecessor.
         let range = "--start=0/2F00000 --quiet 000000010000000000000002 000000010000000000000003";
         assert_eq!((calls.matches(range).count(), calls.lines().count()), (3, 3), "{calls}");
     }

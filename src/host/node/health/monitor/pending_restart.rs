@@ -1,5 +1,4 @@
-//! Determines the settings that are pending a restart, from PostgreSQL and the postmaster's command
-//! line.
+//! Determines the pending-restart settings from PostgreSQL and the postmaster's command line.
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -12,10 +11,9 @@ use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Queries the settings that are changed in the files and require a restart, excluding recovery
-/// settings. PostgreSQL keeps flagging a setting that was added to a file and removed again,
-/// although it runs with the default and will keep it. Some defaults, such as that of wal_buffers,
-/// are computed at startup.
+/// Queries the changed settings in the files that require a restart, excluding recovery settings.
+/// PostgreSQL keeps flagging a setting that was added to a file and removed again, although it
+/// keeps the default. Some defaults, such as that of wal_buffers, are computed at startup.
 const CHANGED_IN_FILES: &str = "SELECT coalesce(json_object_agg(s.name, json_build_object(
         'old_value', current_setting(s.name), 'new_value', coalesce(f.setting, s.boot_val))), '{}')
     FROM pg_catalog.pg_settings s

@@ -1,5 +1,4 @@
-//! Detects immediately when the postmaster exits, and detects when a running server's data
-//! directory disappears.
+//! Detects the postmaster's exit immediately, and the loss of a running server's data directory.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,12 +10,10 @@ use crate::os::procfs::blocking_serialized;
 
 /// Retry interval after a failed search for the postmaster.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Timeout for the data directory check.
 const DATA_POLL_MAX: Duration = Duration::from_secs(2);
 /// Lock held by the thread that checks the data directory, even after the timeout.
 static DATA_POLL: Mutex<()> = Mutex::const_new(());
 
-/// Notification that the postmaster has exited.
 #[derive(Message, Clone, Copy)]
 #[rtype(result = "()")]
 pub struct PostgresDied;
@@ -26,8 +23,7 @@ pub async fn watch_postmaster(context: Rc<NodeContext>, node: Recipient<Postgres
     loop {
         let Ok(server) = context.server() else { return };
         let found = server.postmaster_handle().await;
-        // The process that was taken for a running server may have been a child of a postmaster
-        // that had just died.
+        // The supposed running server may have been a child of a postmaster that had just died.
         let missing = matches!(found, Ok(None)) && context.seen.borrow().server.postmaster_alive;
         match found {
             Ok(None) if missing => died(&context, &node),
@@ -221,8 +217,7 @@ mod tests {
         assert_eq!(node.context.pg_state(), PgState::Starting);
     }
 
-    /// Commits that are acknowledged after the files are gone are lost. A failed check is
-    /// inconclusive.
+    /// Commits acknowledged after the files are gone are lost. A failed check is inconclusive.
     #[actix::test]
     async fn data_loss_under_running_server_is_detected() {
         let node = FakeNode::new("");
@@ -241,8 +236,7 @@ mod tests {
         assert!(!gone(true).await && !node.is_woken().await);
     }
 
-    /// Otherwise, on a hanging disk, each check would occupy a thread until none is left for other
-    /// work.
+    /// Otherwise, on a hanging disk, each check would occupy a thread until none is left.
     #[actix::test]
     async fn data_check_waits_for_previous_check() {
         let node = FakeNode::new("");

@@ -83,8 +83,7 @@ async fn server_reports_timeline_switch_point() {
     );
 }
 
-/// Otherwise the hanging disk would not be reported to any member, and no other member would take
-/// over.
+/// Otherwise no member would learn of the hanging disk, and no other member would take over.
 #[test]
 fn hanging_disk_does_not_block_polling_thread() {
     let runtime = || {

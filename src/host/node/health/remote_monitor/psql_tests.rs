@@ -1,5 +1,4 @@
-//! Tests the queries sent to a remote and the handling of its responses, using a shell script in
-//! place of psql.
+//! Tests the queries to a remote and the handling of its responses, with a shell script as psql.
 use std::fs;
 
 use serde_json::{Value, json};

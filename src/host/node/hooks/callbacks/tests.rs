@@ -163,8 +163,7 @@ async fn queue_mode_runs_callbacks_in_order() {
     assert_eq!(reported, "on_start\non_stop\n");
 }
 
-/// Callbacks are killed with the daemon, and an interrupted script would leave the leader's address
-/// on this host.
+/// Callbacks die with the daemon, and an interrupted script would leave the leader's address here.
 #[actix::test]
 async fn daemon_exit_waits_for_stop_callbacks() {
     let script =
@@ -182,8 +181,7 @@ async fn daemon_exit_waits_for_stop_callbacks() {
     assert!(has_run());
 }
 
-/// Otherwise a script that holds an address for the leader would hold it forever, or be called
-/// repeatedly.
+/// Otherwise a script would hold the leader's address forever, or be called repeatedly.
 #[actix::test]
 async fn leader_crash_after_restart_is_reported_as_demoted() {
     let node = FakeNode::new("");

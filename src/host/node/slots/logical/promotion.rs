@@ -1,5 +1,4 @@
-//! Handles logical slots during a promotion: copies that are not ready are dropped before a
-//! consumer can use them.
+//! Drops logical slot copies that are not ready at a promotion, before a consumer can use them.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -15,8 +14,7 @@ use surus_pure::config::Decoding;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
-/// Maximum time in ms to wait for a new leader to report its slots. After that, clients are routed
-/// to it regardless.
+/// Timeout for a new leader to report its slots. After that, clients are routed to it regardless.
 const FACTS_TIMEOUT_MS: Millis = 5_000;
 /// Interval between polls for the new leader's slots.
 const FACTS_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -63,8 +61,7 @@ fn log_lost_slot(name: &str) {
     );
 }
 
-/// Returns the local slot copies that would not be ready once this standby leads on `timeline`, or
-/// `None` if that is unknown.
+/// Returns the slot copies that would be unready if this standby led on `timeline`, if known.
 fn unready(context: &NodeContext, timeline: u32) -> Option<Vec<String>> {
     let sql = context.seen.borrow().server.sql.clone().filter(|sql| sql.in_recovery)?;
     let left = Some(Switch { timeline: sql.timeline, at: sql.position() });
@@ -118,9 +115,8 @@ async fn facts_after_promotion(context: &Rc<NodeContext>) -> Result<SqlFacts, Pr
     }
 }
 
-/// Drops the slot copies that are not ready at a promotion, and logs the slots whose consumers must
-/// resynchronize. These slots are not recreated automatically, because a consumer would silently
-/// miss changes.
+/// Drops the slot copies that are not ready at a promotion, and logs those whose consumers must
+/// resynchronize. They are not recreated automatically, as a consumer would silently miss changes.
 pub(super) async fn evaluate_slots(
     context: &NodeContext,
     server: &Server,

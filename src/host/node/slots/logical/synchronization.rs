@@ -31,8 +31,7 @@ pub(super) async fn set_synced_flags(context: &NodeContext, server: &Server) {
     }
 }
 
-/// Returns the names of the non-permanent slots that block the worker. No slot is dropped while the
-/// cluster is paused.
+/// Returns the non-permanent slots that block the worker. No slot is dropped during a pause.
 pub(super) fn superseded(context: &NodeContext) -> Vec<String> {
     let (view, own) = (context.view(), (context.id, context.never_leads()));
     let (dynamic, seen) = (context.dynamic(), context.seen.borrow());

@@ -17,8 +17,7 @@ pub(super) fn standby(slots: Vec<Slot>) -> SqlFacts {
     SqlFacts { in_recovery: true, server_version: 170_000, slots, ..SqlFacts::default() }
 }
 
-/// n2 is the leader and has two of three slots. One of them is copied to this node before it
-/// becomes leader.
+/// The leader n2 has two of three slots. One is copied to this node before it becomes leader.
 #[actix::test]
 async fn slot_lost_in_failover_is_not_recreated() {
     let node = FakeNode::new("");

@@ -11,14 +11,12 @@ use surus_pure::problem::Problem;
 /// Channel for the outcome of a restart.
 pub type RestartReply = oneshot::Sender<Result<(), Problem>>;
 
-/// Pending operator requests.
 #[derive(Default)]
 pub struct PendingRequests {
     /// Requests that the `node` flow has not picked up yet.
     pub requests: RefCell<OperatorRequests>,
     /// Channel for the outcome of the requested restart; `None` if no client is waiting.
     pub restart_reply: RefCell<Option<RestartReply>>,
-    /// The scheduled restart.
     pub scheduled_restart: RefCell<ScheduledRestart>,
     /// Lock held while the configuration file is reloaded and applied.
     pub reloading: tokio::sync::Mutex<()>,
@@ -40,8 +38,7 @@ impl PendingRequests {
         Ok(())
     }
 
-    /// Requests that the replica be reinitialized. With `force`, the request replaces a pending
-    /// one.
+    /// Requests that the replica be reinitialized. With `force`, replaces a pending request.
     ///
     /// # Errors
     /// Returns Patroni's error message if another request is pending.

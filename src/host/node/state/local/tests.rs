@@ -1,8 +1,7 @@
 use super::*;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 
-/// Otherwise a standby could qualify although it lacks commits that were acknowledged under other
-/// names.
+/// Otherwise a standby could qualify although it lacks commits acknowledged under other names.
 #[test]
 fn timeline_is_clean_while_commits_wait_for_placeholder() {
     let taken = |first: &str, timeline: u32, names: &str, in_recovery: bool| {

@@ -141,8 +141,7 @@ fn missing_includes_are_dropped_from_backup_copy() {
     assert_eq!(base, spare.replace("include_dir = 'conf.d'\n", ""));
 }
 
-/// An original that was stored under the default name must not be lost when the name changes. Rule
-/// PR-8.
+/// An original stored under the default name must not be lost when the name changes. Rule PR-8.
 #[test]
 fn default_conf_name_is_used_until_custom_file_exists() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -161,8 +160,7 @@ fn default_conf_name_is_used_until_custom_file_exists() {
     assert!(text.contains("include 'main.base.conf'"), "{text}");
 }
 
-/// initdb requires an empty data directory, so the configuration directory can only be created
-/// afterwards.
+/// initdb requires an empty data directory, so the configuration directory is created afterwards.
 #[test]
 fn config_dir_inside_data_dir_is_created() {
     let dir = tempfile::tempdir().expect("a temporary directory");

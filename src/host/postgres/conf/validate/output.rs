@@ -1,13 +1,11 @@
 //! Interprets the messages that `postgres` prints during a trial.
 
-/// The `log_line_prefix` of a trial start: the process type and the SQLSTATE, which are never
-/// translated.
+/// The `log_line_prefix` of a trial start: process type and SQLSTATE, which are never translated.
 pub(super) const PREFIX: &str = "%b|%e|";
 /// PostgreSQL logs this for a valid `hostssl` rule when a trial runs without TLS.
 const HARMLESS: &str = "hostssl record cannot match";
 
-/// Returns true if the startup process ran. The postmaster launches it only after it has accepted
-/// its whole configuration.
+/// Returns true if the startup process ran, so the postmaster accepted its whole configuration.
 pub(super) fn reached_startup(lines: &[String]) -> bool {
     lines.iter().any(|line| line.starts_with("startup|"))
 }

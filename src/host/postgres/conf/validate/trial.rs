@@ -70,8 +70,7 @@ pub(super) enum Step {
     Read,
     /// Start with the settings and the rules of pg_hba.conf, on top of the operator's own files.
     Start,
-    /// Start with the rules of pg_ident.conf. PostgreSQL only logs errors in that file, and then
-    /// ignores all of its rules.
+    /// Start with the rules of pg_ident.conf. On an error, PostgreSQL logs it and ignores them all.
     LoadMaps,
 }
 
@@ -274,8 +273,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Runs `postgres` and returns its exit code and output. PostgreSQL requires `mode` to come
-    /// first.
+    /// Runs `postgres` and returns its exit code and output. PostgreSQL requires `mode` first.
     async fn postgres(
         &self,
         mode: &[&str],
@@ -320,8 +318,7 @@ impl Drop for Trial<'_> {
     }
 }
 
-/// Returns the reason for a rejection: the first message in `errors`, or else the last line of the
-/// output.
+/// Returns the reason for a rejection: the first message in `errors`, or else the last output line.
 fn explain(code: i32, errors: &[String], lines: &[String]) -> String {
     let last = || lines.last().cloned();
     reason(errors).or_else(last).unwrap_or_else(|| format!("postgres exited with code {code}"))

@@ -102,8 +102,7 @@ fn interrupted_initdb_does_not_claim_foreign_data() {
     }
 }
 
-/// A nested cluster would lose its data if it were removed or moved with the data directory.
-/// Promise P4.
+/// A nested cluster would lose its data if it were removed or moved with the data directory (P4).
 #[tokio::test]
 async fn nested_cluster_is_not_moved_or_removed() {
     for subdirectory in ["second", "15/main"] {
@@ -146,8 +145,7 @@ async fn wal_of_another_cluster_is_not_moved_or_removed() {
     assert!(!segment.exists());
 }
 
-/// Otherwise no restore with a symlink could finish there, and no partial base backup could be
-/// removed.
+/// Otherwise no restore with a symlink could finish there, nor a partial base backup be removed.
 #[test]
 fn unlistable_parent_directory_is_not_an_error() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -97,8 +97,7 @@ fn lock_file_pid_is_used_only_if_it_runs_in_data_dir() {
     assert!(postmaster.is_some_and(|pid| pid != backend.pid()) && pid_file.is_none());
 }
 
-/// Otherwise a server that is still restoring a backup would be stopped as a leader without a
-/// guard.
+/// Otherwise a server still restoring a backup would be stopped as a leader without a guard.
 #[tokio::test]
 async fn recovering_server_is_not_running_as_primary() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -125,8 +124,7 @@ fn only_complete_base_backup_is_marked_as_started() {
     }
 }
 
-/// Reporting corruption would lead to a new base backup, which the same binaries could not read
-/// either.
+/// Reporting corruption would cause a new base backup, which these binaries could not read either.
 #[tokio::test]
 async fn version_mismatch_is_distinguished_from_corruption() {
     let dir = tempfile::tempdir().expect("a temporary directory");

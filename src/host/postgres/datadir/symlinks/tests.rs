@@ -58,8 +58,7 @@ async fn preparing_for_rewind_does_not_damage_linked_files() {
     assert_eq!(fs::read(at("krb5.keytab")).expect("a file"), bytes);
 }
 
-/// Weeks may pass between recording and restoring, and the operator may have repaired the server in
-/// the meantime.
+/// Weeks may pass between recording and restoring, in which the operator may repair the server.
 #[tokio::test]
 async fn restored_symlink_does_not_replace_files_in_use() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -1,5 +1,4 @@
-//! Selects the lines of the PostgreSQL log that are safe to publish, in any language
-//! (`lc_messages`).
+//! Selects the PostgreSQL log lines that are safe to publish, under any `lc_messages`.
 //!
 //! The log also contains clients' statements and rows. Only messages with a known label are
 //! therefore accepted, and only if they do not quote a statement. Statements can be recognized
@@ -8,8 +7,7 @@ use crate::log::redact;
 
 /// Separator after the label of a message.
 const LABEL_END: &str = ":  ";
-/// Labels of messages that terminate the server or a session, in the languages that PostgreSQL
-/// supports.
+/// Labels of messages that terminate the server or a session, in all of PostgreSQL's languages.
 const FATAL: &str = "FATAL PANIC PANIK FATALE PANICO FATALT ВАЖНО ПАНИКА ФАТАЛЬНО ПАНІКА 致命错误 \
     比致命错误还过分的错误 치명적오류 손상 ფატალური პანიკა";
 /// Labels of the server's other messages, details and hints. Such messages are not shown for

@@ -1,5 +1,4 @@
-//! Converts PostgreSQL's CSV (`log_destination: csvlog`) and JSON (`jsonlog`) logs to plain text
-//! lines.
+//! Converts PostgreSQL's `csvlog` and `jsonlog` logs to plain text lines.
 //!
 //! Source: PostgreSQL manual, "Using CSV-Format Log Output" and "Using JSON-Format Log Output".
 use std::mem::take;

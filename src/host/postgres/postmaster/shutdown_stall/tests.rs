@@ -98,8 +98,7 @@ async fn clients_are_not_terminated_at_start_of_shutdown() {
     assert!(decodes.is_running());
 }
 
-/// The client has everything except the last record, which it receives once the checkpoint is
-/// written.
+/// The client has everything except the last record, which it receives after the checkpoint.
 #[tokio::test]
 async fn clients_are_not_terminated_during_shutdown_checkpoint() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -122,8 +121,7 @@ async fn clients_are_not_terminated_during_shutdown_checkpoint() {
     assert!(!is_terminated("shutting down", 3 * POLL_INTERVAL).await);
 }
 
-/// Otherwise the server would keep running concurrently with the next leader while Surus waits for
-/// its control file.
+/// Otherwise the server would run alongside the next leader while Surus waits for its control file.
 #[tokio::test]
 async fn hung_disk_does_not_extend_shutdown_timeout() {
     let dir = tempfile::tempdir().expect("a directory");

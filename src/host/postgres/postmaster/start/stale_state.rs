@@ -1,5 +1,4 @@
-//! Cleans up the processes and the lock file of a killed server, which would prevent PostgreSQL
-//! from starting.
+//! Cleans up a killed server's processes and lock file, which would keep PostgreSQL from starting.
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal};

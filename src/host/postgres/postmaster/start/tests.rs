@@ -5,8 +5,7 @@ use super::*;
 use crate::postgres::testing::{Process, refusing_server, with_programs};
 use surus_pure::postgres::wal::timeline_history::PLACEHOLDER_HISTORY;
 
-/// Creating them only at daemon startup is not enough, because `edit-config` can add directories
-/// before a restart.
+/// Creating them at daemon startup is not enough, as `edit-config` can add more before a restart.
 #[test]
 fn start_creates_configured_directories() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -54,8 +53,7 @@ fn start_records_cluster_locations() {
     assert!(dir.path().join("locations").exists());
 }
 
-/// Otherwise the next base backup would remove them, although they may belong to another cluster by
-/// then.
+/// Otherwise the next base backup would remove them, though they may be another cluster's by then.
 #[test]
 fn start_forgets_tablespaces_of_interrupted_backup() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -109,8 +107,7 @@ fn start_withdraws_stale_archive_requests() {
     assert!(server.data_dir.join(format!("pg_wal/archive_status/{}.done", names[2])).exists());
 }
 
-/// A rewind or a base backup leaves the source's certificate in place, and none of the operator's
-/// symlinks.
+/// A rewind or a base backup leaves the source's certificate, and none of the operator's symlinks.
 #[tokio::test]
 async fn start_restores_certificate_and_symlinks() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -149,8 +146,7 @@ fn start_removes_empty_lock_file() {
     assert!(!lock.exists());
 }
 
-/// Otherwise the WAL receiver would send the password from the environment, which is meant for a
-/// backup tool.
+/// Otherwise the WAL receiver would send the environment's password, which is for a backup tool.
 #[test]
 fn standby_with_passfile_ignores_pgpassword() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -175,8 +171,7 @@ fn data_directory_is_passed_as_argument() {
     assert!(command.as_std().get_args().any(|argument| argument == wanted.as_str()));
 }
 
-/// If a systemd unit protects the daemon from the OOM killer, PostgreSQL's backends would otherwise
-/// be protected too.
+/// Otherwise PostgreSQL's backends would share the OOM protection that systemd gives the daemon.
 #[test]
 fn backends_do_not_inherit_oom_protection() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -222,8 +217,7 @@ fn only_stale_lock_file_is_removed() {
     assert!(stays(String::new()) && stays(format!("{}\n", running.pid())));
 }
 
-/// Orphans hold their server's shared memory and would keep writing concurrently with the next
-/// server.
+/// Orphans hold their server's shared memory and would keep writing alongside the next server.
 #[test]
 fn only_orphans_are_terminated_and_get_sigquit_first() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -284,8 +278,7 @@ async fn readiness_depends_on_lock_file_and_login() {
     assert_eq!(readiness("ready", 8).await, [false; 3], "the lock file belongs to another process");
 }
 
-/// Otherwise the cause of an earlier failure would be reported for this start, and an oversized log
-/// would keep growing.
+/// Otherwise this start would report an earlier failure, and an oversized log would keep growing.
 #[test]
 fn start_discards_logs_of_earlier_starts() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -298,8 +291,7 @@ fn start_discards_logs_of_earlier_starts() {
     assert!(!collected.exists());
 }
 
-/// Otherwise Surus would kill a server that the operator started on the moved-away cluster in order
-/// to read it.
+/// Otherwise Surus would kill a server that the operator started to read the moved-away cluster.
 #[tokio::test]
 async fn directory_of_exited_server_is_forgotten() {
     let dir = tempfile::tempdir().expect("a directory");

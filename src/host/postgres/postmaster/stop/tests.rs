@@ -100,8 +100,7 @@ async fn unresponsive_server_is_killed_within_timeout() {
     assert!(started.elapsed() < IMMEDIATE_TIMEOUT);
 }
 
-/// An archive_command that ignores SIGQUIT would delay a switchover by four more seconds. Source:
-/// patroni/patroni#1905.
+/// An archive_command that ignores SIGQUIT would delay a switchover by 4 s (patroni/patroni#1905).
 #[test]
 fn remaining_processes_after_shutdown_get_short_timeout() {
     let long = Duration::from_secs(30);

@@ -1,5 +1,4 @@
-//! Watches the process group of a command, and kills the remaining processes when the group leader
-//! exits.
+//! Watches a command's process group, and kills the remaining processes when its leader exits.
 use std::process::ExitStatus;
 use std::time::Duration;
 
@@ -33,8 +32,7 @@ impl Group {
         }
     }
 
-    /// Handles the leader's exit. Call it before the leader is reaped, while the group ID cannot be
-    /// reused.
+    /// Handles the leader's exit. Call it before reaping, while the group ID cannot be reused.
     fn on_leader_exit(&mut self) {
         match self.outlives_leader {
             true => self.leader = None,
@@ -59,8 +57,7 @@ pub(super) async fn watch(
     let mut stdout = Lines::new(child.stdout.take());
     let mut stderr = Lines::new(child.stderr.take());
     let handle = child.id().and_then(|pid| ProcessHandle::open(pid as i32).ok().flatten());
-    // Set when the command exits. Further output from its descendants does not extend this
-    // deadline.
+    // Set when the command exits. Output from its descendants does not extend this deadline.
     let mut closes_at = None;
     let mut is_closed = false;
     while !(stdout.done && stderr.done) {
@@ -82,8 +79,7 @@ pub(super) async fn watch(
         if let Some(line) = line {
             output.take(stream, &line, on_line);
         }
-        // A single read may return thousands of lines, and each is scanned for secrets, so yield to
-        // other tasks between lines.
+        // A read may return thousands of lines, each scanned for secrets, so yield between lines.
         tokio::task::coop::consume_budget().await;
     }
     if closes_at.is_none() && handle.is_some() {

@@ -14,7 +14,6 @@ pub const TAIL_LINES: usize = 20;
 /// Maximum amount of standard output kept for parsing, in bytes.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
-/// The exit code and output of a command.
 #[derive(Clone, Debug, Default)]
 pub struct Output {
     /// Exit code, or the negated signal number if the command was killed.
@@ -34,8 +33,7 @@ pub enum Stream {
     Stderr,
 }
 
-/// Callback for each line, with passwords redacted. Returning false excludes the line from the
-/// tail.
+/// Callback for each line, with passwords redacted. Returning false omits the line from the tail.
 pub type OnLine<'a> = &'a mut (dyn FnMut(Stream, &str) -> bool + Send);
 
 impl Output {
@@ -56,8 +54,7 @@ impl Output {
             self.stdout.push_str(line);
             self.stdout.push('\n');
         }
-        // Redact secrets, because both the line and the tail are logged or exposed through the REST
-        // API.
+        // Redact secrets, because the line and the tail are logged or exposed through the REST API.
         let Some(line) = redact::redact(line) else { return };
         if !on_line(stream, &line) || line.trim().is_empty() {
             return;

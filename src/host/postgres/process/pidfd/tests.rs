@@ -52,8 +52,7 @@ async fn changed_resolves_only_when_postmaster_changes() {
     assert!(noticed.is_ok());
 }
 
-/// A thread cannot be canceled, so it could keep clearing a directory that the next base backup
-/// writes to.
+/// A thread cannot be canceled, so it could keep clearing the next base backup's directory.
 #[tokio::test]
 async fn canceled_modification_finishes_before_next_starts() {
     let (held, done) = (PostmasterTracker::default(), Arc::new(Mutex::new(Vec::new())));

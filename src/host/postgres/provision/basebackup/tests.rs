@@ -12,8 +12,7 @@ fn long_options_are_parsed_from_help() {
     assert!(options.contains("no-password") && !options.contains("slot"));
 }
 
-/// Such a copy would start but be corrupt. Data on which a server has already run recovers without
-/// a label.
+/// Such a copy would start but be corrupt. Data on which a server has run recovers without a label.
 #[tokio::test]
 async fn only_fresh_copy_of_running_server_needs_backup_label() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -67,8 +66,7 @@ fn waldir_with_wal_of_replaced_cluster_is_accepted() {
     assert_eq!(server.waldir_is_free(&ours), Ok(()), "the operator has emptied the data directory");
 }
 
-/// pgBackRest does not create the directory that it restores into, so it would fail and the next
-/// method would run instead.
+/// pgBackRest does not create its target directory, so it would fail and the next method would run.
 #[tokio::test]
 async fn data_directory_is_created_for_keep_data_method() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -168,8 +166,7 @@ async fn tablespace_that_was_in_use_is_not_removed() {
     }
 }
 
-/// Otherwise a power failure could leave empty files under a marker that declares the copy
-/// complete.
+/// Otherwise a power failure could leave empty files in a copy that is marked as complete.
 #[tokio::test]
 async fn copy_is_unfinished_if_sync_fails() {
     let dir = tempfile::tempdir().expect("a directory");

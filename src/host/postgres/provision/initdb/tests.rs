@@ -39,8 +39,7 @@ fn script_dsn_has_address_but_no_password() {
     assert_eq!(script_dsn(&to), wanted);
 }
 
-/// libpq checks only one host name. If the certificate contained a different one, bootstrap would
-/// always fail.
+/// libpq checks only one host name. If the certificate had another, bootstrap would always fail.
 #[tokio::test]
 async fn script_gets_host_name_from_certificate() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -76,8 +75,7 @@ async fn processes_left_by_method_are_killed() {
     assert!(cmdline.is_empty(), "process {pid} is still running");
 }
 
-/// Otherwise a power failure could leave empty files under a marker that declares the restore
-/// complete.
+/// Otherwise a power failure could leave empty files in a restore that is marked as complete.
 #[tokio::test]
 async fn restore_is_unfinished_if_sync_fails() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -44,8 +44,7 @@ async fn checkpoint_is_skipped_if_timeline_has_one() {
     assert!(!is_requested(2).await && is_requested(3).await);
 }
 
-/// Returns a server that responds to no query and whose process is terminated by the promotion
-/// signal.
+/// Returns a server that responds to no query and whose process exits on the promotion signal.
 fn server_that_exits_on_promotion(dir: &Path) -> (Server, std::process::Child) {
     let connection = Connection { host: "127.0.0.1".into(), port: 1, ..Connection::default() };
     let server = Server { connection, ..Server::example(dir) };
@@ -123,8 +122,7 @@ fn newest_timeline_is_taken_from_segments() {
     assert_eq!(server.newest_timeline(), Ok(0x1A));
 }
 
-/// The caller's facts may predate a promotion, and the next start would then turn the primary into
-/// a standby.
+/// The caller's facts may predate a promotion, and the next start would make the primary a standby.
 #[tokio::test]
 async fn reload_leaves_signal_files_unchanged() {
     let dir = tempfile::tempdir().expect("a directory");

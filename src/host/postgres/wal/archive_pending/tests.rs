@@ -60,8 +60,7 @@ async fn rejected_wal_is_preserved_and_archived_later() {
     assert!(!preserved_dir.exists());
 }
 
-/// Otherwise the former leader would follow the new leader a minute later. Source:
-/// patroni/patroni#1905.
+/// Otherwise the former leader would follow the new one a minute later (patroni/patroni#1905).
 #[tokio::test]
 async fn hung_archive_command_is_tried_only_once() {
     let dir = tempfile::tempdir().expect("a directory");

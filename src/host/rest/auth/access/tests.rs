@@ -63,8 +63,7 @@ async fn allowlisted_address_is_exempt_from_network_block() {
     assert_eq!(refused.map(|reply| reply.code), None);
 }
 
-/// Otherwise a configuration backup would contain `<secret>`, which would be noticed only during a
-/// restore.
+/// Otherwise a configuration backup would contain `<secret>`, unnoticed until a restore.
 #[tokio::test]
 async fn admin_reads_secrets_from_outside_allowlist() {
     let login = "authentication: {username: admin, password: secret}";

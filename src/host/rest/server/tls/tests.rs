@@ -157,8 +157,7 @@ async fn client_needs_private_key_and_trusted_issuer() {
     }
 }
 
-/// Otherwise clients that trust the self-signed certificate would be refused or fall back to plain
-/// text.
+/// Otherwise clients that trust the self-signed certificate would be refused or use plain text.
 #[test]
 fn failed_reload_keeps_previous_tls_settings() {
     let at = tempfile::tempdir().expect("a directory");

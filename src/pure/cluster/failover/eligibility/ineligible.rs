@@ -82,12 +82,10 @@ pub enum Ineligible {
     Streams,
     /// Another member of the synchronous set may still confirm such commits.
     StillStreams {
-        /// Name of the other member.
         name: String,
     },
     /// With quorum commit, another member holds more WAL but may not become the leader itself.
     BehindAnother {
-        /// Name of the other member.
         name: String,
         /// The other member's LSN.
         position: Lsn,
@@ -167,8 +165,7 @@ impl fmt::Display for Ineligible {
 }
 
 impl Ineligible {
-    /// Returns the values behind the rule as a verdict shows them, or an empty string if there are
-    /// none.
+    /// Returns the values behind the rule as a verdict shows them. The string may be empty.
     pub fn inputs(&self) -> String {
         match self {
             Ineligible::NoCompleteCopy { state } | Ineligible::NotAnswering { state } => {

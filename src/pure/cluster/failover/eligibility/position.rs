@@ -6,9 +6,8 @@ use crate::cluster::state::Member;
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
 
-/// Returns the position of a PostgreSQL that is running and responding, since only such a server
-/// can be promoted. A new replica that is still catching up is accepted, because it could never
-/// finish without a leader.
+/// Returns the position of a running, responding PostgreSQL, since only that can be promoted. A new
+/// replica that is still catching up is accepted, as it could never finish without a leader.
 pub(super) fn reported_position(
     election: &Election,
     member: &Member,

@@ -7,10 +7,9 @@ use crate::cluster::state::Sync;
 use crate::postgres::state::PgState;
 
 /// Checks that the candidate, whose effective position is `own`, holds every acknowledged commit.
-/// Either enough members of the set must respond that one of them is certain to hold everything, or
+/// Either enough members of the set must respond that one of them certainly holds everything, or
 /// the last leader must respond. None of them may be ahead of the candidate. Members that may not
-/// become the leader are included (QC-36, QC-50), but members that may still confirm commits are
-/// not.
+/// lead are included (QC-36, QC-50), but members that may still confirm commits are not.
 ///
 /// # Errors
 /// Returns an error if too few members respond, or if one of them is ahead or still streams from

@@ -34,8 +34,7 @@ fn non_synchronous_member_needs_explicit_failover() {
     assert_eq!(ineligible_reason(copied), Ineligible::OtherCopy { copy: 7, synchronous: 8 });
 }
 
-/// The last leader's unacknowledged WAL must not keep its only synchronous standby from ever
-/// becoming the leader.
+/// The last leader's unacknowledged WAL must not keep its only synchronous standby from leading.
 #[test]
 fn synchronous_standby_may_lack_unacknowledged_wal() {
     let behind = |c: &mut Case| {

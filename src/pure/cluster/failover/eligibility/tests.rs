@@ -195,8 +195,7 @@ fn unresponsive_postgres_is_ineligible() {
     assert_eq!(ineligible_reason(denied), Ineligible::Denied { failure: "no".into() });
 }
 
-/// The old leader may be granted the lease again. While a leader is running, a member that accepts
-/// writes is not a candidate.
+/// The old leader may regain the lease. While a leader runs, a writable member is not a candidate.
 #[test]
 fn only_standby_is_eligible_while_leader_runs() {
     let writes = |c: &mut Case, leader_runs| {

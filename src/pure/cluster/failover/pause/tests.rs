@@ -311,8 +311,7 @@ fn writes_without_lease_are_detected_after_pause() {
     assert_eq!(written_timeline(&state, 2, false, 3), Some(3), "there is no leader");
 }
 
-/// Otherwise a member that was promoted manually and has led since would be rebuilt instead of
-/// rewound.
+/// Otherwise a manually promoted member that has led since would be rebuilt instead of rewound.
 #[test]
 fn member_has_led_on_timelines_it_started() {
     let mut state = cluster_with_leader();
@@ -348,8 +347,7 @@ fn member_has_led_on_timelines_it_started() {
     assert!(is_remembered, "the cluster was created or adopted on that timeline");
 }
 
-/// If the permission to grant outlived the request, any member could be promoted although no
-/// operator asked for it.
+/// If the permission to grant outlived the request, any member could be promoted unrequested.
 #[test]
 fn canceled_request_during_pause_allows_no_grant() {
     let mut state = cluster_with_leader();

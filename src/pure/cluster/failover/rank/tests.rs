@@ -260,8 +260,7 @@ fn scheduled_request_does_not_waive_lag_limit() {
     );
 }
 
-/// A partitioned former leader continued to write. Its successor had already started timeline 3 and
-/// is now down.
+/// A partitioned former leader kept writing. Its successor had started timeline 3 and is now down.
 #[test]
 fn wal_beyond_switch_point_is_not_counted() {
     let mut cluster = ClusterState::default();
@@ -272,8 +271,7 @@ fn wal_beyond_switch_point_is_not_counted() {
     let (winner, verdicts) = rank(&election(&cluster, &dynamic), &[candidate]);
     assert_eq!(winner, None, "{verdicts:?}");
     assert!(verdicts[0].inputs.contains("lag_bytes=1500000"), "{verdicts:?}");
-    // Timeline 3 was reserved for a leader that failed, so timeline 4 branches directly off
-    // timeline 2.
+    // Timeline 3 was reserved for a leader that failed, so 4 branches directly off 2.
     let mut skipped = ClusterState::default();
     skipped.timelines.record(4, &[Switch { timeline: 2, at: Lsn(500_000) }]);
     let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };

@@ -193,8 +193,7 @@ impl ClusterState {
         self.failover.is_some() && pause.is_some_and(|it| it.leader_is_down == Some(epoch))
     }
 
-    /// Clears the pending request after a grant, unless it is scheduled for later and names the new
-    /// leader.
+    /// Clears the request after a grant, unless it is scheduled for later and names the new leader.
     fn end_failover(&mut self) {
         let leader = self.leader().map(str::to_string);
         let executed = std::mem::take(&mut self.failover_in_force);

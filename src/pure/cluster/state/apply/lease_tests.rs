@@ -208,8 +208,7 @@ fn grant_makes_new_leader_only_synchronous_member() {
 }
 
 /// Timelines 6 and 7 were reserved but never used, and member a was manually promoted to
-/// timeline 5. If it were treated as never having been the leader, its acknowledged commits could
-/// be lost. Promise P2.
+/// timeline 5. If it counted as never having led, its acknowledged commits could be lost (P2).
 #[test]
 fn manually_promoted_leader_keeps_its_timeline() {
     let sync = Some(Sync { leader: "b".into(), ..Sync::default() });

@@ -26,8 +26,7 @@ fn failed_bootstrap_leaves_no_timeline() {
     assert_eq!(state.status, Status::default());
 }
 
-/// A leader started a timeline but made no progress, and the next leader branches off before that
-/// point.
+/// A leader started a timeline but made no progress, and the next one branches off earlier.
 #[test]
 fn abandoned_timeline_is_removed_from_history() {
     let mut state = ClusterState::default();

@@ -34,8 +34,7 @@ fn strings_resembling_other_types_stay_strings() {
     assert_eq!(node.value(), expected);
 }
 
-/// Otherwise the node would silently run without a password, or with a different one. Source:
-/// patroni/patroni#2253.
+/// Otherwise the node would silently run with no password or a wrong one (patroni/patroni#2253).
 #[test]
 fn string_misparsed_by_yaml_is_reported() {
     let reported = |text: &str| {
@@ -56,8 +55,7 @@ fn string_misparsed_by_yaml_is_reported() {
     assert_eq!(reported("a: {password: 110, name: '1.10', ratio: 0.90}\n"), [none(), none()]);
 }
 
-/// A hexadecimal password occasionally looks like such a number. Rejecting the file would reveal
-/// the password in the error.
+/// A hexadecimal password can look like such a number, and an error message would reveal it.
 #[test]
 fn overflowing_number_stays_a_string() {
     let (node, warnings) = read("a: {password: 12e345}\nb: -9e8765432\nc: .inf\nd: [.nan]\n");

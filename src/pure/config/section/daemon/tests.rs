@@ -61,8 +61,7 @@ fn empty_values_yield_defaults() {
     assert_eq!(read(json!({})).1, 0);
 }
 
-/// Empty credentials for the REST API itself remain an error, because the API would be open to
-/// every client.
+/// Empty credentials for the REST API itself remain an error, because it would be open to all.
 #[test]
 fn empty_credentials_are_treated_as_absent() {
     let read = |rest: &str| {

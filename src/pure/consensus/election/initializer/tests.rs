@@ -39,8 +39,7 @@ fn present(was_primary: bool, lsn: u64) -> DataDirectory {
     DataDirectory::Present { system_identifier, timeline: 1, lsn, was_primary, clean: true }
 }
 
-/// Returns the member that is chosen `waited` ms after a failure, and whether it has data. n1 is
-/// the arbiter.
+/// Returns the member chosen `waited` ms after a failure, and whether it has data. n1 is arbiter.
 fn chosen(all: &[Facts], failures: u32, waited: Millis) -> Option<(RaftId, bool)> {
     let members = all.iter().map(|facts| {
         let (name, raft_addr) = (facts.name.clone(), facts.name.clone());
@@ -127,8 +126,7 @@ fn backoff_starts_at_last_failure() {
     assert_eq!(creation.failed_at, Some(9_000));
 }
 
-/// If two of five nodes lack the restore command, they must not alternate while the other nodes are
-/// never tried. Promise P7.
+/// If two of five nodes lack the restore command, they must not alternate and starve the rest (P7).
 #[test]
 fn every_node_is_tried_after_repeated_failures() {
     let all = [1, 2, 3, 4, 5].map(|id| holds(id, DataDirectory::Empty));

@@ -30,9 +30,8 @@ fn failsafe_promises_only_extend_deadline() {
     assert_eq!(holder.deadline(), Some(8_000 - MARGIN_MS));
 }
 
-/// A renewal with a ttl of 2 s is acknowledged for a lease with a ttl of 30 s, so the deadline
-/// moves earlier. The new ttl may be committed only after the host reports that the guard enforces
-/// this deadline.
+/// A renewal with a 2 s ttl is acknowledged for a lease with a 30 s ttl, so the deadline moves
+/// earlier. The new ttl may be committed only after the host reports that the guard enforces it.
 #[test]
 fn shorter_ttl_applies_from_first_ack_and_waits_for_guard() {
     let mut holder = HeldLease::new(4, 7);
@@ -112,8 +111,7 @@ fn oldest_pending_renewal_is_dropped_at_limit() {
     assert!(!is_accepted(0) && is_accepted(1));
 }
 
-/// A stale acknowledgment would move the deadline earlier, and the guard would stop PostgreSQL
-/// unnecessarily.
+/// A stale acknowledgment would move the deadline earlier and needlessly stop PostgreSQL.
 #[test]
 fn out_of_order_ack_is_ignored() {
     let mut holder = HeldLease::new(4, 7);

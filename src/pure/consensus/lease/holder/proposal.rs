@@ -45,8 +45,7 @@ impl Holder {
         is_due.then_some(Command::EndPause { epoch: held.epoch, resumed })
     }
 
-    /// Repeats a lease release that was lost. This is needed only during a pause, when leases do
-    /// not expire.
+    /// Repeats a lost lease release. This is needed only during a pause, when leases do not expire.
     pub fn retry_release(&mut self, ctx: &Context) -> Option<Command> {
         let is_relinquished = |lease: &&Lease| {
             lease.holder == ctx.own.id && Some(lease.epoch) <= self.relinquished_epoch
@@ -77,8 +76,7 @@ impl Holder {
     }
 }
 
-/// Returns true if `proposal` was not made within the last [`REPEAT_MS`], and in that case records
-/// it as made.
+/// Returns true if `proposal` was not made within the last [`REPEAT_MS`], and then records it.
 fn is_due<P: PartialEq>(last_proposal: &mut Option<(P, Millis)>, proposal: P, now: Millis) -> bool {
     let is_recent = last_proposal
         .as_ref()

@@ -18,8 +18,7 @@ fn cluster_with_leader(config: Value) -> Example {
     example
 }
 
-/// Returns a holder whose first renewal, sent at `sent`, was acknowledged. Its guard does not
-/// enforce the deadline yet.
+/// Returns a holder whose first renewal, at `sent`, was acknowledged. Its guard is not yet bound.
 fn acked_holder(example: &Example, sent: Millis) -> Holder {
     let (mut holder, mut out) = (Holder::default(), Outbox::default());
     let ctx = example.at(sent);
@@ -109,8 +108,7 @@ fn pause_entry_alone_does_not_remove_deadline() {
     assert_eq!(holder.write_deadline(9_000), Some((4, NEVER)));
 }
 
-/// Leases do not expire during a pause, so a lost release entry would leave the cluster without a
-/// leader.
+/// Leases do not expire during a pause, so a lost release would leave the cluster without a leader.
 #[test]
 fn lost_release_is_retried_during_pause() {
     let mut example = cluster_with_leader(json!({}));
@@ -139,8 +137,7 @@ fn lost_release_is_retried_during_pause() {
     assert!(!is_released(30_000) && !is_released(54_000), "this holder has not released its lease");
 }
 
-/// A new member has promised nothing, and may become leader as soon as the lease expires on the
-/// arbiter's clock.
+/// A new member has promised nothing, and may lead once the lease expires on the arbiter's clock.
 #[test]
 fn leader_relying_on_promises_adds_no_failsafe_member() {
     let mut example = cluster_with_leader(json!({"failsafe_mode": true}));
@@ -180,8 +177,7 @@ fn renewal_is_due_periodically_and_after_changes() {
     assert!(!is_due(&mut holder, &example, 9_000), "there is no arbiter to respond");
 }
 
-/// An arbiter may know of a shorter ttl, and a watchdog resets the machine before the lease
-/// expires.
+/// An arbiter may know of a shorter ttl, and a watchdog resets the machine before lease expiry.
 #[test]
 fn deadline_respects_arbiter_ttl_and_watchdog_reserve() {
     let example = cluster_with_leader(json!({}));
@@ -258,8 +254,7 @@ fn holder_outside_failsafe_set_waits_before_using_lease() {
     assert!(has_deadline(1, 1_000) && !has_deadline(2, 7_059) && has_deadline(2, 7_060));
 }
 
-/// The arbiter that granted the lease must respond first, because the members may have made other
-/// promises since.
+/// The granting arbiter must respond first, because the members may have made other promises since.
 #[test]
 fn new_lease_does_not_inherit_failsafe_state() {
     let mut example = cluster_with_leader(json!({"failsafe_mode": true}));
@@ -276,8 +271,7 @@ fn new_lease_does_not_inherit_failsafe_state() {
     assert!(!requests_promises(&example, 18_000));
 }
 
-/// Otherwise the guard would stay armed with the deadline of a lease that another member may hold
-/// by now (P1).
+/// Otherwise the guard would keep the deadline of a lease that another member may hold by now (P1).
 #[test]
 fn end_of_lease_is_reported_to_host() {
     let mut example = cluster_with_leader(json!({}));

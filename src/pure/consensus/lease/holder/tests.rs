@@ -4,8 +4,7 @@ use super::*;
 use crate::cluster::state::{ClusterState, Pause, Purpose};
 use crate::consensus::context::{Example, Role, Settings};
 
-/// A restarted holder may lack entries that it proposed itself, for example the set of synchronous
-/// standbys.
+/// A restarted holder may lack entries that it proposed, such as the set of synchronous standbys.
 #[test]
 fn restarted_holder_waits_for_arbiter_applied_index() {
     let mut held = HeldLease::new(4, 7);

@@ -34,8 +34,7 @@ impl Founding {
         }
     }
 
-    /// Returns an obstacle if a cluster exists or may exist, because a second cluster must not be
-    /// formed (promise P3).
+    /// Returns an obstacle if a cluster may exist, because a second one must not be formed (P3).
     pub(super) fn possible_cluster(&self) -> Option<String> {
         self.cluster_elsewhere().or_else(|| self.partner_that_refuses())
     }

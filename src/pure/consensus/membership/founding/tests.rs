@@ -1,5 +1,4 @@
-//! Tests forming a cluster from new nodes whose configuration files refer to each other by
-//! different addresses.
+//! Tests forming a cluster from new nodes whose files refer to each other by different addresses.
 use super::*;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::consensus::message::FoundingStatus;
@@ -23,8 +22,7 @@ fn node(number: usize, own: &str, partners: Partners) -> Founding {
 }
 
 /// Connects new nodes that have the addresses `own` in their files, and runs them for ten seconds.
-/// Returns the number of voters of each cluster that was formed, and what each node is finally
-/// waiting for.
+/// Returns each formed cluster's number of voters, and what each node is finally waiting for.
 fn found(own: &[&str], files: &[Partners]) -> (Vec<usize>, Vec<String>) {
     let rows = own.iter().zip(files).enumerate();
     let mut nodes: Vec<Founding> =
@@ -183,8 +181,7 @@ fn founder_waits_three_seconds_for_partners_and_votes() {
     );
 }
 
-/// The data may belong to an existing cluster, and an unreachable partner may be a member of it.
-/// Promise P3.
+/// The data may belong to an existing cluster, and an unreachable partner may be its member (P3).
 #[test]
 fn founder_waits_until_data_directories_are_known() {
     let unknown = || Traces::Unknown("n1".into());
@@ -221,8 +218,7 @@ fn keys_are_omitted_if_initial_member_cannot_read_them() {
     assert_eq!((recorded_key("0.2.0"), recorded_key("0.1.0")), (key, None));
 }
 
-/// A vote counted by two founders could form two clusters, and a lost vote could prevent any.
-/// Promise P3.
+/// A vote counted by two founders could form two clusters, and a lost vote could prevent any (P3).
 #[test]
 fn vote_moves_only_from_founder_that_cannot_succeed() {
     let asks = |founder| PeerMessage::FoundingVoteRequest { founder, at: None };
@@ -382,8 +378,7 @@ fn each_partner_is_asked_once_under_its_self_addr() {
     assert_eq!(asked(&mut node), ["b:1"]);
 }
 
-/// The voter knew that its founder had voted for another node, and may have voted again. Promise
-/// P3.
+/// The voter knew that its founder had voted for another node, and may have voted again (P3).
 #[test]
 fn founder_that_yielded_discards_earlier_votes() {
     let mut node = node(1, "b:1", &[("a:1", 0), ("c:1", 2)]);

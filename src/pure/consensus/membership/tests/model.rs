@@ -1,6 +1,5 @@
-//! Model-checks every history of a small group. Members become unresponsive, recover, are removed
-//! and rejoin, and the operator revokes and restores a vote, while the arbiter makes one membership
-//! change at a time.
+//! Model-checks every history of a small group. Members go silent, recover, are removed and rejoin,
+//! and the operator revokes and restores a vote, while the arbiter makes one change at a time.
 //!
 //! The tests in the parent module try a single change from every state. This model follows
 //! sequences of changes until the arbiter has nothing left to do.

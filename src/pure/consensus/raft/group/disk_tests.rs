@@ -45,8 +45,7 @@ fn sole_voter_is_reelected_only_after_log_is_persisted() {
     assert!(group.is_settled_leader());
 }
 
-/// A slow disk must not look like a dead node. However, a node must not respond in a term that it
-/// has not persisted.
+/// A slow disk must not look like a dead node, but a node must not respond in an unpersisted term.
 #[test]
 fn follower_responds_while_writing_entries_but_not_a_term() {
     let response_count = |term| {
@@ -86,8 +85,7 @@ fn snapshot_is_taken_for_long_log_or_new_member() {
     assert!(!takes_snapshot(1, true) && takes_snapshot(2, true));
 }
 
-/// raft-rs would use the thread's random generator, which would make simulation runs
-/// irreproducible.
+/// raft-rs would use the thread's random generator, making simulations irreproducible.
 #[test]
 fn election_timeout_is_derived_from_seed() {
     let group = first_voter_group(&[1, 2]);

@@ -28,11 +28,9 @@ pub struct Round {
     pub writes: Vec<LogWrite>,
     /// Committed entries to apply, in order.
     pub committed: Vec<Entry>,
-    /// A snapshot from the leader that replaces the whole state. It must be applied before
-    /// `committed`.
+    /// The leader's snapshot, which replaces the whole state. Apply it before `committed`.
     pub installed: Option<Vec<u8>>,
-    /// Contexts of the renewals that a majority confirmed, each with the index that must be applied
-    /// first.
+    /// Contexts of majority-confirmed renewals, each with the index that must be applied first.
     pub confirmed: Vec<(u64, Vec<u8>)>,
 }
 
@@ -111,8 +109,7 @@ impl Group {
         self.held.stuck_since()
     }
 
-    /// Records that write `number` and all earlier writes are durable, and returns the messages
-    /// that were waiting for them.
+    /// Marks all writes up to `number` as durable, and returns the messages waiting for them.
     pub fn persisted(&mut self, number: u64) -> Vec<Message> {
         let Released { last, installed, messages } = self.held.release(number);
         if let Some(number) = last {
@@ -126,8 +123,7 @@ impl Group {
         messages
     }
 
-    /// Takes a snapshot of the applied state if the log has grown enough, and returns the write
-    /// that persists it.
+    /// Snapshots the applied state if the log has grown enough, and returns the write to persist.
     ///
     /// Earlier writes may still be pending. This is safe because the new write is queued behind
     /// them, and raft-rs does not return an entry for applying before it is durable on this node.

@@ -151,8 +151,7 @@ fn forwarded_proposal_beyond_nesting_limit_is_dropped() {
     }
 }
 
-/// Only a leader processes responses, and only for its current term. Only a leader can transfer
-/// leadership.
+/// Only a leader transfers leadership or processes responses, and only those of its term.
 #[test]
 fn leader_only_messages_are_validated_by_leader() {
     let leader = || {

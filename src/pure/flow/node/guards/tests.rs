@@ -37,8 +37,7 @@ fn only_diverged_result_triggers_rejoin() {
     assert!(triggers_rejoin("diverged") && !triggers_rejoin("yielded"));
 }
 
-/// Evaluates `guard` for a primary that holds the lease of epoch 4, after the closure has modified
-/// the node and its situation.
+/// Evaluates `guard` for a primary that holds the lease of epoch 4, after applying `modify`.
 fn holds(guard: Guard, modify: impl FnOnce(&mut Node, &mut Situation)) -> bool {
     let mut node = Node { epoch: 4, upstream: Some(source("b")), ..Node::default() };
     let mut situation = Situation {

@@ -119,8 +119,7 @@ fn replay_past_switch_point_is_divergence() {
     assert_eq!(found(501, Some("streaming")), (None, None));
 }
 
-/// The replica had not diverged when it was compared before the rewind, and would never stream
-/// again.
+/// The replica had not diverged when compared before the rewind, and would never stream again.
 #[test]
 fn replica_ahead_of_rewound_leader_is_compared_again() {
     let led = cluster(json!({"standby_cluster": {"host": "r"}}), Some(2));

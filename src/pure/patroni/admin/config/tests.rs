@@ -63,8 +63,7 @@ fn type_error_names_key() {
     assert!(refusal(json!({"ttl": 1})).starts_with("ttl must be an integer of at least 2"));
 }
 
-/// Otherwise a typo could disable `failsafe_mode`, or remove a data directory that was meant to be
-/// kept.
+/// Otherwise a typo could disable `failsafe_mode`, or remove a data directory meant to be kept.
 #[test]
 fn every_key_rejects_value_of_wrong_type() {
     for key in Dynamic::KEYS {

@@ -98,8 +98,7 @@ fn every_second_primary_must_be_named() {
     assert_eq!(resumes(&["n2", "n1"]), Ok(()));
 }
 
-/// One of them would become the next leader, and the other would follow it despite having its own
-/// commits.
+/// One of them would become the next leader, and the other would follow it despite its own commits.
 #[test]
 fn resume_is_refused_for_two_primaries_on_one_timeline() {
     let resumes = |view: &View| {

@@ -7,8 +7,7 @@ use crate::cluster::RaftId;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
 
-/// Validates the request as if the cluster had no leader. `down` is the leader that the operator
-/// declared down.
+/// Validates the request as if there were no leader. `down` is the leader that was declared down.
 pub fn check_leader_replacement(
     snapshot: &Snapshot,
     down: &str,

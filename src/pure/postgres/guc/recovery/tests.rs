@@ -101,8 +101,7 @@ fn restored_cluster_is_promoted_unless_pause_is_configured() {
     assert!(follows.follows && !follows.arguments.contains(&"--hot_standby=off".into()));
 }
 
-/// If `pause` with a trailing comment were not recognized, the cluster would be promoted before
-/// anyone could inspect it.
+/// If `pause` with a trailing comment were missed, the cluster would be promoted uninspected.
 #[test]
 fn pause_action_is_recognized_in_every_notation() {
     let pauses = |conf: Option<Value>, auto_conf: &str| {

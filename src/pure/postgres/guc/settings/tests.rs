@@ -77,8 +77,7 @@ fn user_hba_file_lists_and_booleans_are_kept() {
     assert!(found.warnings.is_empty());
 }
 
-/// Otherwise `archive_command: true` would make PostgreSQL run a command named `on` and retain all
-/// WAL until the disk is full.
+/// Otherwise `archive_command: true` would run a command named `on`, and WAL would fill the disk.
 #[test]
 fn boolean_command_is_written_as_true_or_false() {
     let found = render(json!({"archive_mode": true, "Archive_Command": true}), |_| ());
