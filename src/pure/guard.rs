@@ -63,7 +63,8 @@ impl Grant {
         self.is_of(epoch).then(|| Grant::new(epoch, deadline))
     }
 
-    /// Returns a grant for `epoch` until `deadline`. `armed_epoch` is the current full epoch.
+    /// Returns a grant for `epoch` until `deadline`. `armed_epoch` is the untruncated epoch that
+    /// the guard is currently armed for.
     ///
     /// # Errors
     /// Returns an error if the deadline has passed or the guard is armed for a later epoch.

@@ -100,7 +100,8 @@ impl ExitSignal {
         changes
     }
 
-    /// Returns false if no signal may be sent when this process exits last. Does not allocate.
+    /// Returns false if the kernel might not signal PostgreSQL when this process is the last to
+    /// exit. Does not allocate.
     pub fn works(&self) -> bool {
         self.ends.is_some() && !self.is_refused.load(SeqCst)
     }

@@ -32,7 +32,8 @@ pub enum Needs {
     Primary,
 }
 
-/// Runs a bootstrap step, and retries it without a timeout if the guard stopped PostgreSQL.
+/// Runs a bootstrap step, and retries it if it failed because the guard stopped PostgreSQL. This
+/// function has no timeout of its own.
 ///
 /// # Errors
 /// Returns the step's error if the guard has not stopped the server in the meantime and the lease
