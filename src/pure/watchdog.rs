@@ -54,7 +54,8 @@ const STOP_MS: Millis = 1_500;
 /// The shortest `ttl`, in seconds, that leaves time for the renewals and the stop.
 const SHORTEST_TTL_S: u64 = 5;
 
-/// Returns the shortest timeout that spares a healthy host: three renewals and an orderly stop.
+/// Returns the shortest timeout in ms that spares a healthy host: three renewals and an orderly
+/// stop.
 fn least_ms(ttl_ms: Millis) -> Millis {
     3 * renew_every_with_watchdog(ttl_ms) + RENEWAL_MS + STOP_MS
 }

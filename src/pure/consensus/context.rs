@@ -54,7 +54,8 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    /// Returns the effective ttl, from the lease, else the dynamic configuration, else the file.
+    /// Returns the effective ttl in ms. It comes from the lease, else the dynamic configuration,
+    /// else the configuration file.
     pub fn ttl_ms(&self) -> Millis {
         match (&self.cluster.lease, &self.cluster.config) {
             (Some(lease), _) => lease.ttl_ms,
@@ -70,7 +71,8 @@ impl<'a> Context<'a> {
         TICKS_PER_WAKEUP * (self.ttl_ms() / 50).clamp(40, 250)
     }
 
-    /// Returns the time within which a live peer responds, more than two Raft heartbeat intervals.
+    /// Returns the time in ms within which a live peer responds. It is longer than two Raft
+    /// heartbeat intervals.
     pub fn response_timeout_ms(&self) -> Millis {
         ELECTION_TICKS as u64 * self.tick_every() / TICKS_PER_WAKEUP
     }

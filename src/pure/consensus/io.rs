@@ -20,7 +20,8 @@ use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
 
-/// Timeout for one attempt to commit a command. After it expires, the command is proposed again.
+/// Timeout in ms for one attempt to commit a command. After it expires, the command is proposed
+/// again.
 pub const PROPOSE_MS_MAX: Millis = 1_500;
 
 /// The startup options of a node's consensus state machine.
@@ -123,8 +124,9 @@ pub enum Output {
     /// An event to log through `Display`. Code that depends on an event matches on the value.
     Event(ConsensusEvent),
     /// The process must exit with this message, and no further entries are applied. The cause is an
-    /// entry or snapshot unknown to this version, or another node running under this node's name.
-    /// The guard stops PostgreSQL when the lease expires.
+    /// entry or snapshot unknown to this version, another node running under this node's name or
+    /// ID, or a cluster that has superseded this one. The guard stops PostgreSQL when the lease
+    /// expires, at the latest.
     Halt(String),
 }
 

@@ -119,8 +119,8 @@ impl Membership {
         others().filter(|other| is_responsive(other)).count() * 2 > others().count()
     }
 
-    /// Performs at most one step of membership maintenance. Called after every input. `holds` is
-    /// true if this node holds a live lease.
+    /// Performs membership maintenance, changing the membership one step at a time. Called after
+    /// every input. `holds` is true if this node holds a live lease.
     pub fn maintain(&mut self, ctx: &Context, tools: &mut MembershipTools, holds: bool) {
         self.check_leave_requests(ctx, tools);
         self.track_unresponsive_voters(ctx, tools);

@@ -235,8 +235,8 @@ impl Consensus {
 
     /// Returns the current lease's epoch and the local time until which it must be respected.
     /// Returns `None` unless this node is a settled arbiter, because its log may otherwise contain
-    /// a longer ttl that is not applied yet. An arbiter declares no lease expired before it has
-    /// settled, or while the cluster is paused.
+    /// a longer ttl that is not applied yet. Also returns `None` while the cluster is paused. An
+    /// arbiter declares no lease expired in either case.
     pub fn lease_not_before(&self) -> Option<(u64, Millis)> {
         let may_end = self.raft.role().is_settled && !self.cluster().is_paused();
         let arbiter = self.arbiter.as_ref().filter(|_| may_end)?;

@@ -32,7 +32,8 @@ pub struct Timing {
     stays_until: Millis,
     /// The holder's timeline at the time of the grant, or 0 if unknown.
     timeline: u32,
-    /// The time of the most recent leader's last heartbeat, or `None` if this arbiter saw none.
+    /// The time at which the most recent leader was last known to be alive, or `None` if this
+    /// arbiter does not know. Any Raft message from the leader counts as a heartbeat.
     last_heartbeat: Option<Millis>,
     phases: Phases,
     /// A completed leader change that is not yet committed, with the time of its last proposal.

@@ -82,7 +82,8 @@ impl Arbiter {
     }
 
     /// Defers a renewal until this arbiter has applied the entries committed before its election.
-    /// Dropping it would be costly, as the holder sends the next only after a third of its timeout.
+    /// Dropping it would be costly, because the holder sends the next one only after the renewal
+    /// interval.
     pub fn defer_renewal(&mut self, from: RaftId, renewal: Renewal) {
         self.deferred = Some((from, renewal));
     }

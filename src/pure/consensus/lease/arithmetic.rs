@@ -32,7 +32,8 @@ pub struct Ack {
     pub renewal: Renewal,
     /// The arbiter's applied index. The holder does not act as leader before it has applied it.
     pub applied: u64,
-    /// The longest ttl for which the acknowledgment is valid, or `None` if the arbiter omits it.
+    /// The longest ttl in ms for which the acknowledgment is valid, or `None` if the arbiter omits
+    /// it.
     pub ttl_ms: Option<Millis>,
 }
 
@@ -134,8 +135,8 @@ impl HeldLease {
         true
     }
 
-    /// Extends the deadline in failsafe mode: every candidate has promised not to take the lease
-    /// for `ttl_ms` after `sent`. Returns true if the deadline moved later.
+    /// Extends the deadline in failsafe mode: every candidate has promised not to use another lease
+    /// for at least `ttl_ms` after `sent`. Returns true if the deadline moved later.
     pub fn extend_by_promises(&mut self, sent: Millis, ttl_ms: Millis) -> bool {
         let latest = latest_deadline(sent, ttl_ms);
         let is_later = self.latest.is_some_and(|known| known < latest);

@@ -126,8 +126,8 @@ fn unauthorized_proposal(message: &Message) -> Option<String> {
         .then(|| String::from("contains a proposal that the sender is not authorized to make"))
 }
 
-/// Rejects a transfer request unless this node is the leader in the message's term. Any other node
-/// would forward the request.
+/// Rejects a transfer request if this node is not the leader, or would step down because the
+/// message has a later term. Such a node would forward the request.
 fn transfer_to_non_leader(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
     let leads = raft.state == StateRole::Leader && message.term <= raft.term;
     (!leads)

@@ -1,5 +1,5 @@
-//! Halts this member when it receives an entry or snapshot from a newer version. Such data is never
-//! skipped, and the other members continue.
+//! Halts this member at a committed entry or a snapshot from a newer version that it cannot
+//! interpret. Such data is never skipped, and the other members continue.
 use raft::eraftpb::{Message, MessageType};
 use serde_json::Value;
 
