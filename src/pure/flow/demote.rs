@@ -18,7 +18,7 @@ include!(concat!(env!("OUT_DIR"), "/demote.rs"));
 pub struct Demote {
     /// The initial shutdown mode. If that shutdown takes too long, an immediate shutdown follows.
     pub mode: StopMode,
-    /// The lease to release, or `None` if it has expired or this node keeps it.
+    /// The lease to release, or `None` if it has ended or this node keeps it.
     pub release: Option<Release>,
     /// The end of this node's WAL, or `None` if PostgreSQL has not shut down cleanly.
     pub shutdown: Option<Status>,

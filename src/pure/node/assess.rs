@@ -46,7 +46,7 @@ pub enum Assessment {
     LeaderWithForeignData,
     /// The local data belongs to another cluster or is broken.
     ForeignData,
-    /// A guard is armed for an expired lease, and no local server can accept writes.
+    /// A guard is armed for a lease that has ended, and no local server can accept writes.
     LeftOverGuard,
     /// The holder of the lease that was granted to create the cluster.
     Creator,
@@ -58,9 +58,9 @@ pub enum Assessment {
     StandbyLeaderWithoutData,
     /// The leader of a primary cluster, accepting writes.
     LeaderWritable,
-    /// The leader of a primary cluster without an armed guard, because the server was started
-    /// manually during a pause. This also covers a primary that does not respond, which may be in
-    /// crash recovery or have no free connection for Surus.
+    /// The leader of a primary cluster, accepting writes without an armed guard because the server
+    /// was started manually during a pause. This also covers a primary that does not respond, which
+    /// may be in crash recovery or have no free connection for Surus.
     LeaderUnguarded,
     /// The leader of a primary cluster, stopped as a primary.
     LeaderCrashed,

@@ -171,7 +171,8 @@ impl Node<'_> {
         };
         let redo = self.sql.redo_lsn;
         // A slot from this node's time as leader would make the leader retain dead rows needlessly
-        // (SL-6). It is not recreated if an absent member needs WAL that only this slot retains.
+        // (SL-6), so the slot is dropped and recreated. The slot is left unchanged if an absent
+        // member needs WAL that only this slot retains.
         let retains_dead_rows = |own: &Slot, leaders: Option<Lsn>| {
             let is_old = own.xmin != 0 && !own.active && own.physical;
             is_old && !self.cluster.is_paused() && leaders.is_none_or(|at| at >= redo)

@@ -38,9 +38,9 @@ pub struct SqlFacts {
     /// history could not be read, or the server is a standby managed by an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left: Option<Switch>,
-    /// The timeline on which this data directory accepted writes without holding a lease, or 0 if
-    /// there is none. A leader's timeline with the same ID is a different timeline. The node
-    /// reports [`ANY_TIMELINE`] if it cannot determine the value.
+    /// The timeline on which this data directory accepted writes without holding a lease and has
+    /// not been the leader, or 0 if there is none. A leader's timeline with the same ID is a
+    /// different timeline. The node reports [`ANY_TIMELINE`] if it cannot determine the value.
     #[serde(default)]
     pub beside_on: u32,
     /// Flush LSN of a primary. Zero on a standby.

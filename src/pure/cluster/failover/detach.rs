@@ -1,18 +1,19 @@
 //! Detaches standbys from a leader whose lease expired, when that leader uses quorum commit.
 //!
-//! Such a leader may only be suspended. When it resumes, its PostgreSQL acknowledges whatever its
-//! standbys confirm until its guard runs. If commits wait for every standby named in the Raft log,
-//! this is harmless, because the next leader is one of those standbys and confirms nothing further.
-//! With quorum commit, the remaining standbys may be enough to acknowledge a commit.
+//! Such a leader may be merely suspended rather than down. When it resumes, its PostgreSQL
+//! acknowledges whatever its standbys confirm until its guard runs. If commits wait for every
+//! standby named in the Raft log, this is harmless, because the next leader is one of those
+//! standbys and confirms nothing further. With quorum commit, the remaining standbys may be enough
+//! to acknowledge a commit.
 //!
 //! Invariant: unless the last leader has itself become a standby, the next leader is the most
 //! advanced of at least `quorum` + 1 members of the set that have stopped streaming since the lease
 //! expired. They never stream from the old leader again. Whatever the setting
 //! ([`crate::cluster::sync`]), a commit waits for enough standbys to include one of those members.
-//! That member therefore had every acknowledged commit before it detached, and so does the next
-//! leader. A position includes all WAL that the member holds, replayed or not
-//! (see `SqlFacts::account_for_local_wal`).
-//! A member that may hold more than it reports is not counted.
+//! Whenever a commit is acknowledged, even after the failover, one of those members therefore had
+//! the commit before detaching, and the next leader has it too. A position includes all WAL that
+//! the member holds, replayed or not (see `SqlFacts::account_for_local_wal`). A member that may
+//! hold more than it reports is not counted.
 use crate::cluster::facts::Facts;
 use crate::cluster::state::{ClusterState, Sync};
 

@@ -66,9 +66,10 @@ fn evaluate(
     Ok(Score { wanted, failed, timeline, position, slots, priority })
 }
 
-/// Returns the timeline of this member's last failed promotion, or 0 if there was none or a later
-/// promotion succeeded. Such a member would probably fail again, and would be chosen indefinitely
-/// if it is furthest ahead. Among several such members, the one that failed first is preferred.
+/// Returns the timeline of this member's last failed promotion, or 0 if there was none or a leader
+/// has started a timeline since. Such a member would probably fail again, and would be chosen
+/// indefinitely if it is furthest ahead. Among several such members, the one that failed first is
+/// preferred.
 fn failed_promotion(facts: &Facts) -> u32 {
     let is_last = facts.sql.as_ref().is_some_and(|sql| sql.timeline < facts.failed_timeline);
     if is_last { facts.failed_timeline } else { 0 }

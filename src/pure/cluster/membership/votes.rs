@@ -6,7 +6,7 @@ use crate::cluster::state::command::Outcome;
 impl ClusterState {
     /// Returns true if the member must be a learner, and must be demoted if it is a voter. This
     /// includes a member that is being removed while reachable. It may be the arbiter, which
-    /// transfers leadership before it loses its vote.
+    /// transfers the Raft leadership before it loses its vote.
     pub fn is_without_vote(&self, id: RaftId) -> bool {
         let tagged = self.members.get(&id).is_some_and(|member| member.tags.novote());
         tagged || self.without_vote.contains(&id) || self.removing_alive.contains(&id)

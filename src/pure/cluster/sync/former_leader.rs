@@ -6,8 +6,8 @@
 //! former leader can then lead again if the new leader fails too.
 //!
 //! Invariant: the set records exactly the copy that led. It does so only if PostgreSQL was observed
-//! to have acknowledged nothing before it waited for that name, and only on the first timeline that
-//! the new leader started.
+//! to have acknowledged nothing before it waited for that name, on the only timeline that the new
+//! leader has started.
 use std::collections::BTreeSet;
 
 use super::{SyncInputs, SyncStep};

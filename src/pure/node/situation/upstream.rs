@@ -87,7 +87,8 @@ pub(super) fn timeline_behind_since(s: &Sources, lease: &LeaseStatus) -> Option<
     (own.in_recovery && !streams && is_elsewhere).then_some(lead.timeline)
 }
 
-/// Returns true if this standby leader will never receive `timeline`, as the remote's is older.
+/// Returns true if this standby leader will never receive `timeline`, because the remote accepts
+/// writes on an older timeline.
 fn remote_lacks(s: &Sources, leader: &Facts, timeline: u32) -> bool {
     let polled = (leader.remote.as_deref(), s.cluster.system_identifier());
     let section = s.dynamic.standby_cluster.as_ref();
