@@ -15,7 +15,7 @@ def silent_leader(scope, environment):
     until = time.monotonic() + PATIENCE
     while True:
         listed = subprocess.run(['patronictl', 'list', scope], env=environment, capture_output=True, text=True)
-        found = re.search(r'Resume is waiting for leader ([^ ,]+),', listed.stdout)
+        found = re.search(r'Resume waits for ([^ ,]+),', listed.stdout)
         if not found or time.monotonic() > until:
             return found and found[1]
         time.sleep(0.2)

@@ -16,7 +16,7 @@ pub fn footers(body: &Value) -> Vec<String> {
     lines.extend(surus["no_leader"].as_str().map(|reason| format!(" No leader: {reason}")));
     if let Some(leader) = surus["resume_waits_for"].as_str() {
         lines.push(format!(
-            " Resume is waiting for leader {leader}, whose PostgreSQL may still be running; start \
+            " Resume waits for {leader}, the leader, whose PostgreSQL may still be running; start \
              its daemon, or verify that PostgreSQL is stopped there and resume with \
              --leader-is-down {leader}"
         ));
@@ -260,8 +260,8 @@ mod tests {
             "a member that keeps restarting is reported too"
         );
         let outside = json!({"surus": {"node": "pg-1", "joining": "distinct node names"}});
-        let step = json!({"phase": "pg-1 is stopping PostgreSQL", "since": "3.2 s ago"});
-        let text = " Leader change: pg-1 is stopping PostgreSQL (started 3.2 s ago)";
+        let step = json!({"phase": "pg-1 stops PostgreSQL", "since": "3.2 s ago"});
+        let text = " Leader change: pg-1 stops PostgreSQL (started 3.2 s ago)";
         assert_eq!(footers(&json!({"surus": {"switchover": step}})), [text]);
         let second = json!({"surus": {"parallel_primaries": ["pg2 (timeline 2 at 0/1)"]}});
         let text = " Second primary: pg2 (timeline 2 at 0/1) is running in addition to the leader";

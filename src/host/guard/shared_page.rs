@@ -24,6 +24,7 @@ const MAGIC: u64 = u64::from_be_bytes(*b"surusgrd");
 /// on, fields may therefore only be appended, and none may move or change its meaning.
 const VERSION: u32 = 2;
 const VERSION_MIN: u32 = 2;
+/// Size of the page in bytes.
 pub const SIZE: usize = 4096;
 /// Maximum length of the data directory path, in bytes.
 pub const PATH_BYTES_MAX: usize = 2048;

@@ -149,7 +149,6 @@ fn groups(name: &CStr, gid: u32) -> io::Result<Vec<u32>> {
 
 #[cfg(test)]
 mod tests {
-
     use std::os::unix::fs::{lchown, symlink};
 
     use super::*;

@@ -218,18 +218,19 @@ fn own(snapshot: &Snapshot) -> Value {
 
 /// Returns a description of the current step of a leader change, or `None` if no change is in
 /// progress. The second value is the time since the member started that step, if it reports one.
+/// Clients may compare the descriptions, so do not reword them.
 fn switchover_phase(snapshot: &Snapshot) -> Option<(String, Option<String>)> {
     let cluster = &snapshot.view.cluster;
     let Some(lease) = &cluster.lease else {
-        let chosen = || (String::from("the next leader is being chosen"), None);
+        let chosen = || (String::from("the next leader is chosen"), None);
         return cluster.failover_in_force.then(chosen);
     };
     let (name, heard) = (cluster.name_of(lease.holder)?, snapshot.heard(lease.holder)?);
     let step = match (heard.facts.phase, heard.facts.state) {
-        (Phase::Promoting, _) => "is being promoted",
-        (Phase::Demoting, PgState::Running) => "is waiting for its successor to catch up",
-        (Phase::Demoting, PgState::Stopping) => "is stopping PostgreSQL",
-        (Phase::Demoting, _) => "is releasing the lease",
+        (Phase::Promoting, _) => "is promoted",
+        (Phase::Demoting, PgState::Running) => "waits until its successor has caught up",
+        (Phase::Demoting, PgState::Stopping) => "stops PostgreSQL",
+        (Phase::Demoting, _) => "gives the lease back",
         _ => return None,
     };
     let phase_ms = Some(heard.facts.phase_ms).filter(|ms| *ms > 0);

@@ -76,12 +76,13 @@ fn row(snapshot: &Snapshot, id: RaftId, member: &Member) -> Value {
 }
 
 /// Returns the reason why the member is not given a vote, or `None` if it is eligible.
+/// Clients may compare these JSON values, so do not reword them.
 fn without_vote(snapshot: &Snapshot, id: RaftId, member: &Member) -> Option<&'static str> {
     let is_silent = vote(snapshot.view, id, member) == "learner" && !snapshot.is_responsive(id);
     match snapshot.view.cluster.is_without_vote(id) {
         true if member.tags.novote() => Some("by its tag"),
-        true => Some("by operator request"),
-        false => is_silent.then_some("until it responds"),
+        true => Some("by order"),
+        false => is_silent.then_some("until it answers"),
     }
 }
 

@@ -127,10 +127,7 @@ fn leader_lost_during_pause_is_replaced_only_on_request() {
     ctl_ok(&cluster, others[0], &["resume"]);
     sleep(FAILOVER_TIME);
     assert_eq!(cluster.writable(), None, "the lost leader's PostgreSQL may still be running");
-    assert!(cluster.ctl(others[0], &["list"]).1.contains(&format!(
-        "Resume is waiting for \
-        leader {name}"
-    )));
+    assert!(cluster.ctl(others[0], &["list"]).1.contains(&format!("Resume waits for {name}")));
     ctl_ok(&cluster, others[0], &["resume", "--leader-is-down", &name]);
     assert_ne!(cluster.wait_writable(30), old);
     cluster.start(old);
@@ -149,7 +146,7 @@ fn leader_wrongly_declared_down_follows_new_leader() {
     ctl_ok(&cluster, old, &["pause", "--wait"]);
     assert_eq!(cluster.nodes[old].stop(20), Some(0));
     ctl_ok(&cluster, next, &["resume"]);
-    let waits = format!("Resume is waiting for leader {name}");
+    let waits = format!("Resume waits for {name}");
     wait_until("the resume to wait for the old leader", 20, || {
         cluster.ctl(next, &["list"]).1.contains(&waits)
     });

@@ -75,7 +75,7 @@ fn added_learner_replaces_lost_voter() {
     let member_list = |cluster: &Cluster| cluster.ctl(leader, &["members"]).1;
     wait_until("a learner and three voters", 30, || {
         let output = member_list(&cluster);
-        output.contains("learner, by operator request") && output.contains("3 voters")
+        output.contains("learner, by order") && output.contains("3 voters")
     });
 
     let lost = cluster.others(leader)[0];
@@ -87,7 +87,7 @@ fn added_learner_replaces_lost_voter() {
     });
     wait_until("three voters without the lost member", 30, || {
         let output = member_list(&cluster);
-        let is_gone = !output.contains(&lost) && !output.contains("by operator request");
+        let is_gone = !output.contains(&lost) && !output.contains("by order");
         is_gone && output.contains("3 voters, majority 2: you can lose 1 more")
     });
 }

@@ -41,7 +41,7 @@ fn operator_moves_votes_and_arbiter_under_load() {
 
     wait_success(&cluster, leader, &["members", "demote", &name(one)]);
     wait_output(&cluster, leader, &["members"], (0, "2 voters"));
-    wait_output(&cluster, leader, &["members"], (0, "learner, by operator request"));
+    wait_output(&cluster, leader, &["members"], (0, "learner, by order"));
     wait_success(&cluster, leader, &["members", "promote", &name(one)]);
     wait_output(&cluster, leader, &["members"], (0, "3 voters"));
     wait_until("the same state on all nodes", 60, || {

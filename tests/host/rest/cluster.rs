@@ -25,7 +25,7 @@ fn cluster_body_lists_members() {
     assert_eq!(body["scope"], "batman");
 }
 
-/// Scripts use this endpoint to find the primary. A server that is being promoted accepts no
+/// Scripts use this endpoint to find the primary. A server that is promoted accepts no
 /// writes, and a partitioned member does not know the current leader.
 #[test]
 fn cluster_body_reports_only_quorum_confirmed_leader() {
@@ -93,8 +93,8 @@ fn leader_change_reports_its_phase() {
         reported["phase"].clone()
     };
     assert_eq!(step(PgState::Running, Phase::Leading), Value::Null);
-    assert_eq!(step(PgState::Stopping, Phase::Demoting), "pg0 is stopping PostgreSQL");
-    assert_eq!(step(PgState::Running, Phase::Promoting), "pg0 is being promoted");
+    assert_eq!(step(PgState::Stopping, Phase::Demoting), "pg0 stops PostgreSQL");
+    assert_eq!(step(PgState::Running, Phase::Promoting), "pg0 is promoted");
     let older = reported(PgState::Running, Phase::Promoting, 0);
     assert_eq!(older["since"], Value::Null, "an older version does not report the duration");
 }

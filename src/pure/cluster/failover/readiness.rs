@@ -68,8 +68,8 @@ impl fmt::Display for Obstacle {
             Obstacle::NotStreaming => f.write_str("it is not streaming WAL; see its log"),
             Obstacle::NotReceiving => f.write_str("it has not received the primary's latest WAL"),
             Obstacle::Conflict => f.write_str(
-                "WAL replay is blocked by a recovery conflict; cancel the conflicting queries \
-                 there",
+                "WAL replay is blocked by a recovery conflict; terminate the conflicting \
+                 sessions there",
             ),
             Obstacle::Backlog { bytes } => write!(
                 f,

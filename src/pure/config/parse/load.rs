@@ -223,8 +223,8 @@ fn warn_empty_postgresql_section(top: &Section) {
 fn raft(top: &Section) -> crate::config::Raft {
     let section = top.child("raft");
     if !section.present() {
-        let message = "is missing; Surus stores the cluster state itself, so add this section with \
-             data_dir, self_addr and partner_addrs";
+        let message = "is missing; Surus keeps the cluster's state itself: add data_dir, \
+                       self_addr and partner_addrs below it";
         top.fault("raft", message);
         return crate::config::Raft::default();
     }
