@@ -110,9 +110,8 @@ fn marker_creation_is_durable() {
         .status();
     assert!(beginner.expect("the helper process exits").success());
     assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
-    // The seven calls: remove a stale temporary file; create, write, chmod and fsync the new one;
-    // rename it; fsync the rename.
-    assert_eq!(disk.call_count(), 7);
+    // The six calls: create, write, chmod and fsync a temporary file; rename it; fsync the rename.
+    assert_eq!(disk.call_count(), 6);
 }
 
 /// Returns the files of a database cluster, including those behind its symlinks.
