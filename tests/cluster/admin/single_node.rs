@@ -155,17 +155,17 @@ fn missing_directories_are_created_or_reported() {
     };
     let under_a_file = cluster.nodes[0].config().join("x");
     let wrong = [
-        ("postgresql.pgpass", with(&under_a_file, &sockets)),
-        ("unix_socket_directories", with(&deep, &under_a_file)),
-        ("unix_socket_directories", with(&deep, Path::new("/proc"))),
+        ("postgresql.pgpass: /", with(&under_a_file, &sockets)),
+        ("unix_socket_directories: could not create /", with(&deep, &under_a_file)),
+        ("unix_socket_directories: /proc", with(&deep, Path::new("/proc"))),
     ];
-    for (key, file) in wrong {
+    for (expected, file) in wrong {
         cluster.edit(0, &file);
         cluster.start(0);
         assert_eq!(cluster.nodes[0].wait_exit(10), Some(1));
         let text = cluster.nodes[0].log_text();
         let reported = text.lines().last().unwrap_or_default();
-        assert!(reported.contains(&format!("{key}: /")), "{reported}");
+        assert!(reported.contains(expected), "{reported}");
         assert!(fs::read_dir(&data).expect("read the data directory").next().is_none());
     }
     cluster.edit(0, &with(&deep, &sockets));
