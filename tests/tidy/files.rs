@@ -68,7 +68,10 @@ fn has_local_path(text: &str) -> bool {
 
 #[test]
 fn tracked_files_contain_no_local_paths() {
-    assert!(has_local_path(concat!("see /", "work/notes")) && !has_local_path("home/work/notes"));
+    assert!(
+        has_local_path(concat!("see /", "work/notes"))
+            && !has_local_path(concat!("home/", "work/notes"))
+    );
     let listing = Command::new("git").arg("ls-files").current_dir(root()).output();
     let Some(listing) = listing.ok().filter(|listing| listing.status.success()) else {
         return eprintln!("not applicable: not a git checkout");
