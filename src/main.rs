@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Parser, Subcommand};
 use surus::host::daemon::{panics, pid1, run, signals};
 use surus::host::guard;
-use surus::tools::{barman, patroni, quorum_loss, rejoin, snapshot, wale};
+use surus::tools::{barman, init, patroni, quorum_loss, rejoin, snapshot, wale};
 use surus::{ctl, demo};
 
 /// PostgreSQL high availability with Patroni's interfaces and embedded Raft.
@@ -18,6 +18,8 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
+    /// Write the configuration files of a new cluster.
+    Init(init::InitArgs),
     /// Run the daemon in the foreground with a Patroni-style configuration file.
     Run {
         /// Configuration file or directory; if omitted, PATRONI_CONFIGURATION must contain the
@@ -142,6 +144,7 @@ fn main() {
 
 fn perform(task: Task) -> i32 {
     match task {
+        Task::Init(args) => init::run(&args),
         Task::Run { config, .. } => run::run(&config.unwrap_or_default()),
         Task::Validate { config, ignore_listen_port, print, .. } => {
             ctl::command::validate::run(&config.unwrap_or_default(), ignore_listen_port, print)

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::builder::FalseyValueParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+mod dsn;
 mod events;
 mod members;
 mod pause;
@@ -15,7 +16,10 @@ mod standby;
 mod switch;
 mod token;
 mod upgrade;
+mod wait;
+mod why;
 
+pub use dsn::Dsn;
 pub use events::Events;
 pub use members::{
     AddMember, Arbiter, ArbiterTask, Members, MembersTask, MoveMember, RekeyMembers, RemoveMember,
@@ -29,6 +33,8 @@ pub use standby::{DemoteCluster, PromoteCluster};
 pub use switch::{Failover, Switchover};
 pub use token::{JoinRole, NewToken, Token, TokenTask};
 pub use upgrade::{Upgrade, UpgradeTask};
+pub use wait::Wait;
+pub use why::Why;
 
 /// Inspect and manage a cluster.
 #[derive(Parser, Debug)]
@@ -70,6 +76,10 @@ pub enum Task {
     List(List),
     /// Show the replication topology as a tree
     Topology(Topology),
+    /// Explain the last change of primary, or whether a member could be promoted now
+    Why(Why),
+    /// Wait until the cluster meets a condition; exits with status 1 on timeout
+    Wait(Wait),
     /// Perform a planned switchover to another member
     Switchover(Switchover),
     /// Fail over to a candidate member, even if there is no leader
@@ -273,18 +283,6 @@ pub struct History {
     /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     pub format: Format,
-}
-
-#[derive(Args, Debug)]
-pub struct Dsn {
-    /// Cluster name; default: the scope in the configuration file
-    pub cluster: Option<String>,
-    /// Use any member with this role; default: leader
-    #[arg(short, long, value_enum)]
-    pub role: Option<RoleChoice>,
-    /// Use the member with this name
-    #[arg(short, long)]
-    pub member: Option<String>,
 }
 
 #[derive(Args, Debug)]

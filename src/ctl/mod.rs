@@ -115,6 +115,8 @@ fn perform(arguments: &Arguments) -> Outcome {
     match &arguments.task {
         Task::List(task) => command::list::list(&client, task),
         Task::Topology(task) => command::list::topology(&client, task),
+        Task::Why(task) => command::why::why(&client, task),
+        Task::Wait(task) => command::wait::wait(&client, task),
         Task::Switchover(task) => command::switchover::switchover(&client, task),
         Task::Failover(task) => command::switchover::failover(&client, task),
         Task::Restart(task) => command::restart::restart(&client, task),

@@ -20,3 +20,5 @@ pub(crate) mod switchover;
 pub(crate) mod tokens;
 pub(crate) mod upgrade;
 pub mod validate;
+pub(crate) mod wait;
+pub(crate) mod why;

@@ -1,7 +1,11 @@
 //! Tests of routine operation: pause, restarts, shutdown and rolling upgrades.
+pub(crate) mod doctor;
+pub(crate) mod init;
+pub(crate) mod metrics;
 pub(crate) mod pause;
 pub(crate) mod repeated_requests;
 pub(crate) mod rolling;
 pub(crate) mod scripts;
 pub(crate) mod shutdown;
 pub(crate) mod single_node;
+pub(crate) mod wait;

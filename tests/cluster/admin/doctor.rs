@@ -1,0 +1,1 @@
+//! Tests of `surus doctor` on real clusters.

@@ -1,0 +1,1 @@
+//! Tests of `ctl wait` and `ctl dsn --multi`.

@@ -1,0 +1,1 @@
+//! Tests of what the daemon logs during a failover.

@@ -1,0 +1,1 @@
+//! Tests of `ctl why` after each cause of a change of primary.
