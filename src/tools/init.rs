@@ -1,13 +1,101 @@
 //! `surus init`: writes the configuration files of a new cluster.
+mod hosts;
+mod template;
+#[cfg(test)]
+mod tests;
+
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
 use clap::Args;
 
+use self::hosts::Host;
+use self::template::{Cluster, Passwords};
+use crate::ctl::{self, Stop};
+
+/// Arguments of `surus init`.
 #[derive(Args, Debug)]
 pub struct InitArgs {
-    /// Database hosts, as NAME=ADDRESS
-    pub hosts: Vec<String>,
+    /// The database hosts: a member name, and the IP address or host name at which the other
+    /// members reach it. Without NAME=, the name is derived from the address
+    #[arg(required = true, value_name = "NAME=ADDRESS")]
+    hosts: Vec<String>,
+    /// Cluster name
+    #[arg(long, value_name = "NAME", default_value = "main", value_parser = hosts::name)]
+    scope: String,
+    /// Add a witness, which votes but runs no PostgreSQL; may be repeated
+    #[arg(long = "witness", value_name = "NAME=ADDRESS")]
+    witnesses: Vec<String>,
+    /// Network from which PostgreSQL accepts clients; may be repeated; default: the subnets that
+    /// the host is connected to
+    #[arg(long, value_name = "CIDR", value_parser = hosts::network)]
+    clients: Vec<String>,
+    /// Directory in which to create NAME/surus.yml for each host; default: the cluster name
+    #[arg(short, long, value_name = "DIR")]
+    output: Option<PathBuf>,
 }
 
-pub fn run(_args: &InitArgs) -> i32 {
-    eprintln!("`init` is not implemented");
-    1
+/// Writes the files, prints the next steps and returns the exit code.
+pub fn run(args: &InitArgs) -> i32 {
+    let written = write_all(args).map(|steps| ctl::render::table::line(&steps));
+    ctl::exit_code(written.map_err(|error| Stop::Error(format!("{error:#}"))))
+}
+
+/// Writes one file per host and returns the next steps.
+fn write_all(args: &InitArgs) -> anyhow::Result<String> {
+    let hosts = hosts::parse(&args.hosts, &args.witnesses)?;
+    let output = args.output.as_deref().unwrap_or(Path::new(&args.scope));
+    for dir in hosts.iter().map(|host| output.join(&host.name)) {
+        if dir.try_exists().with_context(|| format!("could not access {}", dir.display()))? {
+            bail!(
+                "{} already exists and may contain the passwords of a cluster; remove it, or \
+                 choose another directory with --output",
+                dir.display()
+            );
+        }
+    }
+    let passwords = Passwords::generate().context("could not generate passwords")?;
+    let cluster = Cluster { scope: &args.scope, hosts: &hosts, clients: &args.clients, passwords };
+    for host in &hosts {
+        let dir = output.join(&host.name);
+        write(&dir, &cluster.file_of(host))
+            .with_context(|| format!("could not write {}/surus.yml", dir.display()))?;
+    }
+    Ok(next_steps(output, &hosts))
+}
+
+/// Creates `dir/surus.yml`. The directory protects the passwords here. The file is readable by its
+/// group, because `scp` copies the mode and the daemon reads /etc/surus as a group member.
+fn write(dir: &Path, text: &str) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    let path = dir.join("surus.yml");
+    File::create_new(&path)?.write_all(text.as_bytes())?;
+    fs::set_permissions(path, Permissions::from_mode(0o640))
+}
+
+fn next_steps(output: &Path, hosts: &[Host]) -> String {
+    let copy = |host: &Host| {
+        let file = output.join(&host.name).join("surus.yml").display().to_string();
+        let file = shlex::try_quote(&file).unwrap_or_default();
+        format!("    scp {file} root@{}:/etc/surus/\n", host.uri_address())
+    };
+    let copies: String = hosts.iter().map(copy).collect();
+    let warning = match hosts.len() {
+        ..3 => {
+            "\n\nWarning: automatic failover needs three members. Use three database hosts, or\n\
+             two and a --witness."
+        }
+        _ => "",
+    };
+    format!(
+        "Wrote the configuration to {}. The files contain generated passwords; keep them private.\n\
+         \n\
+         Copy each file to its host:\n{copies}\
+         Then run on every host:\n    sudo systemctl enable --now surus\n\
+         The hosts must reach each other on TCP ports 5432, 8008 and 2380.{warning}",
+        output.display()
+    )
 }

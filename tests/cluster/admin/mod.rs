@@ -1,7 +1,5 @@
 //! Tests of routine operation: pause, restarts, shutdown and rolling upgrades.
 pub(crate) mod doctor;
-pub(crate) mod init;
-pub(crate) mod metrics;
 pub(crate) mod pause;
 pub(crate) mod repeated_requests;
 pub(crate) mod rolling;

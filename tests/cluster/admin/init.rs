@@ -1,1 +1,0 @@
-//! Tests of clusters that `surus init` configures.
