@@ -1,4 +1,6 @@
-# Replace what is called FIXME_…, on every node with its own name and addresses.
+# Sample configuration of one node. Replace every FIXME value, and give each node its own name and
+# addresses. For a new cluster, `surus init` writes complete files for all nodes, with generated
+# passwords and TLS certificates.
 scope: main
 name: node1
 
@@ -9,11 +11,11 @@ restapi:
 raft:
   data_dir: /var/lib/surus/raft
   self_addr: FIXME_ADDRESS:2380
-  partner_addrs:                   # the other nodes
+  partner_addrs:                   # the Raft addresses of the other nodes
     - FIXME_PARTNER:2380
-  password: FIXME_PASSWORD         # the same on every node, 16 characters or more
+  password: FIXME_PASSWORD         # the same on every node; at least 16 characters
 
-bootstrap:                         # counts once, when the cluster is created
+bootstrap:                         # applies only when the cluster is created
   dcs:
     postgresql:
       use_pg_rewind: true
