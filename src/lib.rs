@@ -10,6 +10,8 @@
 //! All other modules are internal, and are public for the binary, the tests and the fuzz targets.
 //! Paths that were public in a release keep compiling; `src/compat/paths.tsv` lists the paths that
 //! have moved.
+#[doc(hidden)]
+pub mod cli;
 mod compat;
 pub mod ctl;
 pub mod demo;

@@ -3,7 +3,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::FalseyValueParser;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::error::ErrorKind;
+use clap::{Arg, Args, Parser, Subcommand, ValueEnum};
 
 mod dsn;
 mod events;
@@ -36,6 +37,9 @@ pub use upgrade::{Upgrade, UpgradeTask};
 pub use wait::Wait;
 pub use why::Why;
 
+/// The help heading of the options that every subcommand accepts.
+const GLOBAL: &str = "Global options";
+
 /// Inspect and manage a cluster.
 #[derive(Parser, Debug)]
 #[command(disable_version_flag = true, args_override_self = true)]
@@ -43,8 +47,10 @@ pub struct Arguments {
     /// Connection options
     #[command(flatten)]
     pub client: ClientOptions,
-    /// Exit with status 1 in the cases where patronictl prints a failure but exits with status 0
-    #[arg(long, global = true, env = "PATRONICTL_STRICT", value_parser = FalseyValueParser::new())]
+    /// Exit with status 1 if the operation fails; without this option, most commands print the
+    /// failure and exit with status 0, as patronictl does
+    #[arg(long, global = true, help_heading = GLOBAL, display_order = 1000)]
+    #[arg(env = "PATRONICTL_STRICT", hide_env_values = true, value_parser = FalseyValueParser::new())]
     pub strict: bool,
     /// Citus group (Surus does not manage Citus)
     #[arg(long, global = true, hide = true)]
@@ -54,20 +60,49 @@ pub struct Arguments {
     pub task: Task,
 }
 
+impl Arguments {
+    /// Rejects the combinations that clap cannot express. `args_conflicts_with_subcommands` would
+    /// also apply to the global options, and would take `add` in `members -c FILE add` for the
+    /// cluster name.
+    pub(crate) fn check(&self) -> Result<(), clap::Error> {
+        match &self.task {
+            Task::Members(Members { cluster, format, task: Some(_) })
+                if cluster.is_some() || *format != Format::Pretty =>
+            {
+                let text = "the subcommands of `members` take no cluster name and no --format\n";
+                Err(clap::Error::raw(ErrorKind::ArgumentConflict, text))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 /// Options for connecting to the cluster.
 #[derive(Args, Debug)]
 pub struct ClientOptions {
-    /// Configuration file; default: PATRONICTL_CONFIG_FILE if set, otherwise
-    /// ~/.config/patroni/patronictl.yaml
-    #[arg(short = 'c', long, value_name = "FILE")]
+    /// Configuration file; default: PATRONICTL_CONFIG_FILE, ~/.config/patroni/patronictl.yaml,
+    /// PATRONI_* variables or, without --dcs-url, /etc/surus/surus.yml
+    #[arg(short = 'c', long, value_name = "FILE", global = true, help_heading = GLOBAL)]
     pub config_file: Option<PathBuf>,
     /// REST API address (host:port) of any member, overriding the configuration file; default:
     /// DCS_URL. Use https://host:port#SHA256 to verify the member by its certificate fingerprint
     #[arg(short = 'd', long = "dcs-url", visible_alias = "dcs", value_name = "URL")]
+    #[arg(global = true, help_heading = GLOBAL)]
     pub dcs_url: Option<String>,
     /// Do not verify the members' TLS certificates
-    #[arg(short = 'k', long)]
+    #[arg(short = 'k', long, global = true, help_heading = GLOBAL)]
     pub insecure: bool,
+}
+
+/// Returns the connection options without `-c` and `-d`, which mean the statement and the database
+/// in patronictl's `query`. They replace the global options that have the same IDs.
+fn query_connection_options() -> Vec<Arg> {
+    let options = ClientOptions::augment_args(clap::Command::new("query"));
+    let without_conflict = |option: &Arg| match option.get_short() {
+        Some('c' | 'd') => option.clone().short(None),
+        _ => option.clone(),
+    };
+    options.get_arguments().map(without_conflict).collect()
 }
 
 #[derive(Subcommand, Debug)]
@@ -127,6 +162,7 @@ pub enum Task {
     /// Leave maintenance mode
     Resume(Resume),
     /// Run an SQL statement on a member
+    #[command(args = query_connection_options())]
     Query(Query),
     /// Remove a cluster by moving this node's copy of the cluster state aside
     Remove(Remove),
@@ -169,6 +205,9 @@ impl From<DoctorAlone> for Arguments {
 pub struct Remove {
     /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub force: bool,
     /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     pub format: Format,

@@ -1,10 +1,9 @@
 //! Creates the REST client for the cluster that a command addresses.
-use std::env;
-use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::args::ClientOptions;
+use super::config_file::{Search, variable};
 use super::{Outcome, Stop};
 use surus_host::config;
 pub use surus_host::rest_client::{
@@ -39,17 +38,15 @@ impl OutageTimer {
 /// Creates the client. With `-d` or `DCS_URL`, the configuration supplies credentials but no
 /// addresses.
 pub fn open(arguments: &ClientOptions) -> Outcome<Client> {
-    let file = arguments.config_file.clone();
-    let file = file.or_else(|| variable("PATRONICTL_CONFIG_FILE").map(PathBuf::from));
-    let mut config = load(file.as_deref())?;
+    let url = arguments.dcs_url.clone();
+    let url = url.or_else(|| Some(variable("DCS_URL")?.to_string_lossy().into_owned()));
+    let mut config = load(&Search::of_process(), arguments.config_file.as_deref(), url.is_some())?;
     if arguments.insecure && config.is_none() {
         config = Some(config::load_without_file().map_err(error_message)?);
     }
     if let Some(config) = &mut config {
         config.ctl.tls.insecure |= arguments.insecure;
     }
-    let url = arguments.dcs_url.clone();
-    let url = url.or_else(|| Some(variable("DCS_URL")?.to_string_lossy().into_owned()));
     if let Some(url) = url {
         let (endpoint, pin) = address(&url)?;
         return Ok(Client::for_target(config, endpoint, pin));
@@ -75,16 +72,20 @@ fn address(url: &str) -> Outcome<(String, Option<String>)> {
     Ok((endpoint, Some(fingerprint(pin).ok_or(invalid)?)))
 }
 
-/// Loads the configuration. Only the default file may be missing; the environment is then used.
-fn load(path: Option<&Path>) -> Outcome<Option<Config>> {
-    let path = match path {
-        Some(path) => path.to_owned(),
-        None => match default_path(variable).filter(|path| path.is_file()) {
-            Some(path) => path,
-            None => return config::load_environment().transpose().map_err(error_message),
-        },
-    };
-    load_named(&path).map(Some)
+/// Loads the configuration from the first source that applies.
+///
+/// The system file is not read for an explicit target, which may belong to another cluster and must
+/// not receive this cluster's credentials.
+fn load(search: &Search, option: Option<&Path>, has_target: bool) -> Outcome<Option<Config>> {
+    if let Some(path) = search.patronictl_file(option) {
+        return load_named(&path).map(Some);
+    }
+    let environment = config::load_environment().transpose().map_err(error_message)?;
+    let has_address = environment.as_ref().is_some_and(|it| !configured_endpoints(it).is_empty());
+    if has_target || has_address {
+        return Ok(environment);
+    }
+    search.client_default()?.map_or(Ok(environment), |path| load_named(&path).map(Some))
 }
 
 /// Loads the settings that a client needs, either from a node's configuration file or from a file
@@ -99,7 +100,8 @@ pub fn load_node(path: &Path) -> Outcome<Config> {
 }
 
 fn load_as(path: &Path, load: fn(&Path) -> Result<Config, Vec<Fault>>) -> Outcome<Config> {
-    if std::fs::File::open(path).is_err() {
+    // An empty path stands for PATRONI_CONFIGURATION.
+    if !path.as_os_str().is_empty() && std::fs::File::open(path).is_err() {
         return Err(Stop::Error(format!(
             "Provided config file {} not existing or no read rights. \
              Check the -c/--config-file parameter",
@@ -114,37 +116,23 @@ fn error_message(faults: Vec<Fault>) -> Stop {
     Stop::Error(faults.join("\n"))
 }
 
-/// Returns an environment variable. An empty value is treated as unset, as in patronictl.
-fn variable(name: &str) -> Option<OsString> {
-    env::var_os(name).filter(|value| !value.is_empty())
-}
-
-/// Returns patronictl's default configuration path for the given environment.
-fn default_path(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
-    let own = variable("XDG_CONFIG_HOME").map(PathBuf::from);
-    let configurations = own.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".config")))?;
-    Some(configurations.join("patroni/patronictl.yaml"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn default_config_path_matches_patronictl() {
-        let path = |set: &[(&str, &str)]| {
-            let found = default_path(|name| {
-                let (_, value) = set.iter().find(|(variable, _)| *variable == name)?;
-                Some(OsString::from(value))
-            });
-            found.map(|path| path.display().to_string())
+    fn system_file_is_not_read_for_explicit_target() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("surus.yml");
+        let text = "scope: main\nrestapi: {authentication: {username: a, password: b}}\n";
+        std::fs::write(&file, text).expect("the file is written");
+        let has_credentials = |option, has_target| {
+            let config = load(&Search::with_system_file(&file), option, has_target);
+            config.expect("the file is valid").is_some_and(|it| it.restapi.authentication.is_some())
         };
-        let home = ("HOME", "/home/a");
-        let file = "/home/a/.config/patroni/patronictl.yaml";
-        assert_eq!(path(&[home]).as_deref(), Some(file));
-        let file = "/etc/xdg/patroni/patronictl.yaml";
-        assert_eq!(path(&[home, ("XDG_CONFIG_HOME", "/etc/xdg")]).as_deref(), Some(file));
-        assert_eq!(path(&[]), None);
+        assert!(has_credentials(None, false));
+        assert!(!has_credentials(None, true));
+        assert!(has_credentials(Some(file.as_path()), true));
     }
 
     /// Spec: SEC-28.

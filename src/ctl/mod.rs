@@ -6,6 +6,7 @@
 mod args;
 pub(crate) mod client;
 pub mod command;
+pub(crate) mod config_file;
 pub(crate) mod prompt;
 pub(crate) mod render;
 mod schedule_time;
@@ -16,10 +17,11 @@ mod testing;
 use std::ffi::OsString;
 use std::iter;
 
-use clap::{CommandFactory, FromArgMatches};
+use clap::{Command, CommandFactory, FromArgMatches};
 
+pub(crate) use self::args::Arguments;
 pub use self::args::DoctorAlone;
-use self::args::{Arguments, Task};
+use self::args::Task;
 use surus_pure::problem::Problem;
 
 /// The reason why a command ends early.
@@ -58,19 +60,29 @@ pub(crate) type Outcome<T = ()> = Result<T, Stop>;
 /// `args` are the arguments after the command name, and `called_as` is the command name to use in
 /// messages.
 pub fn run(args: Vec<OsString>, called_as: &str) -> i32 {
+    run_as(Arguments::command(), args, called_as)
+}
+
+/// Like [`run`], but parses with `command`, to which the caller may have added help texts.
+pub(crate) fn run_as(command: Command, args: Vec<OsString>, called_as: &str) -> i32 {
     let argv = iter::once(OsString::from(called_as)).chain(args);
-    let parsed = Arguments::command()
+    let parsed = command
         .bin_name(called_as.to_owned())
         .try_get_matches_from(argv)
-        .and_then(|matches| Arguments::from_arg_matches(&matches));
-    let arguments = match parsed {
-        Ok(arguments) => arguments,
-        Err(error) => {
-            let _ = error.print();
-            return error.exit_code();
-        }
-    };
-    match exit_code(perform(&arguments)) {
+        .and_then(|matches| Arguments::from_arg_matches(&matches))
+        .and_then(|arguments| arguments.check().map(|()| arguments));
+    parsed.map_or_else(|error| print_usage(&error), |arguments| execute(&arguments))
+}
+
+/// Prints a usage error, or the help that was requested, and returns the exit code.
+pub(crate) fn print_usage(error: &clap::Error) -> i32 {
+    let _ = error.print();
+    error.exit_code()
+}
+
+/// Runs a parsed command and returns the exit code.
+pub(crate) fn execute(arguments: &Arguments) -> i32 {
+    match exit_code(perform(arguments)) {
         0 if arguments.strict && render::table::has_failed() => 1,
         code => code,
     }

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::thread;
 use std::time::Duration;
 
-use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap::{Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use surus_host::rest_client::plain_agent;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -19,7 +19,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Restore a backup from a Barman server or switch its configuration model.
 #[derive(Parser, Debug)]
 #[command(name = "surus barman", args_override_self = true)]
-struct BarmanArgs {
+pub(crate) struct BarmanArgs {
     /// URL of the pg-backup-api, for example http://localhost:7480
     #[arg(long)]
     api_url: String,
@@ -108,16 +108,27 @@ enum OperationOutcome {
 
 /// Runs `surus barman` with the arguments that follow `barman`, and returns the exit code.
 pub fn run(arguments: &[String]) -> i32 {
+    run_as(BarmanArgs::command(), arguments)
+}
+
+/// Like [`run`], but parses with `command`, to which the caller may have added help texts.
+pub(crate) fn run_as(command: Command, arguments: &[String]) -> i32 {
     let known = known_arguments(arguments);
     let switches = known.iter().any(|arg| arg == "config-switch");
     let names = std::iter::once(String::from("surus barman")).chain(known);
-    let args = match BarmanArgs::try_parse_from(names) {
-        Ok(args) => args,
+    let matches = command.try_get_matches_from(names);
+    match matches.and_then(|matches| BarmanArgs::from_arg_matches(&matches)) {
+        Ok(args) => perform(args),
         Err(error) => {
             let _ = error.print();
-            return if switches && error.use_stderr() { 4 } else { error.exit_code() };
+            if switches && error.use_stderr() { 4 } else { error.exit_code() }
         }
-    };
+    }
+}
+
+/// Runs a parsed command and returns the exit code.
+pub(crate) fn perform(args: BarmanArgs) -> i32 {
+    let switches = matches!(args.task, Some(Task::ConfigSwitch(_)));
     let api = match args.check_plain_http().and_then(|()| Api::new(&args)) {
         Ok(api) => api,
         Err(problem) => {

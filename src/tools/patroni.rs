@@ -15,6 +15,7 @@ use surus_pure::problem::{Problem, ResultExt};
 /// Run the daemon, or validate or generate a configuration.
 #[derive(Parser)]
 #[command(disable_version_flag = true, args_override_self = true)]
+#[command(after_help = "Example:\n  patroni --validate-config /etc/patroni/config.yml")]
 struct Arguments {
     /// Configuration file or directory; if omitted, PATRONI_CONFIGURATION must contain the complete
     /// configuration

@@ -2,7 +2,7 @@
 //!
 //! The command operates directly on the node's files, and the store's lock prevents it from running
 //! while the daemon is running. All changes are made in one atomic, durable write. An audit entry
-//! is added to the journal.
+//! is added to the journal. `--plan` reads a copy of the files, so it needs no lock.
 mod survivors;
 
 use std::fs::File;
@@ -14,12 +14,15 @@ use clap::Args;
 use rustix::fs::{AtFlags, Dir, Gid, Mode, OFlags, ResolveFlags, Uid, chownat, openat2};
 use serde_json::{Value, json};
 
+use crate::ctl::config_file::ConfigOption;
+use crate::ctl::render::table::line;
 use crate::ctl::{self, client, prompt};
 use surus_host::os::clock;
 use surus_host::storage::journal::Journal;
 use surus_host::storage::load::{founding_record_of, restored};
-use surus_host::storage::raft_log::{Identity, LogStore, LogWrite, SledLog};
+use surus_host::storage::raft_log::{Identity, Loaded, LogStore, LogWrite, SledLog};
 use surus_pure::cluster::RaftId;
+use surus_pure::config::Config;
 use surus_pure::consensus::recovery::quorum_loss::{Recovery, recover};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -29,10 +32,10 @@ pub const MACHINE: &str = "recover";
 /// Arguments of `surus recover`.
 #[derive(Args, Debug)]
 pub struct RecoverArgs {
-    /// The node's configuration file
-    #[arg(short = 'c', long = "config-file", value_name = "FILE")]
-    config: PathBuf,
-    /// Only show the recovery plan and the state of the reachable members
+    #[command(flatten)]
+    config: ConfigOption,
+    /// Only show the recovery plan and the state of the reachable members; the daemon may be
+    /// running
     #[arg(long, conflicts_with = "yes")]
     plan: bool,
     /// Proceed even though this member is reachable and has newer state, or its state cannot be
@@ -50,29 +53,54 @@ pub fn run(args: &RecoverArgs) -> i32 {
 }
 
 fn perform(args: &RecoverArgs) -> ctl::Outcome {
-    let config = client::load_node(&args.config)?;
+    let config = client::load_node(&args.config.find()?)?;
     if config.postgresql.is_none() {
         return Err(ctl::Stop::Error(String::from(
             "a witness has no data; run the recovery on a surviving node that has PostgreSQL",
         )));
     }
-    let prepared = prepare(&config.raft.data_dir)?;
-    ctl::render::table::line(&prepared.text(&config.name));
-    let survivors = survivors::query_survivors(&config);
-    survivors::lines(&survivors).iter().for_each(|line| ctl::render::table::line(line));
-    let Recovery { last_term, last_index, .. } = prepared.recovery;
-    survivors::check(&survivors, (last_term, last_index), &args.give_up)?;
     if args.plan {
-        return Ok(());
+        let (identity, recovery) = preview(&config.raft.data_dir)?;
+        line(&describe(&config.name, identity.raft_id, &recovery));
+        running_daemon_note(&config).into_iter().for_each(line);
+        return Ok(compare_with_survivors(&config, &recovery, &args.give_up)?);
     }
+    let prepared = prepare(&config.raft.data_dir)?;
+    line(&prepared.text(&config.name));
+    compare_with_survivors(&config, &prepared.recovery, &args.give_up)?;
     if !args.yes {
         prompt::confirm("Are the lost nodes shut down, and will they stay down? Continue?")?;
     }
     prepared.write()?;
-    ctl::render::table::line(
-        "Recovery complete. Start the daemon on this node; it becomes the leader automatically.",
+    line(
+        "Recovery complete. Start the daemon on this node; it becomes the leader automatically. \
+         Then run `surus rejoin` on every other node before you start its daemon.",
     );
     Ok(())
+}
+
+/// Prints the state of the other reachable members, and fails if one of them may be more up to date.
+fn compare_with_survivors(
+    config: &Config,
+    recovery: &Recovery,
+    given_up: &[String],
+) -> Result<(), Problem> {
+    let survivors = survivors::query_survivors(config);
+    survivors::lines(&survivors).iter().for_each(|text| line(text));
+    survivors::check(&survivors, (recovery.last_term, recovery.last_index), given_up)
+}
+
+/// Returns advice for the reader of a plan if this node's daemon responds.
+fn running_daemon_note(config: &Config) -> Option<&'static str> {
+    let client = client::Client::of(config.clone());
+    let mut endpoints = client::local_endpoints(config).into_iter();
+    let body = endpoints.find_map(|at| client.get(&at, "/cluster").and_then(client::parse).ok())?;
+    Some(match body["surus"]["quorum"] == true {
+        true => "The daemon is running and has a quorum, so this cluster needs no recovery.",
+        false => {
+            "The daemon is running, so this plan can still change. Stop it before you recover."
+        }
+    })
 }
 
 /// A recovery that has been planned but not yet written.
@@ -92,6 +120,27 @@ pub struct Prepared {
 /// Returns an error if a daemon is using the directory, or if the state is missing, corrupt or does
 /// not belong to a cluster.
 pub fn prepare(state_dir: &Path) -> Result<Prepared, Problem> {
+    let path = log_path(state_dir)?;
+    let (log, loaded) = SledLog::open(&path).map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => {
+            format!("the daemon of this node is running; stop it first ({error})")
+        }
+        _ => error.to_string(),
+    })?;
+    let (identity, recovery) = plan(&path, &loaded)?;
+    Ok(Prepared { id: identity.raft_id, recovery, identity, state_dir: state_dir.to_owned(), log })
+}
+
+/// Plans the recovery from a copy of the Raft log. The copy of a running daemon's log may lack the
+/// newest entries, so the result must never be written.
+fn preview(state_dir: &Path) -> Result<(Identity, Recovery), Problem> {
+    let path = log_path(state_dir)?;
+    let loaded = SledLog::read_stopped(&path)
+        .context(format_args!("could not read a copy of {}", path.display()))?;
+    plan(&path, &loaded)
+}
+
+fn log_path(state_dir: &Path) -> Result<PathBuf, Problem> {
     let path = state_dir.join("log");
     if !path.join("db").try_exists().context(path.display())? {
         return Err(problem!(
@@ -99,55 +148,54 @@ pub fn prepare(state_dir: &Path) -> Result<Prepared, Problem> {
             path.display()
         ));
     }
-    let (log, loaded) = SledLog::open(&path).map_err(|error| match error.kind() {
-        ErrorKind::WouldBlock => {
-            format!("the daemon of this node is running; stop it first ({error})")
-        }
-        _ => error.to_string(),
-    })?;
-    let with_path = |what: &str| format!("{}: {what}", path.display());
-    let identity = loaded
-        .identity
-        .clone()
-        .ok_or_else(|| with_path("the Raft log contains no node identity"))?;
-    let founding_record = founding_record_of(&loaded)?;
-    let id = identity.raft_id;
-    let recovery = recover(id, &restored(&loaded)?, &founding_record, &clock::wall())?;
-    Ok(Prepared { id, recovery, identity, state_dir: state_dir.to_owned(), log })
+    Ok(path)
+}
+
+fn plan(path: &Path, loaded: &Loaded) -> Result<(Identity, Recovery), Problem> {
+    let identity = loaded.identity.clone();
+    let identity = identity
+        .ok_or_else(|| problem!("{}: the Raft log contains no node identity", path.display()))?;
+    let founding_record = founding_record_of(loaded)?;
+    let recovery = recover(identity.raft_id, &restored(loaded)?, &founding_record, &clock::wall())?;
+    Ok((identity, recovery))
+}
+
+fn describe(name: &str, id: RaftId, recovery: &Recovery) -> String {
+    let Recovery { term, last_index, last_term, voters_before, .. } = recovery;
+    let Recovery { learners_before, founding_record, .. } = recovery;
+    let mut lines = vec![
+        format!("node           {name} ({id:016x})"),
+        format!("term           {term}, last index {last_index} of term {last_term}"),
+        format!("voters before  {}", names(voters_before)),
+        format!("voters after   {name} ({id:016x})"),
+        format!(
+            "cluster epoch  {} becomes {}",
+            founding_record.cluster_epoch - 1,
+            founding_record.cluster_epoch
+        ),
+    ];
+    if !learners_before.is_empty() {
+        lines.push(format!("non-voters     {}", names(learners_before)));
+    }
+    if let Some(set) = &recovery.not_synchronous {
+        lines.push(format!(
+            "WARNING: this node was not a synchronous standby (synchronous: {}); acknowledged \
+             transactions may be missing on this node",
+            set.join(", ")
+        ));
+    }
+    lines.push(String::from(
+        "Run this on one node only: the node with the most data. A lost node that is still \
+         running would continue to accept clients. A lost node that returns is rejected until \
+         you run `surus rejoin` on it.",
+    ));
+    lines.join("\n")
 }
 
 impl Prepared {
     /// Describes the planned changes for the operator.
     pub fn text(&self, name: &str) -> String {
-        let Recovery { term, last_index, last_term, voters_before, .. } = &self.recovery;
-        let Recovery { learners_before, founding_record, .. } = &self.recovery;
-        let mut lines = vec![
-            format!("node           {name} ({:016x})", self.id),
-            format!("term           {term}, last index {last_index} of term {last_term}"),
-            format!("voters before  {}", names(voters_before)),
-            format!("voters after   {name} ({:016x})", self.id),
-            format!(
-                "epoch          {} becomes {}",
-                founding_record.cluster_epoch - 1,
-                founding_record.cluster_epoch
-            ),
-        ];
-        if !learners_before.is_empty() {
-            lines.push(format!("non-voters     {}", names(learners_before)));
-        }
-        if let Some(set) = &self.recovery.not_synchronous {
-            lines.push(format!(
-                "WARNING: this node was not a synchronous standby (synchronous: {}); acknowledged \
-                 transactions may be missing on this node",
-                set.join(", ")
-            ));
-        }
-        lines.push(String::from(
-            "Run this on one node only: the node with the most data. A lost node that is still \
-             running would continue to accept clients. A lost node that returns is rejected until \
-             its raft.data_dir is moved away.",
-        ));
-        lines.join("\n")
+        describe(name, self.id, &self.recovery)
     }
 
     /// Writes the recovery atomically and durably, and then adds an entry to the journal.
@@ -215,7 +263,7 @@ pub(super) fn record_in_journal(
 ) -> io::Result<()> {
     let (mut journal, aside) = Journal::open_or_recreate(&state_dir.join("journal"))?;
     if let Some(message) = aside {
-        ctl::render::table::line(&message);
+        line(&message);
     }
     let seq = journal.last(MACHINE)?.map_or(1, |(seq, _)| seq + 1);
     let record = json!({"seq": seq, "from": from, "to": to, "cause": cause, "wall": clock::wall(),

@@ -4,12 +4,11 @@
 //! The PostgreSQL data is kept and is rewound if possible. The node's state is moved aside only if
 //! the other members form a majority without it, because otherwise the cluster may still depend on
 //! that state.
-use std::path::PathBuf;
-
 use clap::Args;
 use serde_json::Value;
 
 use crate::ctl::client::{self, Client, parse};
+use crate::ctl::config_file::ConfigOption;
 use crate::ctl::render::table;
 use crate::ctl::{self, prompt};
 use surus_host::storage::decommission;
@@ -19,9 +18,8 @@ use surus_pure::problem::{Problem, problem};
 /// Arguments of `surus rejoin`.
 #[derive(Args, Debug)]
 pub struct RejoinArgs {
-    /// The node's configuration file
-    #[arg(short = 'c', long = "config-file", value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    config: ConfigOption,
     /// Confirm that the node becomes a new member, without prompting
     #[arg(long, visible_alias = "yes")]
     new_identity: bool,
@@ -33,7 +31,7 @@ pub fn run(args: &RejoinArgs) -> i32 {
 }
 
 fn perform(args: &RejoinArgs) -> ctl::Outcome {
-    let config = client::load_node(&args.config)?;
+    let config = client::load_node(&args.config.find()?)?;
     let state_dir = &config.raft.data_dir;
     if !decommission::state_exists(state_dir)? {
         let shown_dir = state_dir.display();

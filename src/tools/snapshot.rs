@@ -49,8 +49,8 @@ pub enum SnapshotCommand {
         /// Output file; it contains the secrets of the dynamic configuration and is readable only
         /// by its owner
         file: PathBuf,
-        /// The configuration file of any node
-        #[arg(short = 'c', long = "config-file", value_name = "FILE")]
+        /// The configuration file of any node, from the `-c` option of `snapshot`
+        #[arg(skip)]
         config: PathBuf,
     },
     /// Print the contents of a snapshot, without secrets
@@ -62,8 +62,8 @@ pub enum SnapshotCommand {
     Restore {
         /// Snapshot file
         file: PathBuf,
-        /// The node's configuration file
-        #[arg(short = 'c', long = "config-file", value_name = "FILE")]
+        /// The node's configuration file, from the `-c` option of `snapshot`
+        #[arg(skip)]
         config: PathBuf,
         /// Do not ask for confirmation
         #[arg(long)]
@@ -179,7 +179,7 @@ fn restore(file: &Path, config: &Path, yes: bool) -> ctl::Outcome {
     show(&saved);
     if !yes {
         let question = "No node of the old cluster is responding. Are the lost nodes shut down, and will \
-             they stay down until their raft.data_dir is moved aside? Continue?";
+             they stay down until you have run `surus rejoin` on them? Continue?";
         prompt::confirm(question)?;
     }
     let state_dir = &config.raft.data_dir;
@@ -189,7 +189,8 @@ fn restore(file: &Path, config: &Path, yes: bool) -> ctl::Outcome {
     write_restored_log(state_dir, id, &restoration)?;
     table::line(
         "Restore complete. Start the daemon on this node; it becomes the leader automatically, \
-         and the other nodes then join it.",
+         and the other nodes then join it. On a node that still has its old Raft state, run `surus \
+         rejoin` first.",
     );
     Ok(())
 }

@@ -4,7 +4,6 @@ use clap::{Args, Subcommand};
 use super::Format;
 
 #[derive(Args, Debug)]
-#[command(args_conflicts_with_subcommands = true)]
 pub struct Members {
     /// Cluster name; default: the scope in the configuration file
     pub cluster: Option<String>,

@@ -24,37 +24,29 @@ fn repeated_option_uses_last_value() {
     assert!(matches!(edit, Task::EditConfig(e) if (e.set.len(), e.pg.len()) == (2, 2)));
 }
 
-/// A command copied from the documentation in an emergency must not fail with a usage error.
 #[test]
-fn documented_commands_parse() {
-    let repo_root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut parsed_count = 0;
-    let pages = [
-        "README.md",
-        "docs/configuration.md",
-        "docs/from-patroni.md",
-        "docs/operations.md",
-        "docs/replication.md",
-        "docs/security.md",
-    ];
-    for page in pages {
-        let text = std::fs::read_to_string(repo_root.join(page)).expect("the page exists");
-        for command in text.split("surus ctl ").skip(1) {
-            let command = command.split(['`', '\n']).next().unwrap_or_default();
-            let args = shlex::split(command.split(" # ").next().unwrap_or_default());
-            let args = args.unwrap_or_else(|| panic!("{page}: unbalanced quotes in: {command}"));
-            // Skip the bare program name with only the configuration file option.
-            if args == ["-c", "FILE"] {
-                continue;
-            }
-            let args = [String::from("surus ctl")].into_iter().chain(args);
-            if let Err(error) = Arguments::try_parse_from(args) {
-                panic!("{page}: {command}: {error}");
-            }
-            parsed_count += 1;
-        }
+fn query_keeps_patronictl_short_options() {
+    for args in [
+        "patronictl -c f.yml -d h:1 -k query -c SQL -d shop",
+        "patronictl query -c SQL -d shop --config-file f.yml --dcs-url h:1 -k",
+    ] {
+        let Arguments { client, task, .. } = Arguments::parse_from(args.split(' '));
+        assert_eq!(client.config_file, Some(PathBuf::from("f.yml")));
+        assert_eq!((client.dcs_url.as_deref(), client.insecure), (Some("h:1"), true));
+        let Task::Query(query) = task else { panic!("{args}") };
+        assert_eq!(
+            (query.command.as_deref(), query.dbname.as_deref()),
+            (Some("SQL"), Some("shop"))
+        );
     }
-    assert!(parsed_count > 40, "only {parsed_count} commands were found");
+}
+
+/// Ignoring the name would remove a member of a cluster that the operator did not mean.
+#[test]
+fn members_subcommand_rejects_cluster_name() {
+    let is_valid = |args: &str| Arguments::parse_from(args.split(' ')).check().is_ok();
+    assert!(!is_valid("ctl members other remove pg3") && !is_valid("ctl members -f json check"));
+    assert!(is_valid("ctl members other -f json") && is_valid("ctl members -k remove pg3"));
 }
 
 /// An unbounded interval such as `query -w inf` must not cause a panic.

@@ -2,12 +2,12 @@
 //! its files.
 use std::ffi::OsString;
 use std::iter;
-use std::path::PathBuf;
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
 
 use crate::ctl::client::{self, Client};
+use crate::ctl::config_file::ConfigOption;
 use crate::ctl::render::table;
 use crate::ctl::{Outcome, Stop};
 use surus_host::storage::offline_dump::from_state_dir;
@@ -18,39 +18,45 @@ use surus_pure::patroni::format::python_json::dumps;
 /// Print the complete state of a node
 #[derive(Parser, Debug)]
 #[command(disable_version_flag = true)]
-struct Arguments {
-    /// The node's configuration file
-    #[arg(short = 'c', long = "config-file", value_name = "FILE")]
-    config: PathBuf,
-    /// Print JSON with a stable schema
-    #[arg(long)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    config: ConfigOption,
+    /// Output format; the JSON has a stable schema
+    #[arg(short, long, value_enum, default_value_t)]
+    format: Format,
+    /// Same as -f json
+    #[arg(long, conflicts_with = "format")]
     json: bool,
     /// Dump every reachable member
     #[arg(long)]
     all: bool,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+enum Format {
+    #[default]
+    Pretty,
+    Json,
+}
+
 /// Runs `surus dump` with the arguments that follow the subcommand, and returns the exit code.
 pub fn run(args: Vec<OsString>) -> i32 {
     let argv = iter::once(OsString::from("surus dump")).chain(args);
-    let arguments = match Arguments::try_parse_from(argv) {
-        Ok(arguments) => arguments,
-        Err(error) => {
-            let _ = error.print();
-            return error.exit_code();
-        }
-    };
-    crate::ctl::exit_code(perform(&arguments))
+    match Arguments::try_parse_from(argv) {
+        Ok(arguments) => crate::ctl::exit_code(perform(&arguments)),
+        Err(error) => crate::ctl::print_usage(&error),
+    }
 }
 
-fn perform(arguments: &Arguments) -> Outcome {
-    let config = client::load_named(&arguments.config)?;
+pub(crate) fn perform(arguments: &Arguments) -> Outcome {
+    let config = client::load_named(&arguments.config.find()?)?;
+    let as_json = arguments.json || arguments.format == Format::Json;
     let client = Client::of(config);
     if arguments.all {
-        return print_all(&client, arguments.json);
+        return print_all(&client, as_json);
     }
     let dump = local_dump(&client)?;
-    table::line(&if arguments.json { dumps(&dump) } else { text(&dump) });
+    table::line(&if as_json { dumps(&dump) } else { text(&dump) });
     Ok(())
 }
 

@@ -57,7 +57,9 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
         line(&format!("Nothing to remove: {state_dir} contains no state for cluster {scope}"));
         return Ok(());
     }
-    confirm_removal(scope, |question| prompt::ask(question, None))?;
+    if !task.force {
+        confirm_removal(scope, |question| prompt::ask(question, None))?;
+    }
     let data_dir = config.postgresql.as_ref().map(|own| own.data_dir.as_path());
     let aside = decommission::move_aside(&config.raft.data_dir, data_dir)?;
     line(&format!(

@@ -13,6 +13,31 @@ use surus_pure::config::redact::redacted;
 /// prints a valid configuration, merged from all its files and the environment, with secrets
 /// redacted. Warnings then go to standard error, so that standard output is valid YAML.
 pub fn run(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
+    i32::from(report(path, ignore_listen_port, print).is_none())
+}
+
+/// Like [`run`], but also confirms that a configuration is valid. `patroni --validate-config` uses
+/// [`run`], because Patroni prints nothing for a valid configuration.
+pub(crate) fn run_with_summary(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
+    let Some(warnings) = report(path, ignore_listen_port, print) else { return 1 };
+    let source = match path.exists() {
+        true => path.display().to_string(),
+        false => String::from("PATRONI_CONFIGURATION"),
+    };
+    let summary = match warnings {
+        0 => format!("{source} is valid"),
+        1 => format!("{source} is valid, with 1 warning"),
+        _ => format!("{source} is valid, with {warnings} warnings"),
+    };
+    match print {
+        true => eprintln!("{summary}"),
+        false => line(&summary),
+    }
+    0
+}
+
+/// Prints the errors and warnings. Returns the number of warnings, or `None` if there are errors.
+fn report(path: &Path, ignore_listen_port: bool, print: bool) -> Option<usize> {
     let reading = examine(path);
     let mut errors = reading.faults;
     let mut unchecked = None;
@@ -37,7 +62,8 @@ pub fn run(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
     let unmet = reading.config.iter().flat_map(check_prerequisites);
     let warnings =
         warnings.chain(unmet.map(|unmet| format!("{}; {}", unmet.sentence, unmet.remedy)));
-    for warning in warnings.chain(exposures(path, reading.config.as_ref())) {
+    let warnings: Vec<String> = warnings.chain(exposures(path, reading.config.as_ref())).collect();
+    for warning in &warnings {
         match &shown {
             Some(_) => eprintln!("warning: {warning}"),
             None => line(&format!("warning: {warning}")),
@@ -46,5 +72,5 @@ pub fn run(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
     if let Some(merged) = shown {
         line(&yaml(&sorted(&redacted(&merged))));
     }
-    i32::from(!errors.is_empty())
+    errors.is_empty().then_some(warnings.len())
 }
