@@ -2,7 +2,7 @@ scenario: >-
   The leader fails while a replica is down. The slots that the new leader maintained as a replica
   retain the WAL that the absent replica lacks, and the WAL that the client of a permanent slot has
   not read yet.
-source: ha-parity SL-3, SL-9, SL-41
+source: conformance SL-3, SL-9, SL-41
 cluster:
   seed: 31
   nodes: 5

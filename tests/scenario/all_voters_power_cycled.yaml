@@ -1,6 +1,6 @@
 scenario: >-
   All hosts lose power at the same time. A voter with a shorter Raft log must not win the election.
-source: users-and-peers 4.3, 1
+source: incident 1
 cluster: {seed: 11, flush_ms_max: 300, heal_at: 45000}
 story:
   - {at_ms: 12000, expect: {leader: some}}

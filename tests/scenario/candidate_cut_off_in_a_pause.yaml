@@ -1,7 +1,7 @@
 scenario: >-
   During a pause, the switchover candidate is partitioned while the leader shuts down. The member
   that has all WAL replaces the candidate and becomes the leader.
-source: ha-parity SW-8, PA-39
+source: conformance SW-8, PA-39
 # The shutdown starts about one second after the request.
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 80000}
 story:

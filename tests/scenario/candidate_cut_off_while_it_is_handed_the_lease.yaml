@@ -1,7 +1,7 @@
 scenario: >-
   A switchover is requested, and the candidate is partitioned from the leader immediately afterward.
   The lease is handed over only to a member that has all WAL.
-source: ha-parity SW-8, I-SW-2
+source: conformance SW-8
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}

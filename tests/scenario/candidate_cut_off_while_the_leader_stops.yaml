@@ -1,7 +1,7 @@
 scenario: >-
   The switchover candidate is partitioned while the leader shuts down, and does not receive the
   remaining WAL. After a few seconds, another member or the old leader becomes the leader.
-source: ha-parity SW-4, SW-8, I-SW-3
+source: conformance SW-4, SW-8
 # The shutdown starts about one second after the request.
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 60000}
 story:

@@ -1,6 +1,6 @@
 scenario: >-
   The source of a base backup fails during the backup.
-source: users-and-peers 4.3, 22
+source: incident 22
 cluster: {seed: 22, copy_ms_max: 6000, heal_at: 60000}
 story:
   - {at_ms: 14000, fault: {reinitialize: {target: n2}}}

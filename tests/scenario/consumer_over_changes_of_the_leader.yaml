@@ -1,7 +1,7 @@
 scenario: >-
   A logical decoding consumer resumes on each new leader, whether the previous leader shut down
   cleanly or crashed.
-source: ha-parity SL-20, SL-22, I-SL-4
+source: conformance SL-20, SL-22
 cluster:
   seed: 21
   has_consumer: true

@@ -2,7 +2,7 @@ scenario: >-
   Members tagged nofailover drop their copies of a logical slot, which would otherwise retain WAL
   forever. After the tag is removed, one of them becomes the leader before it has copied the slot
   again. The consumer starts over and does not miss changes silently.
-source: ha-parity SL-48, TG-4, I-SL-2, I-SL-4
+source: conformance SL-48, TG-4
 cluster:
   seed: 23
   has_consumer: true

@@ -1,7 +1,7 @@
 scenario: >-
   Two attempts to initialize the cluster fail. A later arbiter learns of the failures from a
   snapshot and retries.
-source: safety P7; found by the simulator (seed 1001169)
+source: promise P7; found by the simulator (seed 1001169)
 cluster:
   seed: 1001169
   nodes: 3

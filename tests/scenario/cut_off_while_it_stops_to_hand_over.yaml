@@ -1,7 +1,7 @@
 scenario: >-
   The leader is partitioned while it shuts down for a switchover, and cannot confirm that any member
   has all WAL. It restarts PostgreSQL after a few seconds.
-source: ha-parity SW-8, I-SW-1, I-SW-3
+source: conformance SW-8
 # The shutdown starts half a second after the request. A start as a primary is counted as a
 # promotion.
 cluster: {seed: 2, config: {ttl: 30, loop_wait: 1, retry_timeout: 1}, heal_at: 70000}

@@ -1,6 +1,6 @@
 scenario: >-
   A supervisor restarts the leader's daemon repeatedly. Its PostgreSQL remains the primary.
-source: users-and-peers 4.3, 40
+source: incident 40
 cluster: {seed: 35, heal_at: 40000}
 story:
   - {at_ms: 12000, expect: {leader: some}}

@@ -1,7 +1,7 @@
 scenario: >-
   One of four nodes fails permanently and is removed. A second node then fails, and the primary
   keeps running. Much later, a new host replaces the first node under the same name.
-source: operator-surface CON-1, CON-6
+source: conformance CON-1, CON-6
 cluster: {seed: 4, nodes: 4, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 60000}
 story:
   - {at_ms: 12000, expect: {leader: some, voters: 4}}

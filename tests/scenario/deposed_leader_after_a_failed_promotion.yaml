@@ -2,7 +2,7 @@ scenario: >-
   A leader is partitioned and keeps writing. The next lease holder fails to promote, and another
   member starts a timeline whose ID does not directly follow its parent's. That member fails, and
   the first leader returns with its unreplicated WAL.
-source: issue 14; unreplicated WAL on the parent timeline was counted again
+source: unreplicated WAL on the parent timeline was counted again
 cluster:
   seed: 11
   config: {ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}

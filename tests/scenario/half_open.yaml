@@ -1,6 +1,6 @@
 scenario: >-
   The leader receives messages from all nodes, but no node receives the leader's messages.
-source: users-and-peers 4.3, 28
+source: incident 28
 cluster: {seed: 29, heal_at: 50000}
 story:
   - {at_ms: 12001, fault: {cut_one_way: {from: 0, to: 1, ms: 15000}}}

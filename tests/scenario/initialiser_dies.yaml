@@ -1,7 +1,7 @@
 scenario: >-
   The node that initializes the cluster crashes twice during initialization. The cluster is
   initialized exactly once.
-source: users-and-peers 4.3, 14
+source: incident 14
 cluster: {seed: 17, heal_at: 60000}
 story:
   - {at_ms: 4000, fault: {kill_daemon: {target: leader, back_ms: 1500}}}

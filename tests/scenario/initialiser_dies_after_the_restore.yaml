@@ -1,6 +1,6 @@
 scenario: >-
   The node that restores the cluster from a backup crashes during recovery and then resumes.
-source: users-and-peers 4.3, 14 and 17
+source: incidents 14 and 17
 cluster: {seed: 18, methods: [pitr], heal_at: 60000}
 story:
   - {at_ms: 4500, fault: {kill_daemon: {target: leader, back_ms: 700}}}

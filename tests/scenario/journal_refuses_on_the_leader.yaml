@@ -1,7 +1,7 @@
 scenario: >-
   The disk that holds the leader's journal is full. The leader fences itself and another member
   takes over.
-source: users-and-peers 4.3, 5
+source: incident 5
 cluster: {seed: 13, heal_at: 40000}
 story:
   - {at_ms: 9900, expect: {leader: some}}

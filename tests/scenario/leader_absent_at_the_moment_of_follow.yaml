@@ -1,6 +1,6 @@
 scenario: >-
   The new leader is unreachable at the moment when the other members start to follow it.
-source: users-and-peers 4.3, 29
+source: incident 29
 cluster: {seed: 31, heal_at: 50000}
 story:
   - {at_ms: 12000, fault: {power_cut: {target: leader, ms: 20000}}}

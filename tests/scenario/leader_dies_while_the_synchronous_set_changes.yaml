@@ -1,7 +1,7 @@
 scenario: >-
   The synchronous standby is partitioned, and the leader fails while the synchronous set is being
   changed.
-source: users-and-peers 4.3, 25 and 26
+source: incidents 25 and 26
 cluster: {seed: 26, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true}, heal_at: 60000}
 story:
   - {at_ms: 14000, fault: {isolate: {target: n1, ms: 4000}}}

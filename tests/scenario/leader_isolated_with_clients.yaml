@@ -1,7 +1,7 @@
 scenario: >-
   The leader is partitioned together with some clients. It stops accepting writes before another
   member starts to accept them.
-source: users-and-peers 4.3, 28
+source: incident 28
 cluster: {seed: 28, heal_at: 45000}
 story:
   - {at_ms: 12000, expect: {leader: some}}

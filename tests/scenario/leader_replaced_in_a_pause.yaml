@@ -2,7 +2,7 @@ scenario: >-
   The leader fails during a pause. The operator promotes a standby manually, declares the leader
   down, and makes the promoted server the leader. That server becomes the leader without a restart,
   and the old leader follows it after the pause.
-source: ha-parity PA-40
+source: conformance PA-40
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}

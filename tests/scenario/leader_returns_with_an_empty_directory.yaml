@@ -1,7 +1,7 @@
 scenario: >-
   The leader's host fails and returns without its data. The node is rebuilt as a replica and never
   initializes a second cluster.
-source: users-and-peers 4.3, 15
+source: incident 15
 cluster: {seed: 19, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true}, heal_at: 60000}
 story:
   - {at_ms: 14000, expect: {leader: some}}

@@ -2,7 +2,7 @@ scenario: >-
   A synchronous standby outside the operator's control is removed while it is running, and keeps
   streaming. The leader stops relying on it and fails soon afterward. Another member that has all
   commits takes over. The removed node later joins as a new member.
-source: operator-surface CON-6
+source: conformance CON-6
 cluster:
   seed: 4
   nodes: 4

@@ -1,7 +1,7 @@
 scenario: >-
   The disk of the node that is both arbiter and leader hangs for a long time while its heartbeats
   continue. No write is lost, and no failover is required.
-source: users-and-peers 4.3, 6
+source: incident 6
 cluster: {seed: 14, heal_at: 60000}
 story:
   - {at_ms: 11900, expect: {leader: some}}

@@ -2,7 +2,7 @@ scenario: >-
   The server that gave the leader a failsafe promise loses its state directory. The witnesses elect
   it because they cannot reach the leader. The server waits for the longest time that it may have
   promised.
-source: ha-parity FS-24, I-FS-2
+source: conformance FS-24
 cluster: {seed: 5, nodes: 5, witnesses: 3, heal_at: 80000, config: {ttl: 10, loop_wait: 1, retry_timeout: 1, failsafe_mode: true}}
 story:
   - {at_ms: 20000, expect: {leader: n0}}

@@ -1,7 +1,7 @@
 scenario: >-
   A node's Raft address changes, and the arbiter fails. Without the moved node, there is no majority
   to commit its new address. The leader reaches the node at the address supplied by the operator.
-source: operator-surface CON-10
+source: conformance CON-10
 cluster: {seed: 7, heal_at: 70000}
 story:
   - {at_ms: 15000, expect: {leader: n0, voters: 3}}

@@ -1,7 +1,7 @@
 scenario: >-
   The leader's host fails, and then its successor's host fails. The first leader returns with only
   one other member available. In synchronous mode, no acknowledged commit is lost.
-source: users-and-peers 4.3, 24
+source: incident 24
 cluster: {seed: 25, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true}, heal_at: 70000}
 story:
   - {at_ms: 14000, expect: {leader: some}}

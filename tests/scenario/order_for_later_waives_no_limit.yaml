@@ -2,7 +2,7 @@ scenario: >-
   A switchover is scheduled, the replicas fall behind, and the leader fails before the scheduled
   time.
 source: >-
-  ha-parity HA-2, SD-6; found by the simulator (clustered, seed 241) as soon as it generated
+  conformance HA-2, SD-6; found by the simulator (clustered, seed 241) as soon as it generated
   scheduled switchovers
 cluster:
   seed: 241

@@ -1,7 +1,7 @@
 scenario: >-
   A scheduled switchover falls due during a pause. The request is dropped, and the leader is
   unchanged during and after the pause.
-source: ha-parity SD-4
+source: conformance SD-4
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 70000}
 story:
   - {at_ms: 20000, expect: {leader: some, well: true}}

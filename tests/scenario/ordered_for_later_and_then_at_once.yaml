@@ -1,7 +1,7 @@
 scenario: >-
   A scheduled switchover is followed by an immediate one. In each case, the leader is unchanged
   until the switchover is due, and the requested candidate then takes over.
-source: ha-parity SD-4, SW-1
+source: conformance SD-4, SW-1
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 80000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}

@@ -1,7 +1,7 @@
 scenario: >-
   In synchronous mode, the leader loses power, an operator requests a failover to a lagging replica,
   and the promotion fails once.
-source: ha-parity HA-2, safety P7; found by the simulator (clustered, seed 1035966)
+source: conformance HA-2, promise P7; found by the simulator (clustered, seed 1035966)
 cluster:
   seed: 1035966
   nodes: 3

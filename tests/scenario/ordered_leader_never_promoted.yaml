@@ -1,7 +1,7 @@
 scenario: >-
   In synchronous mode, an operator requests a failover to a lagging replica, which is never
   promoted. The old leader returns.
-source: ha-parity HA-2, safety P2; found by the simulator (seed 1002007)
+source: conformance HA-2, promise P2; found by the simulator (seed 1002007)
 cluster:
   seed: 1002007
   nodes: 3

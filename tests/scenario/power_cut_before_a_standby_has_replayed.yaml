@@ -1,7 +1,7 @@
 scenario: >-
   All hosts lose power, and the leader's host stays down. With quorum commit, the new leader is the
   standby that has yet to replay the last commits, not the standby that never received them.
-source: docs/proof.md
+source: found by reading the code
 # n2 is partitioned while only n1 acknowledges commits. After its restart, n1 reports only part of
 # the WAL that it has.
 cluster:

@@ -1,7 +1,7 @@
 scenario: >-
   The leader and one standby cannot reach each other, and a third node can reach both. Exactly one
   node accepts writes.
-source: users-and-peers 4.3, 27
+source: incident 27
 cluster: {seed: 27, heal_at: 50000}
 story:
   - {at_ms: 14000, expect: {leader: some}}

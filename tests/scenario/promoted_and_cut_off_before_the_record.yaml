@@ -1,7 +1,7 @@
 scenario: >-
   A new leader is partitioned before its new timeline is recorded, and then returns. The old leader
   has unreplicated WAL on the parent timeline.
-source: safety P2; found by the simulator (clustered, seed 1040933)
+source: promise P2; found by the simulator (clustered, seed 1040933)
 cluster:
   seed: 1040933
   nodes: 3

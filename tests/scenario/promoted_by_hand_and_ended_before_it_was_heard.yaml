@@ -2,7 +2,7 @@ scenario: >-
   During a pause without a leader, an operator promotes a standby manually. That server loses power
   before any member learns of its timeline, and becomes a standby again after the pause. The leader
   elected at that moment starts a different timeline, so that the two can be distinguished.
-source: surus sim --seed 216 --nodes 3; ha-parity PA-54
+source: surus sim --seed 216 --nodes 3; conformance PA-54
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}

@@ -1,7 +1,7 @@
 scenario: >-
   With quorum commit, the leader fails while one standby lacks the last commits. No standby is
   elected on its own report alone, and the standby that has the commits becomes the leader.
-source: ha-parity QC-50, I-QC-2
+source: conformance QC-50
 cluster:
   seed: 7
   config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: quorum}

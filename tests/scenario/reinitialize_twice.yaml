@@ -1,7 +1,7 @@
 scenario: >-
   The operator requests a second reinitialization while the first is running, and the daemon is
   killed during the build.
-source: users-and-peers 4.3, 18
+source: incident 18
 cluster: {seed: 20, copy_ms_max: 6000, heal_at: 60000}
 story:
   - {at_ms: 14000, fault: {reinitialize: {target: n1}}}

@@ -1,7 +1,7 @@
 scenario: >-
   An operator requests a failover to a lagging replica and reinitializes the most advanced member.
   The new leader fails before it is promoted.
-source: safety P7; found by the simulator (seed 1002455)
+source: promise P7; found by the simulator (seed 1002455)
 cluster:
   seed: 1002455
   nodes: 5

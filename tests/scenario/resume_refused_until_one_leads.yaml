@@ -2,7 +2,7 @@ scenario: >-
   During a pause without a leader, an operator promotes both standbys manually, and they start the
   same timeline. Resuming is refused because their timelines could not be distinguished. The
   operator first makes one of them the leader, and the other follows it.
-source: ha-parity PA-54
+source: conformance PA-54
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}

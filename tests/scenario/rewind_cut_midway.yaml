@@ -1,6 +1,6 @@
 scenario: >-
   The old leader is killed during pg_rewind.
-source: users-and-peers 4.3, 30
+source: incident 30
 cluster: {seed: 32, copy_ms_max: 4000, heal_at: 60000}
 story:
   - {at_ms: 12000, fault: {isolate: {target: leader, ms: 8000}}}

@@ -1,7 +1,7 @@
 scenario: >-
   The old leader has diverged and may not use pg_rewind. Its data is moved aside and the node is
   rebuilt.
-source: users-and-peers 4.3, 30
+source: incident 30
 cluster: {seed: 33, use_pg_rewind: false, stream_ms_max: 400, heal_at: 60000}
 story:
   - {at_ms: 12000, fault: {isolate: {target: leader, ms: 8000}}}

@@ -1,6 +1,6 @@
 scenario: >-
   Each of three nodes receives messages from only one neighbor, in a ring.
-source: users-and-peers 4.3, 28
+source: incident 28
 cluster: {seed: 30, heal_at: 50000}
 story:
   - {at_ms: 12001, fault: {cut_one_way: {from: 0, to: 1, ms: 15000}}}

@@ -1,7 +1,7 @@
 scenario: >-
   During a pause, PostgreSQL exits on the leader and on a standby. Both servers stay down because
   they may have been stopped deliberately, and are started when the pause ends.
-source: ha-parity PA-6, PA-36, I-PA-1
+source: conformance PA-6, PA-36
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}

@@ -2,7 +2,7 @@ scenario: >-
   During a pause, PostgreSQL exits on the leader and on a standby, and an operator starts both
   manually. The leader keeps its role and performs a requested switchover while the cluster is still
   paused.
-source: ha-parity PA-14, PA-47, I-PA-1
+source: conformance PA-14, PA-47
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}

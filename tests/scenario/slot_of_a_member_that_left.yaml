@@ -1,7 +1,7 @@
 scenario: >-
   A member fails permanently and is removed. Its slot retains WAL for member_slots_ttl and is then
   dropped.
-source: ha-parity SL-5, SL-43
+source: conformance SL-5, SL-43
 cluster:
   seed: 4
   nodes: 4

@@ -1,7 +1,7 @@
 scenario: >-
   Two members stream from other replicas. Their slots on the leader are unused, and the leader does
   not retain WAL that they already have.
-source: ha-parity SL-4, SL-42
+source: conformance SL-4, SL-42
 cluster: {seed: 12, nodes: 5, heal_at: 40000}
 story:
   - {at_ms: 20000, fault: {tag: {target: n0, tag: replicatefrom}}}

@@ -2,7 +2,7 @@ scenario: >-
   The only node with PostgreSQL is down for longer than the ttl. It returns as a standby and becomes
   the leader again. It still has its consumer's slot, because no other member was the leader in the
   meantime.
-source: ha-parity SL-25, SL-48
+source: conformance SL-25, SL-48
 cluster:
   seed: 22
   witnesses: 2

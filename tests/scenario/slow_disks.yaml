@@ -1,7 +1,7 @@
 scenario: >-
   Every disk takes up to 0.8 s per write. There are no repeated elections, and the leader does not
   change.
-source: users-and-peers 4.3, 7
+source: incident 7
 cluster: {seed: 15, config: {ttl: 5, loop_wait: 1, retry_timeout: 1}, flush_ms_max: 800, heal_at: 90000}
 story:
   - {at_ms: 40000, expect: {leader: some}}

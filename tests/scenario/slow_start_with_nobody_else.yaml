@@ -1,7 +1,7 @@
 scenario: >-
   The leader's PostgreSQL crashes and takes longer than primary_start_timeout to start, while both
   replicas lag.
-source: ha-parity PR-11, I-PR-2
+source: conformance PR-11
 cluster:
   seed: 77
   config: {ttl: 5, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960, primary_start_timeout: 1}

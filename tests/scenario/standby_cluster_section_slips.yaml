@@ -1,7 +1,7 @@
 scenario: >-
   The standby_cluster section is removed by mistake while the remote site accepts writes. No member
   is promoted.
-source: users-and-peers 4.3, 23
+source: incident 23
 cluster: {seed: 23, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, standby_cluster: {host: elsewhere, port: 5432}}, heal_at: 60000}
 story:
   - {at_ms: 20000, expect: {leader: none}}

@@ -1,7 +1,7 @@
 scenario: >-
   No standby is receiving WAL when a switchover is requested. The switchover is abandoned, and the
   leader is unchanged even after streaming resumes.
-source: ha-parity SW-8, I-SW-1
+source: conformance SW-8
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 80000}
 story:
   - {at_ms: 20000, expect: {leader: some, well: true}}

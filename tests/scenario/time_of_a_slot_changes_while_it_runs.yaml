@@ -1,7 +1,7 @@
 scenario: >-
   A member fails permanently and is removed. Its slot is kept when member_slots_ttl is raised before
   it expires, and is dropped when the setting is lowered again.
-source: ha-parity SL-5, SL-43
+source: conformance SL-5, SL-43
 cluster:
   seed: 4
   nodes: 4

@@ -1,7 +1,7 @@
 scenario: >-
   The ttl is lowered from 30 to 2 seconds. The leader's daemon is then frozen and the arbiter is
   restarted.
-source: issue 14, P1 "PATCH ttl 30→2"
+source: promise P1, with the ttl lowered from 30 to 2
 # The new arbiter honors the lease for only two seconds, so the guard must already be using the
 # shorter ttl.
 cluster: {seed: 3, config: {ttl: 30, loop_wait: 1, retry_timeout: 1}, heal_at: 70000}

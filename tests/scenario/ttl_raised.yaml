@@ -1,6 +1,6 @@
 scenario: >-
   The ttl is raised from 2 to 30 seconds and lowered again, without any disruption.
-source: issue 14, P1 "raising it must cost nothing"
+source: raising the ttl must not interrupt the leader
 cluster: {seed: 5, config: {ttl: 2, loop_wait: 1, retry_timeout: 1}, heal_at: 60000}
 story:
   - {at_ms: 19990, expect: {leader: some, well: true, promotions: 1}}

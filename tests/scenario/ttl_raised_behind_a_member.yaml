@@ -1,7 +1,7 @@
 scenario: >-
   The ttl is raised, but the other server has not learned of it yet. That server promises to wait
   for the shorter ttl, and the leader relies on no longer period.
-source: ha-parity FS-24, FS-25
+source: conformance FS-24, FS-25
 cluster: {seed: 5, nodes: 5, witnesses: 3, heal_at: 100000, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, failsafe_mode: true}}
 story:
   - {at_ms: 20000, expect: {leader: n0}}

@@ -2,7 +2,7 @@ scenario: >-
   The leader fails during a pause, and both standbys are promoted manually at the same LSN and start
   the same timeline. The operator makes one of them the leader. The other follows it after the pause
   and keeps none of its own commits.
-source: ha-parity PA-40, PA-54
+source: conformance PA-40, PA-54
 cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}

@@ -1,6 +1,6 @@
 scenario: >-
   Voters repeatedly crash immediately after voting. No voter votes twice in a term.
-source: users-and-peers 4.3, 3
+source: incident 3
 cluster: {seed: 651, nodes: 5, flush_ms_max: 400, heal_at: 20000}
 story:
   - {at_ms: 12000, fault: {isolate: {target: arbiter, ms: 7000}}}

@@ -1,7 +1,7 @@
 scenario: >-
   In a steady state, a leader with a watchdog renews its lease in time, and the watchdog never
   resets the host.
-source: ha-parity WD-10
+source: conformance WD-10
 cluster: {seed: 20, watchdog: true, config: {ttl: 10, loop_wait: 1, retry_timeout: 1}, heal_at: 60000}
 story:
   - {at_ms: 20000, expect: {leader: some}}

@@ -1,6 +1,6 @@
 scenario: >-
   During a pause, the watchdog does not reset a leader that is partitioned and then suspended.
-source: ha-parity PA-15, WD-12, I-WD
+source: conformance PA-15, WD-12
 cluster: {seed: 18, watchdog: true, config: {ttl: 10, loop_wait: 1, retry_timeout: 1}, heal_at: 140000}
 story:
   - {at_ms: 49900, expect: {leader: some, promotions: 1}}

@@ -2,7 +2,7 @@ scenario: >-
   The ttl of a leader with a watchdog is lowered until it is too short for the watchdog, and the
   device is closed. The leader keeps its role, and its guard stops PostgreSQL when it is
   partitioned.
-source: ha-parity WD-1, WD-10, I-WD
+source: conformance WD-1, WD-10
 cluster: {seed: 19, watchdog: true, config: {ttl: 30, loop_wait: 1, retry_timeout: 1}, heal_at: 100000}
 story:
   - {at_ms: 20000, expect: {leader: some, promotions: 1}}

@@ -1,6 +1,6 @@
 scenario: >-
   The zone that contains the old leader returns. The new leader keeps its role.
-source: users-and-peers 4.3, 37
+source: incident 37
 cluster: {seed: 34, nodes: 5, heal_at: 60000}
 story:
   - {at_ms: 14000, expect: {leader: some}}

@@ -1,9 +1,9 @@
-//! Generates the test column of `docs/conformance.md` from the `Spec:` comments of the tests.
+//! Generates the test column of `tests/conformance.md` from the `Spec:` comments of the tests.
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{assert_current, read, rust_files};
 
-const DOCUMENT: &str = "docs/conformance.md";
+const DOCUMENT: &str = "tests/conformance.md";
 const SUMMARY: &str = " rules have a test.";
 
 /// The tests of each rule, as `file::function` in backticks.
@@ -49,7 +49,6 @@ fn regenerate(document: &str, tests: &Tests) -> String {
         Some([id, rule, _, remark]) => {
             let names: Vec<&str> =
                 tests.get(id).into_iter().flatten().map(String::as_str).collect();
-            let remark = if remark == "not yet" && !names.is_empty() { "" } else { remark };
             format!("| {id} | {rule} | {} | {remark} |\n", names.join("<br>"))
         }
         None if line.ends_with(SUMMARY) => format!("{tested} of {}{SUMMARY}\n", ids.len()),

@@ -1,4 +1,4 @@
-//! Checks that the tests and scenarios named in `docs/incidents.md` exist.
+//! Checks that the tests and scenarios named in `tests/incidents.md` exist.
 use std::fs;
 
 use super::{read, root};
@@ -19,7 +19,7 @@ fn exists(name: &str) -> bool {
 
 #[test]
 fn every_incident_has_test_or_reason() {
-    let table = read("docs/incidents.md");
+    let table = read("tests/incidents.md");
     let rows = rows(&table);
     let names = rows.iter().flatten().filter(|name| !name.starts_with("no test: "));
     let missing: Vec<_> = names.filter(|name| !exists(name)).collect();
@@ -30,5 +30,5 @@ fn every_incident_has_test_or_reason() {
 fn missing_test_is_detected() {
     assert_eq!(rows("| | What | Tests |\n|---|---|---|\n| 1 | a | `b`<br>`c` |\n"), [["b", "c"]]);
     assert!(!exists("tests/tidy/incidents.rs::gone") && !exists("tests/gone.yaml"));
-    assert!(exists("tests/tidy/incidents.rs::rows") && exists("docs/incidents.md"));
+    assert!(exists("tests/tidy/incidents.rs::rows") && exists("tests/incidents.md"));
 }
