@@ -1,6 +1,6 @@
 //! High availability for PostgreSQL, with Patroni's interfaces and embedded Raft.
 //!
-//! Surus is primarily a program. `docs/architecture.md` describes its crates and directories.
+//! Surus is primarily a program. `docs/dev/architecture.md` describes its crates and directories.
 //!
 //! # Stability
 //!

@@ -1,5 +1,5 @@
 //! The Surus daemon, which drives the state machines of `surus_pure` with real sockets, disks,
-//! processes and clocks. This crate is internal; see `docs/architecture.md`.
+//! processes and clocks. This crate is internal; see `docs/dev/architecture.md`.
 //!
 //! [`daemon`] is the entry point. It starts [`consensus`] on a dedicated thread and runs the flows
 //! in [`node`]. The flows act on PostgreSQL through [`operations`].

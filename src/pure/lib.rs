@@ -1,4 +1,4 @@
-//! The decision logic of Surus. This crate is internal; see `docs/architecture.md`.
+//! The decision logic of Surus. This crate is internal; see `docs/dev/architecture.md`.
 //!
 //! It defines the two state machines that the daemon and the simulator drive:
 //! [`consensus::Consensus`], and the [`machine::Machine`] that runs each [`flow`].

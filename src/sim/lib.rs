@@ -1,5 +1,5 @@
 //! The simulator, which runs complete clusters in one event loop and checks the promises P1 to P7.
-//! This crate is internal; see `docs/architecture.md`.
+//! This crate is internal; see `docs/dev/architecture.md`.
 //!
 //! It runs the same code as production: [`surus_pure::consensus::Consensus`], the machines of
 //! [`surus_pure::flow`] and [`surus_pure::node::situation::Situation`]. Only their environment is

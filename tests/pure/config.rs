@@ -39,7 +39,7 @@ fn changed(needle: &str, line: &str) -> String {
 /// Users start from a copy of the example.
 #[test]
 fn documented_example_is_valid() {
-    let page = include_str!("../../docs/configuration.md");
+    let page = include_str!("../../docs/reference/configuration.md");
     let example = page.split("```").find_map(|part| part.strip_prefix("yaml\n"));
     let warnings = read(example.expect("an example")).expect("the example is valid").warnings;
     let unknown: Vec<_> =

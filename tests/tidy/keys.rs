@@ -1,4 +1,4 @@
-//! Checks `docs/patroni-keys.md` against the handling of each Patroni key, variable and tag.
+//! Checks `docs/reference/patroni-keys.md` against the handling of each Patroni key, variable and tag.
 //!
 //! Each row has an example value. A supported key changes the configuration without a diagnostic.
 //! Every other key causes a warning or an error that gives the key's location.
@@ -9,9 +9,13 @@ use serde_json::{Value, json};
 use surus::pure::config::reload_diff::change;
 use surus::pure::config::{Config, Dynamic, Fault, read_parts, yaml_value};
 
-use super::{assert_current, read};
+use super::{assert_current, assert_none, read};
 
-const DOCUMENT: &str = "docs/patroni-keys.md";
+const DOCUMENT: &str = "docs/reference/patroni-keys.md";
+
+const SUPPORTED: &str = "supported";
+const IGNORED: &str = "ignored with a warning";
+const REJECTED: &str = "rejected";
 
 /// The status of a key in the table, and the diagnostic message if there is one.
 type Outcome = (&'static str, String);
@@ -50,11 +54,11 @@ fn classify(tree: &Value, env: &BTreeMap<String, String>, location: &str) -> Out
         Some(diagnostics.iter().find(|it| it.to_string().contains(location))?.message.clone())
     };
     match (message(&errors), message(&warnings)) {
-        (Some(message), _) => ("error", message),
+        (Some(message), _) => (REJECTED, message),
         _ if !errors.is_empty() => ("unrelated error", format!("{errors:?}")),
-        (_, Some(message)) => ("warning", message),
-        _ if equals_base(config) => ("ignored", String::new()),
-        _ => ("supported", String::new()),
+        (_, Some(message)) => (IGNORED, message),
+        _ if equals_base(config) => ("silently ignored", String::new()),
+        _ => (SUPPORTED, String::new()),
     }
 }
 
@@ -72,10 +76,10 @@ fn in_dynamic(key: &str, value: &Value) -> Outcome {
     let dynamic = Dynamic::from_value(Some(&with_key(json!({}), key, value)));
     let location = format!("dynamic configuration: {key}");
     if let Some(rest) = dynamic.warnings.iter().find_map(|it| it.strip_prefix(&location)) {
-        return ("warning", rest.trim_start_matches(|c| c != ' ').trim_start().to_owned());
+        return (IGNORED, rest.trim_start_matches(|c| c != ' ').trim_start().to_owned());
     }
     assert_eq!(dynamic.warnings, [""; 0], "{key}");
-    (if dynamic == Dynamic::default() { "ignored" } else { "supported" }, String::new())
+    (if dynamic == Dynamic::default() { "silently ignored" } else { SUPPORTED }, String::new())
 }
 
 /// Expands `a_{b,c}` to `a_b` and `a_c`.
@@ -85,34 +89,50 @@ fn expand(name: &str) -> Vec<String> {
     choices.split(',').flat_map(|choice| expand(&format!("{before}{choice}{after}"))).collect()
 }
 
-/// Returns the row with the key's actual status, or `None` if `line` is not a row.
-fn regenerate(line: &str, check: fn(&str, &Value) -> Outcome) -> Option<String> {
+/// Returns the row with the key's actual status, or `None` if `line` is not a row. The first value
+/// is the sort key: rejected keys, ignored keys, supported keys with a remark, and then the rest.
+fn regenerate(line: &str, check: fn(&str, &Value) -> Outcome) -> Option<([bool; 3], String)> {
     let cells: Vec<&str> = line.strip_prefix("| `")?.strip_suffix(" |")?.split(" | ").collect();
     let [name, example, _, remark] = cells[..] else { panic!("expected four cells: {line}") };
     let name = name.trim_end_matches('`');
     let value = yaml_value(example.trim_matches('`')).unwrap_or_else(|it| panic!("{line}: {it}"));
     let mut outcomes: Vec<Outcome> = expand(name).iter().map(|key| check(key, &value)).collect();
     outcomes.dedup();
-    let [(status @ ("supported" | "warning" | "error"), message)] = &outcomes[..] else {
+    let [(status @ (SUPPORTED | IGNORED | REJECTED), message)] = &outcomes[..] else {
         panic!("{name}: {outcomes:?}");
     };
     let remark = if message.is_empty() { remark } else { message };
-    Some(format!("| `{name}` | {example} | {status} | {remark} |"))
+    let order = [*status != REJECTED, *status != IGNORED, remark.is_empty()];
+    Some((order, format!("| `{name}` | {example} | {status} | {remark} |\n")))
 }
 
 /// Spec: CK-1, CK-2, CK-3, CK-5, HA-1, PR-14.
 #[test]
 fn every_patroni_key_is_supported_or_reported() {
     let mut check: fn(&str, &Value) -> Outcome = in_file;
-    let mut expected = String::new();
-    for line in read(DOCUMENT).lines() {
+    let (mut expected, mut rows) = (String::new(), Vec::new());
+    // The additional empty line ends the last table.
+    for line in read(DOCUMENT).lines().chain([""]) {
         match line {
-            "## The dynamic configuration" => check = in_dynamic,
-            "## The environment" => check = in_environment,
+            "## Dynamic configuration" => check = in_dynamic,
+            "## Environment variables" => check = in_environment,
             _ => {}
         }
-        expected += regenerate(line, check).as_deref().unwrap_or(line);
-        expected.push('\n');
+        if let Some(row) = regenerate(line, check) {
+            rows.push(row);
+            continue;
+        }
+        rows.sort_by_key(|(order, _)| *order);
+        expected.extend(rows.drain(..).map(|(_, row)| row));
+        expected.extend([line, "\n"]);
     }
+    expected.pop();
     assert_current(DOCUMENT, &expected);
+}
+
+#[test]
+fn every_dynamic_key_is_in_configuration_reference() {
+    let page = read("docs/reference/configuration.md");
+    let missing = Dynamic::KEYS.iter().filter(|key| !page.contains(&format!("`{key}`")));
+    assert_none(missing.map(|key| format!("the configuration reference lacks `{key}`")));
 }

@@ -2,7 +2,7 @@
 //!
 //! A consumer that resumes from a position it tracks itself is deliberately not modeled. Up to
 //! PostgreSQL 16, such a consumer can miss what the next leader writes before that position
-//! (docs/replication.md).
+//! (docs/slots.md).
 use std::collections::BTreeSet;
 
 use crate::postgres::slots::LogicalSlot;

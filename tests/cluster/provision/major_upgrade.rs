@@ -1,4 +1,4 @@
-//! Tests a major version upgrade with pg_upgrade, following the steps in docs/operations.md.
+//! Tests a major version upgrade with pg_upgrade, following the steps in docs/upgrades.md.
 use std::fs;
 
 use serde_json::json;

@@ -46,7 +46,7 @@ fn missing_programs_nowayout_and_trust_rules_are_reported() {
     assert!(doctor.contains("trust rules") && doctor.contains("local all all (line"), "{doctor}");
 }
 
-/// Returns the `initdb` list of an example configuration, with or without diff markers.
+/// Returns the `initdb` list of an example configuration.
 fn initdb_options(example: &str) -> Value {
     let lines = example.lines().skip_while(|line| line.trim() != "initdb:").skip(1);
     let option = |item: &str| match item.split_once(": ") {
@@ -58,8 +58,7 @@ fn initdb_options(example: &str) -> Value {
 
 #[test]
 fn example_configurations_create_no_trust_rules() {
-    let options = initdb_options(include_str!("../../../README.md"));
-    assert_eq!(options, initdb_options(include_str!("../../../docs/configuration.md")));
+    let options = initdb_options(include_str!("../../../docs/reference/configuration.md"));
     assert_eq!(options, initdb_options(include_str!("../../../src/tools/patroni/sample.yml")));
     let Some(mut cluster) = Cluster::plan(single_node_spec(json!({}))) else { return };
     cluster.edit(0, &json!({"bootstrap": {"initdb": options}}));

@@ -184,8 +184,8 @@ mod tests {
     #[test]
     fn advised_restore_timeout_expires_before_restart() {
         assert!(Duration::from_secs(ADVISED_LIMIT_S) < RESTORE_MAX);
-        let page =
-            Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")).join("docs/configuration.md");
+        let page = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
+            .join("docs/reference/hooks.md");
         let page = std::fs::read_to_string(page).expect("the page exists");
         assert!(page.contains(&format!("`timeout {ADVISED_LIMIT_S}`")));
     }
