@@ -12,9 +12,11 @@ mod files;
 mod incidents;
 mod keys;
 mod layers;
+mod links;
 mod mutations;
 #[path = "../common/prerequisite.rs"]
 mod prerequisite;
+mod routes;
 mod service;
 mod source;
 mod tiers;
@@ -39,12 +41,17 @@ fn entries(directory: &str) -> Vec<String> {
 
 /// Lists the Rust files of the product and its tests.
 fn rust_files() -> Vec<String> {
-    let mut pending = Vec::from(["src", "statecharts", "tests"].map(String::from));
+    files_under(&["src", "statecharts", "tests"], ".rs")
+}
+
+/// Lists the files in `directories` and their subdirectories whose names end in `suffix`.
+fn files_under(directories: &[&str], suffix: &str) -> Vec<String> {
+    let mut pending: Vec<String> = directories.iter().map(ToString::to_string).collect();
     let mut files = vec![];
     while let Some(path) = pending.pop() {
         if root().join(&path).is_dir() {
             pending.extend(entries(&path));
-        } else if path.ends_with(".rs") {
+        } else if path.ends_with(suffix) {
             files.push(path);
         }
     }
