@@ -71,9 +71,11 @@ fn write_man_page(
     // following fields.
     let man = Man::new(command.clone()).title(title.to_uppercase()).date("\"\"");
     let man = man.source(SOURCE).manual("Surus Manual");
-    let render = || -> io::Result<Vec<u8>> {
+    let render = || -> io::Result<String> {
         let mut page = Vec::new();
         man.render_title(&mut page)?;
+        // Hyphenation and justification would distort option names and paths.
+        page.extend(b".nh\n.ad l\n");
         man.render_name_section(&mut page)?;
         man.render_synopsis_section(&mut page)?;
         man.render_description_section(&mut page)?;
@@ -82,11 +84,20 @@ fn write_man_page(
             Man::new(parent.clone()).render_subcommands_section(&mut page)?;
         }
         closing_sections(title, examples).to_writer(&mut page)?;
-        Ok(page)
+        Ok(escape_unicode(&String::from_utf8_lossy(&page)))
     };
     let path = dir.join(format!("{title}.1"));
     let written = render().and_then(|page| fs::write(&path, page));
     written.context(format_args!("could not write {}", path.display()))
+}
+
+/// Replaces non-ASCII characters with roff escapes, because troff does not read UTF-8.
+fn escape_unicode(page: &str) -> String {
+    let escape = |c: char| match c.is_ascii() {
+        true => c.to_string(),
+        false => format!("\\[u{:04X}]", u32::from(c)),
+    };
+    page.chars().map(escape).collect()
 }
 
 fn closing_sections(title: &str, examples: &str) -> Roff {

@@ -22,7 +22,7 @@ use crate::tools::{barman, init, quorum_loss, rejoin, wale};
 
 /// Runs `surus` with the arguments that follow the program name, and returns the exit code.
 pub fn run(args: Vec<OsString>) -> i32 {
-    // `barman` ignores unknown options and has its own exit codes for invalid usage.
+    // `barman` ignores unknown options and uses different exit codes for invalid usage.
     if args.first().is_some_and(|command| command == "barman") {
         return run_barman(&args[1..]);
     }

@@ -17,9 +17,9 @@ pub(super) fn markdown() -> String {
         blocks.push(format!("## {}", group.title()));
         for top in surus.get_subcommands().filter(|command| Group::of(command) == group) {
             for (name, command) in help::walk(top, top.get_name()) {
-                // A command that does nothing by itself is covered by its subcommands.
+                // A command that requires a subcommand is described by its subcommands.
                 if !command.is_subcommand_required_set() {
-                    blocks.extend(section(&name, command));
+                    blocks.extend(section(&name, command, group));
                 }
             }
         }
@@ -27,7 +27,7 @@ pub(super) fn markdown() -> String {
     blocks.join("\n\n") + "\n"
 }
 
-fn section(name: &str, command: &Command) -> Vec<String> {
+fn section(name: &str, command: &Command, group: Group) -> Vec<String> {
     let is_own = |arg: &&Arg| !arg.is_hide_set() && !COMMON.contains(&arg.get_id().as_str());
     let (positional, options): (Vec<&Arg>, Vec<&Arg>) =
         command.get_arguments().filter(is_own).partition(|arg| arg.is_positional());
@@ -44,14 +44,18 @@ fn section(name: &str, command: &Command) -> Vec<String> {
     ];
     let listed = positional.iter().chain(&options).filter(|arg| !is_standard(arg));
     let items: Vec<String> = listed.map(|arg| wrap(&item(arg), "  ")).collect();
-    blocks.extend((!items.is_empty()).then(|| items.join("\n")));
+    // The introduction refers developers to `--help`.
+    if !items.is_empty() && group != Group::Developer {
+        blocks.push(items.join("\n"));
+    }
     blocks
 }
 
-/// Returns true for the cluster name and the usual `-f` option, which need no description.
+/// Returns true for the arguments that the introduction describes but only some commands have.
 fn is_standard(arg: &Arg) -> bool {
     match arg.get_id().as_str() {
         "cluster" | "clusters" => !arg.is_required_set(),
+        "config_path" => true,
         "format" => arg.get_short() == Some('f'),
         _ => false,
     }

@@ -49,8 +49,8 @@ pub struct Arguments {
     pub client: ClientOptions,
     /// Exit with status 1 if the operation fails; without this option, most commands print the
     /// failure and exit with status 0, as patronictl does
-    #[arg(long, global = true, help_heading = GLOBAL, display_order = 1000)]
-    #[arg(env = "PATRONICTL_STRICT", hide_env_values = true, value_parser = FalseyValueParser::new())]
+    #[arg(long, global = true, help_heading = GLOBAL, display_order = 1000, hide_env_values = true)]
+    #[arg(env = "PATRONICTL_STRICT", value_parser = FalseyValueParser::new())]
     pub strict: bool,
     /// Citus group (Surus does not manage Citus)
     #[arg(long, global = true, hide = true)]

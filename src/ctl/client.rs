@@ -54,7 +54,8 @@ pub fn open(arguments: &ClientOptions) -> Outcome<Client> {
     let endpoints = config.as_ref().map(configured_endpoints).unwrap_or_default();
     if endpoints.is_empty() {
         let text = "No cluster address is known. Use -c with a configuration file that sets \
-             restapi.connect_address or raft.partner_addrs, or -d with a member's REST API address";
+             restapi.connect_address or raft.partner_addrs (default: /etc/surus/surus.yml), or -d \
+             with a member's REST API address";
         return Err(text.into());
     }
     Ok(Client::new(config, endpoints))
@@ -100,7 +101,7 @@ pub fn load_node(path: &Path) -> Outcome<Config> {
 }
 
 fn load_as(path: &Path, load: fn(&Path) -> Result<Config, Vec<Fault>>) -> Outcome<Config> {
-    // An empty path stands for PATRONI_CONFIGURATION.
+    // An empty path means PATRONI_CONFIGURATION.
     if !path.as_os_str().is_empty() && std::fs::File::open(path).is_err() {
         return Err(Stop::Error(format!(
             "Provided config file {} not existing or no read rights. \

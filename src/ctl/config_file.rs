@@ -28,7 +28,7 @@ pub(crate) struct ConfigOption {
 }
 
 impl ConfigOption {
-    /// Returns the configuration of the node that the command administers. An empty path stands for
+    /// Returns the configuration of the node that the command administers. An empty path means
     /// `PATRONI_CONFIGURATION`.
     pub(crate) fn find(&self) -> Outcome<PathBuf> {
         let search = Search::of_process();
@@ -40,6 +40,7 @@ impl ConfigOption {
 #[derive(Args, Debug)]
 pub(crate) struct DaemonConfig {
     /// Same as -c FILE
+    #[arg(id = "config_path", value_name = "FILE")]
     file: Option<PathBuf>,
     #[command(flatten)]
     option: ConfigOption,

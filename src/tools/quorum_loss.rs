@@ -79,7 +79,7 @@ fn perform(args: &RecoverArgs) -> ctl::Outcome {
     Ok(())
 }
 
-/// Prints the state of the other reachable members, and fails if one of them may be more up to date.
+/// Prints the state of the other reachable members. Fails if one may be more up to date.
 fn compare_with_survivors(
     config: &Config,
     recovery: &Recovery,

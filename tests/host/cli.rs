@@ -1,4 +1,4 @@
-//! Tests the exit codes and messages of `surus sim`, `replay` and `what-if` as a user runs them.
+//! Tests the exit codes and messages of the commands as a user runs them.
 use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -267,4 +267,121 @@ fn pgpass_defaults_to_home_of_postgres_os_user() {
     command.args(["bootstrap", "plan", "s.yml"]).current_dir(dir.path()).env_remove("HOME");
     let result = String::from_utf8(command.output().expect("surus runs").stdout).expect("text");
     assert!(result.contains(&format!("{}/pgpass", home.display())), "{result}");
+}
+
+/// Returns the configuration of a witness whose addresses refuse connections.
+fn witness(dir: &Path) -> String {
+    format!(
+        "scope: s\nname: n1\nrestapi: {{listen: '127.0.0.1:1'}}\n\
+         raft: {{data_dir: {}/raft, self_addr: '127.0.0.1:2'}}\n",
+        dir.display()
+    )
+}
+
+/// Patroni prints nothing for a valid file, and `--print` must remain valid YAML.
+#[test]
+fn validate_confirms_success_but_patroni_stays_silent() {
+    let dir = temp_dir();
+    let path = file(dir.path(), "s.yml", &witness(dir.path()));
+    let result = surus(dir.path(), &["validate", "-i", "-c", "s.yml"]);
+    assert_eq!((result.code, result.out.as_str()), (0, "s.yml is valid\n"));
+    let result = surus(dir.path(), &["validate", "-i", "--print", "s.yml"]);
+    assert!(!result.out.contains("is valid") && result.err.contains("is valid"), "{}", result.out);
+
+    let mut patroni = Command::new(env!("CARGO_BIN_EXE_surus"));
+    patroni.arg0("patroni").args(["--validate-config", "-i"]).arg(&path);
+    let output = patroni.output().expect("surus runs");
+    assert!(output.status.success() && output.stdout.is_empty() && output.stderr.is_empty());
+
+    file(dir.path(), "s.yml", &(witness(dir.path()) + "etcd3: {host: a}\n"));
+    let result = surus(dir.path(), &["validate", "-i", "s.yml"]);
+    assert!(result.out.ends_with("s.yml is valid, with 1 warning\n"), "{}", result.out);
+    file(dir.path(), "s.yml", "scope: [a]\n");
+    assert!(!surus(dir.path(), &["validate", "-i", "s.yml"]).out.contains("is valid"));
+}
+
+#[test]
+fn environment_supplies_the_configuration() {
+    let dir = temp_dir();
+    let text = witness(dir.path());
+    let path = file(dir.path(), "s.yml", &text).display().to_string();
+    let broken = file(dir.path(), "broken.yml", "scope: [a]\n").display().to_string();
+    let output = |args: &[&str], variables: &[(&str, &str)]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
+        let output = command.args(args).env_clear().envs(variables.iter().copied()).output();
+        let output = output.expect("surus runs");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    let content = ("PATRONI_CONFIGURATION", text.as_str());
+    for variable in [content, ("PATRONICTL_CONFIG_FILE", path.as_str())] {
+        for args in [&["dump"][..], &["snapshot", "save", &broken], &["ctl", "list"], &["doctor"]] {
+            let printed = output(args, &[variable]);
+            assert!(printed.contains("http://127.0.0.1:1"), "{args:?}: {printed}");
+        }
+    }
+    let printed = output(&["validate", "-i"], &[content, ("PATRONICTL_CONFIG_FILE", &broken)]);
+    assert_eq!(printed, "PATRONI_CONFIGURATION is valid\n");
+}
+
+#[test]
+fn help_has_examples_and_fits_the_terminal() {
+    for (name, args, example) in [
+        ("surus", "--help", "Developer tools:"),
+        ("surus", "ctl members add -h", "  surus ctl members add "),
+        ("surus", "help dump", "  surus dump "),
+        ("surus", "barman recover --help", "  surus barman --api-url "),
+        ("surusctl", "list --help", "  surusctl list "),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
+        let output = command.arg0(name).args(args.split(' ')).env("COLUMNS", "80").output();
+        let help = String::from_utf8(output.expect("surus runs").stdout).expect("text");
+        assert!(help.contains(example), "{help}");
+        // clap does not wrap the usage line.
+        let mut lines = help.lines().filter(|line| !line.starts_with("Usage:"));
+        assert!(lines.all(|line| line.chars().count() <= 80), "{help}");
+    }
+}
+
+#[test]
+fn man_pages_and_completions_cover_nested_commands() {
+    let dir = temp_dir();
+    assert_eq!(surus(dir.path(), &["generate", "man", "man1"]).code, 0);
+    for (page, expected) in [
+        ("surus", "surus\\-ctl(1)"),
+        ("surusctl", "surus\\-ctl\\-list(1)"),
+        ("surus-ctl-members-add", "witness"),
+        ("surus-dump", "json"),
+        ("surus-barman-recover", "datadir"),
+        ("surus-what-if", "dump"),
+    ] {
+        let text = std::fs::read_to_string(dir.path().join(format!("man1/{page}.1"))).expect(page);
+        assert!(
+            text.is_ascii() && text.contains(expected) && text.contains(".SH EXAMPLES"),
+            "{text}"
+        );
+    }
+    for shell in ["bash", "zsh", "fish"] {
+        for program in ["surus", "surusctl"] {
+            let args = ["generate", "completions", shell, "--program", program];
+            let script = surus(dir.path(), &args).out;
+            assert!(script.contains(program) && script.contains("candidate"), "{shell}: {script}");
+        }
+    }
+}
+
+#[test]
+fn cli_reference_is_current() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let (page, generated) =
+        (root.join("docs/reference/cli.md"), surus(root, &["generate", "reference"]));
+    assert_eq!(generated.code, 0, "{}", generated.err);
+    if std::env::var_os("UPDATE").is_some() {
+        std::fs::write(&page, &generated.out).expect("the page is writable");
+    }
+    assert!(
+        std::fs::read_to_string(&page).expect("the page exists") == generated.out,
+        "docs/reference/cli.md is out of date; run UPDATE=1 cargo test --test host cli_reference"
+    );
+    let too_long = generated.out.lines().find(|line| line.chars().count() > 120);
+    assert_eq!(too_long, None);
 }

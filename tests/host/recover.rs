@@ -79,6 +79,26 @@ fn recover_plan_changes_nothing() {
     assert_eq!(SledLog::read_stopped(&log).expect("the log is readable").identity, Some(before));
 }
 
+#[test]
+fn forced_removal_asks_no_questions() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let log = dir.path().join("state/log");
+    write_log(&log);
+    let file = configure(dir.path(), "127.0.0.1:1");
+    for (args, is_removed) in
+        [(&["s"][..], false), (&["t", "--force"], false), (&["s", "--force"], true)]
+    {
+        let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
+        let output = surus.args(["ctl", "remove", "-c"]).arg(&file).args(args).output();
+        let output = output.expect("surus runs");
+        assert_eq!(
+            (output.status.success(), !log.exists()),
+            (is_removed, is_removed),
+            "{output:?}"
+        );
+    }
+}
+
 /// The node's state may be the only remaining copy of the cluster state.
 /// Spec: CON-15.
 #[test]

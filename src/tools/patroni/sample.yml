@@ -1,6 +1,6 @@
 # Sample configuration of one node. Replace every FIXME value, and give each node its own name and
 # addresses. For a new cluster, `surus init` writes complete files for all nodes, with generated
-# passwords and TLS certificates.
+# passwords.
 scope: main
 name: node1
 

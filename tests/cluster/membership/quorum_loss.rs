@@ -19,7 +19,7 @@ fn recover(cluster: &Cluster, k: usize, args: &[&str]) -> (bool, String) {
 
 fn dump_of_stopped(cluster: &Cluster, k: usize) -> serde_json::Value {
     let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
-    command.args(["dump", "--json", "-c"]).arg(cluster.nodes[k].config());
+    command.args(["dump", "-f", "json", "-c"]).arg(cluster.nodes[k].config());
     let output = command.output().expect("the command runs");
     serde_json::from_slice(&output.stdout).expect("the dump is JSON")
 }
@@ -39,6 +39,8 @@ fn recover_restores_cluster_after_losing_two_of_three() {
     cluster.nodes[lost].kill();
     cluster.nodes[other].kill();
 
+    let (done, text) = recover(&cluster, survivor, &["--plan"]);
+    assert!(done && text.contains("0 becomes 1") && text.contains("daemon is running"), "{text}");
     let (done, text) = recover(&cluster, survivor, &["--yes"]);
     assert!(!done && text.contains("stop it first"), "{text}");
     cluster.nodes[survivor].kill_daemon();
