@@ -1,6 +1,8 @@
 //! Arguments of `switchover` and `failover`.
 use clap::Args;
 
+use super::why::ReportFormat;
+
 #[derive(Args, Debug)]
 pub struct Switchover {
     /// Cluster name; default: the scope in the configuration file
@@ -17,6 +19,12 @@ pub struct Switchover {
     /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
+    /// Only check whether the switchover would be accepted; exits with status 1 if it would not
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Output format of --dry-run
+    #[arg(short, long, value_enum, requires = "dry_run")]
+    pub format: Option<ReportFormat>,
 }
 
 #[derive(Args, Debug)]

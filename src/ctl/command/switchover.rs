@@ -1,15 +1,16 @@
 //! `switchover` and `failover`.
 use serde_json::{Value, json};
 
-use super::list;
+use super::{list, why};
 use crate::ctl::args::{Failover, Switchover};
 use crate::ctl::client::{Client, Response};
 use crate::ctl::render::failover_steps::Steps;
 use crate::ctl::render::table::{self, line};
 use crate::ctl::schedule_time;
 use crate::ctl::select::{self, Member};
-use crate::ctl::{Outcome, prompt};
+use crate::ctl::{Outcome, Stop, prompt};
 use surus_pure::config::{SynchronousMode, Tags};
+use surus_pure::patroni::why::DryRun;
 
 #[derive(Default)]
 struct SwitchRequest {
@@ -27,6 +28,9 @@ struct SwitchRequest {
 
 pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
+    if task.dry_run {
+        return dry_run(client, task, &body);
+    }
     line("Current cluster topology");
     select::print(&scope, &body);
     let all = select::all(&body);
@@ -79,6 +83,34 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
         ..SwitchRequest::default()
     };
     send_request(client, &scope, &request)
+}
+
+/// Validates the request that a confirmed switchover would send. This is a GET request, so a daemon
+/// that does not support dry runs cannot mistake it for a switchover.
+fn dry_run(client: &Client, task: &Switchover, body: &Value) -> Outcome {
+    let all = select::all(body);
+    let leader = all.iter().find(|member| select::is_leader(member)).map(|it| it.name.clone());
+    let leader = task.leader.clone().or(leader);
+    let at = schedule_time::given_or_prompted(task.scheduled.as_deref(), "switchover", true)?;
+    let mut path = String::from("/why/switchover?force=true&replace=true");
+    for (key, value) in [("leader", &leader), ("candidate", &task.candidate), ("scheduled_at", &at)]
+    {
+        let encoded = value.iter().flat_map(|it| it.bytes()).map(|byte| format!("%{byte:02X}"));
+        path += &format!("&{key}={}", encoded.collect::<String>());
+    }
+    let mut result: DryRun = why::fetch(client, &path, "switchover --dry-run")?;
+    if leader.is_none() {
+        result.refusal = Some("the cluster has no primary; run `surus ctl why`".into());
+    }
+    let slots = slot_loss_warning(body, &all, task.candidate.as_deref());
+    result.warnings.extend(slots.filter(|_| at.is_none()));
+    let scheduled = body["scheduled_switchover"]["at"].as_str();
+    let replaced =
+        scheduled.map(|at| format!("the switchover scheduled at {at} would be replaced"));
+    result.warnings.extend(replaced);
+    let is_json = task.format.is_some_and(|format| format.is_json());
+    line(&if is_json { json!(result).to_string() } else { why::text::dry_run(&result) });
+    if result.accepted { Ok(()) } else { Err(Stop::Code(1)) }
 }
 
 /// Returns a warning with the number of logical slots whose consumers would have to resynchronize
@@ -260,7 +292,7 @@ fn report(action: &str, answer: &Response) -> String {
 fn hint_for(answer: &Response) -> Option<&'static str> {
     let text = answer.body.trim();
     if text.ends_with("no good candidates have been found") {
-        return Some("run `surus ctl doctor` to see what is wrong with the members");
+        return Some("run `surus ctl why NAME` to see what prevents the promotion of a member");
     }
     let is_aborted = answer.code == 503 && text.ends_with("over failed");
     is_aborted.then_some(
@@ -332,7 +364,7 @@ mod tests {
         };
         assert!(hint(503, "Switchover failed").starts_with("The old leader remains the leader"));
         let refused = "switchover is not possible: no good candidates have been found";
-        assert!(hint(412, refused).starts_with("run `surus ctl doctor`"));
+        assert!(hint(412, refused).starts_with("run `surus ctl why NAME`"));
         assert_eq!([hint(412, "candidate lags 7 bytes"), hint(200, "Successfully")], ["", ""]);
     }
 

@@ -1,8 +1,61 @@
-//! The `why` command.
-use crate::ctl::Outcome;
-use crate::ctl::args::Why;
-use crate::ctl::client::Client;
+//! `why`: explains the last change of primary, or whether a member could be promoted now.
+pub(super) mod text;
 
-pub fn why(_client: &Client, _task: &Why) -> Outcome {
-    Err("`why` is not implemented".into())
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::ctl::args::Why;
+use crate::ctl::client::{Client, parse};
+use crate::ctl::render::table::line;
+use crate::ctl::{Outcome, Stop};
+use surus_pure::patroni::why::Explanation;
+
+pub fn why(client: &Client, task: &Why) -> Outcome {
+    let explanation: Explanation = fetch(client, "/why", "why")?;
+    let is_json = task.format.is_json();
+    let Some(name) = &task.member else {
+        line(&if is_json { json!(explanation).to_string() } else { text::cluster(&explanation) });
+        return Ok(());
+    };
+    let Some(member) = explanation.members.iter().find(|it| it.member == *name) else {
+        let names: Vec<&str> = explanation.members.iter().map(|it| it.member.as_str()).collect();
+        let (scope, names) = (&explanation.scope, names.join(", "));
+        return Err(
+            format!("{name} is not a member of cluster {scope}; its members are {names}").into()
+        );
+    };
+    line(&if is_json { json!(member).to_string() } else { text::member(&explanation, member) });
+    if member.promotable { Ok(()) } else { Err(Stop::Code(1)) }
+}
+
+/// Reads a path below `/why` for the command `what`. A daemon without that route treats the request
+/// as a health check and responds with its status.
+pub(super) fn fetch<T: DeserializeOwned>(client: &Client, path: &str, what: &str) -> Outcome<T> {
+    let response = client.any(path)?;
+    let status: Value = serde_json::from_str(&response.body).unwrap_or_default();
+    if status["patroni"].is_object() {
+        let name = status["patroni"]["name"].as_str().unwrap_or("the member");
+        return Err(format!(
+            "{name} runs an older version of Surus that does not support `{what}`; upgrade it, or \
+             use -d with the address of an upgraded member"
+        )
+        .into());
+    }
+    let invalid = |error| format!("could not read the response to `{what}`: {error}").into();
+    serde_json::from_value(parse(response)?).map_err(invalid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ctl::testing;
+
+    #[test]
+    fn daemon_without_route_is_reported_as_older_version() {
+        let client = testing::client(|_| Some(json!({"members": [], "patroni": {"name": "pg1"}})));
+        let Err(Stop::Error(text)) = fetch::<Explanation>(&client, "/why", "why") else {
+            panic!("the status is not an explanation");
+        };
+        assert!(text.starts_with("pg1 runs an older version of Surus"), "{text}");
+    }
 }

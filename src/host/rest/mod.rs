@@ -138,6 +138,10 @@ async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &st
             Err(refusal) => refusal,
         },
         "dump" => routes::read::dump(handle, auth::access::is_trusted(request, handle).await).await,
+        "why" => {
+            let trusted = auth::access::is_trusted(request, handle).await;
+            routes::read::why(handle, path, request.query_string(), trusted)
+        }
         "doctor" => {
             let is_admin = auth::access::is_admin(request, handle).await;
             let balancers = Balancers::of(request).filter(|_| is_admin);

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use raft::eraftpb::{ConfChangeType, Entry};
 
+use super::election::ending::Ending;
 use super::event::ConsensusEvent;
 use super::io::{Outbox, Output, Proposal};
 use super::peers::gossip::Gossip;
@@ -32,6 +33,8 @@ pub struct AppliedState {
     replayed_to: u64,
     /// The term of each of this node's proposals whose outcome is awaited, by ticket.
     proposed: BTreeMap<u64, u64>,
+    /// The last end of a lease among the applied entries. It is not part of a snapshot.
+    ending: Option<Ending>,
 }
 
 /// The effects of an applied command on other components.
@@ -54,6 +57,7 @@ impl Default for AppliedState {
             dynamic_version: None,
             replayed_to: 0,
             proposed: BTreeMap::new(),
+            ending: None,
         }
     }
 }
@@ -65,6 +69,10 @@ impl AppliedState {
 
     pub fn dynamic(&self) -> &Dynamic {
         &self.dynamic
+    }
+
+    pub fn ending(&self) -> Option<&Ending> {
+        self.ending.as_ref()
     }
 
     /// Sets the initial state of a newly formed Raft cluster.
@@ -158,8 +166,12 @@ impl AppliedState {
         let grants = origin == own && matches!(command, Command::Grant { .. });
         let logged_command = Box::new(command.clone());
         let loss = self.cluster.losses.last().cloned();
+        let ending = Ending::of(&self.cluster, &command);
         let outcome =
             self.applier.command(&mut self.cluster, (origin, entry.index), command, bytes);
+        if ending.is_some() && outcome == Outcome::Done {
+            self.ending = ending;
+        }
         self.emit_outcome(out, entry.index, logged_command, &outcome);
         let latest = self.cluster.losses.last().filter(|latest| Some(*latest) != loss.as_ref());
         if let Some(loss) = latest.filter(|_| entry.index > self.replayed_to) {

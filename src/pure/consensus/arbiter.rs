@@ -7,6 +7,7 @@ use super::io::Outbox;
 use super::lease;
 use super::membership::Membership;
 use super::peers::gossip::Gossip;
+use crate::cluster::failover::cause::Cause;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{Decision, Initialize, Lease, Purpose};
 use crate::cluster::{Millis, RaftId};
@@ -89,7 +90,7 @@ impl Arbiter {
         }
         self.lease.end(lease.epoch);
         let name = ctx.name_of(lease.holder).unwrap_or("the holder");
-        let reason = format!("{name} was unreachable for {} ms", lease.ttl_ms);
+        let reason = Cause::Unreachable.expiry_reason(name, lease.ttl_ms);
         let last = Some(seen.last_leader(ctx.cluster))
             .filter(|last| last.epoch == lease.epoch && last.on > 0);
         let judged_at = (ctx.cluster.last_pause > 0).then_some(ctx.cluster.applied);

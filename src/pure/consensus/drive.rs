@@ -3,7 +3,7 @@ use raft::eraftpb::{Entry, EntryType, HardState};
 
 use super::arbiter::Arbiter;
 use super::context::Context;
-use super::election::LeaderSeen;
+use super::election::{LeaderSeen, ending};
 use super::event::ConsensusEvent;
 use super::io::Output;
 use super::membership::MembershipTools;
@@ -155,7 +155,11 @@ impl Consensus {
         }
         if ctx.role.is_settled {
             let evidence = (&mut self.evidence, &mut self.gossip);
-            let due = arbiter.arbitrate(&ctx, evidence, &mut self.out);
+            let mut due = arbiter.arbitrate(&ctx, evidence, &mut self.out);
+            if let Some(command) = &mut due {
+                let sources = (&self.gossip, &self.evidence.seen);
+                ending::explain(&ctx, sources, self.agreed.ending(), command);
+            }
             let timed = arbiter.time(&ctx, &self.gossip);
             due.into_iter().chain(timed).for_each(|command| self.raft.put(&ctx, command));
         }

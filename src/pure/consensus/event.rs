@@ -5,11 +5,12 @@
 //! without silently disabling a check.
 use std::fmt;
 
+use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::state::Order;
 use crate::cluster::state::command::Command;
-use crate::cluster::state::{Decision, FailoverRequest, Sync};
+use crate::cluster::state::{FailoverRequest, Sync};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
 
@@ -99,6 +100,7 @@ impl fmt::Display for ConsensusEvent {
                  {successor}; check the network between this node and {member}"
             ),
             Replayed { index } => write!(f, "replayed the Raft log up to entry {index}"),
+            Applied { command, .. } if changes_primary(command) => Summary(command).fmt(f),
             Applied { index, command } => write!(f, "entry {index} applied: {}", Summary(command)),
             Refused { index, command, why } => {
                 write!(f, "entry {index} ({}) was rejected: {why}", Summary(command))
@@ -129,6 +131,12 @@ impl fmt::Display for ConsensusEvent {
     }
 }
 
+/// Returns true for the steps of a change of primary, which operators read without Raft's details.
+fn changes_primary(command: &Command) -> bool {
+    use Command::*;
+    matches!(command, Grant { .. } | LeaseOver { .. } | Release { .. } | NobodyEligible { .. })
+}
+
 /// Formats a command as its name and identifying fields, without bulk data.
 struct Summary<'a>(&'a Command);
 
@@ -144,12 +152,14 @@ impl fmt::Display for Summary<'_> {
             RevokeToken { key } => write!(f, "token with the key {key} revoked"),
             RemoveMember { id, .. } => write!(f, "remove member {id:016x}"),
             KeepMember { id, reason } => write!(f, "member {id:016x} was not removed: {reason}"),
-            Grant { epoch, decision, .. } => grant(f, *epoch, decision),
-            LeaseOver { epoch, reason, .. } => {
-                write!(f, "lease of epoch {epoch} expired: {reason}")
+            Grant { decision, .. } | NobodyEligible { decision } => {
+                f.write_str(&decision.headline())
             }
-            Release { epoch, reason, .. } => {
-                write!(f, "lease of epoch {epoch} released: {reason}")
+            LeaseOver { reason, .. } => {
+                write!(f, "{}; starting failover", Cause::of_reason(reason).1)
+            }
+            Release { reason, .. } => {
+                write!(f, "the primary released its lease: {}", Cause::of_reason(reason).1)
             }
             Retime { epoch, ttl_ms, .. } => write!(f, "ttl of epoch {epoch} is {ttl_ms} ms"),
             EndPause { .. } => {
@@ -168,7 +178,6 @@ impl fmt::Display for Summary<'_> {
             InitialiseFailed { node, reason, .. } => {
                 write!(f, "{node} failed to create the cluster: {reason}")
             }
-            NobodyEligible { decision } => nobody_eligible(f, decision),
             SetConfig { .. } => f.write_str("configuration replaced"),
             PatchConfig { .. } => f.write_str("configuration patched"),
             SetFailover { request } => failover(f, request),
@@ -204,18 +213,6 @@ impl fmt::Display for Summary<'_> {
             }
         }
     }
-}
-
-fn grant(f: &mut fmt::Formatter<'_>, epoch: u64, decision: &Decision) -> fmt::Result {
-    let winner = decision.winner.as_deref().unwrap_or("no member");
-    write!(f, "grant of epoch {epoch} to {winner}: {}", decision.reason)?;
-    let others = decision.verdicts.iter().filter(|v| v.member != winner);
-    others.into_iter().try_for_each(|v| write!(f, "; {}: {}", v.member, v.rule))
-}
-
-fn nobody_eligible(f: &mut fmt::Formatter<'_>, decision: &Decision) -> fmt::Result {
-    let why = decision.verdicts.iter().map(|v| format!("{} {}", v.member, v.rule));
-    write!(f, "no member is eligible to lead: {}", why.collect::<Vec<_>>().join(", "))
 }
 
 /// Formats the standbys from which the next leader may be chosen. The set is briefly empty while a

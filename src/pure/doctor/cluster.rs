@@ -3,14 +3,17 @@ use std::collections::BTreeSet;
 
 use super::{Finding, Severity, critical, warning};
 use crate::cluster::RaftId;
+use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::state::FailoverRequest;
 use crate::patroni::admin::switchover::verdicts;
 use crate::patroni::members;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
+use crate::patroni::why::change;
+use crate::patroni::why::outage::{self, OutageKind};
 
 const RULES: [fn(&Snapshot) -> Option<Finding>; 11] = [
-    quorum,
-    leader,
+    no_primary,
+    failover,
     voters,
     even_voters,
     one_zone,
@@ -25,46 +28,66 @@ const RULES: [fn(&Snapshot) -> Option<Finding>; 11] = [
 /// The number of Raft log entries by which a member may lag before it is reported.
 const LOG_LAG_MAX: u64 = 1_000;
 
+/// The time in ms after its start within which a new replica streams and becomes synchronous.
+const SETTLE_MS: u64 = 5_000;
+
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     RULES.iter().filter_map(|rule| rule(snapshot)).collect()
 }
 
-fn quorum(snapshot: &Snapshot) -> Option<Finding> {
-    let text = "a majority of the voters is unreachable: no changes can be committed, and a failed \
-         leader will not be replaced";
-    let remedy = "start the other members, or run `surus recover` if they are permanently lost";
-    (!snapshot.fresh()).then(|| critical("no_quorum", text, remedy))
-}
-
-fn leader(snapshot: &Snapshot) -> Option<Finding> {
-    let cluster = &snapshot.view.cluster;
-    if !snapshot.fresh() || cluster.leader().is_some() {
+fn no_primary(snapshot: &Snapshot) -> Option<Finding> {
+    if !snapshot.unlocked() {
         return None;
     }
-    if let Some(failure) = &cluster.initialize_failure {
-        let text = format!("could not create the cluster on {}", failure.node);
-        return Some(critical(
-            "no_cluster",
-            text,
-            "run `surus ctl list` to see the cause and fix it; the creation is retried \
-             automatically",
-        ));
-    }
-    let why = cluster.decisions.last().map(|decision| decision.reason.as_str());
-    let text =
-        format!("the cluster has no leader: {}", why.unwrap_or("no eligible member is known"));
-    let remedy = "start the members that have more WAL, or promote a lagging member with `surus ctl \
-         failover --candidate NAME`";
-    Some(critical("no_leader", text, remedy))
+    let found = outage::current(snapshot, false).unwrap_or_else(|| outage::no_quorum(snapshot));
+    let reasons = Some(found.reasons()).filter(|reasons| !reasons.is_empty());
+    let reasons = reasons.map(|reasons| format!(": {reasons}")).unwrap_or_default();
+    let (text, remedy) = (found.description, found.remedy);
+    Some(match found.kind {
+        OutageKind::Initializing => warning("initializing", text + &reasons, remedy),
+        OutageKind::InitializationFailed => critical("no_cluster", text + &reasons, remedy),
+        OutageKind::NoQuorum => critical("no_quorum", text, remedy),
+        OutageKind::NotServing | OutageKind::NoLease => {
+            let cause = found.cause.map(|cause| format!("{cause}; ")).unwrap_or_default();
+            critical("no_leader", format!("no primary: {cause}{text}{reasons}"), remedy)
+        }
+    })
+}
+
+/// Reports an unplanned failover until the old primary has rejoined or has been removed.
+fn failover(snapshot: &Snapshot) -> Option<Finding> {
+    snapshot.leader()?;
+    let change = change::last(snapshot, false).filter(|change| change.cause.is_failure())?;
+    snapshot.id_of(change.old_primary.as_deref()?)?;
+    let remedy = format!("run `surus ctl why` to see what was lost; {}", change.remedy?);
+    Some(warning("failover", format!("{}: {}", change.title, change.description), remedy))
+}
+
+/// Returns true until the first primary has a replica, provided that one is being built.
+fn is_first_start(snapshot: &Snapshot) -> bool {
+    let cluster = &snapshot.view.cluster;
+    let is_building = |facts: &Facts| {
+        let has_failed = facts.build.as_ref().is_some_and(|build| !build.problem.is_empty());
+        let is_new = valid_sql_facts(facts).is_some() && facts.phase_ms < SETTLE_MS;
+        let is_empty = matches!(facts.data, DataDirectory::Empty | DataDirectory::Unknown);
+        let is_settling =
+            matches!(facts.phase, Phase::Idle | Phase::Following) && (is_new || is_empty);
+        !has_failed && !facts.nofailover() && (facts.phase == Phase::Building || is_settling)
+    };
+    let members = snapshot.members().into_iter();
+    let mut replicas = members.filter(|(_, member, _)| cluster.leader() != Some(&member.name));
+    cluster.decisions.last().is_some_and(|decision| decision.is_creation())
+        && replicas.any(|(_, _, heard)| heard.is_some_and(|heard| is_building(&heard.facts)))
 }
 
 fn voters(snapshot: &Snapshot) -> Option<Finding> {
     let votes = members::votes(snapshot);
     let dead = votes["dead"].as_array().is_some_and(|dead| !dead.is_empty());
     let text = votes["sentence"].as_str().unwrap_or_default();
+    let exists = snapshot.view.cluster.system_identifier().is_some();
     let severity = match votes["can_lose"].as_u64() {
         _ if !snapshot.fresh() => return None,
-        Some(0) if dead => Severity::Critical,
+        Some(0) if dead && exists => Severity::Critical,
         Some(0) => Severity::Warning,
         _ if dead => Severity::Warning,
         _ => return None,
@@ -119,6 +142,11 @@ fn successor(snapshot: &Snapshot) -> Option<Finding> {
     if verdicts.is_empty() || verdicts.iter().any(|(_, verdict)| verdict.is_ok()) {
         return None;
     }
+    if is_first_start(snapshot) {
+        let text =
+            format!("the cluster is being initialized: replicas of {leader} are being built");
+        return Some(warning("initializing", text, "wait; `surus ctl list` shows the progress"));
+    }
     let reasons = verdicts.into_iter().filter_map(|(name, verdict)| Some((name, verdict.err()?)));
     let reasons: Vec<String> = reasons.map(|(name, why)| format!("{name} {why}")).collect();
     let text = format!("no member could take over from {leader}: {}", reasons.join("; "));
@@ -128,7 +156,7 @@ fn successor(snapshot: &Snapshot) -> Option<Finding> {
 fn synchronous(snapshot: &Snapshot) -> Option<Finding> {
     let text = snapshot.without_synchronous()?;
     let remedy = "start a replica, or run `surus ctl list` to see why no replica is streaming";
-    Some(match snapshot.dynamic.synchronous_mode_strict {
+    Some(match snapshot.dynamic.synchronous_mode_strict && !is_first_start(snapshot) {
         true => critical("no_synchronous", text, remedy),
         false => warning("no_synchronous", text, remedy),
     })

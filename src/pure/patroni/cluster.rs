@@ -4,6 +4,7 @@ use serde_json::{Map, Value, json};
 use super::admin::pause;
 use super::format::units::ago;
 use super::snapshot::{Snapshot, valid_sql_facts};
+use super::why::outage;
 use super::{members, standby};
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::SqlFacts;
@@ -12,7 +13,7 @@ use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::slots::cascade::{is_fed_by_archive, upstream_chain};
 use crate::cluster::slots::logical::wanted;
 use crate::cluster::slots::synchronization::streams_from_leader;
-use crate::cluster::state::{FailoverRequest, Member};
+use crate::cluster::state::{ClusterState, FailoverRequest, Member};
 use crate::postgres::state::PgState;
 use crate::postgres::version::{Feature, Version};
 use crate::view::ReceivedFacts;
@@ -54,14 +55,32 @@ pub fn history(snapshot: &Snapshot) -> Value {
 /// Returns the body of `/leader-changes`: the recent leader changes, with the time of each phase in
 /// ms since the previous leader's last heartbeat. A phase that was not observed is null.
 pub fn leader_changes(snapshot: &Snapshot) -> Value {
-    let change = |change: &LeaderChange| {
+    let cluster = &snapshot.view.cluster;
+    let change = |(index, change): (usize, &LeaderChange)| {
         let phases: Map<String, Value> =
             change.phases.named().into_iter().map(|(name, at)| (name.into(), at.into())).collect();
         let left = change.left.map(|left| (left.timeline, left.at.0));
+        let left = left.or_else(|| unobserved_switch_point(cluster, index));
         json!({"epoch": change.epoch, "leader": change.leader, "timeline": left.map(|left| left.0),
             "lsn": left.map(|left| left.1), "phases_ms": phases})
     };
-    snapshot.view.cluster.leader_changes.iter().map(change).collect()
+    cluster.leader_changes.iter().enumerate().map(change).collect()
+}
+
+/// Returns the switch point of a leader change whose arbiter saw the promotion before the new
+/// timeline. It is that of the leader's history row between the neighboring changes.
+fn unobserved_switch_point(cluster: &ClusterState, index: usize) -> Option<(u32, u64)> {
+    let changes = &cluster.leader_changes;
+    let timeline = |change: &LeaderChange| change.left.map(|left| left.timeline);
+    let known = changes[..index].iter().rposition(|change| change.left.is_some());
+    let after = known.and_then(|known| timeline(&changes[known])).unwrap_or(0);
+    let before = changes[index + 1..].iter().find_map(timeline).unwrap_or(u32::MAX);
+    let leader = &changes[index].leader;
+    let unobserved = &changes[known.map_or(0, |known| known + 1)..index];
+    let earlier = unobserved.iter().filter(|change| change.leader == *leader).count();
+    let rows = cluster.history.iter().filter(|row| after < row.timeline && row.timeline < before);
+    let row = rows.filter(|row| row.new_leader == *leader).nth(earlier)?;
+    Some((row.timeline, row.lsn.0))
 }
 
 fn row(snapshot: &Snapshot, member: &Member, heard: Option<&ReceivedFacts>) -> Value {
@@ -190,9 +209,14 @@ fn own(snapshot: &Snapshot) -> Value {
         own["switchover"] = json!({"phase": phase, "since": since});
     }
     let cluster = &snapshot.view.cluster;
-    let undecided = cluster.decisions.last().filter(|decision| decision.winner.is_none());
-    if let Some(decision) = undecided.filter(|_| cluster.system_identifier().is_some()) {
-        own["no_leader"] = decision.reason.as_str().into();
+    if snapshot.unlocked()
+        && let Some(outage) = outage::current(snapshot, false)
+    {
+        if snapshot.fresh() && cluster.system_identifier().is_some() {
+            own["no_leader"] = outage.description.as_str().into();
+        }
+        own["no_leader_members"] = json!(outage.members);
+        own["no_leader_remedy"] = outage.remedy.into();
     }
     let second = pause::second_primaries(snapshot);
     if !second.is_empty() {

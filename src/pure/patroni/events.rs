@@ -5,9 +5,11 @@ use serde_json::{Map, Value, json};
 
 use super::format::python_json::dumps;
 use super::snapshot::Snapshot;
+use super::why::change;
+use super::why::loss::{self, Certainty};
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::state::events::Event;
-use crate::cluster::state::{Decision, HistoryRow};
+use crate::cluster::state::{ClusterState, Decision, HistoryRow};
 use crate::config::redact::{redacted, redacted_text};
 
 /// The maximum length of an event's text, in characters.
@@ -21,8 +23,9 @@ pub fn body(snapshot: &Snapshot) -> Value {
     let earlier = cluster.history.iter().filter(|row| time(&row.timestamp) < decided_since);
     let leaders = earlier.map(promoted).chain(cluster.decisions.iter().map(decided));
     let events = cluster.events.iter().map(|event| row(event));
-    let mut rows: Vec<Value> =
-        leaders.chain(events).chain(cluster.losses.iter().map(lost)).collect();
+    let losses = cluster.losses.iter().filter(|it| loss::is_informative(cluster, it)).map(lost);
+    let unknown = (0..cluster.decisions.len()).filter_map(|index| unknown_loss(cluster, index));
+    let mut rows: Vec<Value> = leaders.chain(events).chain(losses).chain(unknown).collect();
     rows.sort_by_key(|row| time(row["at"].as_str().unwrap_or_default()));
     rows.into()
 }
@@ -44,11 +47,23 @@ pub fn row(event: &Event) -> Value {
 }
 
 fn decided(decision: &Decision) -> Value {
-    let what = match &decision.winner {
-        Some(winner) => format!("{winner} was elected: {}", decision.reason),
-        None => format!("no member is eligible to become leader: {}", decision.reason),
-    };
-    json!({"at": decision.at, "kind": "leader", "what": what})
+    let mut event = json!({"at": decision.at, "kind": "leader", "what": decision.headline()});
+    if let Some(previous) = decision.previous() {
+        event["old_primary"] = previous.name.into();
+        event["new_primary"] = json!(decision.winner);
+        event["cause"] = json!(previous.cause);
+    }
+    event
+}
+
+/// Returns an event for a promotion whose loss is unknown, until the loss has been counted.
+fn unknown_loss(cluster: &ClusterState, index: usize) -> Option<Value> {
+    let decision = Some(&cluster.decisions[index]).filter(|it| it.winner.is_some())?;
+    decision.previous()?;
+    let found = loss::of(cluster, index, &change::origin(cluster, index).1?);
+    let what = format!("data loss {}", found.description);
+    (found.status == Certainty::Unknown && found.position.is_some())
+        .then(|| json!({"at": decision.at, "kind": "loss_unknown", "what": what}))
 }
 
 fn promoted(row: &HistoryRow) -> Value {

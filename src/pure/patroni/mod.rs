@@ -17,6 +17,7 @@ pub mod metrics;
 pub mod snapshot;
 pub mod standby;
 pub mod status;
+pub mod why;
 
 /// The Patroni release whose interfaces are implemented. Clients parse it as integers, so it must
 /// have exactly the form `N.N.N`.

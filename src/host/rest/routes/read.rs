@@ -19,7 +19,7 @@ use surus_pure::patroni::admin::config;
 use surus_pure::patroni::auth::tokens;
 use surus_pure::patroni::format::strip_output;
 use surus_pure::patroni::health::{self, probe};
-use surus_pure::patroni::{cluster, events, keys, members, metrics, status};
+use surus_pure::patroni::{cluster, events, keys, members, metrics, status, why};
 use surus_pure::{doctor, dump};
 
 /// How long `/dump` waits for the node before it falls back to the most recently published views.
@@ -101,6 +101,19 @@ pub fn configuration(handle: &Handle, segment: &str, trusted: bool) -> Reply {
 /// Handles `GET /events`.
 pub fn events(handle: &Handle) -> Reply {
     Reply::json(200, &snapshot(handle, events::body))
+}
+
+/// Handles `GET /why`, and `GET /why/switchover`, whose query has the fields of a switchover request.
+/// Only a `trusted` client sees error messages and the authors of requests.
+pub(crate) fn why(handle: &Handle, path: &str, query: &str, trusted: bool) -> Reply {
+    snapshot(handle, |snapshot| match path.trim_matches('/') {
+        "why" => Reply::json(200, &json!(why::explain(snapshot, trusted))),
+        "why/switchover" => {
+            let request = parameters(query).into_iter().map(|(key, value)| (key, value.into()));
+            Reply::json(200, &json!(why::dry_run(snapshot, &request.collect(), clock::epoch_s())))
+        }
+        _ => Reply::error(404, "the paths are /why and /why/switchover"),
+    })
 }
 
 /// Handles `GET /snapshot`: the cluster state with its secrets, as `surus snapshot` saves it.

@@ -1,4 +1,5 @@
 //! Rules for a change of leader: who is eligible, who is preferred, and what was lost.
+pub mod cause;
 pub mod data_loss;
 pub(crate) mod detach;
 pub mod eligibility;
@@ -7,6 +8,7 @@ pub mod last_leader;
 pub(crate) mod leader_history;
 pub mod pause;
 pub mod phases;
+pub(crate) mod previous;
 pub mod promotion_progress;
 pub mod rank;
 pub mod readiness;

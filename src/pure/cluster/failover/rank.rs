@@ -15,10 +15,10 @@ pub fn rank(election: &Election, candidates: &[Candidate]) -> (Option<u64>, Vec<
         .iter()
         .filter_map(|(c, j)| j.as_ref().ok().map(|score| (score, *c)))
         .max_by(|(a, x), (b, y)| a.cmp(b).then_with(|| y.member.name.cmp(&x.member.name)));
-    let mut may_lead = evaluated.iter().filter_map(|(_, j)| j.as_ref().ok());
-    let is_passed = best
-        .is_some_and(|(winner, _)| may_lead.any(|it| it.wal_position() > winner.wal_position()));
-    let (cluster, best_of) = (election.cluster, (best, is_passed));
+    let others = evaluated.iter().filter(|(c, _)| best.is_none_or(|(_, it)| it.id != c.id));
+    let others: Vec<(&Score, &str)> =
+        others.filter_map(|(c, j)| Some((j.as_ref().ok()?, c.member.name.as_str()))).collect();
+    let (cluster, best_of) = (election.cluster, (best, others.as_slice()));
     let verdicts = evaluated.iter().map(|(c, j)| verdict(cluster, c, j, best_of)).collect();
     (best.map(|(_, c)| c.id), verdicts)
 }
@@ -75,12 +75,12 @@ fn failed_promotion(facts: &Facts) -> u32 {
     if is_last { facts.failed_timeline } else { 0 }
 }
 
-/// Returns one candidate's verdict. `is_passed` is true if an eligible member is ahead of `best`.
+/// Returns one candidate's verdict. `others` are the eligible members except `best`.
 fn verdict(
     cluster: &ClusterState,
     candidate: &Candidate,
     evaluated: &Result<Score, Ineligible>,
-    (best, is_passed): (Option<(&Score, &Candidate)>, bool),
+    (best, others): (Option<(&Score, &Candidate)>, &[(&Score, &str)]),
 ) -> Verdict {
     let (outcome, rule, inputs) = match evaluated {
         Err(why) => ("refused", why.to_string(), why.inputs()),
@@ -93,13 +93,7 @@ fn verdict(
                 Some((ahead, winner)) => {
                     ("eligible", reason_for_losing(score, ahead, &winner.member.name), inputs)
                 }
-                None if score.wanted => ("chosen", "was named by the operator".to_owned(), inputs),
-                None if is_passed => {
-                    let rule = "is preferred over a member that is further ahead but whose last \
-                         promotion failed";
-                    ("chosen", rule.to_owned(), inputs)
-                }
-                None => ("chosen", "is furthest ahead".to_owned(), inputs),
+                None => ("chosen", reason_for_winning(score, others), inputs),
             }
         }
     };
@@ -111,6 +105,30 @@ fn verdict(
         rule,
         inputs: inputs + &order,
     }
+}
+
+/// Returns the criterion that decided between the winner and the best of the `others`.
+fn reason_for_winning(own: &Score, others: &[(&Score, &str)]) -> String {
+    if own.wanted {
+        return "was named by the operator".to_owned();
+    }
+    if others.iter().any(|(other, _)| other.wal_position() > own.wal_position()) {
+        return "is preferred over a member that is further ahead but whose last promotion failed"
+            .to_owned();
+    }
+    let tied = others.iter().filter(|(other, _)| other.wal_position() == own.wal_position());
+    let Some((other, name)) = tied.max_by_key(|(score, name)| (*score, Reverse(*name))) else {
+        let rule =
+            if others.is_empty() { "is the only eligible member" } else { "is furthest ahead" };
+        return rule.to_owned();
+    };
+    let criterion = match () {
+        () if own.failed != other.failed => format!("because the last promotion of {name} failed"),
+        () if own.slots != other.slots => "because it has more logical slots ready".to_owned(),
+        () if own.priority != other.priority => "by failover_priority".to_owned(),
+        () => "by name".to_owned(),
+    };
+    format!("ties with {name} at {} and is chosen {criterion}", own.position)
 }
 
 /// Returns the reason why the winner is preferred, using Patroni's wording where it exists.

@@ -42,6 +42,11 @@ impl Timelines {
         self.0.keys().any(|timeline| older < *timeline && *timeline < newer)
     }
 
+    /// Returns the switch point of the first known timeline from `from` up to, but excluding, `to`.
+    pub(crate) fn first_between(&self, from: u32, to: u32) -> Option<Switch> {
+        self.0.range(from..).next().filter(|(timeline, _)| **timeline < to).map(|(_, at)| *at)
+    }
+
     /// Records the switch points, oldest first, from the history file of `timeline`.
     pub fn record(&mut self, timeline: u32, switch_points: &[Switch]) {
         let next = switch_points.iter().skip(1).map(|switch| switch.timeline).chain([timeline]);

@@ -138,7 +138,7 @@ pub struct Decision {
     pub winner: Option<String>,
     /// A one-sentence description of the circumstances.
     pub reason: String,
-    /// One verdict per member, ordered by Raft ID.
+    /// One verdict per member, ordered by Raft ID, and then one that describes the previous leader.
     pub verdicts: Vec<Verdict>,
     /// Wall-clock time in ISO 8601, for display only.
     pub at: String,
@@ -149,7 +149,7 @@ pub struct Decision {
 #[serde(deny_unknown_fields)]
 pub struct Verdict {
     pub member: String,
-    /// `chosen`, `eligible`, or `refused`.
+    /// `chosen`, `eligible` or `refused`, or `previous` for the record of the previous leader.
     pub outcome: String,
     /// Description of the deciding rule.
     pub rule: String,

@@ -56,7 +56,7 @@ fn reason(ctx: &Context, winner: Option<&str>, wanted: Option<&str>) -> String {
     let mut reason = String::from(match (winner, wanted) {
         (None, _) => "no member is eligible",
         (Some(name), Some(wanted)) if name == wanted => "named by the operator",
-        (Some(_), _) => "the lease was free",
+        (Some(_), _) => "chosen automatically",
     });
     let idle = ctx.cluster.failover.as_ref().and_then(|f| f.candidate.as_deref());
     let why = idle.and_then(|named| Some((named, ctx.cluster.inactive_request_reason(named)?)));
@@ -139,11 +139,11 @@ mod tests {
         let mut cluster = ClusterState::default();
         assert_eq!(reason_for(&cluster, None, None), "no member is eligible");
         assert_eq!(reason_for(&cluster, Some("a"), Some("a")), "named by the operator");
-        assert_eq!(reason_for(&cluster, Some("a"), Some("b")), "the lease was free");
+        assert_eq!(reason_for(&cluster, Some("a"), Some("b")), "chosen automatically");
         let candidate = Some(String::from("b"));
         cluster.failover = Some(FailoverRequest { candidate, ..FailoverRequest::default() });
         let idle =
-            "the lease was free; the request for b did not apply: the leader did not hand over";
+            "chosen automatically; the request for b did not apply: the leader did not hand over";
         assert_eq!(reason_for(&cluster, Some("a"), None), idle);
     }
 

@@ -3,8 +3,9 @@
 //!
 //! `decide` ranks the collected positions, `leader_seen` tracks the last leader's position,
 //! `starting` waits for a member with more WAL, and `initializer` chooses a member while the
-//! cluster does not exist yet.
+//! cluster does not exist yet. `ending` records why the previous lease ended.
 mod decide;
+pub(super) mod ending;
 mod initializer;
 mod leader_seen;
 mod starting;
@@ -22,8 +23,8 @@ use super::io::Outbox;
 use super::message::PeerMessage;
 use super::peers::gossip::Gossip;
 use crate::cluster::failover::eligibility::may_lead;
+use crate::cluster::state::Decision;
 use crate::cluster::state::command::Command;
-use crate::cluster::state::{Decision, Verdict};
 use crate::cluster::{Millis, RaftId};
 
 /// Initial time to wait for current positions. It doubles, up to the maximum, while a member does
@@ -220,10 +221,10 @@ impl Election {
     /// Returns the command that records that no member is eligible, or `None` if the last such
     /// decision gave the same reasons.
     pub fn no_eligible_member(&mut self, ctx: &Context, decision: Decision) -> Option<Command> {
-        let found = summary(&decision.verdicts);
+        let found = summary(&decision);
         let repeats = self.last_outcome.as_ref().is_some_and(|(old, _)| *old == found);
         let last = ctx.cluster.decisions.last();
-        let known = last.is_some_and(|d| d.winner.is_none() && found == summary(&d.verdicts));
+        let known = last.is_some_and(|d| d.winner.is_none() && found == summary(d));
         self.last_outcome = Some((found, ctx.now));
         (!repeats && !known).then_some(Command::NobodyEligible { decision })
     }
@@ -244,8 +245,8 @@ fn named(ctx: &Context) -> Option<RaftId> {
     ctx.cluster.member_named(name).filter(|(_, member)| !member.witness).map(|(id, _)| id)
 }
 
-fn summary(verdicts: &[Verdict]) -> String {
-    verdicts.iter().map(|v| format!("{} {}; ", v.member, v.rule)).collect()
+fn summary(decision: &Decision) -> String {
+    decision.candidates().map(|v| format!("{} {}; ", v.member, v.rule)).collect()
 }
 
 #[cfg(test)]

@@ -1,20 +1,25 @@
 use super::*;
 use crate::cluster::failover::phases::Phases;
+use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::{Decision, Purpose, Verdict};
 
 #[test]
-fn grant_message_explains_each_losing_member() {
-    let verdict = |member: &str, rule: &str| Verdict {
-        member: member.into(),
-        outcome: String::new(),
-        rule: rule.into(),
-        inputs: String::new(),
-    };
+fn failover_messages_name_both_primaries_and_the_cause() {
+    let reason = Cause::Unreachable.expiry_reason("b", 5_000);
+    let command = Box::new(Command::LeaseOver { epoch: 1, reason, last: None, judged_at: None });
+    assert_eq!(
+        ConsensusEvent::Applied { index: 8, command }.to_string(),
+        "primary b has not renewed its lease for 5 s; starting failover"
+    );
+    let (outcome, rule) = ("chosen".into(), "is furthest ahead".into());
+    let chosen = Verdict { member: "a".into(), outcome, rule, inputs: String::new() };
+    let (cause, ttl_ms) = (Cause::Unreachable, 5_000);
+    let previous = Previous { name: "b".into(), cause, ttl_ms, ..Previous::default() };
     let decision = Decision {
         epoch: 2,
         winner: Some("a".into()),
-        reason: "the lease was free".into(),
-        verdicts: vec![verdict("a", "is best"), verdict("b", "lags")],
+        reason: String::new(),
+        verdicts: vec![chosen, previous.to_verdict()],
         at: String::new(),
     };
     let command = Command::Grant {
@@ -28,7 +33,7 @@ fn grant_message_explains_each_losing_member() {
         config_version: None,
     };
     let text = ConsensusEvent::Applied { index: 9, command: Box::new(command) }.to_string();
-    assert_eq!(text, "entry 9 applied: grant of epoch 2 to a: the lease was free; b: lags");
+    assert_eq!(text, "failover from b to a: b was unreachable for 5 s; a is furthest ahead");
 }
 
 #[test]
@@ -67,10 +72,11 @@ fn messages_include_values_and_reasons() {
         rule: "lags".into(),
         inputs: String::new(),
     };
-    let (verdicts, reason, at) = (["a", "b"].map(verdict).into(), String::new(), String::new());
+    let (verdicts, reason, at) =
+        (["a", "b"].map(verdict).into(), "no member is eligible".into(), String::new());
     let decision = Decision { epoch: 2, winner: None, reason, verdicts, at };
     let undecided = text(Command::NobodyEligible { decision });
-    assert_eq!(undecided, "no member is eligible to lead: a lags, b lags");
+    assert_eq!(undecided, "no primary: no member is eligible: a lags; b lags");
     let phases = Phases { noticed: Some(20), granted: Some(2_060), ..Phases::default() };
     let change = LeaderChange { leader: "b".into(), phases, ..LeaderChange::default() };
     assert_eq!(

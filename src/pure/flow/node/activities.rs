@@ -1,5 +1,6 @@
 //! Maps the activities of the node flow to operations.
 use super::{Activity, Node};
+use crate::cluster::failover::cause::Cause;
 use crate::cluster::state::command::Command;
 use crate::cluster::sync::SyncStep;
 use crate::operation::{FlowInput, Operation, Release, StartAs, StopMode, WipePermission};
@@ -69,7 +70,7 @@ pub fn operation(node: &Node, activity: Activity) -> Operation {
             Operation::Run(FlowInput::Demote { mode: StopMode::Immediate, release: None })
         }
         Activity::RunShutdownFlow if node.led_when_stopped => {
-            demotion(node, StopMode::Fast, "the daemon is stopping")
+            demotion(node, StopMode::Fast, &Cause::DaemonStopped.release_reason(""))
         }
         Activity::RunShutdownFlow => {
             Operation::Run(FlowInput::Demote { mode: StopMode::Fast, release: None })
@@ -106,7 +107,7 @@ fn promotion(node: &Node) -> FlowInput {
 fn release_command(epoch: u64) -> Command {
     Command::Release {
         epoch,
-        reason: String::from("the holder may not be promoted under this lease"),
+        reason: Cause::PromotionFailed.release_reason(""),
         shutdown: None,
         hand_over_to: None,
         carried_out: false,

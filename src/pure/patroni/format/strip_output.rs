@@ -5,6 +5,8 @@
 //! `surus ctl` of other versions match them in the messages that this version produces.
 use serde_json::Value;
 
+use crate::cluster::failover::cause;
+
 /// Precedes the exit code and the output of a failed command.
 pub const EXITED: &str = "ended with exit code ";
 /// Precedes the signal number and the output of a killed command.
@@ -32,8 +34,8 @@ pub fn remove(value: &mut Value) {
 
 /// Returns the part of `text` that names the failed step and how it ended.
 fn without_output(text: &str) -> &str {
-    let marker_end =
-        OUTPUT_MARKERS.iter().filter_map(|mark| Some(text.find(mark)? + mark.len())).min();
+    let markers = OUTPUT_MARKERS.iter().chain([&cause::OUTPUT]);
+    let marker_end = markers.filter_map(|mark| Some(text.find(mark)? + mark.len())).min();
     let end = marker_end.and_then(|at| Some(at + text[at..].find(": ")?));
     &text[..end.unwrap_or(text.len())]
 }

@@ -21,6 +21,17 @@ pub fn seconds(ms: Millis) -> String {
     format!("{}.{} s", ms / 1000, ms % 1000 / 100)
 }
 
+/// Formats a size as `pg_size_pretty` does, for example `312 bytes` or `28 MB`.
+pub fn size(bytes: u64) -> String {
+    let (mut number, mut unit) = (bytes, "bytes");
+    for larger in ["kB", "MB", "GB", "TB"] {
+        if number >= 10 * 1024 {
+            (number, unit) = (number.saturating_add(512) / 1024, larger);
+        }
+    }
+    format!("{number} {unit}")
+}
+
 /// Formats an age, for example `4.1 s ago`.
 pub fn ago(ms: Millis) -> String {
     format!("{} ago", seconds(ms))

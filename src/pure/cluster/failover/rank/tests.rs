@@ -105,6 +105,21 @@ fn failed_promotion_ranks_last_until_new_timeline_starts() {
     assert_eq!(winner([4, 0], Some("a")), Some(0), "the operator named this member");
 }
 
+#[test]
+fn winners_verdict_names_what_decided_a_tie() {
+    let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
+    let members = ["a", "b"].map(|name| Member { name: name.to_owned(), ..Member::default() });
+    let rule = |first: Facts| {
+        let known = [first, facts(3, 2_000_000)];
+        let one =
+            |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
+        rank(&election(&cluster, &dynamic), &[one(0), one(1)]).1.remove(0).rule
+    };
+    assert_eq!(rule(facts(3, 2_000_000)), "ties with b at 0/1E8480 and is chosen by name");
+    let ready = Facts { logical_slots_ready: 1, ..facts(3, 2_000_000) };
+    assert!(rule(ready).ends_with("because it has more logical slots ready"));
+}
+
 /// The verdict explains to the operator why commits were lost.
 #[test]
 fn verdict_mentions_failed_promotion() {
@@ -248,7 +263,7 @@ fn scheduled_request_does_not_waive_lag_limit() {
     };
     let (winner, verdicts) = decide(&cluster);
     assert_eq!(winner, Some(2), "{verdicts:?}");
-    assert_eq!(verdicts[1].rule, "is furthest ahead");
+    assert_eq!(verdicts[1].rule, "is the only eligible member");
     assert!(verdicts[0].inputs.ends_with("order=\"scheduled for 2030-01-01T00:00:00+00:00\""));
     cluster.failover_in_force = true;
     let (winner, verdicts) = decide(&cluster);

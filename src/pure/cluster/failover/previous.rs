@@ -1,0 +1,163 @@
+//! Records the end of the previous primary's lease in a [`Decision`], and describes decisions.
+//!
+//! The replicated state does not keep the commands that end a lease. The arbiter therefore adds one
+//! verdict with the outcome `previous` to its decision. Every version stores it like any other
+//! verdict, so the stored format is unchanged.
+use std::str::FromStr;
+
+use super::cause::{Cause, error_in, with_error};
+use crate::cluster::Millis;
+use crate::cluster::state::{Decision, Verdict};
+use crate::postgres::wal::lsn::Lsn;
+
+const OUTCOME: &str = "previous";
+
+/// The previous primary and the circumstances of its replacement.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Previous {
+    pub name: String,
+    pub cause: Cause,
+    /// The error that the previous primary reported, if any.
+    pub error: Option<String>,
+    pub ttl_ms: Millis,
+    /// Its timeline and last known WAL position.
+    pub end: Option<(u32, Lsn)>,
+    /// Whether it shut down cleanly, so that `end` is the end of its WAL.
+    pub clean: bool,
+    /// Whether an operator's request applied to the decision.
+    pub requested: bool,
+    /// Whether synchronous replication guarantees that the winner has every acknowledged commit.
+    pub synchronous: bool,
+    /// Whether the cluster was a standby cluster, which accepts no writes.
+    pub standby: bool,
+    /// The timeline reserved for the winner, or 0 if there is none.
+    pub reserved: u32,
+}
+
+impl Previous {
+    pub(crate) fn describe(&self) -> String {
+        self.cause.describe(&self.name, self.ttl_ms)
+    }
+
+    pub(crate) fn to_verdict(&self) -> Verdict {
+        let Previous { ttl_ms, clean, requested, synchronous, standby, reserved, .. } = self;
+        let end = self.end.map(|(timeline, at)| format!(" timeline={timeline} position={at}"));
+        let inputs = format!(
+            "cause={} ttl_ms={ttl_ms}{} clean={clean} requested={requested} \
+             synchronous={synchronous} standby={standby} reserved={reserved}",
+            self.cause.code(),
+            end.unwrap_or_default()
+        );
+        let rule = with_error(&self.describe(), self.error.as_deref().unwrap_or_default());
+        Verdict { member: self.name.clone(), outcome: OUTCOME.into(), rule, inputs }
+    }
+
+    fn of(verdict: &Verdict) -> Previous {
+        let flag = |key| verdict.input(key).unwrap_or(false);
+        Previous {
+            name: verdict.member.clone(),
+            cause: Cause::of_code(&verdict.input::<String>("cause").unwrap_or_default()),
+            error: error_in(&verdict.rule).map(str::to_owned),
+            ttl_ms: verdict.input("ttl_ms").unwrap_or(0),
+            end: verdict.position(),
+            clean: flag("clean"),
+            requested: flag("requested"),
+            synchronous: flag("synchronous"),
+            standby: flag("standby"),
+            reserved: verdict.input("reserved").unwrap_or(0),
+        }
+    }
+}
+
+impl Verdict {
+    /// Returns the value of `key` in `inputs`.
+    pub(crate) fn input<T: FromStr>(&self, key: &str) -> Option<T> {
+        let mut pairs = self.inputs.split(' ').filter_map(|pair| pair.split_once('='));
+        pairs.find(|(name, _)| *name == key)?.1.parse().ok()
+    }
+
+    /// Returns the member's timeline and WAL position at the time of the decision.
+    pub(crate) fn position(&self) -> Option<(u32, Lsn)> {
+        self.input("timeline").zip(self.input("position"))
+    }
+}
+
+impl Decision {
+    /// Returns the previous primary, or `None` if there was none or an older version decided.
+    pub(crate) fn previous(&self) -> Option<Previous> {
+        self.verdicts.iter().find(|verdict| verdict.outcome == OUTCOME).map(Previous::of)
+    }
+
+    /// Returns the verdicts on the candidates.
+    pub(crate) fn candidates(&self) -> impl Iterator<Item = &Verdict> {
+        self.verdicts.iter().filter(|verdict| verdict.outcome != OUTCOME)
+    }
+
+    /// Returns the winner's verdict. The choice of the member that creates the cluster has none.
+    pub(crate) fn chosen(&self) -> Option<&Verdict> {
+        self.verdicts.iter().find(|verdict| verdict.outcome == "chosen")
+    }
+
+    /// Returns true if the winner creates the cluster, or adopts existing data as the cluster.
+    pub(crate) fn is_creation(&self) -> bool {
+        self.winner.is_some() && self.chosen().is_none()
+    }
+
+    /// Returns true for the record of `surus recover` or `surus snapshot restore`.
+    pub(crate) fn is_recovery(&self) -> bool {
+        self.winner.is_none() && self.verdicts.is_empty()
+    }
+
+    /// Describes the decision in one line that contains no output of PostgreSQL or of a script.
+    pub(crate) fn headline(&self) -> String {
+        let Some(winner) = &self.winner else { return self.without_winner() };
+        let Some(chosen) = self.chosen() else { return format!("{winner} {}", self.reason) };
+        let choice = format!("{winner} {}", chosen.rule);
+        match self.previous() {
+            Some(old) => format!("{}: {}; {choice}", title(&old, winner), old.describe()),
+            None => format!("{winner} was elected: {choice}"),
+        }
+    }
+
+    fn without_winner(&self) -> String {
+        if self.is_recovery() {
+            return self.reason.clone();
+        }
+        let cause = self.previous().map(|old| format!("{}; ", old.describe())).unwrap_or_default();
+        let rules = self.candidates().map(|verdict| format!("{} {}", verdict.member, verdict.rule));
+        format!("no primary: {cause}{}: {}", self.reason, rules.collect::<Vec<_>>().join("; "))
+    }
+}
+
+/// Names the change from the primary `old` to `winner`.
+pub(crate) fn title(old: &Previous, winner: &str) -> String {
+    match old.cause {
+        _ if old.name == winner => format!("{winner} was elected again"),
+        Cause::Switchover | Cause::ScheduledSwitchover => {
+            format!("switchover from {} to {winner}", old.name)
+        }
+        _ => format!("failover from {} to {winner}", old.name),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn previous_primary_survives_encoding_as_verdict() {
+        let previous = Previous {
+            name: "pg1".into(),
+            cause: Cause::DiskFull,
+            error: Some("PANIC: could not write (error): cause=x".into()),
+            ttl_ms: 5000,
+            end: Some((3, Lsn(700))),
+            clean: true,
+            synchronous: true,
+            reserved: 4,
+            ..Previous::default()
+        };
+        assert_eq!(Previous::of(&previous.to_verdict()), previous);
+        assert_eq!(Previous::of(&Previous::default().to_verdict()), Previous::default());
+    }
+}

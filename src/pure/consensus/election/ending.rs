@@ -1,0 +1,207 @@
+//! Determines why a lease ended, and adds that to the arbiter's next decision.
+//!
+//! Every member remembers the last end of a lease that it applied, because any member may be the
+//! arbiter that chooses the successor. Nothing here affects who is chosen or when.
+use super::leader_seen::LeaderSeen;
+use crate::cluster::RaftId;
+use crate::cluster::failover::cause::{Cause, error_in};
+use crate::cluster::failover::previous::Previous;
+use crate::cluster::state::command::Command;
+use crate::cluster::state::{ClusterState, Decision, FailoverRequest, Purpose};
+use crate::config::SynchronousMode;
+use crate::consensus::context::Context;
+use crate::consensus::peers::gossip::Gossip;
+
+/// The end of the lease of one epoch.
+pub struct Ending {
+    epoch: u64,
+    previous: Previous,
+}
+
+impl Ending {
+    /// Returns the end of a lease that `command` causes if it is applied to `cluster`.
+    pub fn of(cluster: &ClusterState, command: &Command) -> Option<Ending> {
+        let lease = cluster.lease.as_ref()?;
+        let (reason, shutdown, is_handover) = match command {
+            Command::LeaseOver { reason, .. } => (reason, None, false),
+            Command::Release { reason, shutdown, carried_out, .. } => {
+                (reason, shutdown.as_ref(), *carried_out)
+            }
+            _ => return None,
+        };
+        let (cause, text) = Cause::of_reason(reason);
+        let cause = if is_handover { handover(cluster.failover.as_ref()) } else { cause };
+        let error = error_in(text).or((cause == Cause::Unknown).then_some(text));
+        let name = cluster.name_of(lease.holder).or_else(|| last_winner(cluster))?;
+        let previous = Previous {
+            name: name.to_owned(),
+            cause,
+            error: error.map(str::to_owned),
+            ttl_ms: lease.ttl_ms,
+            end: shutdown.map(|end| (end.timeline, end.optime)),
+            clean: shutdown.is_some(),
+            ..Previous::default()
+        };
+        Some(Ending { epoch: lease.epoch, previous })
+    }
+}
+
+fn handover(request: Option<&FailoverRequest>) -> Cause {
+    match request {
+        Some(FailoverRequest { scheduled_at: Some(_), .. }) => Cause::ScheduledSwitchover,
+        Some(FailoverRequest { leader: None, .. }) => Cause::Failover,
+        _ => Cause::Switchover,
+    }
+}
+
+fn last_winner(cluster: &ClusterState) -> Option<&str> {
+    cluster.decisions.iter().rev().find_map(|decision| decision.winner.as_deref())
+}
+
+/// Adds the explanation to a command that the arbiter is about to propose.
+pub fn explain(
+    ctx: &Context,
+    (gossip, seen): (&Gossip, &LeaderSeen),
+    ending: Option<&Ending>,
+    command: &mut Command,
+) {
+    let (decision, reserved) = match command {
+        Command::LeaseOver { reason, .. } => {
+            if let Some(lease) = &ctx.cluster.lease {
+                let name = ctx.name_of(lease.holder).or_else(|| last_winner(ctx.cluster));
+                let cause = expiry_cause(ctx, gossip, lease.holder);
+                *reason = cause.expiry_reason(name.unwrap_or("unknown"), lease.ttl_ms);
+            }
+            return;
+        }
+        Command::Grant { purpose: Purpose::Lead, decision, timeline, .. } => (decision, *timeline),
+        Command::NobodyEligible { decision } if ctx.cluster.system_identifier().is_some() => {
+            (decision, 0)
+        }
+        _ => return,
+    };
+    add_positions(ctx, gossip, decision);
+    let Some(previous) = previous(ctx.cluster, ending) else { return };
+    let last = seen.last_leader(ctx.cluster);
+    let reported = (last.epoch == ctx.cluster.epoch && last.on > 0).then_some((last.on, last.at));
+    let previous = Previous {
+        end: previous.end.or(reported),
+        requested: ctx.cluster.active_request().is_some(),
+        synchronous: decision.winner.as_ref().is_some_and(|name| has_all_commits(ctx, name)),
+        standby: ctx.cluster.only_follows(ctx.dynamic),
+        reserved,
+        ..previous
+    };
+    decision.verdicts.push(previous.to_verdict());
+}
+
+/// Returns why the lease of `holder` expired. A holder that hangs lets it expire deliberately.
+fn expiry_cause(ctx: &Context, gossip: &Gossip, holder: RaftId) -> Cause {
+    let facts = gossip.recent(ctx, holder).filter(|_| gossip.is_responsive(ctx, holder));
+    match facts {
+        _ if ctx.name_of(holder).is_none() => Cause::Recovery,
+        _ if ctx.cluster.replaces_leader() => Cause::DeclaredDown,
+        None => Cause::Unreachable,
+        Some(facts) if facts.disk_hangs => Cause::DiskHung,
+        Some(facts) if facts.postmaster_hangs => Cause::ServerHung,
+        Some(facts) if facts.sql.is_none() && ctx.cluster.only_follows(ctx.dynamic) => {
+            Cause::StartFailed
+        }
+        Some(_) => Cause::NotRenewed,
+    }
+}
+
+/// Returns the holder of the last lease. If this member received a snapshot instead of the entry
+/// that ended the lease, the decisions since then are the only source.
+fn previous(cluster: &ClusterState, ending: Option<&Ending>) -> Option<Previous> {
+    if let Some(ending) = ending.filter(|ending| ending.epoch == cluster.epoch) {
+        return Some(ending.previous.clone());
+    }
+    let name = last_winner(cluster)?.to_owned();
+    let since = || cluster.decisions.iter().rev().take_while(|decision| decision.winner.is_none());
+    let cause = if since().any(Decision::is_recovery) { Cause::Recovery } else { Cause::Unknown };
+    since().find_map(Decision::previous).or(Some(Previous { name, cause, ..Previous::default() }))
+}
+
+/// Adds the position of each reachable candidate that was refused for another reason.
+fn add_positions(ctx: &Context, gossip: &Gossip, decision: &mut Decision) {
+    for verdict in decision.verdicts.iter_mut().filter(|verdict| verdict.position().is_none()) {
+        let id = ctx.cluster.member_named(&verdict.member).map(|(id, _)| id);
+        let facts = id.and_then(|id| gossip.recent(ctx, id));
+        if let Some(sql) = facts.and_then(|facts| facts.sql.as_ref()) {
+            let (timeline, position) = (sql.timeline, sql.position());
+            let inputs = format!("timeline={timeline} position={position} {}", verdict.inputs);
+            verdict.inputs = inputs.trim_end().to_owned();
+        }
+    }
+}
+
+/// Returns true if `winner` passed the checks of a synchronous mode, which a failover request skips.
+fn has_all_commits(ctx: &Context, winner: &String) -> bool {
+    let is_forced = ctx.cluster.active_request().is_some_and(|request| {
+        request.leader.is_none() && request.candidate.as_ref() == Some(winner)
+    });
+    let is_listed = ctx.cluster.sync.as_ref().is_some_and(|it| it.sync_standby.contains(winner));
+    ctx.dynamic.synchronous_mode != SynchronousMode::Off && is_listed && !is_forced
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::facts::Facts;
+    use crate::cluster::state::{Initialize, Lease, Member};
+    use crate::consensus::context::Example;
+    use crate::consensus::io::Outbox;
+
+    fn cluster(holder: RaftId) -> ClusterState {
+        let members = [1, 2].map(|id| (id, Member { name: format!("n{id}"), ..Member::default() }));
+        ClusterState {
+            members: members.into(),
+            initialize: Initialize::Done { system_identifier: "7".into() },
+            epoch: 4,
+            lease: Some(Lease::new(holder, 4, 5_000, Purpose::Lead)),
+            decisions: vec![decision(Some("n9"))],
+            ..ClusterState::default()
+        }
+    }
+
+    fn decision(winner: Option<&str>) -> Decision {
+        let (winner, reason, at) = (winner.map(str::to_owned), String::new(), String::new());
+        Decision { epoch: 5, winner, reason, verdicts: Vec::new(), at }
+    }
+
+    /// The arbiter is member 1, so only that member is reachable.
+    #[test]
+    fn expiry_cause_depends_on_holders_report() {
+        let cause = |holder, facts: Facts| {
+            let (example, mut gossip) = (Example::of(cluster(holder)), Gossip::new(1));
+            let facts = Facts { raft_id: holder, ..facts };
+            gossip.receive(&example.at(1), &mut Outbox::default(), facts.into());
+            expiry_cause(&example.at(1), &gossip, holder)
+        };
+        let hung = || Facts { disk_hangs: true, ..Facts::default() };
+        assert_eq!(cause(1, hung()), Cause::DiskHung);
+        assert_eq!(cause(1, Facts::default()), Cause::NotRenewed);
+        assert_eq!(cause(2, hung()), Cause::Unreachable);
+        assert_eq!(cause(9, hung()), Cause::Recovery);
+    }
+
+    #[test]
+    fn cause_survives_loss_of_arbiters_memory_once_decided() {
+        let mut cluster = cluster(2);
+        let reason = Cause::DiskFull.release_reason("PANIC");
+        let (shutdown, hand_over_to) = (None, None);
+        let release =
+            Command::Release { epoch: 4, reason, shutdown, hand_over_to, carried_out: false };
+        let ending = Ending::of(&cluster, &release);
+        cluster.apply(1, release);
+        assert_eq!(previous(&cluster, None).map(|it| it.cause), Some(Cause::Unknown));
+        let mut nobody = Command::NobodyEligible { decision: decision(None) };
+        let sources = (&Gossip::new(1), &LeaderSeen::default());
+        explain(&Example::of(cluster.clone()).at(1), sources, ending.as_ref(), &mut nobody);
+        cluster.apply(2, nobody);
+        let found = previous(&cluster, None).expect("the decision names the previous primary");
+        assert_eq!((&*found.name, found.cause), ("n2", Cause::DiskFull));
+        assert_eq!(found.error.as_deref(), Some("PANIC"));
+    }
+}

@@ -1,0 +1,50 @@
+//! Builds the responses of `GET /why`, which explain the last change of primary, a missing primary,
+//! and whether each member could be promoted. `surus ctl why` prints them.
+pub(crate) mod change;
+pub(crate) mod loss;
+pub(crate) mod outage;
+mod promotion;
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::change::{Candidate, Change, Phase, Requester};
+pub use self::loss::{Certainty, DataLoss};
+pub use self::outage::{MemberReason, Outage, OutageKind};
+pub use self::promotion::{Check, DryRun, Promotion, dry_run};
+use super::snapshot::Snapshot;
+
+/// The body of `GET /why`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Explanation {
+    pub scope: String,
+    /// The member that responded.
+    pub node: String,
+    /// False if that member cannot reach a majority, so that its information may be outdated.
+    pub quorum: bool,
+    /// The member that is in service as the primary or standby leader, if one is known.
+    pub primary: Option<String>,
+    /// The reason why there is no primary. Set exactly if `primary` is not.
+    pub no_primary: Option<Outage>,
+    /// The last change of primary, or `None` if there never was a primary.
+    pub last_change: Option<Change>,
+    /// Whether each member could be promoted now, ordered by name.
+    pub members: Vec<Promotion>,
+}
+
+/// Explains the state of the cluster. Only a `trusted` reader sees error messages, which may contain
+/// the output of PostgreSQL or of a script, and the author of a request.
+pub fn explain(snapshot: &Snapshot, trusted: bool) -> Explanation {
+    let no_primary = outage::current(snapshot, trusted);
+    let primary = snapshot.view.cluster.leader().filter(|_| no_primary.is_none());
+    Explanation {
+        scope: snapshot.config.scope.clone(),
+        node: snapshot.config.name.clone(),
+        quorum: snapshot.fresh(),
+        primary: primary.map(str::to_owned),
+        no_primary,
+        last_change: change::last(snapshot, trusted),
+        members: promotion::all(snapshot),
+    }
+}

@@ -1,0 +1,260 @@
+//! Explains why the cluster has no primary. `list`, `doctor` and `why` all show this explanation.
+use serde::{Deserialize, Serialize};
+
+use super::promotion::{Contest, phrase};
+use crate::cluster::RaftId;
+use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::failover::eligibility::{Candidate, Ineligible};
+use crate::cluster::state::{ClusterState, Decision};
+use crate::patroni::format::units::size;
+use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
+
+/// The state of a cluster without a primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OutageKind {
+    /// A first start is in progress.
+    Initializing,
+    InitializationFailed,
+    /// The responding member cannot reach a majority of the voters.
+    NoQuorum,
+    /// A member holds the lease but is not in service.
+    NotServing,
+    /// No member holds the lease.
+    NoLease,
+}
+
+/// The reason why the cluster has no primary.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Outage {
+    pub kind: OutageKind,
+    pub description: String,
+    /// What happened to the last primary, if that is recorded.
+    pub cause: Option<String>,
+    /// The error of the last primary or of the initialization. Only for authenticated readers.
+    pub error: Option<String>,
+    /// The reason for each member with PostgreSQL, ordered by name.
+    pub members: Vec<MemberReason>,
+    pub remedy: String,
+}
+
+/// The reason why one member is not the primary.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MemberReason {
+    pub member: String,
+    /// A phrase that follows the member's name.
+    pub reason: String,
+    /// Bytes of the last primary's known WAL that the member lacks.
+    pub lag_bytes: Option<u64>,
+}
+
+impl Outage {
+    fn new(kind: OutageKind, description: impl Into<String>, remedy: impl Into<String>) -> Outage {
+        let (description, remedy) = (description.into(), remedy.into());
+        Outage { kind, description, cause: None, error: None, members: Vec::new(), remedy }
+    }
+
+    /// Returns the reasons of all members as one sentence.
+    pub(crate) fn reasons(&self) -> String {
+        let reasons = self.members.iter().map(|it| format!("{} {}", it.member, it.reason));
+        reasons.collect::<Vec<_>>().join("; ")
+    }
+}
+
+/// Returns the reason why no primary is in service, or `None` if one is.
+pub(crate) fn current(snapshot: &Snapshot, trusted: bool) -> Option<Outage> {
+    let cluster = &snapshot.view.cluster;
+    let holder = cluster.lease.as_ref().map(|lease| lease.holder);
+    let report = holder.and_then(|id| facts(snapshot, id));
+    let follows = |facts: &Facts| snapshot.in_standby_cluster() && valid_sql_facts(facts).is_some();
+    let serves = report.is_some_and(|it| !it.hangs() && (it.is_writable() || follows(it)));
+    let mut outage = match cluster.leader() {
+        _ if cluster.system_identifier().is_none() => uninitialized(snapshot),
+        Some(_) if serves => return None,
+        _ if !snapshot.fresh() => no_quorum(snapshot),
+        Some(name) => not_serving(snapshot, name, report),
+        None => no_lease(snapshot),
+    };
+    if cluster.system_identifier().is_some() {
+        let contest = Contest::new(snapshot);
+        let candidates = contest.candidates.iter().filter(|it| !it.member.witness);
+        outage.members = candidates.map(|it| member_reason(snapshot, &contest, it)).collect();
+    }
+    outage.error = outage.error.filter(|_| trusted);
+    Some(outage)
+}
+
+fn facts<'a>(snapshot: &Snapshot<'a>, id: RaftId) -> Option<&'a Facts> {
+    snapshot.heard(id).filter(|_| snapshot.is_responsive(id)).map(|heard| &*heard.facts)
+}
+
+/// Returns the last decision if it chose nobody and no lease has been granted since.
+fn undecided(cluster: &ClusterState) -> Option<&Decision> {
+    let last = cluster.decisions.last().filter(|_| cluster.lease.is_none())?;
+    (last.winner.is_none() && !last.is_recovery()).then_some(last)
+}
+
+fn uninitialized(snapshot: &Snapshot) -> Outage {
+    let cluster = &snapshot.view.cluster;
+    if let Some(failure) = &cluster.initialize_failure {
+        let text = format!("could not create the cluster on {}", failure.node);
+        let remedy =
+            "fix the error that `surus ctl why` shows; the creation is retried automatically";
+        let outage = Outage::new(OutageKind::InitializationFailed, text, remedy);
+        return Outage { error: Some(failure.reason.clone()), ..outage };
+    }
+    let initializing = |detail: String, remedy: &str| {
+        let text = format!("the cluster is being initialized{detail}");
+        Outage::new(OutageKind::Initializing, text, remedy)
+    };
+    let creator = cluster.lease.as_ref().and_then(|lease| cluster.name_of(lease.holder));
+    let outage = match creator.filter(|_| snapshot.fresh()) {
+        Some(name) => {
+            initializing(format!(" on {name}"), "wait; `surus ctl list` shows the progress")
+        }
+        // The data of a former replica shows that this is not a first start.
+        None if !snapshot.fresh() && snapshot.facts().is_some_and(|own| own.copy != 0) => {
+            no_quorum(snapshot)
+        }
+        None if !snapshot.fresh() => {
+            let awaited = snapshot.view.joining.as_deref().unwrap_or("a majority of the members");
+            initializing(format!(": waiting for {awaited}"), "start the daemon on the other nodes")
+        }
+        None => initializing(": the first primary is being chosen".into(), "wait"),
+    };
+    let Some(decision) = undecided(cluster).filter(|_| snapshot.fresh()) else { return outage };
+    let reasons = decision.candidates().map(|verdict| MemberReason {
+        member: verdict.member.clone(),
+        reason: verdict.rule.clone(),
+        lag_bytes: None,
+    });
+    let mut members: Vec<MemberReason> = reasons.collect();
+    members.sort_by(|a, b| a.member.cmp(&b.member));
+    let is_inspected = |id| facts(snapshot, id).is_some_and(|it| it.data != DataDirectory::Unknown);
+    if !snapshot.members().iter().all(|(id, ..)| is_inspected(*id)) {
+        return Outage { members, remedy: "start the daemon on the other nodes".into(), ..outage };
+    }
+    let remedy = "fix the obstacle of one member; the cluster is then created automatically";
+    Outage { members, ..Outage::new(OutageKind::InitializationFailed, &decision.reason, remedy) }
+}
+
+/// Explains the loss of the quorum. A primary may still be running, in failsafe mode or in a pause.
+pub(crate) fn no_quorum(snapshot: &Snapshot) -> Outage {
+    let (cluster, voters) = (&snapshot.view.cluster, &snapshot.view.raft.voters);
+    let missing = voters.iter().filter(|id| !snapshot.is_responsive(**id));
+    let mut missing: Vec<&str> = missing.filter_map(|id| cluster.name_of(*id)).collect();
+    missing.sort_unstable();
+    let (own, names) = (&snapshot.config.name, missing.join(", "));
+    let effect = "without a majority of the voters, no primary can be elected or renew its lease";
+    let (text, start) = match (&snapshot.view.joining, missing.is_empty()) {
+        (Some(awaited), _) => (format!("{own} is waiting for {awaited}"), "the other members"),
+        (None, true) => {
+            (format!("no majority has confirmed an arbiter to {own}"), "the other members")
+        }
+        (None, false) => (format!("{own} cannot reach {names}"), names.as_str()),
+    };
+    let remedy = format!(
+        "start {start} or repair the network; if a majority is permanently lost, stop the daemon on \
+         the surviving member with the most WAL and run `surus recover` there"
+    );
+    Outage::new(OutageKind::NoQuorum, format!("no quorum: {text}; {effect}"), remedy)
+}
+
+fn not_serving(snapshot: &Snapshot, name: &str, report: Option<&Facts>) -> Outage {
+    let remedy = match report {
+        _ if snapshot.view.cluster.is_paused() => {
+            format!(
+                "the cluster is paused, so {name} is not replaced; start its daemon and PostgreSQL"
+            )
+        }
+        None => "wait: a failover starts when the lease expires".into(),
+        Some(_) => format!("wait; if this persists, run `surus doctor` and read the log of {name}"),
+    };
+    Outage::new(OutageKind::NotServing, format!("{name} {}", holder_state(report)), remedy)
+}
+
+fn holder_state(report: Option<&Facts>) -> String {
+    let state = match report {
+        None => "is unreachable",
+        Some(facts) if facts.disk_hangs => "has a full or hung disk",
+        Some(facts) if facts.postmaster_hangs => "does not respond to new connections",
+        Some(facts) => match facts.phase {
+            Phase::Promoting => "is being promoted",
+            Phase::Recovering => "is restarting PostgreSQL after a crash",
+            Phase::Restarting => "is restarting PostgreSQL",
+            Phase::Demoting => "is stopping PostgreSQL",
+            _ => "does not accept writes",
+        },
+    };
+    format!("holds the lease but {state}")
+}
+
+fn no_lease(snapshot: &Snapshot) -> Outage {
+    let (cluster, contest) = (&snapshot.view.cluster, Contest::new(snapshot));
+    let decision = undecided(cluster);
+    let forced = contest.best_on_request();
+    let forced = forced.map(|name| format!("`surus ctl failover --candidate {name}`"));
+    // An election that refuses no eligible member is waiting for one with more WAL.
+    let waiting = decision.filter(|it| it.candidates().any(|it| it.outcome == "eligible"));
+    let (description, remedy) = match (contest.first_choice(), waiting) {
+        _ if !cluster.may_grant() => {
+            let forced = forced.map(|command| format!(", or {command}")).unwrap_or_default();
+            ("the cluster is paused".into(), format!("run `surus ctl resume`{forced}"))
+        }
+        (Some(_), Some(waiting)) => (waiting.reason.clone(), "wait".into()),
+        (Some(_), None) => ("an election is in progress".into(), "wait".into()),
+        (None, _) => ("no member is eligible".into(), remedy(&contest, forced)),
+    };
+    let previous = decision.and_then(Decision::previous);
+    Outage {
+        cause: previous.as_ref().map(|previous| previous.describe()),
+        error: previous.and_then(|previous| previous.error),
+        ..Outage::new(OutageKind::NoLease, description, remedy)
+    }
+}
+
+/// Lists the actions that would make a member eligible, and then the `forced` failover.
+fn remedy(contest: &Contest, forced: Option<String>) -> String {
+    let action = |candidate: &Candidate| {
+        let name = &candidate.member.name;
+        Some(match contest.verdict(candidate).err()? {
+            Ineligible::NotHeard | Ineligible::Leaving => format!("start {name}"),
+            Ineligible::Nofailover => format!("remove the nofailover tag of {name}"),
+            Ineligible::DiskHangs => format!("free or repair the disk of {name}"),
+            Ineligible::WatchdogUnusable => format!("fix the watchdog of {name}"),
+            Ineligible::PrePromoteFailed { .. } => format!("fix pre_promote on {name}"),
+            Ineligible::NotAnswering { .. }
+            | Ineligible::Denied { .. }
+            | Ineligible::PostmasterHangs => {
+                format!("fix PostgreSQL on {name}")
+            }
+            _ => return None,
+        })
+    };
+    let forced = forced.map(|command| format!("accept the loss: {command}"));
+    let actions: Vec<String> = contest.candidates.iter().filter_map(action).chain(forced).collect();
+    match actions.is_empty() {
+        true => "start a member that has the cluster's data, or restore a backup".into(),
+        false => actions.join(", or "),
+    }
+}
+
+fn member_reason(snapshot: &Snapshot, contest: &Contest, candidate: &Candidate) -> MemberReason {
+    let holder = snapshot.view.cluster.lease.as_ref().map(|lease| lease.holder);
+    let lag_bytes = contest.lag(candidate);
+    let behind = lag_bytes.map(|bytes| format!(" ({} behind)", size(bytes))).unwrap_or_default();
+    let reason = match contest.verdict(candidate) {
+        _ if holder == Some(candidate.id) && snapshot.fresh() => {
+            holder_state(facts(snapshot, candidate.id))
+        }
+        _ if holder == Some(candidate.id) => match facts(snapshot, candidate.id) {
+            Some(_) => "was the primary, but cannot renew its lease".into(),
+            None => "was the primary, and is unreachable".into(),
+        },
+        Ok(()) if !snapshot.fresh() => format!("cannot be elected without a quorum{behind}"),
+        Ok(()) => format!("is eligible{behind}"),
+        Err(why @ Ineligible::Lags { .. }) => phrase(&why),
+        Err(why) => format!("{}{behind}", phrase(&why)),
+    };
+    MemberReason { member: candidate.member.name.clone(), reason, lag_bytes }
+}
