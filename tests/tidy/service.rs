@@ -37,7 +37,7 @@ fn analyze(arguments: &[&str]) -> Option<(String, bool)> {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("surus.service");
     // systemd requires that the unit's program exists.
-    let unit = read("docs/surus.service").replace("/usr/local/bin/surus", "/bin/true");
+    let unit = read("docs/surus.service").replace("/usr/bin/surus", "/bin/true");
     fs::write(&file, unit + "\n" + &read("docs/surus-sandbox.conf")).expect("the file is writable");
     let output = Command::new("systemd-analyze").args(arguments).arg(file).output();
     let output = require("systemd", output.map_err(|error| format!("systemd-analyze: {error}")))?;
