@@ -1,0 +1,281 @@
+#!/usr/bin/env python3
+"""Tests the Debian package on bare hosts (see lab.py). Needs root and Debian, and installs the tools that it needs.
+
+Runs docs/first-cluster.md and docs/recipes/haproxy.cfg as they are written, then upgrades, removes and purges the
+package.
+"""
+
+import argparse
+import csv
+import os
+import re
+import shlex
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import page
+from debian import ROOT, TARGET, install_tools, output
+from lab import DATABASE_HOSTS, Host, Lab, wait_until
+
+# The answer to every password prompt.
+PASSWORD = "first-cluster"
+DATA_DIR = "/var/lib/postgresql/main"
+START = time.monotonic()
+
+
+def step(description: str) -> None:
+    print(f"\n== {description} (at {time.monotonic() - START:.0f} s)", flush=True)
+
+
+class Cluster:
+    """Observes the cluster that the page creates."""
+
+    def __init__(self, lab: Lab) -> None:
+        self.lab = lab
+        self.members = [lab.hosts[name] for name in DATABASE_HOSTS]
+        self.app = lab.hosts["app"]
+
+    def running(self) -> list[Host]:
+        return [host for host in self.members if host.init_pid()]
+
+    def primaries(self) -> list[Host]:
+        check = "curl --silent --fail --max-time 5 http://localhost:8008/primary"
+        return [host for host in self.running() if host.attempt(check).returncode == 0]
+
+    def primary(self) -> Host:
+        wait_until("there is a primary", self.primaries)
+        (primary,) = self.primaries()
+        return primary
+
+    def replicas(self) -> list[Host]:
+        primary = self.primary()
+        return [host for host in self.running() if host is not primary]
+
+    def wait_for_both_replicas(self) -> None:
+        self.primary().run("sudo surus ctl wait streaming=2 --timeout 120")
+
+    def haproxy_servers(self, proxy: str) -> list[str]:
+        """Returns the servers to which HAProxy sends new connections."""
+        rows = csv.DictReader(self.app.attempt("curl --silent 'http://127.0.0.1:7000/;csv'").stdout.splitlines())
+        servers = [row for row in rows if row["# pxname"] == proxy and row["svname"] in DATABASE_HOSTS]
+        return [row["svname"] for row in servers if row["status"].startswith("UP")]
+
+    def wait_for_haproxy(self) -> None:
+        expected = ([self.primary().name], [host.name for host in self.replicas()])
+        wait_until(
+            f"HAProxy has the servers {expected}",
+            lambda: (self.haproxy_servers("primary"), self.haproxy_servers("replicas")) == expected,
+        )
+
+    def query(self, port: int, sql: str) -> str:
+        return self.app.run(f"PGPASSWORD={PASSWORD} psql -h {self.app.address} -p {port} -U app -qAtc '{sql}'")
+
+    def check_haproxy(self) -> None:
+        """Checks that a write reaches the primary and a read reaches a replica, both at the first attempt."""
+        self.wait_for_haproxy()
+        self.query(5000, "CREATE TABLE IF NOT EXISTS writes (server inet)")
+        written = self.query(5000, "INSERT INTO writes VALUES (inet_server_addr()) RETURNING server")
+        assert written == self.primary().address, f"the write went to {written}"
+        assert self.query(5001, "SELECT pg_is_in_recovery()") == "t"
+
+
+def run_command(cluster: Cluster, command: page.Command) -> None:
+    """Runs a command of the page and prints its output."""
+    match command.where:
+        case "all":
+            hosts = cluster.members
+        case "primary":
+            hosts = [cluster.primary()]
+        case "replica":
+            hosts = cluster.replicas()[:1]
+        case name:
+            hosts = [cluster.lab.hosts[name]]
+    print(f"{command.where}$ {command.text}", flush=True)
+    if "poweroff" in command.text:
+        # The command dies with its host, so it has no meaningful exit status.
+        hosts[0].attempt(command.text)
+        wait_until(f"{hosts[0].name} is off", lambda: not hosts[0].init_pid())
+        hosts[0].power_off()
+        return
+    if "-p 5000" in command.text:
+        cluster.wait_for_haproxy()  # This takes up to two seconds, which a reader spends typing.
+    with ThreadPoolExecutor() as pool:
+        outputs = list(pool.map(lambda host: host.run(command.text, stdin=f"{PASSWORD}\n" * 2), hosts))
+    if outputs[0] and "apt install" not in command.text:
+        print(outputs[0], flush=True)
+
+
+def check_no_warnings(cluster: Cluster) -> None:
+    for host in cluster.members:
+        validation = host.run("sudo surus validate --ignore-listen-port")
+        assert "warning" not in validation.lower(), validation
+        host.run("sudo surus doctor --check")
+
+
+def check_not_started(cluster: Cluster) -> None:
+    for host in cluster.members:
+        state = host.run("systemctl show --value --property=ActiveState,UnitFileState surus").split()
+        assert state == ["inactive", "disabled"], f"after the installation, the service is {state}"
+        assert host.run("pg_lsclusters --no-header") == "", "the PostgreSQL package created its own cluster"
+
+
+def test_first_cluster(cluster: Cluster) -> None:
+    commands = page.commands(ROOT / "docs/first-cluster.md")
+    creation = [command for command in commands if command.section == "Create the cluster"]
+    programs = {re.sub(r"^(?:sudo )?(surus \S+|\S+).*", r"\1", command.text) for command in creation}
+    assert len(programs) <= 5, f"creating a cluster takes more than five different commands: {programs}"
+    sections = list(dict.fromkeys(command.section for command in commands))
+    assert {"Create the cluster", "Add HAProxy", "Switch over", "Test a failover"} <= set(sections), sections
+    for section in sections:
+        step(section)
+        changes_primary = section in ("Switch over", "Test a failover")
+        old_primary = cluster.primary() if changes_primary else None
+        for command in (command for command in commands if command.section == section):
+            run_command(cluster, command)
+            if command is creation[0]:
+                check_not_started(cluster)
+        if section == "Create the cluster":
+            check_no_warnings(cluster)
+        if section == "Add HAProxy" or changes_primary:
+            assert cluster.primary() is not old_primary, "the primary did not change"
+            cluster.check_haproxy()
+    for host in cluster.members:
+        host.power_on()
+    cluster.wait_for_both_replicas()
+
+
+def test_contents(host: Host) -> None:
+    step("Contents, next to Debian's patroni package")
+    for path in [
+        "man/man1/surus.1.gz",
+        "man/man1/surusctl.1.gz",
+        "bash-completion/completions/surus",
+        "zsh/vendor-completions/_surus",
+        "fish/vendor_completions.d/surus.fish",
+        "doc/surus/README.md",
+        "doc/surus/first-cluster.md",
+    ]:
+        host.run(f"test -s /usr/share/{path}")
+    host.run("sudo surusctl list")
+    assert host.run("stat --format '%U:%G %a' /etc/surus") == "root:postgres 2750"
+    # Unpacking detects conflicts, without the time that installing Python would take.
+    host.run("sudo dpkg --unpack /srv/mirror/patroni_*.deb && sudo dpkg --purge patroni")
+
+
+def test_upgrade(cluster: Cluster, package: Path) -> None:
+    step("Upgrade")
+    pids = f"sudo head -n 1 {DATA_DIR}/postmaster.pid && systemctl show --value --property=MainPID surus"
+    before = [host.run(pids) for host in cluster.members]
+    for host in cluster.members:
+        host.upload(package)
+        host.run(f"sudo apt install -y ./{package.name}")
+        assert host.run("dpkg-query --show surus").endswith("-2")
+    assert [host.run(pids) for host in cluster.members] == before, "the upgrade restarted PostgreSQL or the daemon"
+
+
+def test_power_failure(cluster: Cluster) -> None:
+    """Unlike `poweroff`, this closes no connection. After the upgrade, a daemon whose file was replaced takes over."""
+    step("Power failure of the primary")
+    old_primary = cluster.primary()
+    old_primary.power_off()
+    cluster.check_haproxy()
+    old_primary.power_on()
+    cluster.wait_for_both_replicas()
+
+
+def test_purge(cluster: Cluster, package: Path) -> None:
+    step("Remove, purge and install again")
+    host = cluster.primary()
+    host.run("sudo apt remove -y surus")
+    assert host.attempt("pgrep --list-full --uid postgres").stdout == "", "processes survived the removal"
+    control = host.run(f"sudo /usr/lib/postgresql/*/bin/pg_controldata {DATA_DIR}")
+    assert re.search(r"cluster state: +shut down", control), control
+    cluster.check_haproxy()
+
+    kept = f"sudo find {DATA_DIR} /var/lib/surus/raft /etc/surus/surus.yml -printf '%p %s %T@\\n' | sort"
+    before = host.run(kept)
+    host.run("sudo apt purge -y surus")
+    assert "PG_VERSION" in before and "No such file" not in before, before
+    assert host.run(kept) == before, "the purge changed data or the configuration"
+    assert host.run("sudo find /etc /usr /var/lib/systemd -name '*surus*'").split() == [
+        "/etc/surus",
+        "/etc/surus/surus.yml",
+    ]
+
+    host.run(f"sudo apt install -y ./{package.name} && sudo systemctl enable --now surus")
+    cluster.wait_for_both_replicas()
+
+
+def cargo_install() -> Path:
+    """Runs the command of docs/install.md outside the checkout, for the checked-out commit. Returns the program."""
+    step("cargo install")
+    (command,) = re.findall(r"cargo install [^`\n]*--git URL[^`\n]*", (ROOT / "docs/install.md").read_text())
+    root = TARGET / "cargo-install"
+    environment = os.environ | {"CARGO_INSTALL_ROOT": str(root), "CARGO_TARGET_DIR": str(root / "build")}
+    with tempfile.TemporaryDirectory() as outside:
+        subprocess.run(shlex.split(command.replace("URL", ROOT.as_uri())), cwd=outside, env=environment, check=True)
+    return root / "bin/surus"
+
+
+def build_package(binary: Path, revision: int, directory: str) -> Path:
+    script = ROOT / "scripts/package"
+    return Path(output(script, "--binary", binary, "--revision", str(revision), "--output", directory).strip())
+
+
+def print_logs(lab: Lab) -> None:
+    for host in lab.hosts.values():
+        if host.init_pid():
+            print(f"\n== Log of {host.name}")
+            print(host.attempt("sudo journalctl --unit=surus --unit=haproxy --lines=40").stdout)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    source = parser.add_mutually_exclusive_group()
+    source.add_argument("--binary", type=Path, metavar="FILE", help="the program to package (default: a debug build)")
+    source.add_argument("--cargo-install", action="store_true", help="build it with `cargo install --git` (slow)")
+    parser.add_argument("--keep", action="store_true", help="leave the hosts in target/package-test running")
+    arguments = parser.parse_args()
+    if os.geteuid() != 0:
+        raise SystemExit("this test needs root")
+    os.umask(0o022)
+    os.environ["PATH"] += f":{Path.home()}/.cargo/bin"
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+
+    binary: Path = arguments.binary or TARGET / "debug/surus"
+    if arguments.cargo_install:
+        binary = cargo_install()
+    elif not arguments.binary:
+        subprocess.run(["cargo", "build", "--locked", "--bin", "surus"], cwd=ROOT, check=True)
+    install_tools({"lintian": "lintian"})
+    lab = Lab(TARGET / "package-test")
+    lab.down()  # An earlier run may have been killed.
+    cluster = Cluster(lab)
+    with tempfile.TemporaryDirectory() as directory:
+        step("Build the package and run lintian")
+        package, upgrade = (build_package(binary, revision, directory) for revision in (1, 2))
+        subprocess.run(["lintian", "--allow-root", "--fail-on", "error", package], check=True)
+        try:
+            step("Boot the hosts")
+            lab.up(package)
+            test_first_cluster(cluster)
+            test_contents(cluster.members[0])
+            test_upgrade(cluster, upgrade)
+            test_power_failure(cluster)
+            test_purge(cluster, upgrade)
+        except Exception:
+            print_logs(lab)
+            raise
+        finally:
+            if not arguments.keep:
+                lab.down()
+    step("Passed")
+
+
+if __name__ == "__main__":
+    main()
