@@ -17,7 +17,7 @@ use surus_pure::cluster::state::Purpose;
 use surus_pure::cluster::{Millis, NEVER};
 use surus_pure::config::Dynamic;
 use surus_pure::flow::node::{Node, State};
-use surus_pure::machine::Flow;
+use surus_pure::machine::{Flow, error_in};
 use surus_pure::node::status::{self, why_blocked};
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::postgres::state::{PgState, Role};
@@ -238,7 +238,7 @@ impl NodeContext {
             recovery: seen.creation.recovery.as_ref(),
             remote_problem: remote.map(String::as_str),
             start_is_overdue: self.flows.borrow().start_is_overdue(),
-            failure: &seen.shown.failure,
+            failure: error_in(&seen.shown.failure).unwrap_or(&seen.shown.failure),
         };
         shown.message()
     }

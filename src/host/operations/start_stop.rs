@@ -43,8 +43,16 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
     if let StartAs::Restored { epoch, method } = &start_as {
         return bootstrap::start_restored(context, *epoch, method).await;
     }
-    let server = context.server()?;
     let _doing = context.override_state(PgState::Starting);
+    start_or_await(context, start_as).await.inspect_err(|problem| {
+        let mut seen = context.seen.borrow_mut();
+        seen.shown.rest = PgState::StartFailed;
+        seen.server.failures.start = Some(problem.to_string());
+    })
+}
+
+async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Report, Problem> {
+    let server = context.server()?;
     if let Some(held) = server.postmaster_handle().await? {
         // A child forked just before its postmaster exited looks like a postmaster until it exits.
         let named = server.pid_file().ok().flatten().filter(|file| file.pid == held.pid);
@@ -206,6 +214,7 @@ async fn started(
         seen.server.postmaster_alive = true;
         seen.shown.role = role;
         seen.shown.rest = PgState::Crashed;
+        seen.server.failures.start = None;
     }
     context.wake.postmaster.notify_one();
     if role != Role::Primary {
@@ -239,8 +248,13 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     let server = context.server()?;
     before_stop::run(context, &server, mode).await;
     // Do not set the state earlier, because the server is in service until this point.
-    let _doing = context.override_state(PgState::Stopping);
-    context.seen.borrow_mut().shown.rest = PgState::Stopped;
+    // The stop between two attempts to start does not change the state.
+    let (doing, rest) = match context.pg_state() {
+        PgState::StartFailed => (PgState::StartFailed, PgState::StartFailed),
+        _ => (PgState::Stopping, PgState::Stopped),
+    };
+    let _doing = context.override_state(doing);
+    context.seen.borrow_mut().shown.rest = rest;
     let stopped = server.stop(mode, Some(limit(context))).await?;
     restore_command::reset_restore_override(context); // pg_rewind may need the archive next
     let role = role_before_stop(context);

@@ -254,8 +254,11 @@ impl Frame {
     fn result(&self, state: &str) -> Result<Report, Problem> {
         let flow = self.machine.flow();
         if self.machine.has_failed() {
-            let why = self.machine.problem().unwrap_or(&self.cause);
-            return Err(problem!("{flow} {state}: {why}"));
+            // An operation's error says what failed, so it is passed on unchanged.
+            return Err(match (self.machine.problem(), super::error_in(&self.cause)) {
+                (None, Some(error)) => error.into(),
+                (why, _) => problem!("{flow} {state}: {}", why.unwrap_or(&self.cause)),
+            });
         }
         Ok(Report::Ended { flow: flow.to_owned(), state: state.to_owned() })
     }

@@ -1,6 +1,7 @@
 //! Clears an operator's requests once the node flow has accepted them or they no longer apply.
 use super::situation::OperatorRequests;
 use crate::flow::node::State;
+use crate::machine::error_in;
 use crate::problem::{Problem, problem};
 
 /// Updates the requests after a transition of the node flow. A request that the transition fulfills
@@ -34,7 +35,9 @@ pub fn restart_outcome(from: State, to: State, cause: &str) -> Option<Result<(),
     match (from, to) {
         (State::Restarting, State::Restarting) => None,
         (State::Restarting, State::Inspecting) => Some(Ok(())),
-        (State::Restarting, _) => Some(Err(problem!("restart failed: {cause}"))),
+        (State::Restarting, _) => {
+            Some(Err(problem!("restart failed: {}", error_in(cause).unwrap_or(cause))))
+        }
         _ => None,
     }
 }
@@ -70,10 +73,10 @@ mod tests {
 
     #[test]
     fn restart_succeeds_if_next_state_is_inspecting() {
-        let end = |to| restart_outcome(State::Restarting, to, "failed: why");
+        let end = |to| restart_outcome(State::Restarting, to, "failed run_restart_flow: why");
         assert_eq!(end(State::Restarting), None);
         assert_eq!(end(State::Inspecting), Some(Ok(())));
-        assert_eq!(end(State::Demoting), Some(Err("restart failed: failed: why".into())));
+        assert_eq!(end(State::Demoting), Some(Err("restart failed: why".into())));
         assert_eq!(restart_outcome(State::Leading, State::Inspecting, ""), None);
     }
 }

@@ -178,6 +178,9 @@ fn record_poll(context: &NodeContext, number: u64, result: PollResult) {
     }
     seen.server.sql_failure = failure;
     seen.server.sql = result.ok().filter(|_| alive);
+    if seen.server.sql.is_some() {
+        seen.server.failures.record_running(clock::now());
+    }
 }
 
 /// A change in the poll's failure state, with the error text.

@@ -40,29 +40,33 @@ pub async fn start(
     let Some(patience) = patience else {
         return server.start(files, RECOVERY_MAX, ready).await.map(|_| true);
     };
-    tokio::select! {
+    let first_error = tokio::select! {
         started = server.start(files, RECOVERY_MAX, ready) => {
             let Err(problem) = started else { return Ok(true) };
             if !server.exited_in_archive_recovery().await.unwrap_or(false) {
                 return Err(problem);
             }
-            tracing::warn!(
-                %problem,
-                "PostgreSQL exited during startup, possibly because restore_command was killed by \
-                 a signal; restarting it without restore_command"
-            );
+            Some(problem)
         }
-        child = server.restore_command_hangs(patience) => tracing::warn!(
-            child,
-            "startup is blocked by a restore_command that does not return; restarting PostgreSQL \
-             without it"
-        ),
-    }
+        child = server.restore_command_hangs(patience) => {
+            tracing::warn!(
+                child,
+                "startup is blocked by a restore_command that does not return; restarting \
+                 PostgreSQL without it"
+            );
+            None
+        }
+    };
     server.stop(StopMode::Fast, Some(Duration::from_millis(FAST_STOP_MS_MAX))).await?;
     let mut without = files.clone();
     without.postgresql_conf.get_or_insert_default().push_str("restore_command = ''\n");
     disable_restore_command(context);
-    server.start(&without, RECOVERY_MAX, ready).await.map(|_| false)
+    server.start(&without, RECOVERY_MAX, ready).await?;
+    // Only a successful second start points to restore_command as the cause.
+    if let Some(problem) = first_error {
+        tracing::warn!(%problem, "PostgreSQL started only without restore_command");
+    }
+    Ok(false)
 }
 
 /// Records that the server will start without restore_command, and spawns a task to re-enable it.

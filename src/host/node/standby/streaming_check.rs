@@ -21,16 +21,23 @@ pub const ADVISED_LIMIT_S: u64 = 15;
 pub fn diagnose_upstream(context: &Rc<NodeContext>) {
     let streams = streams(context);
     context.seen.borrow_mut().archive_bypass.record_streaming(streams);
-    let Some(source) = stalled_upstream(context) else { return };
+    let Some(source) = stalled_upstream(context) else {
+        context.seen.borrow_mut().server.failures.streaming = None;
+        return;
+    };
     if std::mem::replace(&mut context.seen.borrow_mut().upkeep.asks_upstream, true) {
         return;
     }
     let context = context.clone();
     actix::spawn(async move {
-        if let Err(problem) = find_reason(&context, &source, RESTORE_MAX).await {
-            let member = &source.member;
-            context.warn_once(&format!("this replica is not streaming from {member}: {problem}"));
+        let problem = find_reason(&context, &source, RESTORE_MAX).await.err();
+        let member = &source.member;
+        let message =
+            problem.map(|it| format!("this replica is not streaming from {member}: {it}"));
+        if let Some(message) = &message {
+            context.warn_once(message);
         }
+        context.seen.borrow_mut().server.failures.streaming = message;
         context.seen.borrow_mut().upkeep.asks_upstream = false;
     });
 }

@@ -7,6 +7,7 @@ use tokio::task::AbortHandle;
 
 use crate::log::rate_limit::LogRateLimiter;
 use crate::node::state::expiry_warnings::ExpiryWarnings;
+use crate::node::state::failures::Failures;
 use crate::node::state::notices::Notices;
 use crate::node::state::warn_once::Warnings;
 use crate::postgres::conf::validate::Verdict;
@@ -117,6 +118,8 @@ pub struct Observed {
     pub held_wal: Option<HeldWal>,
     /// Progress of a standby's WAL reception.
     pub(crate) reception: Reception,
+    /// The causes of the last crash and of the last failed start.
+    pub(crate) failures: Failures,
 }
 
 /// The end of the WAL that a standby had when its recovery started.

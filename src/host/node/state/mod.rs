@@ -1,6 +1,7 @@
 //! State that the flows and background tasks of a node share.
 pub mod context;
 pub mod expiry_warnings;
+pub(crate) mod failures;
 pub mod local;
 pub mod method_history;
 pub mod notices;

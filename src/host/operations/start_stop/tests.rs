@@ -140,6 +140,16 @@ async fn files_of_already_running_server_are_rewritten() {
     assert_eq!(node.context.pg_state(), PgState::Crashed, "no stop was requested");
 }
 
+#[actix::test]
+async fn state_is_start_failed_between_attempts() {
+    let node = FakeNode::new("");
+    node.install_programs();
+    start(&node.context, StartAs::Primary { epoch: 1 }).await.expect_err("no guard is armed");
+    assert!(node.context.seen.borrow().server.failures.start.is_some());
+    stop(&node.context, StopMode::Fast).await.expect("no server is running");
+    assert_eq!(node.context.pg_state(), PgState::StartFailed);
+}
+
 /// Load balancers rely on the role, and the next leader is chosen by LSN.
 #[actix::test]
 async fn stopped_primary_is_reported_as_demoted() {

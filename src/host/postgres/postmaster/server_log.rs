@@ -2,24 +2,30 @@
 //!
 //! The file is on the same disk as the Raft log and must not fill it. PostgreSQL writes to it for
 //! as long as it runs, which may be years.
+mod cause;
 mod lines;
 mod records;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 
 use crate::os::procfs;
 use crate::postgres::Server;
 use crate::postgres::process::command::{TAIL_LINES, quoted};
 use lines::{is_fatal, public_lines};
-use surus_pure::problem::{Problem, ResultExt};
+use surus_pure::patroni::format::strip_output::{EXITED, KILLED};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Size above which the log is rotated. One older log is kept.
 const LOG_BYTES_MAX: u64 = 16 << 20;
 /// Number of bytes at the end of the log that are searched for the cause of a failure.
 const LOG_BYTES_READ: u64 = 1 << 20;
+/// Maximum length of the log line that follows the exit status of a failed start, in characters.
+const CONTEXT_CHARS_MAX: usize = 160;
 /// File in the data directory that lists the logging collector's current files.
 pub(crate) const CURRENT_LOGFILES: &str = "current_logfiles";
 /// Text that appears in the first log line of every start, in any language.
@@ -42,24 +48,74 @@ impl Server {
     /// A log that is shorter than `start` has been rotated, and is read from the beginning. If the
     /// logging collector has taken over, the lines come from its file. This call blocks.
     pub(crate) fn log_since(&self, start: u64) -> String {
-        let mut lines = self.own_lines(start);
-        if last_fatal(&lines).is_none()
-            && let Some(collector_output) = self.collector_output()
-        {
-            lines = public_lines(&collector_output);
-        }
-        quoted(relevant_lines(&lines))
+        quoted(relevant_lines(&self.lines_since(start).1))
     }
 
-    /// Like [`Server::log_since`], for a server that had been running. The logging collector's file
-    /// is not used, because it does not distinguish refused clients from the cause of the failure.
-    /// Refers to the log's path if the server log shows no cause. This call blocks.
+    /// Returns the error of a start whose postmaster has exited. The log had `start` bytes before.
+    /// Log lines other than the fatal message follow the exit status, where they are removed for
+    /// unauthenticated readers. This call blocks.
+    pub(crate) fn start_error(&self, start: u64, status: Option<ExitStatus>) -> Problem {
+        let (log, lines) = self.lines_since(start);
+        let cause = cause::of_start(&lines);
+        let ending = status.and_then(|status| match status.code() {
+            Some(code) => Some(format!("; postgres {EXITED}{code}")),
+            None => Some(format!("; postgres {KILLED}{}", status.signal()?)),
+        });
+        let ending = match (ending, cause::context_of_start(&lines)) {
+            (Some(ending), Some(line)) => format!("{ending}: {line:.CONTEXT_CHARS_MAX$}"),
+            (Some(ending), None) if cause.is_none() => ending,
+            _ => String::new(),
+        };
+        problem!("could not start PostgreSQL{}{ending}", self.explanation(cause, &log))
+    }
+
+    /// Returns why a server that had been running has exited, formatted as the suffix of a message.
+    /// The server log is read from byte `start`. This call blocks.
     pub(crate) fn reason_since(&self, start: u64) -> String {
+        // The logging collector has all output of a running server.
+        let (log, lines) = match self.collector_output() {
+            Some((log, output)) => (log, public_lines(&output)),
+            None => (self.log_path(), self.own_lines(start)),
+        };
+        self.explanation(cause::of_crash(&lines), &log)
+    }
+
+    /// Formats PostgreSQL's message, any full disk and the log's path as the suffix of a message.
+    /// The disks are checked because PostgreSQL may have had no space to log the cause.
+    fn explanation(&self, cause: Option<String>, log: &Path) -> String {
+        let full = self.full_directory();
+        let full = full.map(|dir| format!("the file system of {} is full", dir.display()));
+        let causes: Vec<String> = cause.into_iter().chain(full).collect();
+        let separator = if causes.is_empty() { "" } else { ": " };
+        format!("{separator}{}; see {}", causes.join("; "), log.display())
+    }
+
+    /// Returns the first directory that PostgreSQL writes to and that has less free space than a
+    /// default WAL segment (pg_wal) or 1 MB (the others).
+    fn full_directory(&self) -> Option<PathBuf> {
+        let needs = [
+            (self.data_dir.clone(), 1 << 20),
+            (self.data_dir.join("pg_wal"), 16 << 20),
+            (self.state_dir.clone(), 1 << 20),
+        ];
+        let is_full = |(dir, needed): &(PathBuf, u64)| {
+            let space = self.files().at(dir, || Ok(rustix::fs::statvfs(dir.as_path())?));
+            space.is_ok_and(|it| {
+                it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < *needed
+            })
+        };
+        needs.into_iter().find(is_full).map(|(dir, _)| dir)
+    }
+
+    /// Returns the log that explains a failed start, and its lines that are safe to publish.
+    fn lines_since(&self, start: u64) -> (PathBuf, Vec<String>) {
         let lines = self.own_lines(start);
-        match last_fatal(&lines) {
-            Some(_) => quoted(relevant_lines(&lines)),
-            None => format!(": see {}", self.log_path().display()),
+        if last_fatal(&lines).is_none()
+            && let Some((log, output)) = self.collector_output()
+        {
+            return (log, public_lines(&output));
         }
+        (self.log_path(), lines)
     }
 
     /// Returns the lines of the server log after byte `start` that are safe to publish.
@@ -70,9 +126,9 @@ impl Server {
         public_lines(&own.unwrap_or_default())
     }
 
-    /// Returns the logging collector's output since the last start as plain text, or `None` if
-    /// there is none or it does not include that start.
-    fn collector_output(&self) -> Option<String> {
+    /// Returns the logging collector's file and its output since the last start as plain text, or
+    /// `None` if there is none or it does not include that start.
+    fn collector_output(&self) -> Option<(PathBuf, String)> {
         let names = self.files().read(&self.data_dir.join(CURRENT_LOGFILES)).ok()??;
         let named = |form: &'static str| {
             let name = names.lines().find_map(|line| line.strip_prefix(form)?.strip_prefix(' '));
@@ -81,16 +137,18 @@ impl Server {
         let (form, name) = ["stderr", "csvlog", "jsonlog"].into_iter().find_map(named)?;
         let mut options = OpenOptions::new();
         options.read(true).custom_flags(libc::O_NONBLOCK);
-        let log = self.files().as_postgres_user(|| options.open(self.data_dir.join(name))).ok()?;
+        let path = self.data_dir.join(name);
+        let log = self.files().as_postgres_user(|| options.open(&path)).ok()?;
         let text = read_tail(log, 0).ok()?;
         let line = |at: usize| text[..at].rfind('\n').map_or(0, |end| end + 1);
         let start = text.rfind(FIRST_LINE).map(line);
-        Some(match form {
+        let output = match form {
             // Parsing must begin at a record boundary, or later records could not be separated.
             "csvlog" => records::from_csv(&text[start?..]),
             "jsonlog" => records::from_json(&text[start?..]),
             _ => text[start.unwrap_or(0)..].to_owned(),
-        })
+        };
+        Some((path, output))
     }
 
     /// Opens the log without following a symlink, because the daemon itself created the file.
@@ -291,6 +349,24 @@ mod tests {
             server.log_since(start * 100).contains("of before"),
             "the log was rotated in the meantime"
         );
+    }
+
+    #[test]
+    fn start_error_has_fatal_message_then_path_and_hides_other_lines() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let log = "then [1] LOG:  private\nthen [1] FATAL:  could not load pg_hba.conf\n";
+        fs::write(server.log_path(), log).expect("written");
+        let error = server.start_error(0, Some(ExitStatus::from_raw(1 << 8))).to_string();
+        let public = format!(
+            "could not start PostgreSQL: FATAL:  could not load pg_hba.conf; see {}; postgres \
+             ended with exit code 1",
+            server.log_path().display()
+        );
+        assert_eq!(error, format!("{public}: private"));
+        let mut published = serde_json::Value::from(error);
+        surus_pure::patroni::format::strip_output::remove(&mut published);
+        assert_eq!(published, public);
     }
 
     /// This test takes about five seconds.

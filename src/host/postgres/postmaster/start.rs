@@ -5,7 +5,7 @@ use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -36,6 +36,9 @@ pub enum Ready {
     LeaseStatus,
 }
 
+/// The exit status of a postmaster, or `None` if it could not be determined.
+type Exit = Option<ExitStatus>;
+
 /// Polling interval for a starting server.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout for a failed postmaster's children to exit. On a busy host they may stall for seconds.
@@ -57,7 +60,8 @@ impl Server {
     ) -> Result<i32, Problem> {
         let started = Instant::now();
         let (server, wanted) = (self.clone(), files.clone());
-        let log_start = self.held.changing(move || server.prepare_start(&wanted)).await??;
+        let prepared = self.held.changing(move || server.prepare_start(&wanted)).await?;
+        let log_start = prepared.context("could not start PostgreSQL")?;
         for dir in BUILT_IN_SOCKET_DIRS {
             self.create_built_in_socket_dir(files, Path::new(dir)).await;
         }
@@ -72,13 +76,11 @@ impl Server {
             );
         }
         loop {
-            let outcome = exit.borrow().clone();
-            if let Some(code) = outcome {
+            let outcome = *exit.borrow();
+            if let Some(status) = outcome {
                 self.wait_for_children().await;
-                return Err(problem!(
-                    "could not start PostgreSQL ({code}){}",
-                    self.log_since(log_start)
-                ));
+                let server = self.clone();
+                return Err(blocking(move || server.start_error(log_start, status)).await?);
             }
             if self.is_ready(pid, ready).await? {
                 return Ok(pid);
@@ -115,8 +117,9 @@ impl Server {
     pub async fn await_ready(&self, handle: &ProcessHandle, ready: Ready) -> Result<(), Problem> {
         while !self.is_ready(handle.pid, ready).await? {
             if handle.has_exited() {
-                let log = self.log_path();
-                return Err(problem!("PostgreSQL exited during startup; see {}", log.display()));
+                let server = self.clone();
+                let reason = blocking(move || server.reason_since(0)).await?;
+                return Err(problem!("PostgreSQL exited during startup{reason}"));
             }
             let (server, signal) = (self.clone(), self.data_dir.join("standby.signal"));
             let standby = blocking(move || server.files().exists(&signal)).await??;
@@ -212,7 +215,7 @@ impl Server {
         }
     }
 
-    fn launch(&self, files: &ConfFiles) -> Result<(i32, watch::Receiver<Option<String>>), Problem> {
+    fn launch(&self, files: &ConfFiles) -> Result<(i32, watch::Receiver<Option<Exit>>), Problem> {
         let mut child = self
             .postmaster(files)?
             .spawn()
@@ -226,9 +229,7 @@ impl Server {
         let (report, exit) = watch::channel(None);
         // Reap the postmaster when it exits, which may be long after this start.
         tokio::spawn(async move {
-            let outcome = child.wait().await;
-            let text = outcome.map_or_else(|error| error.to_string(), |status| status.to_string());
-            let _ = report.send(Some(text));
+            let _ = report.send(Some(child.wait().await.ok()));
         });
         Ok((pid, exit))
     }

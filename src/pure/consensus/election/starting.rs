@@ -122,7 +122,7 @@ impl<'a> Best<'a> {
         }
         let limit_ms = match facts.state {
             PgState::Starting | PgState::Restarting => timeout_ms,
-            PgState::Stopped if *clean || self.is_cold_start() => launch_ms,
+            PgState::Stopped | PgState::StartFailed if *clean || self.is_cold_start() => launch_ms,
             _ => return None,
         };
         let is_proven = self.timelines.shared_position(*timeline, *lsn)? > self.position;

@@ -6,7 +6,7 @@ use actix::{Message, Recipient};
 use tokio::sync::Mutex;
 
 use crate::node::NodeContext;
-use crate::os::procfs::blocking_serialized;
+use crate::os::procfs::{blocking, blocking_serialized};
 
 /// Retry interval after a failed search for the postmaster.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -79,11 +79,36 @@ fn died(context: &Rc<NodeContext>, node: &Recipient<PostgresDied>) {
         expected
     };
     if !expected {
-        tracing::warn!("the postmaster died");
+        report_crash(context);
     }
     node.do_send(PostgresDied);
     context.wake.cycle.notify_one();
     context.wake.poll.notify_one();
+}
+
+/// Records an unexpected exit at once, and logs it after PostgreSQL's log has been read. The flows
+/// do not wait for this, because the disk may hang.
+fn report_crash(context: &Rc<NodeContext>) {
+    const EXITED: &str = "PostgreSQL exited unexpectedly";
+    let Ok(server) = context.server() else { return };
+    // A start that has just failed has reported the exit itself.
+    if context.seen.borrow().server.failures.start.is_some() {
+        return;
+    }
+    // During a pause, an operator may stop the server.
+    let is_crash = !context.view().cluster.is_paused();
+    if is_crash {
+        context.seen.borrow_mut().server.failures.record_crash(EXITED.into());
+    }
+    let context = context.clone();
+    actix::spawn(async move {
+        let reason = blocking(move || server.reason_since(0)).await.unwrap_or_default();
+        let message = format!("{EXITED}{reason}");
+        tracing::warn!("{message}");
+        if is_crash {
+            context.seen.borrow_mut().server.failures.record_crash(message);
+        }
+    });
 }
 
 /// Checks that the running server's data directory is still in place. A server keeps running for a
@@ -194,6 +219,7 @@ mod tests {
         tokio::select! { () = watching => {}, _ = noticed => {} }
         let seen = node.context.seen.borrow();
         assert!(!seen.server.postmaster_alive && seen.server.died_at.is_some());
+        assert!(seen.server.failures.crash.is_some());
     }
 
     /// An operation that stops the server handles its exit.

@@ -10,6 +10,8 @@ const LABEL_END: &str = ":  ";
 /// Labels of messages that terminate the server or a session, in all of PostgreSQL's languages.
 const FATAL: &str = "FATAL PANIC PANIK FATALE PANICO FATALT ВАЖНО ПАНИКА ФАТАЛЬНО ПАНІКА 致命错误 \
     比致命错误还过分的错误 치명적오류 손상 ფატალური პანიკა";
+/// The labels in [`FATAL`] of messages that terminate all sessions.
+const PANIC: &str = "PANIC PANIK PANICO ПАНИКА ПАНІКА 比致命错误还过分的错误 손상 პანიკა";
 /// Labels of the server's other messages, details and hints. Such messages are not shown for
 /// languages that are missing here.
 const OTHER_LABELS: &str =
@@ -33,6 +35,25 @@ pub fn public_lines(log: &str) -> Vec<String> {
 /// Returns true for a message that terminates the server or a session.
 pub fn is_fatal(line: &str) -> bool {
     line.split_once(LABEL_END).is_some_and(|(before, _)| is_label(before, FATAL))
+}
+
+/// Returns true for a message that terminates all sessions.
+pub fn is_panic(line: &str) -> bool {
+    line.split_once(LABEL_END).is_some_and(|(before, _)| is_label(before, PANIC))
+}
+
+/// Returns a fatal message from its label on. The line's prefix is omitted, because it differs in
+/// every attempt and can name a client.
+pub fn fatal_message(line: &str) -> Option<&str> {
+    let (before, _) = line.split_once(LABEL_END)?;
+    let label = FATAL.split_whitespace().find(|label| before.ends_with(label))?;
+    line.get(before.len() - label.len()..)
+}
+
+/// Returns the text of a message that has this label.
+pub fn text_of<'a>(line: &'a str, label: &str) -> Option<&'a str> {
+    let (before, text) = line.split_once(LABEL_END)?;
+    before.ends_with(label).then_some(text)
 }
 
 fn is_public(line: &str) -> bool {

@@ -89,7 +89,8 @@ async fn crash_during_promotion_reports_the_cause() {
     running.wait().expect("the signal has terminated the process");
     written.expect("the thread finishes").expect("written");
     let message = promoted.expect_err("the server exited").to_string();
-    assert_eq!(message, "PostgreSQL exited during promotion: PANIC:  no room");
+    let expected = "PostgreSQL exited during promotion: PANIC:  no room";
+    assert_eq!(message, format!("{expected}; see {}", server.log_path().display()));
 }
 
 /// Periodic maintenance may reload a server just as it starts, which would make the start fail.

@@ -1,0 +1,50 @@
+//! Remembers why PostgreSQL last crashed, failed to start or failed to stream, for `doctor`.
+use surus_pure::cluster::Millis;
+
+/// How long PostgreSQL must run after a crash before the crash is forgotten, in ms. A server in a
+/// crash loop can be healthy for a moment after each start.
+pub(crate) const CRASH_MEMORY_MS: Millis = 60_000;
+
+/// The recent failures of the local PostgreSQL. No decision depends on them.
+#[derive(Debug, Default)]
+pub(crate) struct Failures {
+    /// The error of the last start, until PostgreSQL responds again.
+    pub start: Option<String>,
+    /// The message of the last unexpected exit of the postmaster.
+    pub crash: Option<String>,
+    /// The reason why this replica is not streaming, if Surus has found it.
+    pub streaming: Option<String>,
+    /// The time (CLOCK_BOOTTIME, ms) of the first successful poll since the last crash.
+    running_since: Option<Millis>,
+}
+
+impl Failures {
+    pub fn record_crash(&mut self, message: String) {
+        (self.crash, self.running_since) = (Some(message), None);
+    }
+
+    /// Records a successful poll of PostgreSQL.
+    pub fn record_running(&mut self, now: Millis) {
+        self.start = None;
+        if now >= *self.running_since.get_or_insert(now) + CRASH_MEMORY_MS {
+            self.crash = None;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crash_is_remembered_until_server_has_run_for_a_minute() {
+        let mut failures = Failures { start: Some("no library".into()), ..Failures::default() };
+        failures.record_running(0);
+        assert_eq!(failures.start, None);
+        failures.record_crash("PANIC".into());
+        for (now, is_remembered) in [(500_000, true), (559_999, true), (560_000, false)] {
+            failures.record_running(now);
+            assert_eq!(failures.crash.is_some(), is_remembered, "at {now}");
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Finds the log message that explains why the postmaster exited.
+//!
+//! The result is published without authentication. A server that has been running also logs fatal
+//! messages for its clients' sessions, so only messages of the server itself are selected.
+use super::lines::{fatal_message, is_panic, text_of};
+
+/// The maximum length of a published message, in characters.
+const MESSAGE_CHARS_MAX: usize = 240;
+/// Part of the message with which a primary or standby begins to accept connections.
+const READY: &str = "database system is ready to accept";
+/// Fatal messages that only summarize an error in an earlier message.
+const SUMMARIES: [&str; 4] = [
+    "could not create any TCP/IP sockets",
+    "no socket created for listening",
+    "contains errors",
+    "could not load",
+];
+
+/// Returns the message that stopped a running server, or `None` if the log does not show one.
+pub(super) fn of_crash(lines: &[String]) -> Option<String> {
+    // The server recovered from everything that it logged before it was last ready.
+    let ready = lines.iter().rposition(|line| line.contains(READY));
+    let lines = &lines[ready.unwrap_or(0)..];
+    let fatal = fatal_to_server(lines).and_then(|at| fatal_message(&lines[at]));
+    fatal.or_else(|| lines.iter().find_map(|line| termination(line))).map(shortened)
+}
+
+/// Returns the fatal message of a failed start with its detail, or `None` if there is none.
+pub(super) fn of_start(lines: &[String]) -> Option<String> {
+    let at = fatal_to_server(lines).or_else(|| super::last_fatal(lines))?;
+    let message = fatal_message(&lines[at])?;
+    let detail = lines.get(at + 1).and_then(|line| text_of(line, "DETAIL"));
+    Some(shortened(&match detail {
+        Some(detail) => format!("{message} ({})", detail.trim_end_matches('.')),
+        None => message.to_owned(),
+    }))
+}
+
+/// Returns the line that explains a failed start if no fatal message does. It must not be published
+/// without authentication.
+pub(super) fn context_of_start(lines: &[String]) -> Option<&str> {
+    let Some(at) = super::last_fatal(lines) else {
+        let last = lines.last()?;
+        let last = lines.iter().find_map(|line| termination(line)).unwrap_or(last);
+        return Some(text_of(last, "LOG").unwrap_or(last));
+    };
+    let is_summary = SUMMARIES.iter().any(|summary| lines[at].contains(summary));
+    lines[..at].iter().rev().find_map(|line| text_of(line, "LOG")).filter(|_| is_summary)
+}
+
+/// Returns the index of the first PANIC, or else of the fatal message of the startup process.
+fn fatal_to_server(lines: &[String]) -> Option<usize> {
+    lines.iter().position(|line| is_panic(line)).or_else(|| {
+        let exit = |line: &String| {
+            let rest = text_of(line, "LOG")?.strip_prefix("startup process (PID ")?;
+            rest.split_once(") exited").map(|(pid, _)| format!("[{pid}]"))
+        };
+        let pid = lines.iter().rev().find_map(exit)?;
+        lines.iter().rposition(|line| {
+            fatal_message(line).is_some_and(|text| line[..line.len() - text.len()].contains(&pid))
+        })
+    })
+}
+
+/// Returns the postmaster's report of a killed child or of a shutdown request.
+fn termination(line: &str) -> Option<&str> {
+    let text = text_of(line, "LOG")?;
+    let is_killed = text.split_once(") was terminated by signal ").is_some_and(|(process, _)| {
+        process.contains(" (PID ") && !process.contains([':', '"', '\''])
+    });
+    let is_request = ["smart", "fast", "immediate"]
+        .iter()
+        .any(|mode| text == format!("received {mode} shutdown request"));
+    (is_killed || is_request).then_some(text)
+}
+
+fn shortened(message: &str) -> String {
+    message.chars().take(MESSAGE_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lines(log: &str) -> Vec<String> {
+        log.lines().map(|line| format!("2026-12-01 10:00:00 UTC {}", line.trim())).collect()
+    }
+
+    #[test]
+    fn crash_is_explained_by_message_of_server() {
+        let client = "[9] FATAL:  database \"private\" does not exist";
+        for (log, cause) in [
+            ("[7] PANIC:  no space\n[8] FATAL:  in recovery", Some("PANIC:  no space")),
+            (
+                "[8] FATAL:  no space\nCLIENT\n[1] LOG:  startup process (PID 8) exited with 1",
+                Some("FATAL:  no space"),
+            ),
+            (
+                "[1] LOG:  startup process (PID 8) was terminated by signal 9: Killed\nCLIENT",
+                Some("startup process (PID 8) was terminated by signal 9: Killed"),
+            ),
+            ("[7] PANIC:  old\n[1] LOG:  database system is ready to accept connections", None),
+            ("CLIENT\n[1] LOG:  startup process (PID 8) exited with exit code 1", None),
+            ("[9] LOG:  duration: 1 ms (PID 8) was terminated by signal private", None),
+        ] {
+            let log = format!("{client}\n{}\n{client}", log.replace("CLIENT", client));
+            assert_eq!(of_crash(&lines(&log)).as_deref(), cause, "{log}");
+        }
+    }
+
+    #[test]
+    fn failed_start_is_explained_by_fatal_message_and_detail() {
+        let log = lines("[8] LOG:  redo\n[8] FATAL:  aborted\n[8] DETAIL:  It is too low.");
+        assert_eq!(of_start(&log).as_deref(), Some("FATAL:  aborted (It is too low)"));
+        assert_eq!(context_of_start(&log), None);
+    }
+
+    #[test]
+    fn summary_of_failed_start_has_context() {
+        let log = lines(
+            "[1] LOG:  could not bind\n[1] HINT:  Is another postmaster running?
+             [1] FATAL:  could not create any TCP/IP sockets",
+        );
+        assert_eq!(context_of_start(&log), Some("could not bind"));
+        let unlabelled = [String::from("postgres: could not access directory")];
+        assert_eq!(of_start(&unlabelled), None);
+        assert_eq!(context_of_start(&unlabelled), Some(unlabelled[0].as_str()));
+    }
+}
