@@ -5,14 +5,15 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use super::cluster::Cluster;
-use super::{process, summary, under_writes};
+use super::writers::WriteLog;
+use super::{process, under_writes};
 
 const STEP: Duration = Duration::from_millis(1);
 const STOP_MAX: Duration = Duration::from_secs(60);
 
 /// Changes the primary with signals while the cluster is paused and its daemons are frozen. The
 /// cluster is unusable afterwards.
-pub fn switchover(mut cluster: Cluster) -> String {
+pub fn switchover(mut cluster: Cluster) -> WriteLog {
     let (code, output) = cluster.ctl(0, &["pause", "--wait"]);
     assert_eq!(code, 0, "{output}");
     let (write_log, _) = under_writes(&mut cluster, |cluster, leader| {
@@ -26,7 +27,7 @@ pub fn switchover(mut cluster: Cluster) -> String {
         fs::write(new.data().join("promote"), "").expect("write the promote file");
         process::signal(standby, Signal::USR1);
     });
-    summary(&write_log)
+    write_log
 }
 
 fn wait_for_exit(pid: i32) {

@@ -20,27 +20,50 @@ const CONSUME: &str = "WITH moved AS (INSERT INTO acked SELECT 0, 0 FROM pg_repl
     SELECT pg_replication_slot_advance(slot_name, pg_current_wal_flush_lsn()) \
         FROM pg_replication_slots WHERE slot_name LIKE 'tool%'";
 
-/// Measures the CPU and memory use of the daemons and guards, excluding PostgreSQL.
+/// The resources that each node of a cluster uses besides PostgreSQL.
+pub struct Cost {
+    /// CPU time, as a percentage of one core.
+    pub percent: Vec<f64>,
+    /// Memory, as the proportional set size.
+    pub mebibytes: Vec<f64>,
+}
+
+/// Measures the cost of several idle clusters during the same minute.
+pub fn while_idle<const N: usize>(clusters: [&Cluster; N]) -> [Cost; N] {
+    during(clusters, || std::thread::sleep(IDLE))
+}
+
+fn during<const N: usize>(clusters: [&Cluster; N], activity: impl FnOnce()) -> [Cost; N] {
+    let (before, started) = (clusters.map(cpu_ticks), Instant::now());
+    activity();
+    let seconds = started.elapsed().as_secs_f64();
+    std::array::from_fn(|index| {
+        let cluster = clusters[index];
+        let ticks = cpu_ticks(cluster).into_iter().zip(&before[index]);
+        let kib = |k| manager_processes(cluster, k).into_iter().map(pss_kib).sum::<u64>();
+        Cost {
+            // A tick is a hundredth of a second.
+            percent: ticks.map(|(after, before)| (after - before) as f64 / seconds).collect(),
+            mebibytes: cluster.numbers().into_iter().map(|k| kib(k) as f64 / 1024.0).collect(),
+        }
+    })
+}
+
+/// Measures the cost of an idle cluster whose slots are consumed, and counts its Raft log entries.
 pub fn idle(cluster: &mut Cluster) -> String {
     let commit = |cluster: &Cluster| {
         cluster.nodes[0].dump().and_then(|dump| dump["raft"]["commit"].as_u64()).unwrap_or(0)
     };
-    let (before, commit_before) = (cpu_ticks(cluster), commit(cluster));
-    let until = Instant::now() + IDLE;
-    while Instant::now() < until {
-        cluster.nodes[cluster.leader()].column(CONSUME).expect("the leader responds");
-        std::thread::sleep(Duration::from_secs(5));
-    }
-    let entries = commit(cluster) - commit_before;
-    let per_node = cpu_ticks(cluster).into_iter().zip(before).zip(cluster.numbers());
-    let summaries: Vec<String> = per_node
-        .map(|((after, before), k)| {
-            let percent = (after - before) as f64 / (IDLE.as_secs() as f64); // 100 ticks per second
-            let pss: u64 = surus_processes(cluster, k).into_iter().map(pss_kib).sum();
-            format!("{percent:.2} % of a core, {:.1} MiB", pss as f64 / 1024.0)
-        })
-        .collect();
-    format!("{}; {entries} log entries in {} s", summaries.join("; "), IDLE.as_secs())
+    let commit_before = commit(cluster);
+    let [Cost { percent, mebibytes }] = during([cluster], || {
+        let until = Instant::now() + IDLE;
+        while Instant::now() < until {
+            cluster.nodes[cluster.leader()].column(CONSUME).expect("the leader responds");
+            std::thread::sleep(Duration::from_secs(5));
+        }
+    });
+    let (entries, seconds) = (commit(cluster) - commit_before, IDLE.as_secs());
+    format!("{percent:.2?} % of a core, {mebibytes:.1?} MiB; {entries} log entries in {seconds} s")
 }
 
 /// Measures how close a leader comes to lease expiry while clients write as fast as they can.
@@ -65,10 +88,11 @@ pub fn full_load(cluster: &mut Cluster, minutes: u64) -> String {
     )
 }
 
-fn surus_processes(cluster: &Cluster, k: usize) -> Vec<i32> {
+/// Returns the daemon and guard of a Surus node, or Patroni and etcd.
+fn manager_processes(cluster: &Cluster, k: usize) -> Vec<i32> {
     let all = process::of(&cluster.nodes[k].dir).into_iter();
     let name = |pid: i32| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-    all.filter(|pid| name(*pid).trim() == "surus").collect()
+    all.filter(|pid| ["surus", "patroni", "etcd"].contains(&name(*pid).trim())).collect()
 }
 
 fn cpu_ticks(cluster: &Cluster) -> Vec<u64> {
@@ -76,14 +100,14 @@ fn cpu_ticks(cluster: &Cluster) -> Vec<u64> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         let fields: Vec<i64> =
             stat.rsplit(')').next().unwrap_or_default().split(' ').flat_map(str::parse).collect();
-        // Fields 14 and 15 in proc(5) are user and system time. Ten numeric fields precede them
-        // here.
-        fields.iter().skip(10).take(2).sum::<i64>() as u64
+        // Fields 14 to 17 in proc(5) are the user and system time of the process and of its
+        // finished children. Ten numeric fields precede them here.
+        fields.iter().skip(10).take(4).sum::<i64>() as u64
     };
     cluster
         .numbers()
         .into_iter()
-        .map(|k| surus_processes(cluster, k).into_iter().map(of).sum())
+        .map(|k| manager_processes(cluster, k).into_iter().map(of).sum())
         .collect()
 }
 

@@ -1,5 +1,5 @@
-//! Measures the timing of real clusters and their cost when idle. The README's figures for Surus
-//! come from this benchmark:
+//! Measures the timing of real clusters and their cost when idle. `scripts/benchmark` uses it to
+//! compare Surus with Patroni. To run single scenarios on Surus:
 //!
 //!     cargo bench --bench cluster -- [--ttl SECONDS] [--mode MODE] [--slots N] [--runs N] \
 //!         [SCENARIO…]
@@ -19,14 +19,17 @@ mod ports;
 mod prerequisite;
 
 mod alone;
+mod compare;
 mod cost;
 mod load;
+mod patroni;
 mod quorum;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use clap::builder::RangedU64ValueParser;
 use rustix::process::Signal;
 use serde_json::{Map, Value, json};
 
@@ -49,7 +52,8 @@ struct Arguments {
     /// PostgreSQL's `fsync`; `off` excludes PostgreSQL's share of the disk time
     #[arg(long, default_value = "on")]
     fsync: String,
-    #[arg(long, default_value_t = 3)]
+    /// Repetitions of each scenario
+    #[arg(long, default_value_t = 3, value_parser = RangedU64ValueParser::<usize>::from(1..))]
     runs: usize,
     /// Duration of the full_load scenario in minutes
     #[arg(long, default_value_t = 1)]
@@ -57,6 +61,9 @@ struct Arguments {
     /// The daemon binary to measure instead of this build's
     #[arg(long)]
     program: Option<PathBuf>,
+    /// Compare with Patroni instead of running scenarios; DIR contains `patroni` and `etcd`
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["ttl", "scenarios"])]
+    patroni: Option<PathBuf>,
     /// Scenarios to run (default: all): bring_up, switchover, switchover_loaded, postmaster_kill,
     /// daemon_kill, node_death, node_death_loaded, daemon_freeze, idle, full_load, replica_build,
     /// quorum, postgresql_alone
@@ -71,6 +78,9 @@ type Scenario<'a> = (&'a str, bool, &'a dyn Fn(&mut Cluster) -> String);
 
 fn main() {
     let arguments = Arguments::parse();
+    if let Some(dir) = &arguments.patroni {
+        return compare::run(&arguments, dir);
+    }
     let wanted = |name: &str| {
         arguments.scenarios.is_empty() || arguments.scenarios.iter().any(|wanted| wanted == name)
     };
@@ -110,7 +120,7 @@ fn main() {
     drop(cluster);
     let runs = if wanted("postgresql_alone") { arguments.runs } else { 0 };
     for cluster in (0..runs).filter_map(|_| bring_up(&arguments)) {
-        println!("postgresql_alone: {}", alone::switchover(cluster));
+        println!("postgresql_alone: {}", summary(&alone::switchover(cluster)));
     }
 }
 
@@ -130,14 +140,20 @@ fn configuration(arguments: &Arguments) -> Value {
     json!({"bootstrap": {"dcs": dcs, "initdb": initdb}, "postgresql": {"basebackup": []}})
 }
 
-/// Measures the time from three empty directories to a cluster with streaming replicas, and returns
-/// the cluster.
-fn bring_up(arguments: &Arguments) -> Option<Cluster> {
+/// Creates the files of a cluster without starting it.
+fn plan(arguments: &Arguments) -> Option<Cluster> {
     let (ttl_s, file) = (arguments.ttl.unwrap_or_default(), configuration(arguments));
     let mut cluster = Cluster::plan(Spec { ttl_s, file, ..Spec::default() })?;
     if let Some(program) = &arguments.program {
         cluster.nodes.iter_mut().for_each(|node| node.program.clone_from(program));
     }
+    Some(cluster)
+}
+
+/// Measures the time from three empty directories to a cluster with streaming replicas, and returns
+/// the cluster.
+fn bring_up(arguments: &Arguments) -> Option<Cluster> {
+    let mut cluster = plan(arguments)?;
     let started = Instant::now();
     (0..3).for_each(|k| cluster.start(k));
     cluster.wait_writable(60);
@@ -206,6 +222,10 @@ fn under_load(cluster: &mut Cluster, scenario: fn(&mut Cluster) -> String) -> St
 }
 
 fn postmaster_kill(cluster: &mut Cluster) -> String {
+    summary(&kill_postmaster(cluster))
+}
+
+fn kill_postmaster(cluster: &mut Cluster) -> WriteLog {
     let (write_log, _) = under_writes(cluster, |cluster, leader| {
         process::signal(
             cluster.nodes[leader].postmaster().expect("the postmaster is running"),
@@ -213,7 +233,7 @@ fn postmaster_kill(cluster: &mut Cluster) -> String {
         );
         std::thread::sleep(Duration::from_millis(100));
     });
-    summary(&write_log)
+    write_log
 }
 
 fn daemon_kill(cluster: &mut Cluster) -> String {
