@@ -4,6 +4,7 @@
 //! differ.
 pub mod certificates;
 mod own;
+mod replacements;
 
 use super::PATRONI_VERSION;
 use super::keys;
@@ -19,6 +20,7 @@ pub fn text(snapshot: &Snapshot) -> String {
     replication(&mut page, snapshot);
     cluster(&mut page, snapshot);
     own::own(&mut page, snapshot);
+    replacements::add(&mut page, snapshot);
     page.text
 }
 
@@ -71,8 +73,10 @@ impl Page {
 
     fn series(&mut self, kind: &str, name: &str, help: &str, comment: &str, value: String) {
         let labels = &self.labels;
+        let advice = replacements::of(name).map(|new| format!(" Prefer {new}."));
+        let advice = advice.unwrap_or_default();
         let text = format!(
-            "# HELP {name} {help}\n{comment}# TYPE {name} {kind}\n{name}{labels} {value}\n"
+            "# HELP {name} {help}{advice}\n{comment}# TYPE {name} {kind}\n{name}{labels} {value}\n"
         );
         self.text.push_str(&text);
     }

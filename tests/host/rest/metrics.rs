@@ -53,8 +53,12 @@ fn each_fact_changes_only_its_metrics() {
         (leader(), |node| node.local.guard.armed = true, "surus_guard_armed 1"),
         (leader(), |node| node.local.guard.fenced_count = 2, "surus_guard_fenced_total 2"),
         (leader(), |node| node.view.raft.role = "leader".into(), "surus_raft_leader 1"),
-        (leader(), |node| node.view.raft.term = 2, "surus_raft_term 2"),
-        (leader(), |node| node.view.raft.applied = 41, "surus_raft_applied_index 41"),
+        (leader(), |node| node.view.raft.term = 2, "surus_raft_term 2, surus_raft_terms_total 2"),
+        (
+            leader(),
+            |node| node.view.raft.applied = 41,
+            "surus_raft_applied_index 41, surus_raft_applied_entries_total 41",
+        ),
         (leader(), |node| node.view.raft.fsync_count = 5, "surus_raft_fsync_total 5"),
         (leader(), |node| node.view.lease.held = false, "surus_writable 0, surus_lease_held 0"),
         (replica(), |node| node.sql().replay_paused = true, "patroni_xlog_paused 1"),
@@ -93,6 +97,22 @@ fn each_fact_changes_only_its_metrics() {
         let new: Vec<_> = rows(&after).into_iter().filter(|row| !known.contains(row)).collect();
         assert_eq!(new.join(", "), wanted);
     }
+}
+
+#[test]
+fn replay_lag_is_reported_only_where_it_is_known() {
+    let mut node = replica();
+    node.sql().replay_lsn.0 -= 4096;
+    assert_eq!(metric(&node, "surus_replay_lag_bytes").as_deref(), Some("4096"));
+    assert_eq!(metric(&node.down(PgState::Stopped), "surus_replay_lag_bytes"), None);
+    assert_eq!(metric(&leader(), "surus_replay_lag_bytes"), None);
+}
+
+#[test]
+fn slowest_raft_write_is_reported_in_seconds() {
+    let mut node = leader();
+    node.view.raft.fsync_max_us = 2_000_450;
+    assert_eq!(metric(&node, "surus_raft_fsync_max_seconds").as_deref(), Some("2.000450"));
 }
 
 /// Spec: SEC-29.

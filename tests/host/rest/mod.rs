@@ -13,6 +13,7 @@ mod health;
 mod live;
 mod metrics;
 mod node;
+mod prometheus;
 mod proposals;
 mod targets;
 mod tls;

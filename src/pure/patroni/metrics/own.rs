@@ -11,6 +11,12 @@ pub(super) fn own(page: &mut Page, snapshot: &Snapshot) {
         "1 if PostgreSQL on this node accepts writes and is allowed to.",
         snapshot.is_writable(),
     );
+    let is_witness = snapshot.config.postgresql.is_none();
+    page.flag(
+        "surus_witness",
+        "1 if this member is a witness, which has no PostgreSQL.",
+        is_witness,
+    );
     page.flag("surus_lease_held", "1 if this node holds the leader lease.", snapshot.lease());
     page.counter(
         "surus_lease_epoch",

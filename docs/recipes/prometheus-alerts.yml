@@ -1,0 +1,117 @@
+# Prometheus alert rules for Surus. Add this file to `rule_files`; docs/monitoring.md has the
+# matching scrape configuration, whose job is named `surus`.
+groups:
+  - name: surus
+    rules:
+      - alert: SurusNoPrimary
+        expr: max by (scope) (surus_writable + patroni_standby_leader) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: Cluster {{ $labels.scope }} has no primary.
+          action: Run `surus ctl why`, which gives the reason for each member.
+
+      - alert: SurusNoQuorum
+        expr: max by (scope) (surus_raft_quorum) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: Cluster {{ $labels.scope }} has lost the majority of its voters.
+          action: Start the missing members. `surus doctor` names them.
+
+      - alert: SurusSecondPrimary
+        expr: max by (scope) (surus_parallel_primaries) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A member of {{ $labels.scope }} was promoted manually and runs beside the primary.
+          action: Run `surus ctl list` and stop one of the two primaries.
+
+      - alert: SurusMemberDown
+        expr: up{job="surus"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The Surus daemon at {{ $labels.instance }} is not responding.
+          action: Check the host, then `systemctl status surus`.
+
+      - alert: SurusPostgresDown
+        # The average also detects a server that runs briefly between crashes. A witness has no
+        # PostgreSQL.
+        expr: >
+          avg_over_time(patroni_postgres_running[2m]) < 0.5
+          and surus_witness == 0 and surus_replica_build == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: PostgreSQL is not running on {{ $labels.name }}.
+          action: Run `surus doctor`, which shows PostgreSQL's error.
+
+      - alert: SurusReplicaNotStreaming
+        # Exclude members with the tag `nostream` by name.
+        expr: patroni_replica == 1 and patroni_postgres_streaming == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Replica {{ $labels.name }} is not streaming WAL.
+          action: Run `surus doctor`.
+
+      - alert: SurusReplicaLagging
+        expr: surus_replay_lag_bytes > 100 * 1024 * 1024
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Replica {{ $labels.name }} is {{ $value | humanize1024 }}B behind the primary.
+          action: Run `surus ctl why {{ $labels.name }}` to see whether it can be promoted.
+
+      - alert: SurusReplicaBuildFailing
+        expr: surus_replica_build_attempt > 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Every method to build replica {{ $labels.name }} has failed at least once.
+          action: Run `surus ctl list`, which shows the last error.
+
+      - alert: SurusCommitsUnprotected
+        expr: max by (scope) (surus_commits_unprotected) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.scope }} is in synchronous mode but has no synchronous standby.
+          action: Run `surus doctor`.
+
+      - alert: SurusPrimaryChanged
+        expr: delta(max by (scope) (surus_lease_grants_total)[10m:1m]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: Cluster {{ $labels.scope }} elected a primary in the last 10 minutes.
+          action: Run `surus ctl why`.
+
+      - alert: SurusWalLost
+        expr: delta(max by (scope) (surus_lost_wal_bytes_total)[1h:1m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A failover in {{ $labels.scope }} lost WAL.
+          action: Run `surus ctl why`, and see docs/after-a-failover.md to recover the commits.
+
+      - alert: SurusPaused
+        expr: max by (scope) (patroni_is_paused) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.scope }} is paused, so a failed primary will not be replaced.
+          action: Run `surus ctl resume` when the maintenance is finished.
+
+      - alert: SurusPendingRestart
+        expr: patroni_pending_restart == 1
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: PostgreSQL on {{ $labels.name }} needs a restart to apply changed parameters.
+          action: See docs/maintenance.md.
+
+      - alert: SurusCertificateExpiring
+        expr: surus_certificate_not_after - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: The certificate {{ $labels.file }} of {{ $labels.name }} expires within 14 days.
+          action: Replace the certificate, then run `systemctl reload surus`.
