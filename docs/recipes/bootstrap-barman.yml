@@ -1,9 +1,8 @@
-# A cluster that begins as a Barman backup, recovered to a target; Barman runs on the same host.
+# Creates a cluster from a Barman backup, recovered to a named restore point. Barman runs on the same host.
 #
-# Needs: barman, and an /etc/barman.conf with the server `pg` that lets PostgreSQL's user read the
-# backups. Barman copies the WAL that is needed into the data directory (barman_wal), writes
-# recovery.signal and the recovery settings itself, and turns archive_command off; the dynamic
-# configuration below says how the new cluster archives.
+# Requires barman, and an /etc/barman.conf that defines the server `pg` and lets PostgreSQL's OS user read its
+# backups. Barman copies the required WAL to barman_wal in the data directory, writes recovery.signal and the
+# recovery settings, and disables archive_command. The dynamic configuration below enables archiving again.
 scope: batman
 name: pg1
 restapi:

@@ -1,13 +1,12 @@
-# A cluster that begins as a pgBackRest backup, recovered to a target.
+# Creates a cluster from a pgBackRest backup, recovered to a named restore point.
 #
-# Needs on every node: pgbackrest, and an /etc/pgbackrest.conf with the repository and the stanza
-# `demo`, whose pg1-path is postgresql.data_dir below. Look at what would run before it runs:
+# Every node needs pgbackrest, and an /etc/pgbackrest.conf that defines the repository and the stanza `demo`. The
+# stanza's pg1-path must equal postgresql.data_dir below. To review the commands without running them:
 #
 #     surus bootstrap plan bootstrap-pgbackrest.yml
 #
-# pgBackRest writes recovery.signal and the recovery settings itself, so they are kept; without
-# --target-action Surus promotes at the target, after which it compares where recovery stopped with
-# what was asked for. A target that is missed is no cluster.
+# pgBackRest writes recovery.signal and the recovery settings, and keep_existing_recovery_conf preserves them.
+# Without --target-action, Surus promotes the server at the target. The bootstrap fails if recovery misses the target.
 scope: batman
 name: pg1
 restapi:

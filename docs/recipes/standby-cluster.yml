@@ -1,8 +1,8 @@
-# A node of a standby cluster: another site that follows a primary cluster, and can take over.
+# A node of a standby cluster, which replicates from a primary cluster at another site. See ../standby-cluster.md.
 #
-# All nodes of this site have such a file; they differ in `name` and in their own addresses. The
-# first one copies the primary cluster, its leader streams from there, and the others follow it.
-# The roles and passwords are those of the primary cluster: nothing is created here.
+# The files of this site's nodes differ only in their names and addresses. One node copies the primary cluster and
+# streams from it, and the other nodes follow that node. Use the primary cluster's roles and passwords, because a
+# standby cluster creates none.
 scope: site-b
 name: b1
 
@@ -19,12 +19,12 @@ raft:
 bootstrap:
   dcs:
     standby_cluster:
-      # One address that always leads to the primary, or all nodes of the other site: of several
-      # hosts the one that accepts writes is followed.
+      # An address that always routes to the primary, or a comma-separated list of the other site's nodes. Of several
+      # hosts, the standby leader follows the host that accepts writes.
       host: 10.1.0.1
       port: 5432
-      # Keeps WAL there while this site is away; made by the standby leader if it is missing. Name it
-      # in `slots` of the other site too, or it is dropped there when this site is away for long.
+      # This slot retains WAL while this site is disconnected. The standby leader creates it if it is missing. Also
+      # list it under `slots` at the other site, or it is dropped there after member_slots_ttl.
       primary_slot_name: site_b
 
 postgresql:
