@@ -1,17 +1,19 @@
 //! `doctor`: collects the findings of all members into one list.
 pub(crate) mod balancers;
+mod text;
 pub(crate) mod untried_methods;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use self::text::{describe, severity_label};
 use crate::ctl::args::{Doctor, Format};
 use crate::ctl::client::{Client, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::{Outcome, Stop, select};
-use surus_pure::doctor::{Finding, Severity};
+use surus_pure::doctor::{Finding, Severity, arrange};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The Nagios exit code for an unknown status.
@@ -30,15 +32,19 @@ const COLUMNS: [Column; 5] = [
 
 pub fn doctor(client: &Client, task: &Doctor) -> Outcome {
     let found = match collect(client, task.cluster.as_deref()) {
-        Err(Stop::Error(why)) if task.check => {
-            line(&format!("UNKNOWN: {why}"));
+        // Exit status 1 would mean that there are only warnings.
+        Err(Stop::Error(why)) => {
+            match task.check {
+                true => line(&format!("UNKNOWN: {why}")),
+                false => eprintln!("Error: {why}"),
+            }
             return Err(Stop::Code(UNKNOWN));
         }
         found => found?,
     };
     line(&match (task.check, task.format) {
         (true, _) => summary(&found),
-        (_, Format::Pretty) => text(&found, task.all),
+        (_, Format::Pretty) => text::render(&found, task.all, text::width()),
         (_, Format::Json) => json!(found).to_string(),
         (_, format) => {
             table::render(format, None, &COLUMNS, &found.iter().map(row).collect::<Vec<_>>())
@@ -53,7 +59,7 @@ pub fn doctor(client: &Client, task: &Doctor) -> Outcome {
 /// Returns the findings of all members. A finding that several members report is listed once.
 fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
     let (scope, body) = select::cluster(client, cluster)?;
-    let (mut found, mut clocks, mut seen) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut reports, mut clocks, mut seen) = (Vec::new(), Vec::new(), Vec::new());
     let mut untried = Vec::new();
     for member in select::all(&body) {
         let sent_at = Timestamp::now();
@@ -63,18 +69,19 @@ fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
             Ok((findings, answer)) => {
                 clocks.extend(Clock::of(&member.name, &answer, [sent_at, Timestamp::now()]));
                 seen.extend(balancers::HealthChecks::of(&member, &answer));
-                found.extend(findings);
+                reports.push(findings);
             }
-            Err(error) => found.push(query_failed(&member.name, &error.to_string())),
+            Err(error) => reports.push(vec![query_failed(&member.name, &error.to_string())]),
         }
     }
-    found.extend(clock_skew(&clocks));
-    found.extend(balancers::findings(&seen));
-    found.extend(untried_methods::finding(&scope, untried));
-    let silent =
-        |one: &Finding| found.iter().any(|two| two.id == "silent" && two.member == one.member);
-    let known = found.iter().filter(|one| one.id != "unasked" || !silent(one));
-    Ok(merged(known.cloned().collect()))
+    if reports.is_empty() {
+        // A node that has not joined a cluster lists no members, not even itself.
+        reports.push(parse_findings(&client.any("/doctor").and_then(parse)?)?);
+    }
+    reports.push(Vec::from_iter(clock_skew(&clocks)));
+    reports.push(Vec::from_iter(balancers::findings(&seen)));
+    reports.push(Vec::from_iter(untried_methods::finding(&scope, untried)));
+    Ok(merged(&reports))
 }
 
 fn parse_findings(answer: &Value) -> Result<Vec<Finding>, Problem> {
@@ -133,22 +140,18 @@ fn clock_skew(clocks: &[Clock]) -> Option<Finding> {
     })
 }
 
-fn merged(mut found: Vec<Finding>) -> Vec<Finding> {
-    found.sort();
-    let mut seen = BTreeSet::new();
-    found.retain(|finding| {
-        seen.insert((finding.member.clone(), finding.id.clone(), slot_of(finding)))
-    });
-    found
-}
-
-/// Returns the slot name in a slot finding. One rule can produce several findings for a member,
-/// which are distinguished by slot name and not by their numbers. A finding has no field for the
-/// name, but in every version the name follows the first "slot" in the message.
-fn slot_of(finding: &Finding) -> Option<String> {
-    let (_, rest) =
-        finding.sentence.split_once("slot ").filter(|_| finding.id.starts_with("slot_"))?;
-    rest.split([' ', ';']).next().map(str::to_owned)
+/// Merges the members' reports, whose wording and numbers can differ. A rule can give several
+/// findings about one member, so all of them are taken from the report with the most severe one.
+fn merged(reports: &[Vec<Finding>]) -> Vec<Finding> {
+    let mut numbered: Vec<(usize, &Finding)> = (0..)
+        .zip(reports)
+        .flat_map(|(number, report)| report.iter().map(move |finding| (number, finding)))
+        .collect();
+    numbered.sort_by_key(|(number, finding)| (finding.severity, *number));
+    let mut chosen = BTreeMap::new();
+    numbered
+        .retain(|&(number, one)| *chosen.entry((&one.member, &one.id)).or_insert(number) == number);
+    arrange(&Vec::from_iter(numbered.into_iter().map(|(_, finding)| finding.clone())))
 }
 
 fn code(found: &[Finding]) -> i32 {
@@ -157,40 +160,6 @@ fn code(found: &[Finding]) -> i32 {
         Some(Severity::Warning) => 1,
         Some(Severity::Info) | None => 0,
     }
-}
-
-fn severity_label(severity: Severity) -> &'static str {
-    match severity {
-        Severity::Critical => "CRITICAL",
-        Severity::Warning => "WARNING",
-        Severity::Info => "INFO",
-    }
-}
-
-fn describe(finding: &Finding) -> String {
-    match &finding.member {
-        Some(member) => format!("{member}: {}", finding.sentence),
-        None => finding.sentence.clone(),
-    }
-}
-
-/// Formats the findings. Every host has informational ones, which are only counted unless `all`.
-fn text(found: &[Finding], all: bool) -> String {
-    let is_listed = |one: &&Finding| all || one.severity < Severity::Info;
-    let mut lines: Vec<String> = found.iter().filter(is_listed).map(format_finding).collect();
-    let omitted = found.len() - lines.len();
-    if lines.is_empty() {
-        lines.push(String::from("No risks found."));
-    }
-    if omitted > 0 {
-        lines.push(format!("Informational findings: {omitted} (use --all to list them)"));
-    }
-    lines.join("\n")
-}
-
-fn format_finding(finding: &Finding) -> String {
-    let (word, about) = (severity_label(finding.severity), describe(finding));
-    format!("{word:<8}  {about}\n          to do: {}", finding.remedy)
 }
 
 fn summary(found: &[Finding]) -> String {
@@ -215,6 +184,10 @@ mod tests {
     use super::*;
     use crate::ctl::testing;
 
+    fn text(found: &[Finding], all: bool) -> String {
+        text::render(found, all, None)
+    }
+
     fn finding(severity: Severity, member: &str, id: &str, sentence: &str) -> Finding {
         let member = (!member.is_empty()).then(|| member.to_owned());
         Finding { severity, member, id: id.into(), sentence: sentence.into(), remedy: "do".into() }
@@ -223,12 +196,16 @@ mod tests {
     /// Spec: CON-18.
     #[test]
     fn findings_are_deduplicated_and_sorted_by_severity() {
-        let found = merged(vec![
-            finding(Severity::Warning, "n2", "silent", "it does not answer"),
-            finding(Severity::Critical, "", "no_quorum", "no majority"),
-            finding(Severity::Warning, "n2", "silent", "it does not answer"),
-            finding(Severity::Warning, "n1", "slot_lost", "the replication slot a is lost"),
-            finding(Severity::Warning, "n1", "slot_lost", "the replication slot b is lost"),
+        let found = merged(&[
+            vec![
+                finding(Severity::Warning, "n2", "silent", "it does not answer"),
+                finding(Severity::Critical, "", "no_quorum", "no majority"),
+            ],
+            vec![
+                finding(Severity::Warning, "n2", "silent", "it does not answer"),
+                finding(Severity::Warning, "n1", "slot_lost", "the replication slot a is lost"),
+                finding(Severity::Warning, "n1", "slot_lost", "the replication slot b is lost"),
+            ],
         ]);
         let ids: Vec<&str> = found.iter().map(|finding| finding.id.as_str()).collect();
         assert_eq!(ids, ["no_quorum", "slot_lost", "slot_lost", "silent"]);
@@ -236,8 +213,16 @@ mod tests {
         assert!(summary(&found).starts_with("CRITICAL: no majority; n1: the replication slot a"));
         assert!(
             text(&found, false)
-                .starts_with("CRITICAL  no majority\n          to do: do\nWARNING   n1:")
+                .starts_with("CRITICAL  no majority\n          to do: do\n\nWARNING   n1:")
         );
+    }
+
+    #[test]
+    fn text_is_wrapped_at_spaces_with_hanging_indent() {
+        let found =
+            [finding(Severity::Warning, "n1", "crashed", "one two three /a/very/long/path")];
+        let expected = "WARNING   n1: one two\n          three\n          /a/very/long/path\n          to do: do";
+        assert_eq!(text::render(&found, false, Some(24)), expected);
     }
 
     /// Members of older versions send the first wording.
@@ -252,7 +237,7 @@ mod tests {
         };
         let all = ["it", "this member"]
             .map(|subject| ["a", "b", "slot"].map(|slot| missing(subject, slot)));
-        assert_eq!(merged(all.concat()), all[0]);
+        assert_eq!(merged(&all.clone().map(Vec::from)), all[0]);
     }
 
     #[test]
@@ -304,7 +289,7 @@ mod tests {
         assert_eq!((code(&found), summary(&found).as_str()), (0, "OK: no risks found"));
         let nothing = "No risks found.";
         assert_eq!((code(&found[..0]), text(&[], true).as_str()), (0, nothing));
-        let counted = format!("{nothing}\nInformational findings: 1 (use --all to list them)");
+        let counted = format!("{nothing}\n\nInformational findings: 1 (use --all to list them)");
         assert_eq!(text(&found, false), counted);
         assert_eq!(text(&found, true), "INFO      4 voters\n          to do: do");
         assert_eq!(code(&[finding(Severity::Warning, "n1", "fenced", "x")]), 1);

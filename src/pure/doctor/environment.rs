@@ -66,7 +66,7 @@ fn root(host: &HostFacts) -> Option<Finding> {
 /// Reports a slow Raft log on a disk shared with PostgreSQL, whose writes can delay renewals until
 /// the lease is lost. Most hosts share the disk, which is harmless while it is fast.
 fn raft_disk(snapshot: &Snapshot, host: &HostFacts) -> Option<Finding> {
-    let is_shared = |holds: &Vec<&str>| holds.len() > 1 && holds.contains(&"raft.data_dir");
+    let is_shared = |holds: &Vec<&str>| holds.len() > 1 && holds.contains(&super::disk::RAFT);
     let shared = host.disks.iter().any(|disk| is_shared(&disk.holds));
     let text = String::from("the Raft log shares a disk with PostgreSQL's data");
     let remedy = "if commits keep the disk busy, move raft.data_dir to a separate disk";

@@ -3,11 +3,6 @@ use super::guard::GuardFacts;
 use super::memory::Memory;
 use super::{Finding, Severity, warning};
 
-/// The free disk percentage that triggers a warning. Below the second threshold, the disk is full.
-const FREE_PERCENT_WARNING: u64 = 10;
-const FREE_PERCENT_CRITICAL: u64 = 2;
-/// A disk is reported if it is predicted to fill up within this many minutes.
-const MINUTES_TO_FULL_MIN: u64 = 60;
 const DAY_S: i64 = 24 * 3600;
 /// A certificate with fewer days of validity left is reported. Automatic renewal happens earlier.
 const CERTIFICATE_DAYS_MIN: i64 = 14;
@@ -38,8 +33,8 @@ pub struct HostFacts {
     /// The `host:port` addresses from `postgresql.listen` and `postgresql.connect_address` on which
     /// the running PostgreSQL does not listen.
     pub not_listening_at: Vec<String>,
-    /// One message for each configuration file that other OS users can read or modify. The remedy
-    /// follows the last colon.
+    /// One message for each configuration file that other OS users can read or modify. It ends
+    /// with the command that fixes the permissions.
     pub exposed: Vec<String>,
     /// Other PostgreSQL management programs that are running on this host.
     pub other_managers: Vec<&'static str>,
@@ -58,7 +53,8 @@ pub struct HostFacts {
     /// The names of the replica creation methods that this node has not used in the last 30 days.
     /// `surus ctl` compares them across members.
     pub untried_methods: Vec<String>,
-    /// Unmet prerequisites, such as a missing PostgreSQL program.
+    /// The findings that the node derives itself: unmet prerequisites, such as a missing PostgreSQL
+    /// program, and recent [failures](super::failures).
     pub prerequisites: Vec<Finding>,
     /// The `trust` rules of pg_hba.conf as one line of text, or the error of the query. `None` if
     /// PostgreSQL is not running.
@@ -105,20 +101,18 @@ pub fn findings(host: Option<&HostFacts>) -> Vec<Finding> {
         let text = "could not inspect the host in time";
         return vec![warning("host_unseen", text, "check whether a disk is hung (`dmesg`)")];
     };
-    let found = [disk_space(host), certificate(host), raft_certificate(host), archive(host)];
+    let found = [certificate(host), raft_certificate(host), archive(host)];
     let found = found.into_iter().chain([kill_mode(host), oom_policy(host), service_type(host)]);
     let found = found.chain([postmaster(host), huge_pages(host), listening(host)]);
     let found = found.chain([refused_settings(host), unchecked_settings(host)]);
-    found.chain([waiting_certificates(host), disk_fill_rate(host)]).flatten().collect()
+    found.chain([waiting_certificates(host)]).flatten().collect()
 }
 
 /// Reports configuration files with weak permissions. Only administrators may see these findings.
 pub fn exposed(host: Option<&HostFacts>) -> Vec<Finding> {
     let messages = host.into_iter().flat_map(|host| &host.exposed);
-    let messages = messages.map(|text| {
-        text.rsplit_once(": ").unwrap_or((text.as_str(), "check the file's permissions"))
-    });
-    messages.map(|(text, remedy)| warning("exposed_file", text, remedy)).collect()
+    let remedy = "run this chmod command on the file";
+    messages.map(|text| warning("exposed_file", text, remedy)).collect()
 }
 
 /// Names only the keys, because the values may be secret.
@@ -126,7 +120,7 @@ fn refused_settings(host: &HostFacts) -> Option<Finding> {
     let keys = host.refused_settings.join(", ");
     let text = format!("PostgreSQL rejects these settings, so they are not in effect: {keys}");
     let remedy = "correct or remove them (with `surus ctl edit-config` or in the member's configuration \
-         file); the member's log gives the reasons";
+         file); the member's log has PostgreSQL's error for each";
     (!keys.is_empty()).then(|| warning("refused_settings", text, remedy))
 }
 
@@ -144,45 +138,6 @@ fn listening(host: &HostFacts) -> Option<Finding> {
     let remedy = "restart PostgreSQL (`surus ctl restart`) if the address was added to this host after \
          PostgreSQL started; otherwise correct postgresql.listen or postgresql.connect_address";
     (!host.not_listening_at.is_empty()).then(|| warning("not_listening", text, remedy))
-}
-
-impl Disk {
-    fn percent_free(&self) -> u64 {
-        self.free.saturating_mul(100).checked_div(self.size).unwrap_or(100)
-    }
-}
-
-fn disk_space(host: &HostFacts) -> Option<Finding> {
-    let low = host.disks.iter().filter(|disk| disk.percent_free() < FREE_PERCENT_WARNING);
-    let messages: Vec<String> = low
-        .map(|disk| {
-            let (percent, mb) = (disk.percent_free(), disk.free >> 20);
-            format!("{percent} % ({mb} MB) for {}", disk.holds.join(" and "))
-        })
-        .collect();
-    let full = host.disks.iter().any(|disk| disk.percent_free() < FREE_PERCENT_CRITICAL);
-    let severity = if full { Severity::Critical } else { Severity::Warning };
-    let text = format!("free disk space is low: {}", messages.join(", "));
-    let remedy = "enlarge the disk or free some space before PostgreSQL stops, but never by deleting files \
-         in pg_wal; anything that retains WAL is reported separately";
-    (!messages.is_empty()).then(|| Finding::new(severity, "disk_space", text, remedy))
-}
-
-/// Reports disks that will fill up soon at the typical rate of the last ten minutes.
-fn disk_fill_rate(host: &HostFacts) -> Option<Finding> {
-    let messages = host.disks.iter().filter_map(|disk| {
-        let minutes =
-            disk.free.checked_div(disk.fills).filter(|minutes| *minutes < MINUTES_TO_FULL_MIN)?;
-        Some(format!("for {} in {minutes} minutes", disk.holds.join(" and ")))
-    });
-    let messages: Vec<String> = messages.collect();
-    let text = format!(
-        "at the rate of the last ten minutes, disk space will run out {}",
-        messages.join(", ")
-    );
-    let remedy = "find out what is growing (`du`, log files, or a slot or failing archive that retains \
-         WAL) and enlarge the disk; never delete files in pg_wal";
-    (!messages.is_empty()).then(|| warning("disk_fills", text, remedy))
 }
 
 fn certificate(host: &HostFacts) -> Option<Finding> {

@@ -18,7 +18,7 @@ fn low_disk_space_is_reported() {
     let with =
         |free| reported(HostFacts { disks: vec![disk(50), disk(free)], ..HostFacts::default() });
     assert_eq!(with(10), None);
-    let text = "free disk space is low: 9 % (9216 MB) for its data and pg_wal";
+    let text = "free disk space is low: the file system of /r has 9216 MB (9 %) free for its data and pg_wal";
     assert_eq!(with(9), Some((Severity::Warning, "disk_space".into(), text.into())));
     assert_eq!(with(1).map(|told| told.0), Some(Severity::Critical));
     assert_eq!(reported(HostFacts { disks: vec![Disk::default()], ..HostFacts::default() }), None);
@@ -221,8 +221,8 @@ fn exposed_file_is_reported_only_to_administrators() {
     assert_eq!(findings(&snapshot, Some(&host), false), []);
     let found = findings(&snapshot, Some(&host), true);
     let reported: Vec<_> = found.iter().map(|one| (one.id.as_str(), one.remedy.as_str())).collect();
-    assert_eq!(reported, [("exposed_file", "chmod o-r")]);
-    assert!(found[0].sentence.ends_with("the passwords in /etc/surus.yml"), "{found:?}");
+    assert_eq!(reported, [("exposed_file", "run this chmod command on the file")]);
+    assert_eq!(found[0].sentence, text);
 }
 
 /// A hung disk must not look like a disk with free space.

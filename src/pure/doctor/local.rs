@@ -4,6 +4,7 @@ use crate::config::hba_check::Lockout;
 use crate::config::{Config, is_loopback};
 use crate::patroni::admin::hba_check;
 use crate::patroni::snapshot::Snapshot;
+use crate::watchdog::Countdown;
 
 /// An attacker who has recorded a handshake can guess a shorter password.
 const PASSWORD_LENGTH_MIN: usize = 16;
@@ -32,7 +33,8 @@ fn guard(snapshot: &Snapshot) -> Option<Finding> {
         critical(
             "no_guard",
             text,
-            "the daemon starts a guard automatically; its log shows why that failed",
+            "the daemon starts a guard automatically; if this persists, check its limits on processes \
+             and open files",
         )
     })
 }
@@ -41,21 +43,22 @@ fn fenced(snapshot: &Snapshot) -> Option<Finding> {
     let times = snapshot.local.guard.fenced_count;
     let often = if times == 1 { "once".to_owned() } else { format!("{times} times") };
     let text = format!("the guard has fenced PostgreSQL {often} since the daemon started");
-    let remedy = "the log shows why the lease was not renewed in time: the network, the disk, or a stalled \
-         machine";
+    let remedy = "the lease was not renewed in time; check whether this member could not reach a \
+                  majority, or whether its host or disk stalled";
     (times > 0).then(|| warning("fenced", text, remedy))
 }
 
 fn watchdog(snapshot: &Snapshot) -> Option<Finding> {
     let watchdog = &snapshot.local.watchdog;
     let problem = watchdog.problem.as_ref().filter(|_| watchdog.mode == "automatic")?;
-    let text = format!("could not use the watchdog: {problem}");
-    Some(Finding::new(
-        Severity::Info,
-        "watchdog_unused",
-        text,
-        "fix the problem, or set watchdog.mode: off",
-    ))
+    let (config, ttl_s) = (&snapshot.config.watchdog, snapshot.dynamic.ttl_ms / 1000);
+    let fits = |ttl_s: &u64| Countdown::new(config, ttl_s * 1000).is_ok();
+    let text = match (ttl_s..ttl_s + 60).find(fits).filter(|_| !fits(&ttl_s)) {
+        Some(needed_s) => format!("watchdog not used: needs ttl >= {needed_s}"),
+        None => format!("watchdog not used: {problem}"),
+    };
+    let remedy = "nothing, unless you want a watchdog; watchdog.mode: off hides this finding";
+    Some(Finding::new(Severity::Info, "watchdog_unused", text, remedy))
 }
 
 /// Reports a Raft log write that took over a tenth of the ttl, because the lease loses that time.

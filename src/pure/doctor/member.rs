@@ -1,7 +1,8 @@
 //! Findings about individual members, derived from the facts that they report.
-use super::{Finding, critical, warning};
+use super::{Finding, critical, disk, service, warning};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::state::Member;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
@@ -11,19 +12,25 @@ const RETAINED_WAL_MAX: u64 = 1 << 30;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let mut found = Vec::new();
-    for (id, member, heard) in snapshot.members() {
-        let member_findings =
-            match heard.filter(|_| snapshot.is_connected(id) || snapshot.is_relayed(id)) {
-                None => vec![unresponsive(snapshot, &member.name)],
-                Some(heard) => of_facts(snapshot, &heard.facts),
-            };
+    let members = snapshot.view.cluster.members.iter().filter(|(_, member)| !member.witness);
+    for (&id, member) in members {
+        let is_reachable = snapshot.is_connected(id) || snapshot.is_relayed(id);
+        let member_findings = match snapshot.heard(id).filter(|_| is_reachable) {
+            Some(heard) => of_facts(snapshot, &heard.facts),
+            None => {
+                let last = snapshot.view.facts.get(&id);
+                let full_disk = last.and_then(|last| disk::last_reported(&last.facts));
+                full_disk.into_iter().chain([unresponsive(snapshot, member)]).collect()
+            }
+        };
         found.extend(member_findings.into_iter().map(|finding| finding.of(&member.name)));
     }
     found
 }
 
 /// Reports an unresponsive member. Removal is suggested only if the required majority exists.
-fn unresponsive(snapshot: &Snapshot, name: &str) -> Finding {
+fn unresponsive(snapshot: &Snapshot, member: &Member) -> Finding {
+    let name = &member.name;
     let remedy = match snapshot.fresh() {
         true => {
             format!(
@@ -33,24 +40,27 @@ fn unresponsive(snapshot: &Snapshot, name: &str) -> Finding {
         }
         false => String::from("start the member's daemon"),
     };
-    warning("silent", "the member is not responding", remedy)
+    let text = match member.left {
+        true => "the member's daemon has been stopped",
+        false => "the member is not responding",
+    };
+    warning("silent", text, remedy)
 }
 
 fn of_facts(snapshot: &Snapshot, facts: &Facts) -> Vec<Finding> {
     let mut found: Vec<Finding> = [
         data(snapshot, facts),
         watchdog(facts),
-        disk(facts),
+        hung_disk(facts),
         postmaster(facts),
         sql_failure(facts),
     ]
     .into_iter()
-    .chain([stopped(snapshot, facts), replica_build(facts), restart(snapshot, facts)])
+    .chain([service::finding(snapshot, facts), restart(snapshot, facts)])
     .flatten()
     .collect();
     if let Some(sql) = valid_sql_facts(facts) {
         found.extend(replay(sql));
-        found.extend(upstream(snapshot, facts, sql));
         found.extend(slots(sql));
     }
     found
@@ -72,7 +82,7 @@ fn watchdog(facts: &Facts) -> Option<Finding> {
     facts.watchdog_failed.then(|| critical("watchdog", text, remedy))
 }
 
-fn disk(facts: &Facts) -> Option<Finding> {
+fn hung_disk(facts: &Facts) -> Option<Finding> {
     let text = "the disk of the data directory does not accept writes";
     let remedy = "free some space if the disk is full (`df`), but not in pg_wal; otherwise check the \
          storage (`dmesg`)";
@@ -86,33 +96,13 @@ fn postmaster(facts: &Facts) -> Option<Finding> {
 }
 
 fn sql_failure(facts: &Facts) -> Option<Finding> {
-    let failure = facts.sql_failure.as_ref()?;
+    // A new cluster has no roles yet, and a server that shuts down ends Surus's session.
+    let is_expected = facts.phase == Phase::Initialising || facts.state != PgState::Running;
+    let failure = facts.sql_failure.as_ref().filter(|_| !is_expected)?;
     let text = format!("Surus could not query PostgreSQL: {}", failure.text);
     let remedy = "if the password was changed, update postgresql.authentication.superuser and run `surus \
          ctl reload`; otherwise fix pg_hba";
     Some(critical("no_answer", text, remedy))
-}
-
-/// Reports a leader that keeps the lease during a pause although its PostgreSQL was stopped or has
-/// not been started since the host rebooted.
-fn stopped(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
-    let leads = snapshot.leader() == Some(facts.name.as_str());
-    let is_stopped = !facts.postmaster_alive && facts.phase == Phase::Idle;
-    let stays_stopped = leads && is_stopped && snapshot.view.cluster.pause_is_active();
-    let text = "PostgreSQL is stopped on the leader: while the cluster is paused, it is not started and \
-         no other member takes over";
-    let remedy = format!(
-        "run `surus ctl restart {} {}` to start it; to make another member the leader, stop this \
-         member's daemon, then run `surus ctl failover --candidate NAME`",
-        snapshot.config.scope, facts.name
-    );
-    stays_stopped.then(|| critical("leader_stopped", text, remedy))
-}
-
-fn replica_build(facts: &Facts) -> Option<Finding> {
-    let failed = facts.build.as_ref().is_some_and(|build| !build.problem.is_empty());
-    let remedy = "see `surus ctl list` and the member's log for the cause";
-    failed.then(|| warning("copy_fails", "replica creation failed and is being retried", remedy))
 }
 
 fn restart(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
@@ -126,28 +116,6 @@ fn replay(sql: &SqlFacts) -> Option<Finding> {
     let text = "WAL replay is paused: queries see stale data, and WAL accumulates";
     let remedy = "run SELECT pg_wal_replay_resume() on this member";
     (sql.in_recovery && sql.replay_paused).then(|| warning("replay_paused", text, remedy))
-}
-
-fn upstream(snapshot: &Snapshot, facts: &Facts, sql: &SqlFacts) -> Option<Finding> {
-    let is_stalled = sql.reception_stalled && !facts.tags.nostream();
-    let receives_no_wal =
-        sql.in_recovery && (is_stalled || sql.replication_state.is_none() && facts.phase.serves());
-    let text = match is_stalled {
-        true => "the member is not streaming WAL although its source is ahead",
-        false => "the member is not receiving WAL",
-    };
-    let remedy = format!(
-        "see the member's log or the PostgreSQL log for the cause: a password, pg_hba, or missing \
-         WAL, which requires `surus ctl reinit {} {}`",
-        snapshot.config.scope, facts.name
-    );
-    (receives_no_wal && leader_runs(snapshot)).then(|| warning("no_wal", text, remedy))
-}
-
-/// Without a running leader there is no WAL to send, so the replicas are not at fault.
-fn leader_runs(snapshot: &Snapshot) -> bool {
-    let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
-    leader.is_some_and(|heard| heard.facts.state == PgState::Running)
 }
 
 fn slots(sql: &SqlFacts) -> Vec<Finding> {

@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 
 mod authentication;
 mod cluster;
+pub mod disk;
 mod environment;
+pub mod failures;
 mod guard;
 mod host;
 #[cfg(test)]
@@ -16,7 +18,11 @@ mod local;
 mod logical_slots;
 mod member;
 mod memory;
+mod order;
 pub mod prerequisites;
+mod service;
+#[cfg(test)]
+mod service_tests;
 #[cfg(test)]
 mod tests;
 mod trend;
@@ -24,7 +30,9 @@ mod trend;
 pub use self::guard::GuardFacts;
 pub use self::host::{Disk, HostFacts, Postmaster, Service};
 pub use self::memory::Memory;
+pub use self::order::arrange;
 pub use self::trend::Trend;
+use super::patroni::format::strip_output;
 use super::patroni::snapshot::Snapshot;
 
 /// The severity of a finding, ordered from most to least urgent.
@@ -77,11 +85,15 @@ pub fn findings(
     host_facts: Option<&HostFacts>,
     trusted: bool,
 ) -> Vec<Finding> {
-    let mut found = cluster::findings(snapshot);
+    let of_cluster = cluster::findings(snapshot).into_iter();
+    let mut found: Vec<_> = of_cluster.map(|one| service::soften(snapshot, one)).collect();
     found.extend(member::findings(snapshot));
     found.extend(logical_slots::findings(snapshot));
     found.extend(local::findings(snapshot));
     let mut host_findings = host::findings(host_facts);
+    host_findings.extend(
+        host_facts.into_iter().flat_map(|host| disk::findings(snapshot.config, &host.disks)),
+    );
     host_findings
         .extend(host_facts.into_iter().flat_map(|host| environment::findings(snapshot, host)));
     host_findings.extend(host_facts.map(|host| memory::findings(&host.memory)).unwrap_or_default());
@@ -92,9 +104,22 @@ pub fn findings(
         found.extend(local::secrets(snapshot.config));
         host_findings.extend(host::exposed(host_facts));
     }
+    // The reason for not streaming may be out of date, or may be that the leader is down.
+    let own = Some(&snapshot.config.name);
+    let lacks_wal = found.iter().any(|one| one.id == "no_wal" && one.member.as_ref() == own);
+    host_findings.retain(|one| lacks_wal || one.id != "cannot_stream");
     found.extend(host_findings.into_iter().map(|finding| finding.of(&snapshot.config.name)));
-    found.sort();
-    found
+    if !trusted {
+        found.iter_mut().for_each(remove_output);
+    }
+    arrange(&found)
+}
+
+/// Removes the output of PostgreSQL or of an external command from an error in the finding.
+fn remove_output(finding: &mut Finding) {
+    let mut text = Value::from(finding.sentence.as_str());
+    strip_output::remove(&mut text);
+    finding.sentence = text.as_str().unwrap_or_default().to_owned();
 }
 
 /// Returns the response body of `/doctor`.

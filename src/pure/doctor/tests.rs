@@ -65,7 +65,7 @@ pub(super) fn fixture() -> Fixture {
     Fixture { view, local, dynamic: Dynamic::default(), config, host: HostFacts::default() }
 }
 
-fn ids(fixture: &Fixture) -> Vec<String> {
+pub(super) fn ids(fixture: &Fixture) -> Vec<String> {
     found(fixture).into_iter().map(|finding| finding.id).collect()
 }
 
@@ -75,11 +75,11 @@ pub(super) fn found(fixture: &Fixture) -> Vec<Finding> {
 }
 
 impl Fixture {
-    fn facts(&mut self, id: u64) -> &mut Facts {
+    pub(super) fn facts(&mut self, id: u64) -> &mut Facts {
         &mut self.view.facts.get_mut(&id).expect("the member has facts").facts
     }
 
-    fn sql(&mut self, id: u64) -> &mut SqlFacts {
+    pub(super) fn sql(&mut self, id: u64) -> &mut SqlFacts {
         self.facts(id).sql.as_mut().expect("the member has SQL facts")
     }
 }
@@ -220,7 +220,7 @@ fn stalled_reception_is_reported_in_any_replication_state() {
     for state in ["in archive recovery", "streaming"] {
         let mut made = fixture();
         made.sql(3).replication_state = Some(state.into());
-        assert_eq!(found(&made), []);
+        assert_eq!(found(&made).is_empty(), state == "streaming");
         made.sql(3).reception_stalled = true;
         assert_eq!(ids(&made), ["no_wal"]);
         made.facts(3).tags = serde_json::from_value(json!({"nostream": true})).expect("tags");

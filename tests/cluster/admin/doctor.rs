@@ -1,1 +1,215 @@
-//! Tests of `surus doctor` on real clusters.
+//! Tests of `surus doctor` on real clusters. Each test calls it continuously through a failure.
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+use surus::pure::doctor::{Finding, Severity};
+
+use crate::disk::{run, text, unshare_mounts};
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
+use crate::prerequisite::require;
+
+/// The findings that the test configuration and a busy host cause.
+const UNRELATED: [&str; 5] =
+    ["short_password", "trust_authentication", "exposed_file", "slow_log", "memory_short"];
+
+/// Returns the warnings and critical findings, or `None` if no member responds.
+fn try_doctor(cluster: &Cluster, k: usize) -> Option<Vec<Finding>> {
+    let (code, output) = cluster.ctl(k, &["doctor", "-f", "json"]);
+    if code == 3 {
+        return None;
+    }
+    let mut found: Vec<Finding> = serde_json::from_str(&output).expect(&output);
+    found.retain(|one| one.severity < Severity::Info && !UNRELATED.contains(&one.id.as_str()));
+    Some(found)
+}
+
+fn doctor(cluster: &Cluster, k: usize) -> Vec<Finding> {
+    try_doctor(cluster, k).expect("a member responds")
+}
+
+fn about(cluster: &Cluster, k: usize) -> Vec<Finding> {
+    let mut found = doctor(cluster, k);
+    found.retain(|one| one.member.as_ref() == Some(&cluster.nodes[k].name));
+    found
+}
+
+/// Starts a cluster and returns it with its primary and one replica.
+fn started() -> Option<(Cluster, usize, usize)> {
+    let cluster = Cluster::start_all(Spec::steady())?;
+    let primary = cluster.leader();
+    let replica = cluster.others(primary)[0];
+    Some((cluster, primary, replica))
+}
+
+#[test]
+fn first_start_is_neither_critical_nor_healthy() {
+    let Some(mut cluster) = Cluster::plan(Spec::steady()) else { return };
+    assert_eq!(cluster.ctl(0, &["doctor"]).0, 3, "no member is running");
+    cluster.start(0);
+    wait_until("the first node responds", 30, || try_doctor(&cluster, 0).is_some());
+    let alone = doctor(&cluster, 0);
+    assert!(alone.iter().any(|one| one.id == "initializing"), "{alone:?}");
+    (1..3).for_each(|k| cluster.start(k));
+    wait_until("doctor finds nothing", 120, || {
+        let found = doctor(&cluster, 0);
+        assert!(found.iter().all(|one| one.severity == Severity::Warning), "{found:?}");
+        found.is_empty()
+    });
+    assert_eq!(cluster.streaming_from(cluster.leader()).len(), 2);
+}
+
+#[test]
+fn failed_start_is_reported_steadily_with_its_cause() {
+    let Some((cluster, _, replica)) = started() else { return };
+    let node = &cluster.nodes[replica];
+    node.column("ALTER SYSTEM SET shared_preload_libraries = 'misspelt'").expect("accepted");
+    let cause = "could not start PostgreSQL: FATAL:  could not access file \"misspelt\"";
+    let (_, output) = cluster.ctl(replica, &["restart", "e2e", &node.name, "--force"]);
+    assert!(output.contains(&format!("(restart failed: {cause}")), "{output}");
+
+    let log = node.state().join("postgresql/postgresql.log");
+    let attempts =
+        || fs::read_to_string(&log).expect("a log").matches("FATAL:  could not access").count();
+    let mut has_state = false;
+    wait_until("three attempts and the state `start failed`", 60, || {
+        let found = about(&cluster, replica);
+        let [one] = &found[..] else { panic!("{found:?}") };
+        assert!(one.sentence.starts_with(cause) && one.sentence.ends_with(text(&log)), "{one:?}");
+        let status = http::get_json(&node.rest(), "/patroni").unwrap_or_default();
+        has_state |= status["state"] == "start failed";
+        has_state && attempts() >= 3
+    });
+    fs::write(node.data().join("postgresql.auto.conf"), "").expect("written");
+    wait_until("doctor finds nothing", 60, || doctor(&cluster, replica).is_empty());
+}
+
+#[test]
+fn replica_is_reported_while_it_streams_between_crashes() {
+    let Some((cluster, primary, replica)) = started() else { return };
+    let node = &cluster.nodes[replica];
+    let has_crashed = || about(&cluster, replica).iter().any(|one| one.id == "crashed");
+    for _ in 0..3 {
+        let postmaster = node.postmaster().expect("PostgreSQL is running");
+        kill_process(Pid::from_raw(postmaster).expect("a PID"), Signal::KILL).expect("killed");
+        wait_until("the crash is reported", 30, has_crashed);
+        wait_until("the replica streams again", 60, || {
+            let is_new = node.postmaster().is_some_and(|pid| pid != postmaster);
+            let is_up = is_new && node.sql("SELECT 1").is_some();
+            let streams = is_up && cluster.streaming_from(primary).contains(&replica);
+            assert!(has_crashed(), "{:?}", doctor(&cluster, replica));
+            streams
+        });
+    }
+}
+
+#[test]
+fn replica_in_archive_recovery_is_reported() {
+    let parameters = json!({"recovery_conf": {"restore_command": "false"}});
+    let spec = Spec { nodes: 2, file: json!({"postgresql": parameters}), ..Spec::steady() };
+    let Some(cluster) = Cluster::start_all(spec) else { return };
+    let primary = cluster.leader();
+    let replica = cluster.others(primary)[0];
+    cluster.nodes[primary].column("ALTER ROLE replicator NOLOGIN").expect("accepted");
+    let disconnect = "SELECT pg_terminate_backend(pid) FROM pg_stat_replication";
+    cluster.nodes[primary].column(disconnect).expect("accepted");
+    wait_until("the replica is reported", 30, || !about(&cluster, replica).is_empty());
+    wait_until("the cause is reported", 60, || {
+        let found = about(&cluster, replica);
+        assert!(!found.is_empty());
+        found[0].id == "cannot_stream"
+    });
+}
+
+/// A small file system in memory. It is unmounted on drop.
+struct SmallDisk(PathBuf);
+
+impl SmallDisk {
+    fn mount(cluster: &Cluster, dir: &Path) -> Result<SmallDisk, String> {
+        fs::create_dir_all(dir).map_err(|error| error.to_string())?;
+        run("mount", &["-t", "tmpfs", "-o", "size=256m,mode=700", "tmpfs", text(dir)])?;
+        cluster.chown_to_daemon_user(dir);
+        Ok(SmallDisk(dir.to_owned()))
+    }
+
+    fn fill(&self) {
+        let mut file = fs::File::create(self.0.join("filler")).expect("created");
+        let block = vec![0; 1 << 20];
+        while file.write_all(&block).is_ok() {}
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        run("umount", &["--lazy", text(&self.0)]).ok();
+    }
+}
+
+/// Starts a cluster in which each node has the directory `dir_of` on a small disk.
+fn on_small_disks(dir_of: fn(&Cluster, usize) -> PathBuf) -> Option<(Cluster, Vec<SmallDisk>)> {
+    let mut cluster = Cluster::plan(Spec::steady())?;
+    let mount = |k| SmallDisk::mount(&cluster, &dir_of(&cluster, k));
+    let disks = unshare_mounts().and_then(|()| (0..3).map(mount).collect());
+    let disks = require("loop-devices", disks)?;
+    (0..3).for_each(|k| cluster.start(k));
+    cluster.wait_settled(120);
+    Some((cluster, disks))
+}
+
+#[track_caller]
+fn assert_full_disk_is_first(cluster: &Cluster, asked: usize, full: usize, dir: &Path) {
+    let found = doctor(cluster, asked);
+    let first = found.first().expect("a finding");
+    assert_eq!(first.member.as_ref(), Some(&cluster.nodes[full].name), "{found:?}");
+    let names_disk = first.sentence.contains(text(dir));
+    assert!(
+        names_disk && format!("{} {}", first.sentence, first.remedy).contains("free"),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn full_disk_is_named_first_through_crash_and_failover() {
+    let Some((cluster, disks)) = on_small_disks(|cluster, k| cluster.nodes[k].data()) else {
+        return;
+    };
+    let primary = cluster.leader();
+    let other = cluster.others(primary)[0];
+    disks[primary].fill();
+    let write_wal = "SELECT pg_logical_emit_message(false, 'x', 'y'), pg_switch_wal()";
+    wait_until("a failover", 120, || {
+        cluster.nodes[primary].sql(write_wal);
+        assert_full_disk_is_first(&cluster, other, primary, &disks[primary].0);
+        cluster.writable().is_some_and(|k| k != primary)
+    });
+    assert_full_disk_is_first(&cluster, other, primary, &disks[primary].0);
+    let log = cluster.nodes[primary].log_text();
+    assert!(log.contains("PANIC:  could not write to file"), "{log}");
+}
+
+#[test]
+fn full_raft_disk_is_named_first_after_daemon_has_exited() {
+    let Some((mut cluster, disks)) = on_small_disks(|cluster, k| cluster.nodes[k].state()) else {
+        return;
+    };
+    let primary = cluster.leader();
+    let replica = cluster.others(primary)[0];
+    disks[replica].fill();
+    wait_until("the notice arrives", 30, || {
+        cluster.ctl(primary, &["list"]).1.contains("disk full")
+    });
+    let mut changes = 0;
+    wait_until("the daemon exits", 60, || {
+        changes += 1;
+        let change = json!({"comment": "x".repeat(4096 + changes)}).to_string();
+        http::patch(&cluster.nodes[primary].rest(), "/config", &change);
+        !cluster.nodes[replica].is_running()
+    });
+    wait_until("the member is missed", 30, || {
+        doctor(&cluster, primary).iter().any(|one| one.id == "silent")
+    });
+    assert_full_disk_is_first(&cluster, primary, replica, &disks[replica].0);
+}

@@ -30,14 +30,16 @@ pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
     let (config, server) = (context.config(), context.server().ok());
     let is_running = context.seen.borrow().server.postmaster_alive;
     let running = server.as_ref().filter(|_| is_running);
-    let own = config.postgresql.clone().filter(|_| is_running);
-    let (service, postmaster, not_listening_at, from_server, trust_rules) = tokio::join!(
+    let own = config.postgresql.clone().filter(|_| should_listen(context));
+    let (service, postmaster, mut not_listening_at, from_server, trust_rules, has_restarted) = tokio::join!(
         service(),
         postmaster(running),
         not_listening_at(own),
         server::query_server_facts(context, running),
-        server::trust_rules(running)
+        server::trust_rules(running),
+        server::has_restarted(running)
     );
+    not_listening_at.retain(|_| should_listen(context));
     // Reload the certificate, because no client may have connected since it was replaced.
     context.rest.renew_certificate().await;
     // A certificate that the node generates itself is renewed automatically.
@@ -60,7 +62,8 @@ pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
         is_root: rustix::process::geteuid().is_root(),
         ..HostFacts::default()
     });
-    let seen = seen.await.unwrap_or_default();
+    let mut seen = seen.await.unwrap_or_default();
+    seen.prerequisites.extend(super::failures::findings(context, has_restarted));
     let left_s = |end: i64| end - clock::epoch_s() as i64;
     let verdict = context.seen.borrow().settings.verdict.clone();
     let mut refused_settings: Vec<String> = verdict.refusals().map(|it| it.entry.key()).collect();
@@ -81,6 +84,12 @@ pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
         untried_methods: untried_methods(context),
         ..seen
     }
+}
+
+/// Returns true if PostgreSQL is running, and is not being started, stopped or bootstrapped.
+fn should_listen(context: &NodeContext) -> bool {
+    let seen = context.seen.borrow();
+    seen.server.postmaster_alive && seen.shown.doing.is_none() && !context.is_bootstrapping()
 }
 
 /// Returns the replica methods that have not been used recently. `basebackup` is excluded because

@@ -28,6 +28,13 @@ const TRUST_RULES: &str = "SELECT pg_catalog.string_agg(pg_catalog.concat_ws(' '
         address, '(line ' || line_number || ')'), '; ')
     FROM pg_catalog.pg_hba_file_rules WHERE auth_method = 'trust'";
 
+/// Returns a row if the postmaster has restarted its children after a crash within the last minute.
+/// Since version 15, the checkpointer otherwise starts together with the postmaster.
+const RECENT_RESTART: &str = "SELECT pid::text FROM pg_catalog.pg_stat_activity
+    WHERE backend_type = 'checkpointer' AND backend_start > pg_catalog.now() - interval '1 min'
+    AND backend_start > pg_catalog.pg_postmaster_start_time() + interval '10 s'
+    AND pg_catalog.current_setting('server_version_num')::int >= 150000";
+
 /// The query results; empty while PostgreSQL is not running.
 #[derive(Default)]
 pub struct ServerFacts {
@@ -67,6 +74,12 @@ pub(crate) async fn trust_rules(running: Option<&Server>) -> Option<Result<Strin
         Ok(rules.unwrap_or_default())
     };
     Some(timeout(QUERY_TIMEOUT, query).await.unwrap_or_else(|_| Err("the query timed out".into())))
+}
+
+/// Returns true if a child of the running postmaster is known to have crashed in the last minute.
+pub(crate) async fn has_restarted(running: Option<&Server>) -> bool {
+    let Some(server) = running else { return false };
+    query_value(server, RECENT_RESTART).await.is_some()
 }
 
 async fn query_value(server: &Server, query: &str) -> Option<String> {

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::fs::statvfs;
 
@@ -13,16 +13,38 @@ use crate::os::fs::Files;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use surus_pure::config::Config;
+use surus_pure::doctor::disk::{DATA, RAFT, WAL, full_notice};
 use surus_pure::doctor::{Disk, Trend};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval is short because the daemon may exit soon after raft.data_dir is full.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Records the free space once per minute.
+/// Records the free space once per minute, and publishes a notice while a disk is full.
 pub async fn watch_free_space(context: Rc<NodeContext>) {
+    let mut sampled_at = Instant::now();
     loop {
-        tokio::time::sleep(SAMPLE_INTERVAL).await;
-        record_free_space(&context).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        publish_full_disks(&context).await;
+        if sampled_at.elapsed() >= SAMPLE_INTERVAL {
+            sampled_at = Instant::now();
+            record_free_space(&context).await;
+        }
     }
+}
+
+async fn publish_full_disks(context: &NodeContext) {
+    let (config, server) = (context.config(), context.server().ok());
+    let check = move || {
+        let found = Vec::from_iter(disks(&config, server.as_ref()).into_values());
+        full_notice(&config, &found)
+    };
+    let Ok(notice) = blocking(check).await else { return };
+    let remarks = &mut context.seen.borrow_mut().remarks;
+    if remarks.full_disk.is_some() != notice.is_some() {
+        context.wake.poll.notify_one();
+    }
+    remarks.full_disk = notice;
 }
 
 /// Records the free space only while PostgreSQL is running. A base backup also fills the disk, but
@@ -47,13 +69,12 @@ pub fn disk_usage(config: &Config, server: Option<&Server>, space: &FreeSpaceHis
 }
 
 fn disks(config: &Config, server: Option<&Server>) -> BTreeMap<u64, Disk> {
-    let data = server.map(|server| {
-        [("its data", server.data_dir.clone()), ("pg_wal", server.data_dir.join("pg_wal"))]
-    });
+    let data = server
+        .map(|server| [(DATA, server.data_dir.clone()), (WAL, server.data_dir.join("pg_wal"))]);
     let places = data.into_iter().flatten();
     let files = Files::of(server.and_then(|server| server.run_as.as_ref()));
     let mut found: BTreeMap<u64, Disk> = BTreeMap::new();
-    for (name, dir) in places.chain([("raft.data_dir", config.raft.data_dir.clone())]) {
+    for (name, dir) in places.chain([(RAFT, config.raft.data_dir.clone())]) {
         let dir = dir.as_path();
         let seen = files.at(dir, || Ok((fs::metadata(dir)?.dev(), statvfs(dir)?)));
         let Ok((device, space)) = seen else { continue };

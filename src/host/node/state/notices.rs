@@ -1,5 +1,5 @@
 //! Notices that a node publishes next to its state in the member list: a scheduled action that it
-//! dropped, and an upstream that it cannot follow until the pause ends.
+//! dropped, an upstream that it cannot follow until the pause ends, and a full disk.
 use surus_pure::cluster::Millis;
 
 /// How long a dropped scheduled action is reported, in ms.
@@ -14,6 +14,8 @@ pub struct Notices {
     upstream: Option<String>,
     /// The reason why the current switchover is waiting for its candidate.
     pub(crate) switchover_obstacle: String,
+    /// The notice about this node's full disks, if there are any.
+    pub(crate) full_disk: Option<String>,
 }
 
 impl Notices {
@@ -36,7 +38,8 @@ impl Notices {
     pub fn current(&self, now: Millis, is_paused: bool) -> Vec<String> {
         let dropped = self.dropped.as_ref().filter(|(_, at)| now < at + DROPPED_NOTICE_MS);
         let upstream = self.upstream.clone().filter(|_| is_paused);
-        dropped.map(|(text, _)| text.clone()).into_iter().chain(upstream).collect()
+        let dropped = dropped.map(|(text, _)| text.clone());
+        [dropped, upstream, self.full_disk.clone()].into_iter().flatten().collect()
     }
 }
 

@@ -1,0 +1,29 @@
+//! Turns the recent failures of this node into findings for `doctor`.
+use crate::node::NodeContext;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::doctor::Finding;
+use surus_pure::doctor::failures::{cannot_stream, crashed, retrying, start_failed};
+use surus_pure::machine::error_in;
+
+/// Returns the findings. `has_restarted` is true if the postmaster has just restarted its children.
+pub(super) fn findings(context: &NodeContext, has_restarted: bool) -> Vec<Finding> {
+    let seen = context.seen.borrow();
+    // A replica build replaces the data that failed, and reports its own errors.
+    if matches!(seen.phase(), Phase::Building | Phase::Rebuilding) {
+        return Vec::new();
+    }
+    let failures = &seen.server.failures;
+    let start = failures.start.as_deref();
+    let restart = "a server process crashed, and PostgreSQL ended all sessions";
+    let crash = failures.crash.as_deref().or(has_restarted.then_some(restart));
+    let error = error_in(&seen.shown.failure).unwrap_or(&seen.shown.failure);
+    let other = Some(error).filter(|error| !error.is_empty() && Some(*error) != start);
+    let found = [
+        // A failure of another operation, such as a rewind, is the more recent obstacle.
+        start.filter(|_| other.is_none()).map(|error| start_failed(&context.config(), error)),
+        crash.map(crashed),
+        other.map(retrying),
+        failures.streaming.as_deref().map(cannot_stream),
+    ];
+    found.into_iter().flatten().collect()
+}

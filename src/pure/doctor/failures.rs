@@ -1,0 +1,38 @@
+//! Findings that give the cause of a member's failure. Only that member's node knows the cause.
+use super::{Finding, warning};
+use crate::config::Config;
+
+/// Returns the finding for the `error` of the last attempt to start PostgreSQL.
+pub fn start_failed(config: &Config, error: &str) -> Finding {
+    let own = config.postgresql.as_ref();
+    let auto_conf = own.map(|own| own.data_dir.clone()).unwrap_or_default();
+    let remedy = format!(
+        "fix this error; the start is retried automatically. Correct a parameter with `surus ctl \
+         edit-config`, or in {} if ALTER SYSTEM set it. If a replica's data is damaged, run `surus \
+         ctl reinit {} {}`",
+        auto_conf.join("postgresql.auto.conf").display(),
+        config.scope,
+        config.name
+    );
+    warning("start_failed", error, remedy)
+}
+
+/// Returns the finding for a recent crash of the postmaster or of one of its children.
+pub fn crashed(message: &str) -> Finding {
+    let remedy = "find the cause in PostgreSQL's log, or in `dmesg` if a process was killed; this \
+                  finding ends when PostgreSQL has run for a minute";
+    warning("crashed", message, remedy)
+}
+
+/// Returns the finding for the `error` of any other operation, such as a rewind.
+pub fn retrying(error: &str) -> Finding {
+    let text = format!("the member cannot return to service: {error}");
+    warning("retrying", text, "fix this error; the operation is retried automatically")
+}
+
+/// Returns the finding for a replica that is known not to stream because of `problem`.
+pub fn cannot_stream(problem: &str) -> Finding {
+    let remedy = "fix this error; if the login is rejected, check \
+                  postgresql.authentication.replication on this member and pg_hba on its source";
+    warning("cannot_stream", problem, remedy)
+}

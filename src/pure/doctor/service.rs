@@ -1,0 +1,152 @@
+//! Reports every database member that neither is the primary nor streams from its source.
+//!
+//! These findings depend only on a member's report, so every member can give them. The affected
+//! member adds the cause ([`super::failures`]).
+use super::{Finding, Severity, critical, warning};
+use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
+use crate::postgres::state::PgState;
+
+const WAIT_FOR_BUILD: &str = "wait; `surus ctl list` shows the progress of the replica build";
+
+/// Returns the reason why this member is out of service, or `None` if it is in service.
+pub(super) fn finding(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
+    let is_leader = snapshot.leader() == Some(facts.name.as_str());
+    let sql = valid_sql_facts(facts).filter(|_| facts.state == PgState::Running);
+    match sql {
+        _ if is_leader && facts.is_writable() => None,
+        _ if facts.build.is_some() || is_building(facts) => Some(replica_build(snapshot, facts)),
+        Some(sql) if sql.in_recovery && (!is_leader || snapshot.in_standby_cluster()) => {
+            not_streaming(snapshot, facts, sql, is_leader)
+        }
+        _ if is_leader => Some(primary_down(snapshot, facts)),
+        _ if facts.is_writable() => snapshot.leader().map(|_| second_primary()),
+        _ => Some(not_running(snapshot, facts)),
+    }
+}
+
+fn is_building(facts: &Facts) -> bool {
+    matches!(facts.phase, Phase::Building | Phase::Rebuilding)
+}
+
+/// Lowers the lack of a successor to a warning while a replica that could become one is being built.
+pub(super) fn soften(snapshot: &Snapshot, finding: Finding) -> Finding {
+    let mut reports = snapshot.members().into_iter().filter_map(|(_, _, heard)| heard);
+    let is_expected = finding.id == "no_successor"
+        && reports.any(|heard| is_new_replica(&heard.facts) && !heard.facts.nofailover());
+    match is_expected {
+        true => Finding { severity: Severity::Warning, remedy: WAIT_FOR_BUILD.into(), ..finding },
+        false => finding,
+    }
+}
+
+/// Returns true if the member is being built, or is waiting for that, and nothing has failed.
+fn is_new_replica(facts: &Facts) -> bool {
+    let has_failed = facts.build.as_ref().is_some_and(|build| !build.problem.is_empty());
+    !has_failed && (is_building(facts) || facts.data == DataDirectory::Empty)
+}
+
+fn replica_build(snapshot: &Snapshot, facts: &Facts) -> Finding {
+    let Some(build) = facts.build.as_ref().filter(|build| !build.problem.is_empty()) else {
+        return warning("building", "the replica is being built", WAIT_FOR_BUILD);
+    };
+    let text = format!("replica creation failed and is being retried: {}", build.problem);
+    let remedy = format!(
+        "fix this error and wait, or retry immediately with `surus ctl reinit {} {} --force`",
+        snapshot.config.scope, facts.name
+    );
+    warning("copy_fails", text, remedy)
+}
+
+fn primary_down(snapshot: &Snapshot, facts: &Facts) -> Finding {
+    let (scope, name) = (&snapshot.config.scope, &facts.name);
+    let is_stopped = !facts.postmaster_alive && facts.phase == Phase::Idle;
+    if is_stopped && snapshot.view.cluster.pause_is_active() {
+        let text = "PostgreSQL is stopped on the leader: while the cluster is paused, it is not \
+                    started and no other member takes over";
+        let remedy = format!(
+            "run `surus ctl restart {scope} {name}` to start it; to make another member the \
+             leader, stop this member's daemon, then run `surus ctl failover --candidate NAME`"
+        );
+        return critical("leader_stopped", text, remedy);
+    }
+    let text = format!("the leader is out of service (state: {})", state_of(facts));
+    let has_failed = matches!(facts.state, PgState::Crashed | PgState::StartFailed);
+    match has_failed || facts.phase == Phase::Recovering {
+        true => critical(
+            "primary_down",
+            text,
+            "wait; Surus restarts PostgreSQL, and promotes another member if that fails",
+        ),
+        false => {
+            warning("primary_down", text, "wait for the start, promotion or switchover to finish")
+        }
+    }
+}
+
+fn second_primary() -> Finding {
+    warning(
+        "not_a_replica",
+        "PostgreSQL accepts writes although this member is not the leader",
+        "wait until Surus has demoted it or made it the leader; during a pause, run `surus ctl resume`",
+    )
+}
+
+fn not_running(snapshot: &Snapshot, facts: &Facts) -> Finding {
+    let (text, remedy): (String, String) = if facts.phase == Phase::Initialising {
+        ("the member is initializing the cluster".into(), "wait".into())
+    } else if facts.data == DataDirectory::Empty && snapshot.unlocked() {
+        ("the member is waiting for a primary to copy".into(), "wait".into())
+    } else {
+        let remedy = match snapshot.view.cluster.is_paused() && !facts.postmaster_alive {
+            true => format!(
+                "run `surus ctl restart {} {}` to start it, or `surus ctl resume`",
+                snapshot.config.scope, facts.name
+            ),
+            false => {
+                "wait; if this persists, `surus ctl list` shows what the member is doing".into()
+            }
+        };
+        (format!("PostgreSQL is out of service (state: {})", state_of(facts)), remedy)
+    };
+    warning("not_running", text, remedy)
+}
+
+fn state_of(facts: &Facts) -> &'static str {
+    match (facts.state, facts.phase) {
+        (PgState::Running, Phase::Promoting) => "promoting",
+        (PgState::Running, _) => "unknown",
+        (state, _) => state.text(),
+    }
+}
+
+fn not_streaming(
+    snapshot: &Snapshot,
+    facts: &Facts,
+    sql: &SqlFacts,
+    is_leader: bool,
+) -> Option<Finding> {
+    let remote = snapshot.dynamic.standby_cluster.as_ref().filter(|_| is_leader);
+    let uses_only_archive = facts.tags.nostream() || remote.is_some_and(|it| it.host.is_none());
+    let text = match sql.replication_state.as_deref() {
+        _ if sql.reception_stalled && !uses_only_archive => {
+            "the member is not streaming WAL although its source is ahead"
+        }
+        None => "the member is not receiving WAL",
+        Some(_) if uses_only_archive || sql.streams_on(sql.timeline) => return None,
+        Some(_) => "the member is not streaming; it receives WAL only from the archive",
+    };
+    let remedy = format!(
+        "look for a FATAL message in this member's PostgreSQL log; if a WAL segment has already \
+         been removed, run `surus ctl reinit {} {}`",
+        snapshot.config.scope, facts.name
+    );
+    leader_runs(snapshot).then(|| warning("no_wal", text, remedy))
+}
+
+/// Without a running leader there is no WAL to send, and the leader's absence is the finding.
+fn leader_runs(snapshot: &Snapshot) -> bool {
+    let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
+    leader.is_some_and(|heard| heard.facts.state == PgState::Running)
+}

@@ -1,0 +1,92 @@
+//! Tests the findings about members that are out of service, and their order.
+use super::tests::{Fixture, NOW, fixture, found, ids};
+use super::*;
+use crate::cluster::facts::{BuildProgress, DataDirectory, Phase};
+use crate::postgres::state::PgState;
+
+fn worst(made: &Fixture) -> Option<Severity> {
+    found(made).first().map(|one| one.severity)
+}
+
+#[test]
+fn member_in_any_state_but_running_is_reported() {
+    let states = PgState::ALL.into_iter().filter(|state| *state != PgState::Running);
+    for (state, id) in states.flat_map(|state| [(state, 1), (state, 3)]) {
+        let mut made = fixture();
+        made.facts(id).state = state;
+        let reported = |one: &Finding| {
+            one.member == Some(format!("n{id}")) && one.severity <= Severity::Warning
+        };
+        assert!(found(&made).iter().any(reported), "n{id} is {state:?}");
+    }
+}
+
+/// Such a member has given up its vote and is not in the member list.
+#[test]
+fn cleanly_stopped_member_is_reported() {
+    let mut made = fixture();
+    made.view.facts.remove(&3);
+    made.view.cluster.members.get_mut(&3).expect("the member exists").left = true;
+    assert!(ids(&made).contains(&"silent".into()));
+}
+
+#[test]
+fn replica_build_is_a_warning_until_it_fails() {
+    let mut made = fixture();
+    for (id, phase) in [(2, Phase::Building), (3, Phase::Idle)] {
+        let facts = made.facts(id);
+        (facts.state, facts.phase, facts.sql) = (PgState::Stopped, phase, None);
+        facts.data = DataDirectory::Empty;
+    }
+    assert_eq!(worst(&made), Some(Severity::Warning));
+    let failed = BuildProgress { problem: "no route".into(), ..BuildProgress::default() };
+    (2..=3).for_each(|id| made.facts(id).build = Some(Box::new(failed.clone())));
+    assert_eq!(ids(&made), ["no_successor", "copy_fails", "copy_fails"]);
+    assert_eq!(worst(&made), Some(Severity::Critical));
+}
+
+#[test]
+fn start_failure_replaces_symptoms_and_hides_output() {
+    let mut made = fixture();
+    made.view.cluster.lease.as_mut().expect("a lease").holder = 2;
+    (made.sql(2).in_recovery, made.facts(1).state) = (false, PgState::StartFailed);
+    made.host.not_listening_at = vec!["127.0.0.1:5432".into()];
+    let error = "could not start PostgreSQL; postgres ended with exit code 1: private";
+    made.host.prerequisites = vec![failures::start_failed(&made.config, error)];
+    assert_eq!(ids(&made), ["start_failed"]);
+    assert_eq!(found(&made)[0].sentence, error);
+    let Fixture { view, local, dynamic, config, host } = &made;
+    let public = findings(&Snapshot { view, local, dynamic, config, now: NOW }, Some(host), false);
+    assert!(public[0].sentence.ends_with("exit code 1"), "{public:?}");
+}
+
+/// A daemon exits when raft.data_dir is full, and can then no longer be asked.
+#[test]
+fn full_disk_of_unresponsive_member_comes_first() {
+    let mut made = fixture();
+    let full = Disk { holds: vec![disk::RAFT], free: 0, size: 1 << 30, fills: 0 };
+    made.facts(3).remarks = Vec::from_iter(disk::full_notice(&made.config, &[full]));
+    made.view.raft.peers[1].connected = false;
+    assert_eq!(ids(&made), ["disk_space", "voters", "silent"]);
+    assert!(found(&made)[0].sentence.starts_with("disk full: the file system of /r has 0 MB"));
+}
+
+#[test]
+fn small_disk_without_space_for_wal_is_full() {
+    let mut made = fixture();
+    made.host.disks =
+        vec![Disk { holds: vec![disk::WAL], free: 15 << 20, size: 99 << 20, fills: 0 }];
+    made.host.prerequisites = vec![failures::crashed("PANIC")];
+    assert_eq!(ids(&made), ["disk_space", "crashed"]);
+    assert!(found(&made)[1].remedy.starts_with("free disk space"));
+}
+
+#[test]
+fn default_ttl_without_watchdog_needs_no_fix() {
+    let mut made = fixture();
+    made.local.watchdog.mode = "automatic".into();
+    made.local.watchdog.problem = Some("the timeout is too short".into());
+    let [one] = &found(&made)[..] else { panic!("{:?}", found(&made)) };
+    assert_eq!(one.severity, Severity::Info);
+    assert!(one.sentence.starts_with("watchdog not used: needs ttl >= "), "{one:?}");
+}
