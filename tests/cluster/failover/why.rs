@@ -74,7 +74,7 @@ fn why_names_each_request_of_an_operator() {
     let at = (Timestamp::now() + SignedDuration::from_secs(8)).to_string();
     cluster.ctl(first, &["switchover", "--scheduled", &at, "--force"]);
     let (third, text) = expect_change(&cluster, first, "scheduled_switchover");
-    assert_contains(&text, &["Request: by "]);
+    assert_contains(&text, &["Request: by ", "was selected by"]);
 
     cluster.wait_settled(60);
     cluster.nodes[third].stop(60);
@@ -144,7 +144,13 @@ fn why_explains_missing_primary_lost_quorum_and_recovery() {
     let (code, text) = screen(&cluster, 1, &["why", "n3"]);
     assert!(code == 1 && text.contains("n3 is tagged nofailover"), "{text}");
 
+    cluster.start(0);
+    cluster.wait_settled(60);
+    assert_contains(&screen(&cluster, 1, &["why"]).1, &["n1 was elected again"]);
+
+    // The lease cannot expire without a quorum, so it still exists at the recovery.
     cluster.nodes[2].kill();
+    cluster.nodes[0].kill();
     wait_until("the loss of the quorum", 60, || explanation(&cluster, 1)["quorum"] == false);
     assert_contains(&screen(&cluster, 1, &["why"]).1, &["cannot reach n1, n3", "surus recover"]);
 
@@ -152,5 +158,8 @@ fn why_explains_missing_primary_lost_quorum_and_recovery() {
     set_tags(&cluster, false);
     assert_eq!(cluster.surus(&["recover", "--yes", "-c"], 1).0, 0);
     cluster.start(1);
-    assert_contains(&expect_change(&cluster, 0, "recovery").1, &["`surus recover`: n2 continues"]);
+    assert_contains(
+        &expect_change(&cluster, 0, "recovery").1,
+        &["`surus recover`: n2 continues", "surus rejoin"],
+    );
 }

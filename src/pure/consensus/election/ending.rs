@@ -16,6 +16,8 @@ use crate::consensus::peers::gossip::Gossip;
 pub struct Ending {
     epoch: u64,
     previous: Previous,
+    /// The successor that the primary selected itself, for a request that named no candidate.
+    selected: Option<String>,
 }
 
 impl Ending {
@@ -42,7 +44,12 @@ impl Ending {
             clean: shutdown.is_some(),
             ..Previous::default()
         };
-        Some(Ending { epoch: lease.epoch, previous })
+        let is_named = cluster.failover.as_ref().is_some_and(|it| it.candidate.is_some());
+        let selected = match command {
+            Command::Release { hand_over_to, .. } if !is_named => hand_over_to.clone(),
+            _ => None,
+        };
+        Some(Ending { epoch: lease.epoch, previous, selected })
     }
 }
 
@@ -69,7 +76,7 @@ pub fn explain(
         Command::LeaseOver { reason, .. } => {
             if let Some(lease) = &ctx.cluster.lease {
                 let name = ctx.name_of(lease.holder).or_else(|| last_winner(ctx.cluster));
-                let cause = expiry_cause(ctx, gossip, lease.holder);
+                let cause = expiry_cause(ctx, (gossip, seen), lease.holder);
                 *reason = cause.expiry_reason(name.unwrap_or("unknown"), lease.ttl_ms);
             }
             return;
@@ -82,6 +89,13 @@ pub fn explain(
     };
     add_positions(ctx, gossip, decision);
     let Some(previous) = previous(ctx.cluster, ending) else { return };
+    // The release stores the primary's selection in the request, as if the operator had named it.
+    let selected =
+        ending.filter(|it| it.epoch == ctx.cluster.epoch).and_then(|it| it.selected.as_ref());
+    let selected = selected.filter(|name| decision.winner.as_ref() == Some(*name));
+    for verdict in decision.verdicts.iter_mut().filter(|it| Some(&it.member) == selected) {
+        verdict.rule = format!("was selected by {} as its successor", previous.name);
+    }
     let last = seen.last_leader(ctx.cluster);
     let reported = (last.epoch == ctx.cluster.epoch && last.on > 0).then_some((last.on, last.at));
     let previous = Previous {
@@ -96,18 +110,17 @@ pub fn explain(
 }
 
 /// Returns why the lease of `holder` expired. A holder that hangs lets it expire deliberately.
-fn expiry_cause(ctx: &Context, gossip: &Gossip, holder: RaftId) -> Cause {
+fn expiry_cause(ctx: &Context, (gossip, seen): (&Gossip, &LeaderSeen), holder: RaftId) -> Cause {
     let facts = gossip.recent(ctx, holder).filter(|_| gossip.is_responsive(ctx, holder));
-    match facts {
+    match (seen.hang(ctx.cluster), facts) {
         _ if ctx.name_of(holder).is_none() => Cause::Recovery,
         _ if ctx.cluster.replaces_leader() => Cause::DeclaredDown,
-        None => Cause::Unreachable,
-        Some(facts) if facts.disk_hangs => Cause::DiskHung,
-        Some(facts) if facts.postmaster_hangs => Cause::ServerHung,
-        Some(facts) if facts.sql.is_none() && ctx.cluster.only_follows(ctx.dynamic) => {
+        (Some(hang), _) => hang,
+        (None, None) => Cause::Unreachable,
+        (None, Some(facts)) if facts.sql.is_none() && ctx.cluster.only_follows(ctx.dynamic) => {
             Cause::StartFailed
         }
-        Some(_) => Cause::NotRenewed,
+        (None, Some(_)) => Cause::NotRenewed,
     }
 }
 
@@ -173,16 +186,21 @@ mod tests {
     /// The arbiter is member 1, so only that member is reachable.
     #[test]
     fn expiry_cause_depends_on_holders_report() {
-        let cause = |holder, facts: Facts| {
+        // The second report follows the guard's stop of PostgreSQL.
+        let cause = |holder, first: Facts| {
             let (example, mut gossip) = (Example::of(cluster(holder)), Gossip::new(1));
-            let facts = Facts { raft_id: holder, ..facts };
-            gossip.receive(&example.at(1), &mut Outbox::default(), facts.into());
-            expiry_cause(&example.at(1), &gossip, holder)
+            let mut seen = LeaderSeen::default();
+            for facts in [first, Facts::default()] {
+                let facts = Facts { raft_id: holder, ..facts };
+                seen.observe(&example.at(1), &facts);
+                gossip.receive(&example.at(1), &mut Outbox::default(), facts.into());
+            }
+            expiry_cause(&example.at(1), (&gossip, &seen), holder)
         };
         let hung = || Facts { disk_hangs: true, ..Facts::default() };
         assert_eq!(cause(1, hung()), Cause::DiskHung);
         assert_eq!(cause(1, Facts::default()), Cause::NotRenewed);
-        assert_eq!(cause(2, hung()), Cause::Unreachable);
+        assert_eq!(cause(2, Facts::default()), Cause::Unreachable);
         assert_eq!(cause(9, hung()), Cause::Recovery);
     }
 

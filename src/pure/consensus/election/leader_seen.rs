@@ -1,6 +1,7 @@
 //! Tracks the last leader's highest reported WAL position on every member.
 use crate::cluster::RaftId;
 use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::state::ClusterState;
 use crate::consensus::context::Context;
@@ -15,6 +16,9 @@ pub struct LeaderSeen {
     timeline: u32,
     /// The epoch and the holder of a lease under which a crashed primary has not started yet.
     recovering: Option<(u64, RaftId)>,
+    /// The epoch of a lease whose holder reported a hang and has not served since, and what hung.
+    /// The report ends when the guard stops PostgreSQL, which is before the lease expires.
+    hang: Option<(u64, Cause)>,
 }
 
 impl LeaderSeen {
@@ -33,6 +37,11 @@ impl LeaderSeen {
         self.recovering == Some((cluster.epoch, id))
     }
 
+    /// Returns the hang for which the holder of the current lease stopped renewing it, if any.
+    pub(crate) fn hang(&self, cluster: &ClusterState) -> Option<Cause> {
+        self.hang.filter(|(epoch, _)| *epoch == cluster.epoch).map(|(_, cause)| cause)
+    }
+
     /// Records the lease holder's position, so that the lag of candidates can be evaluated after it
     /// fails.
     pub fn observe(&mut self, ctx: &Context, facts: &Facts) {
@@ -40,6 +49,12 @@ impl LeaderSeen {
             self.learn(facts.last_leader);
         }
         if ctx.lease_is(facts.raft_id, ctx.cluster.epoch) {
+            if facts.hangs() {
+                let cause = if facts.disk_hangs { Cause::DiskHung } else { Cause::ServerHung };
+                self.hang = Some((ctx.cluster.epoch, cause));
+            } else if facts.postmaster_alive && facts.sql.is_some() {
+                self.hang = None;
+            }
             if facts.is_writable() {
                 self.recovering = None;
             } else if facts.phase == Phase::Recovering {

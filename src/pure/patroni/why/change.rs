@@ -111,7 +111,7 @@ pub(crate) fn last(snapshot: &Snapshot, trusted: bool) -> Option<Change> {
         error: old.error.clone().filter(|_| trusted),
         requested_by: requester(),
         loss: Some(loss::of(cluster, index, &old)),
-        remedy: old.cause.remedy(&old.name).filter(|_| !is_in_service(snapshot, &old.name)),
+        remedy: remedy(snapshot, &old),
         old_primary: Some(old.name),
         ..change
     })
@@ -225,11 +225,22 @@ fn requester(cluster: &ClusterState, index: usize, cause: Cause) -> Option<Reque
     })
 }
 
+/// Returns what makes the old primary rejoin, or `None` if it has rejoined or was removed.
+fn remedy(snapshot: &Snapshot, old: &Previous) -> Option<String> {
+    let cluster = &snapshot.view.cluster;
+    if cluster.member_named(&old.name).is_none() {
+        let is_excluded = cluster.decisions.iter().any(Decision::is_recovery);
+        return Cause::Recovery.remedy(&old.name).filter(|_| is_excluded);
+    }
+    old.cause.remedy(&old.name).filter(|_| !is_in_service(snapshot, &old.name))
+}
+
 /// Returns true if the member runs PostgreSQL as the primary or as a replica that follows it.
-pub(crate) fn is_in_service(snapshot: &Snapshot, name: &str) -> bool {
+fn is_in_service(snapshot: &Snapshot, name: &str) -> bool {
     let id = snapshot.id_of(name).filter(|id| snapshot.is_responsive(*id));
     id.and_then(|id| snapshot.heard(id)).is_some_and(|heard| {
         let facts = &heard.facts;
-        facts.phase.serves() && !facts.hangs() && valid_sql_facts(facts).is_some()
+        let sql = valid_sql_facts(facts).filter(|_| !facts.hangs());
+        sql.is_some_and(|sql| facts.phase.serves() || sql.streams_on(sql.timeline))
     })
 }
