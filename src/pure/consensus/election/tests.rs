@@ -1,6 +1,7 @@
 use super::*;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::state::Verdict;
 use crate::cluster::state::{ClusterState, FailoverRequest, Member, Sync};
 use crate::consensus::context::Example;
 use crate::consensus::message::Greeting;
