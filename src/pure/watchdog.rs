@@ -54,6 +54,9 @@ const STOP_MS: Millis = 1_500;
 /// The shortest `ttl`, in seconds, that leaves time for the renewals and the stop.
 const SHORTEST_TTL_S: u64 = 5;
 
+/// The shortest `ttl`, in seconds, for which the default margin results in a valid timeout.
+const SHORTEST_AUTOMATIC_TTL_S: u64 = 8;
+
 /// Returns the shortest timeout in ms that spares a healthy host: three renewals and an orderly
 /// stop.
 fn least_ms(ttl_ms: Millis) -> Millis {
@@ -128,8 +131,14 @@ impl Countdown {
     /// Returns an error, with the values, if `ttl` or the margin leaves no time for a renewal.
     pub fn new(config: &config::Watchdog, ttl_ms: Millis) -> Result<Countdown, Problem> {
         let timeout_s = requested_s(config, ttl_ms);
-        check_timeout(timeout_s, ttl_ms)?;
-        Ok(Countdown { ttl_ms, timeout_s })
+        let is_default = Mode::of(config) == Mode::Automatic && config.safety_margin_s.is_none();
+        match check_timeout(timeout_s, ttl_ms) {
+            // The operator has set no margin, so its limits would explain nothing.
+            Err(_) if is_default && ttl_ms < SHORTEST_AUTOMATIC_TTL_S * 1000 => {
+                Err(problem!("needs ttl >= {SHORTEST_AUTOMATIC_TTL_S}"))
+            }
+            checked => checked.map(|()| Countdown { ttl_ms, timeout_s }),
+        }
     }
 
     pub fn timeout_ms(&self) -> Millis {
@@ -245,6 +254,15 @@ mod tests {
             let resets_at = 50_000 + countdown.timeout_ms();
             assert_eq!(held.deadline(), Some(resets_at - STOP_MS), "ttl {ttl_ms}");
         }
+    }
+
+    #[test]
+    fn default_settings_name_the_shortest_ttl() {
+        let automatic = config::Watchdog { mode: "automatic".into(), ..required(None) };
+        for ttl_ms in [2_000, Dynamic::default().ttl_ms, 7_000] {
+            assert_eq!(Countdown::new(&automatic, ttl_ms), Err("needs ttl >= 8".into()));
+        }
+        assert!((8..=60).all(|ttl_s| Countdown::new(&automatic, ttl_s * 1000).is_ok()));
     }
 
     /// Both limits are inclusive.

@@ -29,7 +29,7 @@ pub fn open_watchdog(context: &NodeContext) -> Result<(), Problem> {
             context.consensus.do_send(WatchdogOpened);
         }
         Err(problem) if mode == Mode::Required => return Err(problem),
-        Err(problem) if has_changed => tracing::info!(%problem, "continuing without a watchdog"),
+        Err(problem) if has_changed => tracing::info!("watchdog not used: {problem}"),
         Err(_) => {}
     }
     Ok(())
