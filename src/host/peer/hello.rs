@@ -115,8 +115,7 @@ fn check_versions(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     if older.version == 1 {
         return Err(problem!(
             "{} runs Surus 0.1.0, which cannot be upgraded node by node: stop all nodes, install \
-             the new version on each, then start them (see \"An upgrade of Surus\" in \
-             docs/operations.md)",
+             the new version on each, then start them (see docs/upgrades.md)",
             clip(&older.name)
         ));
     }
@@ -166,7 +165,7 @@ pub fn check_cluster(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     let left_behind_error = |who: &str, behind: &Hello| {
         Err(problem!(
             "{who} was excluded by `surus recover` or `surus snapshot restore` (local cluster \
-             epoch {our_epoch}, remote {their_epoch}): stop {}, move its raft.data_dir away, and \
+             epoch {our_epoch}, remote {their_epoch}): stop {}, run `surus rejoin` there, and \
              start it again so that it joins as a new member",
             clip(&behind.name)
         ))
@@ -176,7 +175,7 @@ pub fn check_cluster(own: &Hello, peer: &Hello) -> Result<(), Problem> {
         Ordering::Greater => left_behind_error("this node", own),
         Ordering::Equal if ours != theirs => Err(problem!(
             "{} and {} were recovered independently; immediately stop the node with less data, \
-             move its raft.data_dir away, and start it again so that it joins as a new member",
+             run `surus rejoin` there, and start it again so that it joins as a new member",
             own.name,
             clip(&peer.name)
         )),

@@ -71,7 +71,7 @@ fn node_left_behind_by_recovery_gets_instructions() {
         outcome.to_string().starts_with("this node was excluded by `surus recover`"),
         "{outcome}"
     );
-    assert!(outcome.says("stop a, move its raft.data_dir away"), "{outcome}");
+    assert!(outcome.says("stop a, run `surus rejoin` there"), "{outcome}");
     let outcome = check_cluster(&new, &old).expect_err("another epoch");
     assert!(
         outcome.to_string().starts_with("the peer was excluded") && outcome.says("stop a,"),
@@ -86,7 +86,7 @@ fn node_left_behind_by_recovery_gets_instructions() {
 /// Otherwise any process with the password could make an operator stop a healthy node.
 #[test]
 fn unproved_left_behind_claim_gives_no_instructions() {
-    let reason = Problem::from("stop a, move its raft.data_dir away");
+    let reason = Problem::from("stop a, run `surus rejoin` there");
     assert_eq!(left_behind_text(Some(2), &reason), reason.to_string());
     let outcome = left_behind_text(None, &reason);
     assert!(outcome.contains("no key of a member") && !outcome.contains("stop"), "{outcome}");
