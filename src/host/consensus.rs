@@ -2,6 +2,7 @@
 //!
 //! Passes inputs from peers, the Raft log and the node to [`consensus::Consensus`] and executes its
 //! outputs in order. The guard's deadline is updated with a plain store to shared memory.
+mod event_log;
 pub mod key_rotation;
 pub mod keyring;
 mod mailbox;
@@ -28,7 +29,7 @@ use crate::consensus::keyring::Keyring;
 use crate::fatal::{fence, halt};
 use crate::guard::deadline::{SharedDeadline, lock};
 use crate::guard::watchdog_device::Watchdog;
-use crate::log::rate_limit::LogRateLimiter;
+use crate::log::{self, rate_limit::LogRateLimiter};
 use crate::os::clock;
 use crate::peer::frame::Frame;
 use crate::peer::{Hello, Peers};
@@ -151,7 +152,7 @@ impl Consensus {
             match output {
                 Output::SendRaft { addr, message } => match message.write_to_bytes() {
                     Ok(bytes) => self.send(&addr, Frame::Raft(bytes)),
-                    Err(error) => tracing::error!(%error, "could not encode a Raft message"),
+                    Err(error) => tracing::error!("could not encode a Raft message: {error}"),
                 },
                 Output::SendPeer { addr, message } => {
                     self.ask_over_rest(&addr, &message);
@@ -199,11 +200,16 @@ impl Consensus {
     }
 
     fn log_event(&mut self, event: &ConsensusEvent) {
-        use ConsensusEvent::{MessageRejected, NameRefused};
-        let is_of_a_peer = matches!(event, MessageRejected { .. } | NameRefused { .. });
-        if !is_of_a_peer || self.complaints.is_due(&event.to_string(), Instant::now()) {
-            tracing::info!(what = %event, "consensus");
+        use ConsensusEvent::{JoinRefused, MessageRejected, NameRefused};
+        let is_of_a_peer =
+            matches!(event, JoinRefused { .. } | MessageRejected { .. } | NameRefused { .. });
+        if is_of_a_peer && !self.complaints.is_due(&event.to_string(), Instant::now()) {
+            return;
         }
+        let before = self.view.borrow().clone();
+        let batch = event_log::Batch { before: &before, after: self.core.cluster() };
+        let (level, text) = batch.describe(event);
+        log::emit!(level, "{text}");
     }
 
     /// Sends a frame to a peer. Two addresses may lead to the same node, and either may stop doing

@@ -29,6 +29,19 @@ const FILTER: &str = "SURUS_LOG";
 pub use line::CRITICAL;
 pub use queue::Queue;
 
+/// Logs a message at a level that is chosen at run time, under the calling module's target.
+macro_rules! emit {
+    ($level:expr, $($message:tt)+) => {
+        match $level {
+            tracing::Level::ERROR => tracing::error!($($message)+),
+            tracing::Level::WARN => tracing::warn!($($message)+),
+            tracing::Level::INFO => tracing::info!($($message)+),
+            _ => tracing::debug!($($message)+),
+        }
+    };
+}
+pub(crate) use emit;
+
 type Filtered = Layered<reload::Layer<EnvFilter, Registry>, Registry>;
 type Lines = Box<dyn Layer<Filtered> + Send + Sync>;
 

@@ -119,7 +119,10 @@ impl Handler<Answered> for Consensus {
             Err(why) => {
                 if self.complaints.is_due(&why.to_string(), Instant::now()) {
                     let member = self.core.cluster().name_of(from).unwrap_or_default();
-                    tracing::warn!(member, %why, "member is unreachable on its Raft port and did not promise over REST");
+                    tracing::warn!(
+                        "member {member} is unreachable on its Raft port and did not confirm \
+                         failsafe mode over REST: {why}"
+                    );
                 }
                 return;
             }

@@ -19,7 +19,6 @@ impl Consensus {
         match event {
             PeerEvent::Up { addr, hello } => {
                 self.connected.insert(addr.to_string(), hello.raft_id);
-                tracing::info!(peer = hello.name, %addr, "connected");
                 self.handle_hello(&hello);
             }
             PeerEvent::Hello { hello, confirmed: true } => self.handle_hello(&hello),
@@ -27,9 +26,8 @@ impl Consensus {
             PeerEvent::Frame { from, confirmed, token, frame } => {
                 self.frame((from, token), confirmed, frame);
             }
-            PeerEvent::Down { addr, raft_id } => {
+            PeerEvent::Down { raft_id, .. } => {
                 self.connected.retain(|_, id| *id != raft_id);
-                tracing::info!(%addr, "disconnected");
                 self.handle_input(Input::Gone { id: raft_id });
             }
             PeerEvent::Refused { addr, reason, is_partner: true } => {
@@ -87,7 +85,7 @@ impl Consensus {
 
     fn log_dropped_message(&mut self, from: u64, reason: &Problem) {
         if self.complaints.is_due(&reason.to_string(), Instant::now()) {
-            tracing::warn!(from, %reason, "dropped a peer message");
+            tracing::warn!("dropped a message from peer {from:016x}: {reason}");
         }
     }
 }

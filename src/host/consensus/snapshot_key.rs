@@ -19,7 +19,7 @@ impl Handler<GenerateSnapshotKey> for Consensus {
         match OwnKeys::new(&self.keyring.keys).and_then(|own| own.generate_snapshot_key(cluster_id))
         {
             Ok(key) => drop(reply.send(key)),
-            Err(why) => tracing::warn!(%why, "could not generate a key for the cluster snapshot"),
+            Err(why) => tracing::warn!("could not generate a key for the cluster snapshot: {why}"),
         }
     }
 }

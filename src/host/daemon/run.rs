@@ -53,7 +53,7 @@ pub fn run(path: &Path) -> i32 {
         match serve(config, signals).await {
             Ok(()) => 0,
             Err(problem) => {
-                tracing::error!(%problem, "could not start the daemon");
+                tracing::error!("could not start the daemon: {problem}");
                 log::flush();
                 arm_exit_alarm();
                 eprintln!("{problem}");
@@ -73,8 +73,15 @@ fn initialize(path: &Path) -> Result<Config, Problem> {
     let config = config::load_file(path)
         .map_err(|faults| faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))?;
     log::init(&config.log)?;
+    tracing::info!(
+        "starting Surus {} as member {} of cluster {}, with configuration file {}",
+        env!("CARGO_PKG_VERSION"),
+        config.name,
+        config.scope,
+        path.display()
+    );
     let warnings = config.warnings.iter().cloned().chain(config::exposures(path, Some(&config)));
-    warnings.for_each(|warning| tracing::warn!(warning, "configuration"));
+    warnings.for_each(|warning| tracing::warn!("configuration: {warning}"));
     crate::os::rlimit::raise_limit();
     crate::log::redact::register(&config);
     watchdog_device::warn_if_reset(&config.watchdog);
@@ -109,6 +116,7 @@ async fn run_node(built: Built) {
     let (ended, end) = tokio::sync::oneshot::channel();
     actix::spawn(monitor::keep_polling(context.clone(), words));
     actix::spawn(requests::serve_requests(context.clone(), requests));
+    actix::spawn(ha_loop::status_log::log_changes(context.clone()));
     actix::spawn(daily_snapshot::run_daily_snapshots(context.clone()));
     context.wake.poll.notify_one();
     if context.config().postgresql.is_none() {
@@ -123,7 +131,7 @@ async fn run_node(built: Built) {
             }
         };
         if let Err(problem) = inspected {
-            tracing::warn!(%problem, "the first inspection failed");
+            tracing::warn!("the first inspection failed: {problem}");
         }
         monitor::poll(&context, 0).await;
         actix::spawn(torn_record::keep_repairing(context.clone()));
@@ -136,7 +144,7 @@ async fn run_node(built: Built) {
     context.is_over.set(true);
     send_leaving(&context).await;
     callbacks::finish(&context).await;
-    tracing::info!("stopped");
+    tracing::info!("Surus has stopped");
 }
 
 /// Spawns the tasks that run concurrently with the node's flow.
@@ -210,9 +218,9 @@ mod tests {
         let owners = Rc::strong_count(&node.context);
         let context = node.context.clone();
         let running = actix::spawn(run_node(Built { context, words, requests }));
-        // Three references are added: the node, the request task and the snapshot task. The polling
-        // task has exited.
-        while Rc::strong_count(&node.context) != owners + 3 {
+        // Four references are added: the node and the tasks for requests, logging and snapshots.
+        // The polling task has exited.
+        while Rc::strong_count(&node.context) != owners + 4 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         before();

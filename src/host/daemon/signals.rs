@@ -108,7 +108,7 @@ async fn keep_alive(context: Rc<NodeContext>, notifier: Rc<Notifier>, limit: Dur
 async fn handle_stop_signals(context: Rc<NodeContext>, mut stop: Stop, notifier: Rc<Notifier>) {
     loop {
         stop.receive().await;
-        tracing::info!("received a stop signal");
+        tracing::info!("received a stop signal; shutting down");
         notifier.stopping();
         let is_first = !std::mem::replace(&mut context.asked.requests.borrow_mut().stop, true);
         context.wake.cycle.notify_one();
@@ -132,7 +132,7 @@ async fn handle_reload_signals(
         }
         notifier.reloading();
         if let Err(problem) = reload::reload(&context).await {
-            tracing::error!(%problem, "could not reload the configuration");
+            tracing::error!("could not reload the configuration: {problem}");
         }
         // A rejected configuration also completes the reload. A stopping daemon is not reported as
         // ready again.

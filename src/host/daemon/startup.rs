@@ -144,11 +144,11 @@ fn open_journal(state_dir: &Path, log_is_new: bool) -> Result<Journal, Problem> 
     let path = state_dir.join("journal");
     let aside = if log_is_new { Journal::move_aside_if_used(&path) } else { Ok(None) };
     if let Some(aside) = aside.context(path.display())? {
-        tracing::warn!(aside = %aside.display(), "moved aside a journal that belongs to an earlier Raft log");
+        tracing::warn!("moved the journal of an earlier Raft log to {}", aside.display());
     }
     let (journal, aside) = Journal::open_or_recreate(&path).context(path.display())?;
     if let Some(sentence) = aside {
-        tracing::error!(sentence, "could not use the existing journal");
+        tracing::warn!("could not use the existing journal: {sentence}");
     }
     Ok(journal)
 }

@@ -190,8 +190,10 @@ pub fn start(
     if let Err(error) = guard.ensure_pid_file() {
         // The disk is probably full. The next daemon start would not find this guard, which would
         // then stop PostgreSQL at its deadline. That is still better than an unguarded PostgreSQL.
-        tracing::error!(%error, "could not write the guard's PID file; free some disk space in raft.data_dir before \
-             restarting Surus");
+        tracing::error!(
+            "could not write the guard's PID file: {error}; free some disk space in raft.data_dir \
+             before restarting Surus"
+        );
     }
     Ok(guard)
 }

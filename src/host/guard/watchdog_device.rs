@@ -129,7 +129,7 @@ impl Watchdog {
         let seconds = self.countdown.timeout_s;
         match changed {
             Ok(()) => {
-                tracing::info!(seconds, "adjusted the watchdog timeout to the new ttl");
+                tracing::info!("adjusted the watchdog timeout to {seconds} s for the new ttl");
                 true
             }
             Err(problem) if self.countdown.may_stay_open(&self.config) => {
@@ -137,7 +137,9 @@ impl Watchdog {
                 true
             }
             Err(problem) => {
-                tracing::warn!(%problem, "closing the watchdog because it cannot be used with the new ttl");
+                tracing::warn!(
+                    "closing the watchdog because it cannot be used with the new ttl: {problem}"
+                );
                 false
             }
         }

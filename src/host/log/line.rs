@@ -35,7 +35,9 @@ impl Line {
 
     /// Renders a line without the trailing newline.
     fn render(&self, value: impl Fn(LogField) -> String) -> String {
-        let Some((fields, fixed)) = &self.json else { return self.format.render(value) };
+        let Some((fields, fixed)) = &self.json else {
+            return self.format.render(|field| one_line(&value(field)));
+        };
         let rendered =
             fields.iter().map(|(key, field)| (key.clone(), Value::String(value(*field))));
         let mut line: Map<String, Value> = rendered.collect();
@@ -78,6 +80,18 @@ where
     }
 }
 
+/// Escapes control characters, so that a name or a program's output cannot start a new log line.
+fn one_line(text: &str) -> String {
+    let mut line = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character.is_control() && character != '\t' {
+            true => line.extend(character.escape_debug()),
+            false => line.push(character),
+        }
+    }
+    line
+}
+
 /// Returns Python's name for the level.
 fn level(meta: &Metadata<'_>) -> &'static str {
     match *meta.level() {
@@ -114,6 +128,12 @@ mod tests {
         assert_eq!(rendered(&plain), "Time Level: Message");
     }
 
+    #[test]
+    fn plain_message_stays_on_one_line() {
+        let line = Line { format: Log::default().format, json: None, dateformat: None };
+        assert!(line.render(|_| "\"a\"\nERROR: b".into()).ends_with(r#""a"\nERROR: b"#));
+    }
+
     /// Tools that parse Patroni's log expect the level after 24 characters.
     #[test]
     fn timestamp_uses_python_format_by_default() {
@@ -136,7 +156,7 @@ mod tests {
             tracing::error!(target: CRITICAL, "it ends");
             tracing::error!("manual action is required");
             tracing::warn!("soon");
-            tracing::info!("a transition");
+            tracing::info!("a restart");
             tracing::debug!("a detail");
         });
         let logged = std::fs::read_to_string(file.path()).expect("read");

@@ -3,8 +3,10 @@
 //! The actor owns the flow's [`Frame`], passes inputs to it and executes its commands: it starts
 //! operations, cancels them when their state is left, sets timers and stops. The supervision rules
 //! are in [`surus_pure::machine::stack`], which the simulator also runs.
+mod flow_log;
 mod ledger;
 
+use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,10 +19,13 @@ use crate::node::{NodeContext, transitions};
 use crate::operations;
 use crate::os::clock;
 use crate::os::rng::random_id;
+use flow_log::{FlowLog, Transition};
 use ledger::{Ledger, exit_on_write_error, last_record};
 use surus_pure::flow::any::{self as flows, Creation, Local};
+use surus_pure::flow::cluster_init::ClusterInit;
 use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
-use surus_pure::machine::stack::{ChildOf, Frame, Order, Outcome};
+use surus_pure::machine::stack::{ChildOf, Frame, Moved, Order, Outcome};
+use surus_pure::machine::{Machine, error_in};
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Operation, Report};
 use surus_pure::problem::Problem;
@@ -57,6 +62,9 @@ pub struct FlowActor {
     /// Distinguishes this actor from an earlier actor of the same flow.
     number: u64,
     view: MachineView,
+    log: Rc<RefCell<FlowLog>>,
+    /// The error of the most recent operation or child flow that failed or timed out.
+    last_failure: Option<String>,
 }
 
 impl FlowActor {
@@ -66,9 +74,9 @@ impl FlowActor {
         let last = last_record(&context, flows::NODE);
         let known = last.is_some();
         let begin = |journal: &mut Ledger<'_>| Frame::node(last, fresh_id(), journal);
-        let actor = FlowActor::with(context, on_end, begin);
+        let actor = FlowActor::with(context, Rc::default(), on_end, begin);
         if known && !actor.frame.is_resumed() {
-            tracing::info!(
+            tracing::debug!(
                 "the journal ends with a shutdown or was written by another version; starting \
                  from the initial state"
             );
@@ -76,21 +84,18 @@ impl FlowActor {
         actor
     }
 
-    fn child(
-        context: Rc<NodeContext>,
-        input: FlowInput,
-        child_of: ChildOf,
-        on_end: OnEnd,
-    ) -> FlowActor {
+    fn child(&self, input: FlowInput, child_of: ChildOf, on_end: OnEnd) -> FlowActor {
+        let context = self.context.clone();
         let last = last_record(&context, flows::id_of(&input));
         let own = (fresh_id(), flow_local(&context, &input));
-        FlowActor::with(context, on_end, |journal| {
+        FlowActor::with(context, self.log.clone(), on_end, |journal| {
             Frame::child((input, child_of), last, own, journal)
         })
     }
 
     fn with(
         context: Rc<NodeContext>,
+        log: Rc<RefCell<FlowLog>>,
         on_end: OnEnd,
         begin: impl FnOnce(&mut Ledger<'_>) -> io::Result<(Frame, Vec<Order>)>,
     ) -> FlowActor {
@@ -99,25 +104,39 @@ impl FlowActor {
         let written = ledger.written;
         let flow = frame.machine().flow().to_string();
         if frame.is_resumed() {
-            tracing::info!(flow, state = frame.machine().state(), "resumes");
+            tracing::debug!(flow, state = frame.machine().state(), "resumes");
         }
         let view = MachineView { flow, ..MachineView::default() };
         let (work, child, on_end) = (Vec::new(), None, Some(on_end));
         let number = random_id();
-        let mut actor = FlowActor { frame, first, context, work, child, on_end, number, view };
-        written.into_iter().for_each(|(entry, recorded)| actor.record_transition(entry, recorded));
+        let mut actor = FlowActor {
+            frame,
+            first,
+            context,
+            work,
+            child,
+            on_end,
+            number,
+            view,
+            log,
+            last_failure: None,
+        };
+        written
+            .into_iter()
+            .for_each(|(entry, recorded)| actor.record_transition(entry, recorded, ""));
         actor.publish();
         actor
     }
 
-    /// Logs a transition and adds it to the rows shown by `dump`.
-    fn record_transition(&mut self, entry: JournalEntry, record: Recorded) {
+    /// Logs a transition and adds it to the rows shown by `dump`. `failure` is the error that
+    /// caused it, or empty.
+    fn record_transition(&mut self, entry: JournalEntry, record: Recorded, failure: &str) {
         let JournalEntry { flow, seq, from, to, cause, .. } = entry;
         let from = from.unwrap_or_default();
         if from != to {
-            tracing::info!(flow, seq, from, to, because = cause, "moved");
+            tracing::debug!(flow, seq, from, to, because = cause, "moved");
         }
-        transitions::on_transition(&self.context, flow, &from, &to, &cause);
+        transitions::on_transition(&self.context, flow, &from, &to, failure);
         let (at, at_wall) = (clock::now(), clock::wall());
         let shown = TransitionView { seq, at, at_wall, from, to, cause, record };
         self.view.transitions.push(shown);
@@ -148,14 +167,35 @@ impl FlowActor {
             Ok(None) => return,
             Err(error) => exit_on_write_error(&error),
         };
-        ledger
-            .written
-            .into_iter()
-            .for_each(|(entry, recorded)| self.record_transition(entry, recorded));
+        let failure = failure_of(&moved.cause);
+        self.last_failure = failure.clone().or(self.last_failure.take());
+        self.log_failure(&moved, failure.is_some());
+        for (entry, recorded) in ledger.written {
+            self.record_transition(entry, recorded, failure.as_deref().unwrap_or_default());
+        }
         self.view.until = None;
         self.execute(moved.orders, ctx);
         self.publish();
         self.context.wake.cycle.notify_one();
+    }
+
+    /// Logs the failure that this transition handles. A flow that has failed as a whole passes its
+    /// failure to its parent instead.
+    fn log_failure(&self, moved: &Moved, has_failed: bool) {
+        let machine = self.frame.machine();
+        let is_step = has_failed || moved.from != moved.to;
+        let Some(failure) = self.last_failure.as_deref() else { return };
+        if machine.has_failed() || !is_step {
+            return;
+        }
+        let delay_ms = moved.orders.iter().find_map(|order| match order {
+            Order::Wake { after, .. } => Some(*after),
+            _ => None,
+        });
+        let (flow, from, to, delay_ms) =
+            (machine.flow(), moved.from, moved.to, delay_ms.unwrap_or_default());
+        let transition = Transition { flow, from, to, failure, has_failed, delay_ms };
+        self.log.borrow_mut().transition(&transition);
     }
 
     fn answer(&mut self, answer: Answer, ctx: &mut Context<Self>) {
@@ -186,6 +226,7 @@ impl FlowActor {
     }
 
     fn begin(&mut self, visit: u64, operation: Operation, ctx: &mut Context<Self>) {
+        self.log.borrow_mut().operation_started(&self.context, &operation);
         let context = self.context.clone();
         let execution = async move { operations::execute(context, operation).await };
         let work = ctx.spawn(execution.into_actor(self).map(move |result, actor, ctx| {
@@ -206,17 +247,33 @@ impl FlowActor {
         let parent = ctx.address();
         let on_end: OnEnd =
             Box::new(move |result| parent.do_send(ChildEnded(Answer::of(visit, result))));
-        let child = FlowActor::child(self.context.clone(), input, child_of, on_end);
+        let child = self.child(input, child_of, on_end);
         self.child = Some(child.start());
         self.context.wake.cycle.notify_one();
     }
 
     fn end(&mut self, result: Result<Report, Problem>, ctx: &mut Context<Self>) {
         if let Some(on_end) = self.on_end.take() {
-            on_end(result);
+            on_end(result.map_err(|problem| self.root_cause().map_or(problem, Problem::from)));
         }
         ctx.stop();
     }
+
+    /// Returns the error that made this flow fail, without the flow's name and final state.
+    fn root_cause(&self) -> Option<&str> {
+        let machine = self.frame.machine();
+        let creation = machine.as_any().downcast_ref::<Machine<ClusterInit>>();
+        let creation = creation.map(|machine| machine.knowledge().problem.as_str());
+        let recorded = machine.problem().or(creation).filter(|problem| !problem.is_empty());
+        recorded.or(self.last_failure.as_deref())
+    }
+}
+
+/// Returns the error or the timeout in the cause of a journal record. The charts mark a delay that
+/// indicates a failure with the suffix `_timeout`.
+fn failure_of(cause: &str) -> Option<String> {
+    let timeout = cause.strip_prefix("after ").filter(|delay| delay.ends_with("_timeout"));
+    error_in(cause).map(str::to_owned).or(timeout.map(|delay| format!("{delay} expired")))
 }
 
 /// Returns the node-local part of the input for a starting flow.

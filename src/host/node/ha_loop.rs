@@ -1,5 +1,7 @@
 //! The HA loop. Computes the situation on every change and at least once per `loop_wait`, and sends
 //! it to the `node` flow. Also runs housekeeping once per `loop_wait`.
+pub(crate) mod status_log;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -124,7 +126,9 @@ async fn run_housekeeping(context: &Rc<NodeContext>) {
     }
     context.publish();
     certificate_expiry::warn_of_expiry(context);
-    context.log_status();
+    if status_log::is_status_informative(context) {
+        context.log_status();
+    }
 }
 
 /// Returns the primaries other than the leader, if they have changed since the last call. During a
@@ -152,12 +156,15 @@ pub fn refresh_dynamic(context: &Rc<NodeContext>) {
         dynamic.refuse_commands();
     }
     for warning in &dynamic.warnings {
-        tracing::warn!(warning, "dynamic configuration");
+        tracing::warn!("dynamic configuration: {warning}");
     }
     let resumes = context.dynamic().pause && !dynamic.pause;
     context.dynamic.send_replace(Arc::new(dynamic));
     if resumes && let Err(problem) = watchdog::change_watchdog(context) {
-        tracing::error!(%problem, "could not reopen the watchdog after the pause; continuing as leader without it");
+        tracing::error!(
+            "could not reopen the watchdog after the pause: {problem}; continuing as leader \
+             without it"
+        );
     }
     context.wake.housekeeping.set(true);
 }

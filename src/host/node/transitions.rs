@@ -2,16 +2,18 @@
 use std::time::Instant;
 
 use jiff::Timestamp;
+use tracing::Level;
 
+use crate::log;
 use crate::node::hooks::callbacks;
 use crate::node::state::context::NodeContext;
 use crate::os::clock;
 use surus_pure::chart::Name;
+use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::failover::schedule::is_stale;
-use surus_pure::config::CreateMethod;
+use surus_pure::config::{CreateMethod, Dynamic};
 use surus_pure::flow::cluster_init::{self, ClusterInit};
 use surus_pure::flow::node::{Node, State};
-use surus_pure::flow::replica_build::{self, ReplicaBuild};
 use surus_pure::flow::standby_leader::{self, StandbyLeader};
 use surus_pure::flow::switchover::{self, Switchover};
 use surus_pure::machine::Flow;
@@ -19,7 +21,11 @@ use surus_pure::node::requests;
 use surus_pure::node::status::{self, why_blocked};
 use surus_pure::postgres::state::PgState;
 
-/// Handles the side effects of a transition of `flow`, which is already in the journal.
+/// The published failure of a node that released its lease without an error.
+const RELEASED: &str = "released the lease because this node has no usable data";
+
+/// Handles the side effects of a transition of `flow`, which is already in the journal. `cause` is
+/// the error that caused the transition, or empty if there was none.
 pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &str) {
     if flow == Node::ID {
         return on_node_transition(context, from, to, cause);
@@ -31,21 +37,13 @@ pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, ca
     if follows == Some(standby_leader::State::RejectingSwitchover) {
         report_dropped_switchover(context);
     }
-    let build = replica_build::State::from_text(to).filter(|_| flow == ReplicaBuild::ID);
-    if build == Some(replica_build::State::Examining) {
-        context.warn_once(&format!("PostgreSQL does not run on the newly built replica: {cause}"));
-    }
     let creation = cluster_init::State::from_text(to).filter(|_| flow == ClusterInit::ID);
     if creation == Some(cluster_init::State::Adopting) {
         context.seen.borrow_mut().creation.adopts = true;
+        warn_if_primary_becomes_standby(context);
     }
     if creation == Some(cluster_init::State::Initialised) {
         callbacks::created(context);
-    }
-    // These states clean up the failed attempt. Log its cause now, before the cleanup replaces it.
-    if let Some(cluster_init::State::Quarantining | cluster_init::State::Stopping) = creation {
-        let why = cause.split_once(": ").map_or(cause, |(_, why)| why);
-        context.warn_once(&format!("could not bootstrap the cluster: {why}"));
     }
     if creation == Some(cluster_init::State::Failed) {
         let config = context.config();
@@ -65,7 +63,10 @@ fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) 
     context.seen.borrow_mut().node_state = Some(to);
     if let Some(from) = from {
         requests::clear_after_transition(&mut context.asked.requests.borrow_mut(), from, to);
-        if let Some(outcome) = requests::restart_outcome(from, to, cause)
+        log_role_change(context, from, to);
+        let why =
+            if cause.is_empty() { "interrupted by a change of this node's role" } else { cause };
+        if let Some(outcome) = requests::restart_outcome(from, to, why)
             && let Some(reply) = context.asked.restart_reply.borrow_mut().take()
         {
             reply.send(outcome).ok();
@@ -83,20 +84,63 @@ fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) 
         callbacks::became_standby_leader(context);
     }
     if to == State::ReleasingLease {
-        // From any other state, the cause is uninformative and any earlier failure is obsolete.
-        let failing = [State::Promoting, State::Withdrawing, State::Recovering].map(Some);
-        let why = if failing.contains(&from) { cause } else { "" };
-        context.seen.borrow_mut().shown.failure = why.to_owned();
+        // This also clears any earlier failure, which is obsolete.
+        context.seen.borrow_mut().shown.failure = cause.to_owned();
     }
     if to == State::WaitingToRetry {
-        record_failure(context, from, cause);
+        record_failure(context, cause);
     }
     if to == State::Blocked {
-        let cluster = context.view();
-        context
-            .warn_once(&why_blocked(&context.observed_data(), cluster.cluster.system_identifier()));
+        log_why_blocked(context);
     }
     context.wake.poll.notify_one();
+}
+
+fn log_role_change(context: &NodeContext, from: State, to: State) {
+    if from == to {
+        return;
+    }
+    match (from, to) {
+        // A switchover has already stopped PostgreSQL and released the lease.
+        (State::SwitchingOver, State::Demoting) => {}
+        (_, State::Demoting) if !context.seen.borrow().server.data_is_gone => {
+            tracing::warn!("demoting this node because it does not hold a valid lease");
+        }
+        (State::Promoting, State::Leading) => tracing::info!("promoted this node to primary"),
+        (_, State::SwitchingOver) => tracing::info!("starting the switchover"),
+        (_, State::SteppingDown) => tracing::info!("demoting this cluster to a standby cluster"),
+        (_, State::Rebuilding) => tracing::info!("reinitializing this replica"),
+        _ => {}
+    }
+}
+
+/// Logs why the node leaves its data directory alone, once while that reason persists.
+fn log_why_blocked(context: &NodeContext) {
+    let (view, data) = (context.view(), context.observed_data());
+    let cluster = view.cluster.system_identifier();
+    // A standby only waits for its primary's node to create the cluster.
+    let waits =
+        cluster.is_none() && matches!(data, DataDirectory::Present { was_primary: false, .. });
+    let (text, mut seen) = (why_blocked(&data, cluster), context.seen.borrow_mut());
+    if seen.warnings.is_new(&text, Instant::now()) {
+        log::emit!(if waits { Level::WARN } else { Level::ERROR }, "{text}");
+    }
+    seen.warned = text;
+}
+
+/// Warns about a `standby_cluster` section that may be obsolete. It remains in `bootstrap.dcs`
+/// after a promotion of the cluster, and applies again after a major upgrade.
+fn warn_if_primary_becomes_standby(context: &NodeContext) {
+    let initial = context.config().bootstrap.as_ref().map(|it| Dynamic::from_value(Some(&it.dcs)));
+    if initial.is_some_and(|initial| initial.standby_cluster.is_some())
+        && matches!(context.observed_data(), DataDirectory::Present { was_primary: true, .. })
+    {
+        context.warn_once(
+            "the data directory belongs to a primary, but bootstrap.dcs contains standby_cluster, \
+             so it is adopted as a read-only standby cluster; if that is not intended, run `surus \
+             ctl promote-cluster` and remove standby_cluster from bootstrap.dcs",
+        );
+    }
 }
 
 /// Reports why a switchover was cancelled while it waited for its candidate.
@@ -118,19 +162,15 @@ fn on_switchover_transition(context: &NodeContext, from: &str, to: &str) {
     }
 }
 
-/// Logs and publishes why the `node` flow is waiting to retry.
-fn record_failure(context: &NodeContext, from: Option<State>, cause: &str) {
-    let mut seen = context.seen.borrow_mut();
-    // Prefer the reason for releasing the lease over the mere fact of the release. If the release
-    // itself failed, the cause contains its error text, which takes precedence.
-    let was_released = from == Some(State::ReleasingLease) && !cause.contains(": ");
-    let is_known = was_released && !seen.shown.failure.is_empty();
-    let cause = if is_known { seen.shown.failure.clone() } else { cause.to_owned() };
-    // The flow retries every few seconds and may fail in the same way for hours.
-    if seen.complaints.is_due(&cause, Instant::now()) {
-        tracing::warn!(cause, "an operation failed and will be retried");
+/// Publishes why the `node` flow is waiting to retry. Without a new error, it has released the
+/// lease, and the reason for that release remains.
+fn record_failure(context: &NodeContext, cause: &str) {
+    let failure = &mut context.seen.borrow_mut().shown.failure;
+    if !cause.is_empty() {
+        cause.clone_into(failure);
+    } else if failure.is_empty() {
+        failure.push_str(RELEASED);
     }
-    seen.shown.failure = cause;
 }
 
 /// Publishes a notice for operators that a scheduled switchover was dropped.
@@ -172,16 +212,22 @@ mod tests {
         }
     }
 
-    /// The cause must be visible at the WARNING level.
     #[actix::test]
-    async fn bootstrap_failure_cause_is_logged() {
-        let node = FakeNode::new("");
-        let cause = "failed run_bootstrap_flow: bootstrap failed: no room";
-        let warned = || node.context.seen.borrow().warned.clone();
-        on_transition(&node.context, ClusterInit::ID, "arming", "bootstrapping", cause);
-        assert_eq!(warned(), "");
-        on_transition(&node.context, ClusterInit::ID, "bootstrapping", "quarantining", cause);
-        assert_eq!(warned(), "could not bootstrap the cluster: bootstrap failed: no room");
+    async fn adopting_a_primary_as_standby_cluster_warns() {
+        let warns = |dcs: &str, was_primary| {
+            let node = FakeNode::new(&format!("bootstrap: {{dcs: {dcs}}}\n"));
+            node.context.seen.borrow_mut().server.data = DataDirectory::Present {
+                system_identifier: "7".into(),
+                timeline: 1,
+                lsn: Default::default(),
+                was_primary,
+                clean: true,
+            };
+            on_transition(&node.context, ClusterInit::ID, "arming", "adopting", "");
+            node.context.seen.borrow().warned.contains("promote-cluster")
+        };
+        let standby = "{standby_cluster: {host: 127.0.0.1}}";
+        assert!(warns(standby, true) && !warns(standby, false) && !warns("{ttl: 30}", true));
     }
 
     #[actix::test]
@@ -214,8 +260,6 @@ mod tests {
         let failure = || node.context.seen.borrow().shown.failure.clone();
         on_transition(&node.context, Node::ID, "building", "waiting_to_retry", "no room");
         assert_eq!(failure(), "no room");
-        let is_due = node.context.seen.borrow_mut().complaints.is_due("no room", Instant::now());
-        assert!(!is_due, "the failure has just been logged");
         on_transition(&node.context, Node::ID, "waiting_to_retry", "deciding", "");
         assert_eq!(failure(), "no room");
         assert!(!node.context.wake.housekeeping.get());
@@ -223,19 +267,19 @@ mod tests {
         assert!(failure().is_empty() && node.context.wake.housekeeping.get());
     }
 
-    /// The member list must show the underlying failure, not `done run_release_flow`, and must not
+    /// The member list must show the underlying failure, not the release, and must not
     /// repeat it for a later, unrelated release.
     #[actix::test]
     async fn released_lease_is_reported_with_its_cause() {
         let node = FakeNode::new("");
         let failure = || node.context.seen.borrow().shown.failure.clone();
         on_transition(&node.context, Node::ID, "recovering", "releasing_lease", "no room");
-        on_transition(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", "done");
+        on_transition(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", "");
         assert_eq!(failure(), "no room");
-        on_transition(&node.context, Node::ID, "deciding", "releasing_lease", "situation_changed");
-        on_transition(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", "done");
-        assert_eq!(failure(), "done", "the node has no data, or data of a different cluster");
-        let runs_on = "failed run_release_flow: PostgreSQL runs on";
+        on_transition(&node.context, Node::ID, "deciding", "releasing_lease", "");
+        on_transition(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", "");
+        assert_eq!(failure(), RELEASED, "the node has no data, or data of a different cluster");
+        let runs_on = "PostgreSQL is still running";
         on_transition(&node.context, Node::ID, "recovering", "releasing_lease", "no room");
         on_transition(&node.context, Node::ID, "releasing_lease", "waiting_to_retry", runs_on);
         assert_eq!(failure(), runs_on);
@@ -254,16 +298,6 @@ mod tests {
         };
         assert_eq!(reported("deciding"), Some(Role::Replica));
         assert_eq!(reported("standby_leading"), Some(Role::StandbyLeader));
-    }
-
-    #[actix::test]
-    async fn start_failure_of_new_replica_is_logged() {
-        let node = FakeNode::new("");
-        let reported = |to: &str| {
-            on_transition(&node.context, ReplicaBuild::ID, "starting", to, "its port is in use");
-            node.context.seen.borrow().warned.contains("its port is in use")
-        };
-        assert!(!reported("catching_up") && reported("examining"));
     }
 
     #[actix::test]

@@ -253,7 +253,7 @@ fn report_failure(
         }
     };
     if warnings.is_due(&text, Instant::now()) {
-        warn!(%from, "refused a connection: {text}");
+        warn!("refused a connection from {from}: {text}");
     }
     // The event is dropped if the channel is full.
     context.events.try_send(event).ok();

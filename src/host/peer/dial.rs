@@ -49,6 +49,7 @@ pub struct Dial {
 pub async fn dial_loop(dial: Dial, mut stop: oneshot::Receiver<()>) {
     let mut back_off = BACK_OFF_MIN;
     let mut last_failure = LastLogged::default();
+    let mut lost_at: Option<Instant> = None;
     loop {
         let access = dial.access.borrow().clone();
         let outcome = tokio::select! {
@@ -64,9 +65,16 @@ pub async fn dial_loop(dial: Dial, mut stop: oneshot::Receiver<()>) {
                 if serve(&dial, live, &access, &mut stop).await.is_none() {
                     return;
                 }
+                lost_at = Some(Instant::now());
                 if since.elapsed() >= STABLE_AFTER {
                     back_off = BACK_OFF_MIN;
                 }
+            }
+            // The loss of the connection has just been logged.
+            Err(Failure::Unreachable(why))
+                if lost_at.is_some_and(|at| at.elapsed() < REPEAT_AFTER) =>
+            {
+                debug!("no connection to the peer at {}: {why}", dial.addr);
             }
             Err(failure) => report_failure(&dial, failure, &mut last_failure).await,
         }
@@ -130,7 +138,8 @@ async fn serve(
 ) -> Option<()> {
     let hello = live.hello.clone();
     let raft_id = hello.raft_id;
-    info!(addr = %dial.addr, name = %hello.name, raft_id, "connected to a peer");
+    let peer = format!("{} at {}", hello::clip(&hello.name), dial.addr);
+    info!("connected to {peer}");
     dial.queue.set_open(Some(raft_id));
     let up = PeerEvent::Up { addr: dial.addr.clone(), hello };
     dial.around.events.send(up).await.ok()?;
@@ -143,7 +152,10 @@ async fn serve(
         why = contain(SUBJECT, running) => (why.unwrap_or_else(|| PANICKED.to_owned()), Some(())),
     };
     dial.queue.set_open(None);
-    warn!(addr = %dial.addr, raft_id, "lost a peer: {why}");
+    match keep_dialing {
+        Some(()) => warn!("lost the connection to {peer}: {why}"),
+        None => info!("closed the connection to {peer}: {why}"),
+    }
     if dial.around.routes.is_open_to(raft_id) {
         return keep_dialing; // still connected at another address, so no new `Up` would follow
     }
@@ -184,9 +196,9 @@ async fn report_failure(dial: &Dial, failure: Failure, last: &mut LastLogged) {
     let (text, event) = match failure {
         Failure::Unreachable(why) => {
             if last.is_due(why.to_string(), false) {
-                info!(addr = %dial.addr, "no connection to a peer: {why}");
+                info!("no connection to the peer at {}: {why}", dial.addr);
             } else {
-                debug!(addr = %dial.addr, "no connection to a peer: {why}");
+                debug!("no connection to the peer at {}: {why}", dial.addr);
             }
             return;
         }
@@ -204,7 +216,7 @@ async fn report_failure(dial: &Dial, failure: Failure, last: &mut LastLogged) {
         Failure::Copied(reason) => (reason.to_string(), PeerEvent::Copied { reason }),
     };
     if last.is_due(text.clone(), true) {
-        warn!(addr = %dial.addr, "no connection to a peer: {text}");
+        warn!("no connection to the peer at {}: {text}", dial.addr);
     }
     dial.around.events.send(event).await.ok();
 }

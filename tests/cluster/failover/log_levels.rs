@@ -1,1 +1,140 @@
-//! Tests of what the daemon logs during a failover.
+//! Tests what the daemon logs at the default level during a first start, a failover, a failed start
+//! and a loss of the majority.
+use std::fs;
+use std::path::PathBuf;
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::node::Node;
+
+/// The most lines that a surviving node may log about one failover.
+const FAILOVER_LINES_MAX: usize = 15;
+/// The length of a line's timestamp and the space after it.
+const TIMESTAMP_LEN: usize = 24;
+/// Fragments of chart transitions and Raft entries.
+const INTERNALS: [&str; 6] = ["flow=", "seq=", "what=", " applied: ", "_flow", "arbiter of term"];
+
+/// The part of a node's log that is written after this value was created.
+struct Tail(PathBuf, usize);
+
+impl Tail {
+    fn of(node: &Node) -> Tail {
+        Tail(node.log(), node.log_text().lines().count())
+    }
+
+    /// Returns the lines without their timestamps.
+    fn lines(&self) -> Vec<String> {
+        let text = fs::read_to_string(&self.0).expect("the log is readable");
+        let lines = text.lines().skip(self.1);
+        lines.map(|line| line.get(TIMESTAMP_LEN..).unwrap_or(line).to_owned()).collect()
+    }
+
+    fn starting_with(&self, start: &str) -> Vec<String> {
+        self.lines().into_iter().filter(|line| line.starts_with(start)).collect()
+    }
+
+    #[track_caller]
+    fn wait_for(&self, start: &str) {
+        wait_until(start, 60, || !self.starting_with(start).is_empty());
+    }
+
+    #[track_caller]
+    fn assert_no_internals(&self) {
+        for line in self.lines() {
+            assert!(!INTERNALS.iter().any(|text| line.contains(text)), "{line}");
+        }
+    }
+}
+
+#[test]
+fn first_start_has_no_error_and_failover_takes_few_lines() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    for node in &cluster.nodes {
+        let log = Tail(node.log(), 0);
+        let first = format!(
+            "INFO: starting Surus {} as member {} of cluster e2e, with configuration file {}",
+            env!("CARGO_PKG_VERSION"),
+            node.name,
+            node.config().display()
+        );
+        assert_eq!(log.lines()[0], first);
+        log.wait_for("INFO: no action. I am");
+        assert_eq!(log.starting_with("ERROR"), [""; 0]);
+        log.assert_no_internals();
+    }
+
+    let old = cluster.leader();
+    let logs: Vec<Tail> = cluster.nodes.iter().map(Tail::of).collect();
+    cluster.nodes[old].kill();
+    let new = cluster.wait_settled(90);
+    let (from, to) = (&cluster.nodes[old].name, &cluster.nodes[new].name);
+    for k in cluster.others(old) {
+        let log = &logs[k];
+        log.wait_for(&format!("WARNING: primary {from} has not renewed its lease"));
+        log.wait_for(&format!("WARNING: failover from {from} to {to}"));
+        log.wait_for(&format!("INFO: {to} started timeline"));
+        if k == new {
+            log.wait_for("INFO: promoted this node to primary");
+        } else {
+            log.wait_for(&format!("INFO: streaming from {to}"));
+        }
+        log.wait_for("INFO: no action. I am");
+        assert_eq!(log.starting_with("ERROR"), [""; 0]);
+        assert!(log.lines().len() <= FAILOVER_LINES_MAX, "{:#?}", log.lines());
+        log.assert_no_internals();
+    }
+}
+
+#[test]
+fn failed_start_is_one_error_that_begins_with_its_cause() {
+    let Some(cluster) = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }) else { return };
+    let leader = cluster.leader();
+    let replica = &cluster.nodes[1 - leader];
+    let (log, file) = (Tail::of(replica), replica.data().join("postgresql.auto.conf"));
+    fs::write(&file, "shared_preload_libraries = 'no_such_library'\n").expect("written");
+    cluster.ctl(leader, &["restart", "e2e", &replica.name, "--force"]);
+    let attempts = || {
+        let dump = replica.dump().unwrap_or_default().to_string();
+        dump.matches(r#""from":"waiting_to_retry","to":"inspecting","cause""#).count()
+    };
+    wait_until("several attempts", 60, || attempts() >= 6);
+    let errors = log.starting_with("ERROR");
+    let [error] = errors.as_slice() else { panic!("{errors:#?}") };
+    let cause = r#"ERROR: could not start PostgreSQL: FATAL:  could not access file"#;
+    assert!(error.starts_with(cause) && error.contains("no_such_library"), "{error}");
+    assert!(error.ends_with("; retrying in 2 s"), "{error}");
+    log.assert_no_internals();
+    fs::write(&file, "").expect("written");
+    log.wait_for("INFO: streaming from");
+}
+
+#[test]
+fn lost_quorum_and_fencing_are_warnings() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let leader = cluster.leader();
+    let log = Tail::of(&cluster.nodes[leader]);
+    cluster.others(leader).into_iter().for_each(|k| cluster.nodes[k].kill());
+    // The guard stops PostgreSQL while the daemon can neither act nor log.
+    cluster.nodes[leader].signal(Signal::STOP);
+    let postmaster = cluster.nodes[leader].postmaster().expect("the primary is running");
+    wait_until("the guard to stop PostgreSQL", 30, || {
+        fs::read_link(format!("/proc/{postmaster}/cwd")).is_err()
+    });
+    cluster.nodes[leader].signal(Signal::CONT);
+    log.wait_for("WARNING: the guard stopped PostgreSQL because this node's lease was not renewed");
+    log.wait_for("WARNING: lost quorum");
+    assert_eq!(log.starting_with("WARNING: regained quorum"), [""; 0]);
+    cluster.others(leader).into_iter().for_each(|k| cluster.start(k));
+    log.wait_for("WARNING: regained quorum");
+}
+
+#[test]
+fn transitions_and_raft_entries_are_logged_at_debug() {
+    let spec = Spec { nodes: 1, file: json!({"log": {"level": "DEBUG"}}), ..Spec::default() };
+    let Some(cluster) = Cluster::start_all(spec) else { return };
+    let log = Tail(cluster.nodes[0].log(), 0);
+    log.wait_for(r#"DEBUG: moved flow="node""#);
+    log.wait_for("DEBUG: became the arbiter");
+}

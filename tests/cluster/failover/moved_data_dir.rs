@@ -128,7 +128,9 @@ fn guard_killed_with_daemon_is_replaced_on_restart() {
 /// Otherwise the node would wait forever for a leader to copy from, even after a restart (P7).
 #[test]
 fn node_leads_again_after_data_is_moved_back() {
-    let spec = Spec { nodes: 1, ..Spec::default() };
+    // The start of a build without a source is logged only as a transition.
+    let file = serde_json::json!({"log": {"level": "DEBUG"}});
+    let spec = Spec { nodes: 1, file, ..Spec::default() };
     let Some(cluster) = Cluster::start_all(spec) else { return };
     let node = &cluster.nodes[0];
     wait_until("the node to become leader", 20, || node.log_count("the leader with the lock") > 0);

@@ -138,7 +138,7 @@ fn assert_inherited_roles_and_slots(cluster: &Cluster) {
     assert!(can_log_in("of the app") && !can_log_in("another"));
     let slots = || node.sql("SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'old'");
     wait_until("the warning about the unused slot", 20, || {
-        node.log_count("this replication slot is unused") > 0
+        node.log_count("is unused and retains WAL") > 0
     });
     wait_until("the old slot to be dropped", 20, || slots().as_deref() == Some("0"));
 }
@@ -384,7 +384,7 @@ fn misbehaving_bootstrap_methods_fall_through_to_initdb() {
         "ended with exit code 3: why it failed",
         "dies was killed by signal 9",
         "the last word",
-        "after create_timeout",
+        "create_timeout expired",
         "leaves ended with exit code 5",
         "pg_controldata",
         "could not start /no/such/program",

@@ -97,7 +97,8 @@ fn certificates_are_introduced_and_renewed_under_load() {
     let Some(cluster) = Cluster::start_all(Spec::default()) else { return };
     let (leader, writers) = (cluster.leader(), cluster.writers());
     let ours = Authority::new(&cluster.root(), "ours");
-    let lost = || cluster.nodes.iter().map(|node| node.log_count("lost a peer")).sum::<usize>();
+    let lost =
+        || cluster.nodes.iter().map(|node| node.log_count("lost the connection to")).sum::<usize>();
     let mut before = 0;
     // Three steps: present certificates, require them, renew them.
     for verifies_peers in [false, true, true] {

@@ -164,11 +164,12 @@ fn key_rotation_under_load_keeps_connections() {
     let writers = cluster.writers();
     cluster.nodes[away].kill();
     wait_until("the other nodes to notice the loss", 10, || {
-        cluster.nodes[leader].log_count("lost a peer") > 0
+        cluster.nodes[leader].log_count("lost the connection to") > 0
     });
     std::thread::sleep(Duration::from_secs(2));
-    let lost =
-        |cluster: &Cluster| [leader, other].map(|k| cluster.nodes[k].log_count("lost a peer"));
+    let lost = |cluster: &Cluster| {
+        [leader, other].map(|k| cluster.nodes[k].log_count("lost the connection to"))
+    };
     let (before, (_, old)) = (lost(&cluster), member_record(&cluster, leader, leader));
     let (code, output) = cluster.ctl(other, &["members", "rekey", &names[leader], &names[other]]);
     assert!(code == 0 && output.contains(&format!("{} has the key", names[leader])), "{output}");

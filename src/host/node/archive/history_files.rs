@@ -75,14 +75,14 @@ fn record_outcome(
                     problem,
                     "could not archive these timeline history files; unless the archive has all \
                      of them, a restore to `latest` stops before these timelines; see \
-                     docs/operations.md"
+                     docs/backup.md"
                 );
                 return;
             }
             progress.not_before = clock::now() + RETRY_INTERVAL_MS;
         }
         Err(problem) => {
-            tracing::warn!(%problem, "could not archive the history files of skipped timelines");
+            tracing::warn!("could not archive the history files of skipped timelines: {problem}");
             progress.not_before = clock::now() + RETRY_INTERVAL_MS;
         }
     }

@@ -92,9 +92,8 @@ pub async fn archive_pending_without_leader(context: &NodeContext, server: &Serv
         .unwrap_or_else(|_| Err("timed out because too much WAL is waiting to be archived".into()));
     if let Err(problem) = outcome {
         tracing::error!(
-            %problem,
-            "could not archive or retain pending WAL; starting anyway because there is no leader; \
-             if another node becomes leader, the archive may lack this WAL"
+            "could not archive or retain pending WAL: {problem}; starting anyway because there is \
+             no leader; if another node becomes leader, the archive may lack this WAL"
         );
     }
 }
@@ -162,7 +161,7 @@ async fn archive(context: &NodeContext, server: &Server) -> Archiving {
         Ok(archive) => archive,
         // The configuration is unknown, so retain the pending WAL rather than lose it.
         Err(problem) => {
-            tracing::warn!(%problem, "could not determine this server's archiving configuration");
+            tracing::warn!("could not determine this server's archiving configuration: {problem}");
             Archiving::Command(String::from("false"))
         }
     }

@@ -47,7 +47,9 @@ pub async fn apply_configuration(
 ) -> Result<(), Problem> {
     let server = context.server()?;
     if let Err(problem) = renew_passwords(context, &server).await {
-        tracing::warn!(%problem, "could not update the passfile; it may still contain old passwords");
+        tracing::warn!(
+            "could not update the passfile: {problem}; it may still contain old passwords"
+        );
     }
     if server.postmaster_handle().await?.is_none() {
         return Ok(());

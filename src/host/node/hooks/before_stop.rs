@@ -29,7 +29,7 @@ pub async fn run(context: &NodeContext, server: &Server, mode: StopMode) {
         () = postmaster.exited() => Err("PostgreSQL exited before the script finished".into()),
     };
     if let Err(problem) = done {
-        tracing::warn!(%problem, "before_stop failed; stopping PostgreSQL anyway");
+        tracing::warn!("before_stop failed: {problem}; stopping PostgreSQL anyway");
     }
 }
 

@@ -47,7 +47,7 @@ pub async fn run_daily_snapshots(context: Rc<NodeContext>) {
         if let Err(problem) = write_today(&context).await
             && last_error.replace(problem.clone()).as_ref() != Some(&problem)
         {
-            tracing::warn!(%problem, "could not write today's snapshot of the cluster state");
+            tracing::warn!("could not write today's snapshot of the cluster state: {problem}");
         }
         sleep(CHECK_INTERVAL).await;
     }

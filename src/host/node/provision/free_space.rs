@@ -117,7 +117,7 @@ pub(crate) async fn for_rewind_from(
         // change. Waiting would prevent the base backup that follows such a failure.
         Err(refusal) => {
             let problem = Problem::from(refusal);
-            tracing::warn!(%problem, "could not calculate the disk space that pg_rewind needs");
+            tracing::warn!("could not calculate the disk space that pg_rewind needs: {problem}");
             return Ok(());
         }
     };

@@ -89,7 +89,9 @@ pub async fn mark_slots_unready(context: &NodeContext, server: &Server) {
         store_slot_state(context, server, known).await
     };
     if let Err(problem) = followed.await {
-        tracing::warn!(%problem, "could not record that the copies of logical slots are not ready");
+        tracing::warn!(
+            "could not record that the copies of logical slots are not ready: {problem}"
+        );
     }
 }
 
@@ -150,7 +152,7 @@ async fn lead(
     for (name, decoding) in wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots)) {
         match server.create_logical_slot(name, decoding).await {
             Ok(()) => {
-                tracing::info!(name, "created a logical slot");
+                tracing::info!("created the logical slot {name}");
                 monitor::poll(context, 0).await;
             }
             Err(problem) => refused.push(format!("could not create slots.{name}: {problem}")),
@@ -248,8 +250,8 @@ pub async fn install(context: &NodeContext, server: &Server, files: &ConfFiles) 
     let work = server.held.changing(move || own.install_slots(&names, max_slots)).await;
     match work.and_then(|installed| installed) {
         Ok(names) if names.is_empty() => {}
-        Ok(names) => tracing::info!(?names, "copied logical slots from the leader"),
-        Err(problem) => tracing::warn!(%problem, "could not copy logical slots"),
+        Ok(names) => tracing::info!("copied logical slots from the leader: {}", names.join(", ")),
+        Err(problem) => context.warn_once(&format!("could not copy logical slots: {problem}")),
     }
     synchronization::set_synced_flags(context, server).await;
 }

@@ -30,22 +30,29 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
     for slot in
         slots.kept.iter().filter(|name| sql.slots.iter().any(|s| s.lost && s.name == **name))
     {
-        let hint = "the slot's member may need to be reinitialized";
-        tracing::warn!(slot, "recreating a slot that PostgreSQL has invalidated; {hint}");
+        tracing::warn!(
+            "recreating {slot}, a slot that PostgreSQL has invalidated; the slot's member may \
+             need to be reinitialized"
+        );
     }
     let drop = to_drop(context, &slots, &sql);
     match server.change_slots(&slots.steps, &drop).await {
         Ok(changes) => {
             for problem in &changes.problems {
-                tracing::warn!(problem, "could not update a replication slot");
+                context.warn_once(&format!("could not update a replication slot: {problem}"));
+            }
+            for (done, names) in [("created", &changes.created), ("dropped", &changes.dropped)] {
+                if !names.is_empty() {
+                    tracing::info!("{done} replication slots: {}", names.join(", "));
+                }
             }
             if changes.created.len() + changes.dropped.len() > 0 {
-                let (created, dropped) = (changes.created, changes.dropped);
-                tracing::info!(?created, ?dropped, "updated the replication slots");
                 monitor::poll(context, 0).await;
             }
         }
-        Err(problem) => tracing::warn!(%problem, "could not update the replication slots"),
+        Err(problem) => {
+            context.warn_once(&format!("could not update the replication slots: {problem}"))
+        }
     }
 }
 
@@ -67,18 +74,22 @@ fn to_drop(context: &NodeContext, slots: &Slots, sql: &SqlFacts) -> Vec<String> 
         now,
     );
     for name in to_warn {
-        let after_ms = seen.upkeep.orphans.remaining_ms(&name, &dynamic, now);
-        tracing::warn!(
-            name,
-            after_ms,
-            "this replication slot is unused and retains WAL; it will be dropped after the given \
-             time (member_slots_ttl) unless it is listed in `slots` or `ignore_slots` in the \
-             dynamic configuration"
+        let seconds = seen.upkeep.orphans.remaining_ms(&name, &dynamic, now).div_ceil(1000);
+        let retains = format!(
+            "replication slot {name} is unused and retains WAL; it will be dropped in {seconds} s \
+             (member_slots_ttl)"
         );
+        if slots.unclaimed.contains(&name) {
+            tracing::warn!("{retains} unless its member returns");
+        } else {
+            tracing::warn!("{retains} unless it is listed in `slots` or `ignore_slots`");
+        }
     }
     for slot in sql.slots.iter().filter(|slot| due.contains(&slot.name)) {
         let (name, held_bytes) = (&slot.name, slot.retained_bytes(sql.position()));
-        tracing::warn!(name, held_bytes, "dropping a replication slot that no client has used");
+        tracing::warn!(
+            "dropping the unused replication slot {name}, which retains {held_bytes} bytes of WAL"
+        );
     }
     [slots.idle.clone(), due].concat()
 }

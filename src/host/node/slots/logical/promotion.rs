@@ -91,8 +91,10 @@ pub async fn check_slots_after_promotion(context: &Rc<NodeContext>, server: &Ser
         Err(problem) => Err(problem),
     };
     if let Err(problem) = evaluated {
-        tracing::error!(%problem, "could not check the logical slots after the promotion; a slot that must not be used \
-             may still exist");
+        tracing::error!(
+            "could not check the logical slots after the promotion: {problem}; a slot that must \
+             not be used may still exist"
+        );
         context.wake.housekeeping.set(true);
         context.wake.cycle.notify_one();
     }

@@ -27,7 +27,7 @@ pub(super) async fn set_synced_flags(context: &NodeContext, server: &Server) {
     match work.and_then(|changed| changed) {
         Ok(names) if names.is_empty() => {}
         Ok(names) => tracing::info!(?names, "changed the synced flag of logical slots"),
-        Err(problem) => tracing::warn!(%problem, "could not prepare logical slots for a standby"),
+        Err(problem) => tracing::warn!("could not prepare logical slots for a standby: {problem}"),
     }
 }
 

@@ -1,0 +1,161 @@
+//! Logs the changes of this node's condition that no flow causes: the quorum, the guard's stops of
+//! PostgreSQL, and the start of streaming. Also selects the HA loop's status messages for the log.
+use std::rc::Rc;
+
+use tracing::Level;
+
+use crate::log;
+use crate::node::NodeContext;
+use crate::node::standby::streaming_check;
+use surus_pure::cluster::Millis;
+use surus_pure::flow::node::State;
+use surus_pure::view::{GuardView, View};
+
+/// Logs changes for as long as the daemon runs.
+pub(crate) async fn log_changes(context: Rc<NodeContext>) {
+    let (mut view, mut local) = (context.view.clone(), context.local.subscribe());
+    let mut logged = Logged::default();
+    loop {
+        let guard = context.guarding.process.borrow().as_ref().map(|guard| guard.view());
+        let lines = [
+            guard.and_then(|guard| logged.fence(&guard)),
+            logged.quorum(&context.view()),
+            logged.streaming(&context),
+        ];
+        lines.into_iter().flatten().for_each(|(level, text)| log::emit!(level, "{text}"));
+        let changed = tokio::select! {
+            changed = view.changed() => changed,
+            changed = local.changed() => changed,
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}
+
+/// Returns true if the status message contains more than the name of a transient state. These
+/// messages include all that Patroni's tools parse.
+pub(super) fn is_status_informative(context: &NodeContext) -> bool {
+    let (view, seen) = (context.view(), context.seen.borrow());
+    let cluster = &view.cluster;
+    let exists = cluster.system_identifier().is_some();
+    let abstains = cluster.leader().is_none() && context.config().tags.nofailover();
+    match seen.node_state {
+        None | Some(State::Leading | State::StandbyLeading) => true,
+        _ if seen.creation.recovery.is_some() || context.flows.borrow().start_is_overdue() => true,
+        _ if exists && abstains && seen.server.postmaster_alive => true,
+        Some(State::Following) => {
+            !view.raft.quorum || cluster.leader().is_some_and(|leader| leader != view.own_name)
+        }
+        Some(State::Deciding) => !exists || cluster.is_paused(),
+        _ => false,
+    }
+}
+
+type Line = Option<(Level, String)>;
+
+/// The condition that the log has last reported.
+#[derive(Default)]
+struct Logged {
+    /// The time of the last contact with a majority, while the quorum is lost.
+    quorum_lost_at: Option<Millis>,
+    /// The guard's PID and its number of stops.
+    guard: Option<(u32, u64)>,
+    /// The upstream and the timeline, while this node is streaming.
+    stream: Option<(String, u32)>,
+}
+
+impl Logged {
+    fn quorum(&mut self, view: &View) -> Line {
+        let raft = &view.raft;
+        let text = match self.quorum_lost_at {
+            None if !raft.quorum && raft.quorum_at != 0 => {
+                self.quorum_lost_at = Some(raft.quorum_at);
+                let gone = raft.peers.iter().filter(|peer| !peer.connected);
+                let names = gone.map(|peer| peer.name.as_str()).collect::<Vec<_>>().join(", ");
+                let detail =
+                    if names.is_empty() { names } else { format!(" (not connected to {names})") };
+                format!(
+                    "lost quorum: no majority of the {} voters has responded for {} s{detail}",
+                    raft.voters.len(),
+                    view.now.saturating_sub(raft.quorum_at) / 1000
+                )
+            }
+            Some(since) if raft.quorum => {
+                self.quorum_lost_at = None;
+                format!("regained quorum after {} s", view.now.saturating_sub(since) / 1000)
+            }
+            _ => return None,
+        };
+        Some((Level::WARN, text))
+    }
+
+    /// The guard has no log, and it also acts while the daemon is frozen or dead. Its stops are
+    /// therefore reported from its counter.
+    fn fence(&mut self, guard: &GuardView) -> Line {
+        let (pid, count) = (guard.pid?, guard.fenced_count);
+        let known = self.guard.replace((pid, count)).filter(|(known, _)| *known == pid);
+        let when = match known {
+            None if count > 0 => " before this daemon started,",
+            Some((_, before)) if count > before => "",
+            _ => return None,
+        };
+        let text = format!(
+            "the guard stopped PostgreSQL{when} because this node's lease was not renewed in time"
+        );
+        Some((Level::WARN, text))
+    }
+
+    fn streaming(&mut self, context: &NodeContext) -> Line {
+        if !streaming_check::streams(context) {
+            self.stream = None;
+            return None;
+        }
+        let upstream = context.flows.borrow().upstream_in_use().flatten()?.member;
+        let timeline = context.seen.borrow().server.sql.as_ref()?.timeline;
+        let text = format!("streaming from {upstream} on timeline {timeline}");
+        let stream = Some((upstream, timeline));
+        (std::mem::replace(&mut self.stream, stream.clone()) != stream)
+            .then_some((Level::INFO, text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::FakeNode;
+
+    #[test]
+    fn quorum_is_logged_when_lost_and_regained() {
+        let (mut logged, mut view) = (Logged::default(), View { now: 9000, ..View::default() });
+        assert_eq!(logged.quorum(&view), None, "a starting node has not lost a quorum");
+        (view.raft.quorum_at, view.raft.voters) = (4000, vec![1, 2, 3]);
+        let lost = "lost quorum: no majority of the 3 voters has responded for 5 s";
+        assert_eq!(logged.quorum(&view), Some((Level::WARN, lost.into())));
+        assert_eq!(logged.quorum(&view), None);
+        (view.raft.quorum, view.now) = (true, 24_000);
+        assert_eq!(logged.quorum(&view), Some((Level::WARN, "regained quorum after 20 s".into())));
+        assert_eq!(logged.quorum(&view), None);
+    }
+
+    #[test]
+    fn each_stop_by_the_guard_is_logged_once() {
+        let mut logged = Logged::default();
+        let mut line = |pid, fenced_count| {
+            let guard = GuardView { pid: Some(pid), fenced_count, ..GuardView::default() };
+            logged.fence(&guard).map(|(_, text)| text.contains("before this daemon started"))
+        };
+        assert_eq!([line(7, 1), line(7, 1), line(7, 2)], [Some(true), None, Some(false)]);
+        assert_eq!([line(8, 0), line(8, 1)], [None, Some(false)], "the guard was replaced");
+    }
+
+    #[actix::test]
+    async fn status_of_transient_state_is_not_logged() {
+        let node = FakeNode::new("");
+        let is_logged = |state| {
+            node.context.seen.borrow_mut().node_state = Some(state);
+            is_status_informative(&node.context)
+        };
+        assert!(is_logged(State::Leading) && !is_logged(State::WaitingToRetry));
+    }
+}
