@@ -179,7 +179,7 @@ fn any_failure_advances_to_next_method() {
     assert_eq!(build.machine.knowledge().failures.len(), 4);
     let shown = build.progress();
     assert_eq!((shown.phase.as_str(), shown.attempt), ("backing off", 1));
-    assert_eq!(shown.problem, "four from tagged: exit code 1");
+    assert_eq!(shown.problem, "four: exit code 1");
     assert_eq!(build.elapsed(Delay::RetryDelay), State::Waiting);
     build.situation_changed(Some("lead"), &offers());
     assert_eq!(build.copying().0, "one");

@@ -84,7 +84,7 @@ fn assert_build_is_reported(cluster: &Cluster, leader: usize, replica: usize) {
     assert!(problems[0].contains("`/nonexistent/tool` does not exist"), "{problems:?}");
     assert!(problems[1].contains("PG_VERSION"), "{problems:?}");
     wait_until("the listing", 10, || {
-        cluster.ctl(leader, &["list"]).1.contains(&format!("slow (3 of 4) from {from}"))
+        cluster.ctl(leader, &["list"]).1.contains("slow (3 of 4): copying")
     });
     let slot = format!(
         "SELECT restart_lsn IS NOT NULL FROM pg_replication_slots WHERE slot_name = '{to}'"
@@ -123,13 +123,10 @@ fn assert_tasks_are_exclusive(cluster: &Cluster, leader: usize, replica: usize) 
 
 /// RI-4: checks that the requested method is retried until canceled, even after a daemon restart.
 fn assert_retried_until_canceled(cluster: &mut Cluster, leader: usize, replica: usize) {
-    let (to, from) = (cluster.nodes[replica].name.clone(), cluster.nodes[leader].name.clone());
+    let to = cluster.nodes[replica].name.clone();
     let (code, output) = force_reinit(cluster, leader, &["--method", "liar"]);
     assert_eq!(code, 1, "{output}");
-    assert!(
-        output.contains(&format!("Failed: reinitialize for member {to}: liar from {from}")),
-        "{output}"
-    );
+    assert!(output.contains(&format!("Failed: reinitialize for member {to}: liar: ")), "{output}");
     assert!(output.contains("PG_VERSION"), "{output}");
     cluster.nodes[replica].kill_daemon();
     cluster.start(replica);

@@ -1,7 +1,7 @@
 //! Records the failures of replica creation methods for the operator.
 use serde::{Deserialize, Serialize};
 
-use super::ReplicaBuild;
+use super::{BASEBACKUP, ReplicaBuild};
 use crate::chart::Name;
 use crate::machine::Input;
 
@@ -26,9 +26,13 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// Describes the failure. The source of a custom method is not named, because the method may
+    /// read a backup repository instead.
     pub fn message(&self) -> String {
-        let from = if self.source.is_empty() { "" } else { " from " };
-        format!("{}{from}{}: {}", self.method, self.source, self.problem)
+        match self.method == BASEBACKUP && !self.source.is_empty() {
+            true => format!("{} from {}: {}", self.method, self.source, self.problem),
+            false => format!("{}: {}", self.method, self.problem),
+        }
     }
 }
 
