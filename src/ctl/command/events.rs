@@ -5,17 +5,18 @@ use serde_json::{Value, json};
 use crate::ctl::args::{Events, Format};
 use crate::ctl::client::{Client, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
+use crate::ctl::render::units as readable;
 use crate::ctl::{Outcome, select};
 use surus_pure::patroni::events::time;
 use surus_pure::patroni::format::units;
 
 const COLUMNS: [Column; 6] = [
-    Column::left("at").headed("Time"),
+    Column::left("at").headed("Time").formatted(readable::time),
     Column::left("what").headed("Event"),
-    Column::left("by").headed("By"),
-    Column::left("from").headed("From"),
-    Column::left("member").headed("Member"),
-    Column::left("outcome").headed("Outcome"),
+    Column::left("by").headed("By").optional(3),
+    Column::left("from").headed("From").optional(1),
+    Column::left("member").headed("Member").optional(2),
+    Column::left("outcome").headed("Outcome").of_messages(),
 ];
 /// The request ID, which programs match against the `X-Surus-Request` response header. The pretty
 /// format omits it because the table would be too wide.

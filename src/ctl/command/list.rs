@@ -11,6 +11,7 @@ use crate::ctl::render::footer::footers;
 use crate::ctl::render::row::{Layout, row};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::tree::tree;
+use crate::ctl::render::{terminal, units};
 
 const FIRST_OPTIONAL_COLUMN: usize = 10;
 /// A column that patronictl does not have. It is shown only while a replica is being built.
@@ -19,19 +20,22 @@ const BUILD: &str = "Build";
 const COLUMNS: [Column; 15] = [
     Column::left("Cluster"),
     Column::left("Member"),
-    Column::left("Host"),
+    Column::left("Host").optional(9),
     Column::left("Role"),
     Column::left("State"),
-    Column::right("TL"),
-    Column::right("Receive LSN"),
-    Column::right("Receive Lag").headed("Lag"),
-    Column::right("Replay LSN"),
-    Column::right("Replay Lag").headed("Lag"),
+    Column::right("TL").optional(8),
+    Column::right("Receive LSN").optional(1),
+    Column::right("Receive Lag")
+        .headed("Lag")
+        .replaced_by("Receive lag", "receive_lag", units::size)
+        .optional(4),
+    Column::right("Replay LSN").optional(2),
+    Column::right("Replay Lag").headed("Lag").replaced_by("Replay lag", "replay_lag", units::size),
     Column::left("Pending restart"),
-    Column::left("Pending restart reason"),
-    Column::left("Scheduled restart"),
-    Column::left("Tags"),
-    Column::left(BUILD),
+    Column::left("Pending restart reason").optional(5),
+    Column::left("Scheduled restart").optional(7),
+    Column::left("Tags").optional(6),
+    Column::left(BUILD).optional(3),
 ];
 
 pub fn list(client: &Client, task: &List) -> Outcome {
@@ -96,6 +100,10 @@ pub fn now_s() -> String {
 
 /// Formats the complete listing of one cluster, including the footer.
 pub fn text(cluster: &str, body: &Value, layout: Layout) -> String {
+    text_for_width(cluster, body, layout, terminal::width())
+}
+
+fn text_for_width(cluster: &str, body: &Value, layout: Layout, width: Option<usize>) -> String {
     let mut members = body["members"].as_array().cloned().unwrap_or_default();
     if layout.format == Format::Pretty {
         // Only the pretty format includes unreachable members. People want to see which members are
@@ -113,14 +121,13 @@ pub fn text(cluster: &str, body: &Value, layout: Layout) -> String {
         members.iter().map(|member| row(cluster, member, &members, layout)).collect();
     let columns = columns(&rows, layout);
     let title = format!(" Cluster: {cluster} ({}) ", identity(body));
-    let mut text = table::render(layout.format, Some(&title), &columns, &rows);
-    if layout.format == Format::Pretty {
-        for footer in footers(body) {
-            text.push('\n');
-            text.push_str(&footer);
-        }
+    if layout.format != Format::Pretty {
+        return table::render(layout.format, Some(&title), &columns, &rows);
     }
-    text
+    let mut lines = vec![table::pretty(Some(&title), &columns, &rows, width, "list -f yaml")];
+    let wrapped = |footer: &String| terminal::wrap(&footer.replace('\n', "\n   "), width);
+    lines.extend(footers(body).iter().map(wrapped));
+    lines.join("\n")
 }
 
 fn identity(body: &Value) -> &str {
@@ -165,7 +172,49 @@ mod tests {
     }
 
     fn rendered(body: &Value, format: Format, tree: bool) -> String {
-        text("batman", body, Layout { format, extended: false, tree })
+        text_for_width("batman", body, Layout { format, extended: false, tree }, None)
+    }
+
+    #[test]
+    fn healthy_table_fits_80_columns_with_units() {
+        let wanted = "\
++ Cluster: batman (771) ---+---------+-----------+----+------------+
+| Member | Host            | Role    | State     | TL | Replay lag |
++--------+-----------------+---------+-----------+----+------------+
+| pg0    | 127.0.0.1:15432 | Leader  | running   |  1 |            |
+| pg1    | 127.0.0.1:15433 | Replica | streaming |  1 |        0 B |
+| pg2    | 127.0.0.1:15434 | Replica | streaming |  1 |     1.5 MB |
++--------+-----------------+---------+-----------+----+------------+
+ Not shown: Receive LSN, Receive lag, Replay LSN (use list -f yaml)";
+        let drawn = |width| text_for_width("batman", &body(), Layout::default(), Some(width));
+        assert_eq!(drawn(80), wanted);
+        let wide = drawn(120);
+        assert!(wide.contains("| Receive LSN | Receive lag | Replay LSN | Replay lag |"), "{wide}");
+        assert!(wide.ends_with('+'), "{wide}");
+    }
+
+    #[test]
+    fn machine_formats_ignore_width() {
+        for format in [Format::Tsv, Format::Json, Format::Yaml] {
+            let layout = Layout { format, ..Layout::default() };
+            let narrow = text_for_width("batman", &body(), layout, Some(40));
+            assert_eq!(narrow, rendered(&body(), format, false));
+        }
+    }
+
+    #[test]
+    fn build_error_is_shown_once_below_table() {
+        let problem = format!("{}ENOSPC", "could not write ".repeat(30));
+        let mut body = body();
+        body["surus"]["members"] = json!({"pg2": {"build": {"method": "basebackup",
+            "phase": "backing off", "problem": problem}}});
+        for width in [None, Some(60), Some(200)] {
+            let drawn = text_for_width("batman", &body, Layout::default(), width);
+            let lines: Vec<&str> = drawn.lines().filter(|line| line.contains("ENOSPC")).collect();
+            assert!(lines.len() == 1 && lines[0].starts_with(' '), "{drawn}");
+            assert!(drawn.lines().all(|line| width.is_none_or(|it| line.len() <= it)), "{drawn}");
+        }
+        assert!(rendered(&body, Format::Json, false).contains(&problem));
     }
 
     #[test]
@@ -221,7 +270,12 @@ mod tests {
         ] {
             assert!(drawn.contains(wanted), "{wanted}\n{drawn}");
         }
-        let extended = text("b", &self::body(), Layout { extended: true, ..Layout::default() });
+        let extended = text_for_width(
+            "b",
+            &self::body(),
+            Layout { extended: true, ..Layout::default() },
+            None,
+        );
         assert!(extended.contains("Scheduled restart | Tags"), "{extended}");
     }
 

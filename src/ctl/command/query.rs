@@ -43,7 +43,7 @@ pub fn query(client: &Client, task: &Query) -> Outcome {
         let answer = runtime.block_on(execute(client, task, &login, &sql, &mut cached))?;
         let row = |text: &str| line(&format!("{}{}{text}", list::now_s(), task.delimiter));
         match answer {
-            Ok(Some(table)) => line(&format_table(task, &table)),
+            Ok(Some(table)) => table::verbatim_line(&format_table(task, &table)),
             // Patroni's driver reports an error when fetching from a statement that returns no
             // rows. The statement itself has succeeded.
             Ok(None) => row("ERROR, SQLSTATE: no results to fetch"),
@@ -181,7 +181,7 @@ fn format_table(task: &Query, table: &Table) -> String {
                 columns.map(|(key, name)| Column::left(key).headed(name)).collect();
             let row =
                 |row| keys.iter().cloned().zip(texts(row).into_iter().map(Value::from)).collect();
-            table::render(task.format, None, &columns, &rows.map(row).collect::<Vec<Row>>())
+            table::verbatim(&columns, &rows.map(row).collect::<Vec<Row>>())
         }
         Format::Json | Format::Yaml => {
             let columns: Vec<_> = table.names.iter().map(|name| Column::left(name)).collect();

@@ -1,28 +1,32 @@
 //! Read-only commands: `history`, `dsn`, `version` and `dcs-get`.
-use serde_json::Value;
+mod dsn;
 
+use serde_json::{Value, json};
+
+pub use self::dsn::dsn;
 use crate::ctl::Outcome;
-use crate::ctl::args::{DcsGet, Dsn, History, RoleChoice, Version};
+use crate::ctl::args::{DcsGet, History, Version};
 use crate::ctl::client::{Client, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
-use crate::ctl::select::{self, Member};
+use crate::ctl::render::units;
+use crate::ctl::select;
 use surus_pure::patroni::PATRONI_VERSION;
 
 const HISTORY: [Column; 5] = [
     Column::right("TL"),
-    Column::right("LSN"),
-    Column::left("Reason"),
-    Column::left("Timestamp"),
+    Column::right("LSN").formatted(units::lsn).optional(4),
+    Column::left("Reason").optional(1),
+    Column::left("Timestamp").formatted(units::time).optional(7),
     Column::left("New Leader"),
 ];
 
 /// The `--phases` columns, each with the name of its phase.
 const PHASES: [(Column, &str); 6] = [
-    (Column::right("Noticed"), "noticed"),
-    (Column::right("Lease over"), "lease_over"),
-    (Column::right("Positions"), "positions"),
-    (Column::right("Granted"), "granted"),
-    (Column::right("Promoted"), "promoted"),
+    (Column::right("Noticed").optional(6), "noticed"),
+    (Column::right("Lease over").optional(8), "lease_over"),
+    (Column::right("Positions").optional(2), "positions"),
+    (Column::right("Granted").optional(3), "granted"),
+    (Column::right("Promoted").optional(5), "promoted"),
     (Column::right("Writable"), "writable"),
 ];
 
@@ -33,46 +37,38 @@ pub fn history(client: &Client, task: &History) -> Outcome {
     let mut columns = HISTORY.to_vec();
     if task.phases {
         let changes = client.any("/leader-changes").and_then(parse)?;
-        columns.extend(PHASES.map(|(column, _)| column));
-        rows.iter_mut().for_each(|row| add_phases(row, &changes));
+        columns.extend(PHASES.map(|(column, _)| column.formatted(units::milliseconds)));
+        rows = with_phases(rows, changes.as_array().map_or(&[], Vec::as_slice));
     }
     line(&table::render(task.format, None, &columns, &rows));
     Ok(())
 }
 
-/// Adds the phase timings of the leader change that left this row's timeline at its LSN. Phases
-/// that were not observed are null.
-fn add_phases(row: &mut Row, changes: &Value) {
-    let matches_row =
-        |change: &&Value| change["timeline"] == row["TL"] && change["lsn"] == row["LSN"];
-    let change = changes.as_array().into_iter().flatten().rev().find(matches_row);
-    let phases = change.map(|change| change["phases_ms"].clone()).unwrap_or_default();
-    for (column, phase) in PHASES {
-        row.insert(column.key.to_owned(), phases[phase].clone());
+/// Adds the phases of each leader change to the row of its switch point. A change without such a
+/// row, for example because the arbiter did not observe the switch point, gets its own row after
+/// the previous change, or else before the next one.
+fn with_phases(mut rows: Vec<Row>, changes: &[Value]) -> Vec<Row> {
+    let row_of = |rows: &[Row], change: &Value| {
+        let is_switch = |row: &Row| row["TL"] == change["timeline"] && row["LSN"] == change["lsn"];
+        rows.iter().position(is_switch).filter(|_| !change["lsn"].is_null())
+    };
+    let mut next = changes.iter().find_map(|change| row_of(&rows, change)).unwrap_or(rows.len());
+    for change in changes {
+        let at = row_of(&rows, change).unwrap_or_else(|| {
+            let cells = json!([change["timeline"], change["lsn"], null, null, change["leader"]]);
+            rows.insert(next, history_row(&cells));
+            next
+        });
+        for (column, phase) in PHASES {
+            rows[at].insert(column.key.to_owned(), change["phases_ms"][phase].clone());
+        }
+        next = at + 1;
     }
+    rows
 }
 
 fn history_row(row: &Value) -> Row {
     HISTORY.iter().enumerate().map(|(i, column)| (column.key.to_owned(), row[i].clone())).collect()
-}
-
-pub fn dsn(client: &Client, task: &Dsn) -> Outcome {
-    if task.role.is_some() && task.member.is_some() {
-        return Err("--role and --member are mutually exclusive options".into());
-    }
-    let (_, body) = select::cluster(client, task.cluster.as_deref())?;
-    let role = task.role.unwrap_or(RoleChoice::Leader);
-    let is_match = |member: &Member| match &task.member {
-        Some(name) => member.name == *name,
-        None => select::has_role(member, role),
-    };
-    let found = select::all(&body).into_iter().find(|member| is_match(member));
-    let row = found.map(|member| member.row).ok_or("Can not find a suitable member")?;
-    match (row["host"].as_str(), row["port"].as_u64()) {
-        (Some(host), Some(port)) => line(&format!("host={host} port={port}")),
-        _ => return Err("Can not find a suitable member".into()),
-    }
-    Ok(())
 }
 
 pub fn version(client: &Client, task: &Version) -> Outcome {
@@ -121,7 +117,6 @@ pub fn dcs_get(client: &Client, task: &DcsGet) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     /// Spec: CL-13.
     #[test]
@@ -146,13 +141,27 @@ mod tests {
 
     #[test]
     fn phases_are_added_to_row_of_previous_timeline() {
-        let changes = json!([{"epoch": 3, "leader": "pg1", "timeline": 1, "lsn": 7, "phases_ms": {"granted": 2050}}]);
-        let phases = |timeline: u64| {
-            let mut row = history_row(&json!([timeline, 7, "no reason", "then", "pg1"]));
-            add_phases(&mut row, &changes);
-            (row["Granted"].clone(), row["Noticed"].clone())
-        };
-        assert_eq!(phases(1), (json!(2050), Value::Null));
-        assert_eq!(phases(2), (Value::Null, Value::Null));
+        let change = json!({"epoch": 3, "leader": "pg1", "timeline": 1, "lsn": 7,
+            "phases_ms": {"granted": 2050}});
+        let history = [1, 2].map(|timeline| history_row(&json!([timeline, 7, "", "then", "pg1"])));
+        let rows = with_phases(history.to_vec(), &[change]);
+        assert_eq!((&rows[0]["Granted"], &rows[0]["Noticed"]), (&json!(2050), &Value::Null));
+        assert_eq!((rows.len(), rows[1].get("Granted")), (2, None));
+    }
+
+    #[test]
+    fn change_without_switch_point_gets_own_row() {
+        let change = |at: Option<u64>, ms: u64| json!({"leader": "pg1", "timeline": at, "lsn": at, "phases_ms": {"granted": ms}});
+        let history = [1, 2].map(|at| history_row(&json!([at, at, "", "then", "pg1"])));
+        let changes = [change(None, 1), change(Some(1), 2), change(None, 3), change(Some(2), 4)];
+        let rows = with_phases(history.to_vec(), &changes);
+        assert_eq!(rows.iter().map(|row| row["Granted"].clone()).collect::<Vec<_>>(), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn lsn_is_a_number_only_for_scripts() {
+        let rows = [history_row(&json!([1, 83_886_416, "", "then", "pg1"]))];
+        assert!(table::pretty(None, &HISTORY, &rows, Some(80), "").contains("| 0/5000150 |"));
+        assert!(table::pretty(None, &HISTORY, &rows, None, "").contains("| 83886416 |"));
     }
 }

@@ -9,6 +9,7 @@ use crate::ctl::Outcome;
 use crate::ctl::args::{Format, JoinRole, NewToken, Token, TokenTask};
 use crate::ctl::client::{Client, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
+use crate::ctl::render::units::time;
 use surus_host::peer::OwnKeys;
 use surus_pure::cluster::membership::tokens::TokenRole;
 use surus_pure::config::JoinToken;
@@ -20,7 +21,7 @@ const COLUMNS: [Column; 5] = [
     Column::left("Token"),
     Column::left("Lets in"),
     Column::right("Uses left"),
-    Column::left("Until"),
+    Column::left("Until").formatted(time),
     Column::left("Counts"),
 ];
 

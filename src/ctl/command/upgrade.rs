@@ -24,7 +24,7 @@ fn status(client: &Client) -> Outcome {
     let rows: Vec<Row> = body["members"].as_array().into_iter().flatten().map(row).collect();
     line(&table::render(Format::Pretty, None, &COLUMNS, &rows));
     let description = body["upgrade"]["sentence"].as_str().unwrap_or_default();
-    line(&format!(" Feature level {level}: {description}"));
+    table::wrapped_line(&format!(" Feature level {level}: {description}"));
     Ok(())
 }
 

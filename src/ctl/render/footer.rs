@@ -1,7 +1,7 @@
 //! Formats the footer of the member table: scheduled changes, running operations and warnings.
 use serde_json::Value;
 
-use super::progress::wait_reason;
+use super::progress::{source, wait_reason};
 use surus_pure::patroni::format::strip_output::OUTPUT_MARKERS;
 
 /// Returns the lines to print below the member table.
@@ -14,6 +14,7 @@ pub fn footers(body: &Value) -> Vec<String> {
     let surus = &body["surus"];
     lines.extend(leader_change(&surus["switchover"]));
     lines.extend(surus["no_leader"].as_str().map(|reason| format!(" No leader: {reason}")));
+    lines.extend(surus["no_leader_members"].as_array().into_iter().flatten().filter_map(obstacle));
     if let Some(leader) = surus["resume_waits_for"].as_str() {
         lines.push(format!(
             " Resume waits for {leader}, the leader, whose PostgreSQL may still be running; start \
@@ -48,6 +49,11 @@ pub fn footers(body: &Value) -> Vec<String> {
         lines.extend(member_lines(name, member));
     }
     lines
+}
+
+/// Formats the reason why one member cannot be promoted.
+fn obstacle(entry: &Value) -> Option<String> {
+    Some(format!("   {}: {}", entry["member"].as_str()?, entry["reason"].as_str()?))
 }
 
 fn member_lines(name: &str, member: &Value) -> Vec<String> {
@@ -136,7 +142,7 @@ fn down_members(body: &Value) -> Vec<String> {
 fn build_line(name: &str, build: &Value) -> Option<String> {
     let field = |key: &str| build[key].as_str().filter(|text| !text.is_empty());
     let mut text = format!(" Building {name}: {}", field("method")?);
-    if let Some(source) = field("source") {
+    if let Some(source) = source(build) {
         text.push_str(&format!(" from {source}"));
     }
     if let Some(phase) = field("phase") {
@@ -176,6 +182,16 @@ mod tests {
     fn footer_without_leader_shows_reason() {
         let body = serde_json::json!({"surus": {"no_leader": "waiting for n2"}});
         assert_eq!(footers(&body), [" No leader: waiting for n2"]);
+    }
+
+    #[test]
+    fn footer_without_leader_shows_reason_of_each_member() {
+        let members = json!([{"member": "n1", "reason": "is unreachable"},
+            {"member": "n2", "reason": "is 28 MB behind"}]);
+        let body = json!({"surus": {"no_leader": "no candidate", "no_leader_members": members}});
+        let wanted =
+            [" No leader: no candidate", "   n1: is unreachable", "   n2: is 28 MB behind"];
+        assert_eq!(footers(&body), wanted);
     }
 
     /// Spec: WD-5, WD-13.

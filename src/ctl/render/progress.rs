@@ -3,6 +3,8 @@ use indicatif::{BinaryBytes, HumanDuration};
 use serde_json::Value;
 use std::time::Duration;
 
+use surus_pure::flow::replica_build::BASEBACKUP;
+
 fn number(build: &Value, key: &str) -> u64 {
     build[key].as_u64().unwrap_or_default()
 }
@@ -11,9 +13,17 @@ fn text<'a>(build: &'a Value, key: &str) -> &'a str {
     build[key].as_str().unwrap_or_default()
 }
 
+/// Formats the progress, followed by the last failure if the build is waiting because of it.
+pub fn line(build: &Value) -> String {
+    match wait_reason(build).filter(|reason| !reason.is_empty()) {
+        Some(reason) => format!("{}, {reason}", summary(build)),
+        None => summary(build),
+    }
+}
+
 /// Formats the progress, for example `basebackup from n1: copying, 10.00 MiB of 40.00 MiB, 5.00
 /// MiB/s, 6 seconds left`. Unknown values are omitted.
-pub fn line(build: &Value) -> String {
+pub fn summary(build: &Value) -> String {
     let mut parts = vec![headline(build)];
     parts.extend(bytes(build));
     let attempt = number(build, "attempt");
@@ -23,8 +33,6 @@ pub fn line(build: &Value) -> String {
     if let Some(seconds) = build["next_attempt_s"].as_u64() {
         parts.push(format!("retrying in {seconds} s"));
     }
-    parts.extend(wait_reason(build).map(str::to_owned));
-    parts.retain(|part| !part.is_empty());
     parts.join(", ")
 }
 
@@ -37,13 +45,18 @@ pub fn wait_reason(build: &Value) -> Option<&str> {
 /// Formats the method, source and phase, for example `basebackup from n1: copying`. If there are
 /// several methods, the method's number is included.
 pub fn headline(build: &Value) -> String {
-    let (method, source) = (text(build, "method"), text(build, "source"));
     let of = match number(build, "methods") {
         0 | 1 => String::new(),
         methods => format!(" ({} of {methods})", number(build, "method_number")),
     };
-    let from = if source.is_empty() { String::new() } else { format!(" from {source}") };
-    format!("{method}{of}{from}: {}", text(build, "phase"))
+    let from = source(build).map(|source| format!(" from {source}")).unwrap_or_default();
+    format!("{}{of}{from}: {}", text(build, "method"), text(build, "phase"))
+}
+
+/// Returns the member from which the data is copied. That is unknown for a custom method, which is
+/// given a member's address but may read a backup repository instead.
+pub fn source(build: &Value) -> Option<&str> {
+    Some(text(build, "source")).filter(|name| !name.is_empty() && build["method"] == BASEBACKUP)
 }
 
 fn bytes(build: &Value) -> Vec<String> {
@@ -83,6 +96,13 @@ mod tests {
         custom["source"] = "".into();
         custom["methods"] = 2.into();
         assert_eq!(line(&custom), "basebackup (1 of 2): copying, 10.00 MiB so far");
+    }
+
+    #[test]
+    fn custom_method_is_shown_without_source() {
+        let mut restore = build();
+        restore["method"] = "pgbackrest".into();
+        assert_eq!(line(&restore), "pgbackrest: copying");
     }
 
     #[test]

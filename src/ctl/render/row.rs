@@ -28,6 +28,8 @@ pub fn row(cluster: &str, member: &Value, all: &[Value], layout: Layout) -> Row 
     put("TL", member["timeline"].clone());
     put("Receive LSN", member["receive_lsn"].clone());
     put("Receive Lag", megabytes(&member["receive_lag"]));
+    put("receive_lag", member["receive_lag"].as_u64().into());
+    put("replay_lag", member["replay_lag"].as_u64().into());
     put("Replay LSN", member["replay_lsn"].clone());
     put("Replay Lag", megabytes(&member["replay_lag"]));
     if member["pending_restart"] == true {
@@ -36,7 +38,10 @@ pub fn row(cluster: &str, member: &Value, all: &[Value], layout: Layout) -> Row 
     }
     put("Scheduled restart", scheduled(&member["scheduled_restart"]));
     if member["build"].is_object() {
-        put("Build", progress::line(&member["build"]).into());
+        // The pretty format shows the reason of a failure in its footer.
+        let describe =
+            if layout.format == Format::Pretty { progress::summary } else { progress::line };
+        put("Build", describe(&member["build"]).into());
     }
     let tags = &member["tags"];
     put(

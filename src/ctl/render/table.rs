@@ -1,13 +1,26 @@
 //! Renders rows as a `patronictl`-style table, or as tsv, JSON or YAML.
+//!
+//! If the output width is known, a table is adapted for people: values get units, optional columns
+//! are omitted, and cells wrap. Otherwise it keeps the columns and values that scripts parse.
 use std::cell;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 
-use comfy_table::{Cell, CellAlignment, ContentLineStyle, LineStyle, Table, TableStyle};
+use comfy_table::{
+    CellAlignment, ColumnConstraint, ContentLineStyle, LineStyle, Table, TableStyle, Width,
+};
 use serde_json::{Map, Value};
 
+use super::fit::{self, Demand};
+use super::terminal::{self, width_of};
 use crate::ctl::args::Format;
 use surus_pure::patroni::format::python_json;
+
+/// A message with more characters than this is printed below the table.
+const MESSAGE_CHARS_MAX: usize = 80;
+
+/// Formats a value for people. Returns `None` to show the value unchanged.
+type Formatter = fn(&Value) -> Option<String>;
 
 /// A column: its key in the rows, its table heading and its alignment.
 #[derive(Clone, Copy, Debug)]
@@ -17,19 +30,55 @@ pub struct Column<'a> {
     /// Heading in the pretty format.
     pub heading: &'a str,
     pub right: bool,
+    /// The heading, the key and the formatter to use if the output width is known.
+    readable: Option<(&'a str, &'a str, Formatter)>,
+    omitted_at: Option<u8>,
+    holds_messages: bool,
 }
 
 impl<'a> Column<'a> {
     pub const fn left(key: &'a str) -> Column<'a> {
-        Column { key, heading: key, right: false }
+        Column {
+            key,
+            heading: key,
+            right: false,
+            readable: None,
+            omitted_at: None,
+            holds_messages: false,
+        }
     }
 
     pub const fn right(key: &'a str) -> Column<'a> {
-        Column { key, heading: key, right: true }
+        Column { right: true, ..Column::left(key) }
     }
 
     pub const fn headed(self, heading: &'a str) -> Column<'a> {
         Column { heading, ..self }
+    }
+
+    /// Sets how the values are formatted if the output width is known.
+    pub const fn formatted(self, format: Formatter) -> Column<'a> {
+        self.replaced_by(self.heading, self.key, format)
+    }
+
+    /// Sets the heading, the key and the formatter to use if the output width is known.
+    pub const fn replaced_by(
+        self,
+        heading: &'a str,
+        key: &'a str,
+        format: Formatter,
+    ) -> Column<'a> {
+        Column { readable: Some((heading, key, format)), ..self }
+    }
+
+    /// Allows the column to be omitted from a table that is too wide. Lower positions go first.
+    pub const fn optional(self, position: u8) -> Column<'a> {
+        Column { omitted_at: Some(position), ..self }
+    }
+
+    /// Marks a column of messages. The pretty format prints the long ones below the table.
+    pub const fn of_messages(self) -> Column<'a> {
+        Column { holds_messages: true, ..self }
     }
 }
 
@@ -63,19 +112,36 @@ pub fn clear() {
     }
 }
 
-/// Prints a line to standard output. A closed pipe is ignored.
+/// Prints a line to standard output. Control characters are escaped if that is a terminal.
 pub fn line(text: &str) {
+    match io::stdout().is_terminal() {
+        true => verbatim_line(&terminal::printable(text)),
+        false => verbatim_line(text),
+    }
+}
+
+/// Prints a line to standard output without changing it. A closed pipe is ignored.
+pub fn verbatim_line(text: &str) {
     let _ = writeln!(io::stdout(), "{text}");
+}
+
+/// Prints a line of prose, wrapped to the output width.
+pub fn wrapped_line(text: &str) {
+    verbatim_line(&terminal::wrap(text, terminal::width()));
 }
 
 /// Renders the rows in the given format, without a trailing newline.
 pub fn render(format: Format, title: Option<&str>, columns: &[Column], rows: &[Row]) -> String {
     match format {
-        Format::Pretty => pretty(title, columns, rows),
+        Format::Pretty => pretty(title, columns, rows, terminal::width(), "-f yaml"),
         Format::Tsv => tsv(columns, rows),
-        Format::Json => python_json::dumps(&objects(title.is_some(), columns, rows)),
-        Format::Yaml => yaml(&objects(title.is_some(), columns, rows)),
+        Format::Json | Format::Yaml => document(format, &objects(title.is_some(), columns, rows)),
     }
+}
+
+/// Formats a value as YAML if that is the format, and otherwise as JSON.
+pub fn document(format: Format, value: &Value) -> String {
+    if format == Format::Yaml { yaml(value) } else { python_json::dumps(value) }
 }
 
 /// Converts rows to objects. As in patronictl, empty values are omitted if the list has a title.
@@ -159,25 +225,122 @@ fn tsv(columns: &[Column], rows: &[Row]) -> String {
     std::iter::once(heading).chain(lines).collect::<Vec<_>>().join("\n")
 }
 
-fn pretty(title: Option<&str>, columns: &[Column], rows: &[Row]) -> String {
-    let cells: Vec<Vec<String>> = rows
-        .iter()
-        .map(|row| columns.iter().map(|column| cell(row.get(column.key), true)).collect())
-        .collect();
-    let tall = cells.iter().flatten().any(|text| text.contains('\n'));
-    let mut table = Table::new();
-    table.load_style(style(tall));
-    table.set_header(columns.iter().map(|column| column.heading));
-    for row in cells {
-        table.add_row(row.into_iter().map(Cell::new));
+/// A column of the pretty format.
+struct Texts {
+    /// The heading, followed by one text for each row.
+    cells: Vec<String>,
+    right: bool,
+    /// The width at which the texts wrap, if they have to.
+    wrap_at: Option<usize>,
+}
+
+/// Renders a table that fits `width`, followed by its notes. `alternative` is the option or command
+/// that shows omitted columns.
+pub fn pretty(
+    title: Option<&str>,
+    columns: &[Column],
+    rows: &[Row],
+    width: Option<usize>,
+    alternative: &str,
+) -> String {
+    let (mut shown, mut notes) = (Vec::new(), Vec::new());
+    for column in columns {
+        let mut texts = texts(column, rows, width.is_some());
+        for text in &mut texts.cells {
+            *text = terminal::printable(&text.replace('\t', " "));
+            if column.holds_messages && text.chars().count() > MESSAGE_CHARS_MAX {
+                move_to_notes(text, &mut notes);
+            }
+        }
+        shown.push(texts);
     }
-    for (index, column) in columns.iter().enumerate().filter(|(_, column)| column.right) {
-        let _ = column;
-        if let Some(column) = table.column_mut(index) {
-            column.set_cell_alignment(CellAlignment::Right);
+    if let Some(width) = width {
+        let omitted = narrow(&mut shown, columns, width);
+        notes.extend(omission_note(&omitted, alternative, width));
+    }
+    let title = title.map(|title| terminal::printable(title).replace(['\n', '\t'], " "));
+    let mut lines = vec![titled(title.as_deref(), draw(&shown))];
+    lines.extend(notes.iter().map(|note| terminal::wrap(note, width)));
+    lines.join("\n")
+}
+
+/// Renders a table with every value exactly as given, however wide the table becomes.
+pub fn verbatim(columns: &[Column], rows: &[Row]) -> String {
+    draw(&columns.iter().map(|column| texts(column, rows, false)).collect::<Vec<_>>())
+}
+
+fn texts(column: &Column, rows: &[Row], for_people: bool) -> Texts {
+    let unchanged: (&str, &str, Formatter) = (column.heading, column.key, |_| None);
+    let (heading, key, format) = column.readable.filter(|_| for_people).unwrap_or(unchanged);
+    let text =
+        |row: &Row| row.get(key).and_then(format).unwrap_or_else(|| cell(row.get(key), true));
+    let cells = std::iter::once(heading.to_owned()).chain(rows.iter().map(text)).collect();
+    Texts { cells, right: column.right, wrap_at: None }
+}
+
+/// Replaces a message with its first word, such as a status code, and the number of a new note.
+fn move_to_notes(message: &mut String, notes: &mut Vec<String>) {
+    let number = notes.len() + 1;
+    notes.push(format!(" [{number}] {}", message.replace('\n', "\n   ")));
+    let first = message.split_whitespace().next().unwrap_or_default();
+    *message = format!("{first:.20} see [{number}]");
+}
+
+/// Fits the texts of `columns` to the width, and returns the headings of the omitted columns.
+fn narrow(shown: &mut Vec<Texts>, columns: &[Column], width: usize) -> Vec<String> {
+    let demand = |(texts, column): (&Texts, &Column)| {
+        let words = texts.cells.iter().flat_map(|text| text.split_whitespace());
+        Demand {
+            line: texts.cells.iter().map(|text| width_of(text)).max().unwrap_or_default(),
+            word: words.map(width_of).max().unwrap_or_default(),
+            omitted_at: column.omitted_at,
+        }
+    };
+    let demands: Vec<Demand> = shown.iter().zip(columns).map(demand).collect();
+    let granted = fit::widths(&demands, width).into_iter().zip(&demands);
+    let mut omitted = Vec::new();
+    for (texts, (granted, demand)) in std::mem::take(shown).into_iter().zip(granted) {
+        match granted {
+            None => omitted.extend(texts.cells.into_iter().next()),
+            Some(at) => shown.push(Texts { wrap_at: (at < demand.line).then_some(at), ..texts }),
         }
     }
-    titled(title, table.to_string())
+    omitted
+}
+
+/// Returns one line that names as many of the omitted columns as fit.
+fn omission_note(omitted: &[String], alternative: &str, width: usize) -> Option<String> {
+    let note = |named: usize| {
+        let names = omitted[..named].join(", ");
+        match omitted.len() - named {
+            0 => format!(" Not shown: {names} (use {alternative})"),
+            more if named == 0 => format!(" {more} more: use {alternative}"),
+            more => format!(" Not shown: {names} and {more} more (use {alternative})"),
+        }
+    };
+    let fitting = (1..=omitted.len()).rev().map(note).find(|note| width_of(note) <= width);
+    (!omitted.is_empty()).then(|| fitting.unwrap_or_else(|| note(0)))
+}
+
+fn draw(columns: &[Texts]) -> String {
+    let is_tall = |column: &Texts| {
+        column.wrap_at.is_some() || column.cells.iter().skip(1).any(|text| text.contains('\n'))
+    };
+    let line = |at: usize| columns.iter().map(move |column| column.cells[at].as_str());
+    let mut table = Table::new();
+    table.load_style(style(columns.iter().any(is_tall)));
+    table.set_header(line(0));
+    table.add_rows((1..columns.first().map_or(0, |column| column.cells.len())).map(line));
+    for (drawn, column) in table.column_iter_mut().zip(columns) {
+        if column.right {
+            drawn.set_cell_alignment(CellAlignment::Right);
+        }
+        if let Some(width) = column.wrap_at.and_then(|width| u16::try_from(width).ok()) {
+            let padded = width.saturating_add(drawn.padding_width());
+            drawn.set_constraint(ColumnConstraint::Absolute(Width::Fixed(padded)));
+        }
+    }
+    table.to_string()
 }
 
 fn style(tall: bool) -> TableStyle {
@@ -199,8 +362,11 @@ fn titled(title: Option<&str>, rendered: String) -> String {
     };
     let (rule, rest) = rendered.split_once('\n').unwrap_or((&rendered, ""));
     let max_width = rule.chars().count().saturating_sub(2);
-    let title: String = title.chars().take(max_width).collect();
-    let used = title.chars().count() + 1;
+    let mut title: String = title.chars().take(max_width).collect();
+    while width_of(&title) > max_width {
+        title.pop();
+    }
+    let used = width_of(&title) + 1;
     let right: String = rule.chars().skip(used).collect();
     format!("+{title}{right}\n{rest}")
 }
@@ -223,7 +389,7 @@ mod tests {
 
     #[test]
     fn title_is_embedded_in_top_border() {
-        let rendered = render(Format::Pretty, Some(" Cluster: x "), &COLUMNS, &rows());
+        let rendered = pretty(Some(" Cluster: x "), &COLUMNS, &rows(), None, "");
         let wanted = "\
 + Cluster: x -+-----+
 | Member | TL | Lag |
@@ -236,9 +402,54 @@ mod tests {
 
     #[test]
     fn title_never_widens_table() {
-        let rendered = render(Format::Pretty, Some(&"x".repeat(80)), &COLUMNS, &[]);
+        let rendered = pretty(Some(&"x".repeat(80)), &COLUMNS, &[], None, "");
         let widths: Vec<_> = rendered.lines().map(|line| line.chars().count()).collect();
         assert!(widths.iter().all(|width| *width == widths[0]), "{rendered}");
+    }
+
+    fn one_row(cells: Value) -> [Row; 1] {
+        [cells.as_object().cloned().expect("an object")]
+    }
+
+    #[test]
+    fn narrow_table_omits_optional_columns_and_then_wraps() {
+        let columns =
+            [Column::left("Name"), Column::left("From").optional(1), Column::left("Event")];
+        let rows = one_row(
+            json!({"Name": "pg1", "From": "x", "Event": "the lease of pg1 has expired again"}),
+        );
+        let wanted = "\
++------+------------------------+
+| Name | Event                  |
++------+------------------------+
+| pg1  | the lease of pg1 has   |
+|      | expired again          |
++------+------------------------+
+ Not shown: From (use -f yaml)";
+        assert_eq!(pretty(None, &columns, &rows, Some(33), "-f yaml"), wanted);
+        let rows = one_row(json!({"Name": "東京".repeat(9), "Event": "x".repeat(300)}));
+        for width in 20..100 {
+            let drawn = pretty(Some(&"東".repeat(60)), &columns, &rows, Some(width), "-f yaml");
+            assert!(width_of(&drawn) <= width, "{width}\n{drawn}");
+        }
+    }
+
+    #[test]
+    fn long_message_is_shown_once_below_table() {
+        let message = format!("503 {}", "could not restart ".repeat(5).trim_end());
+        let (columns, rows) = ([Column::left("a").of_messages()], one_row(json!({"a": message})));
+        let drawn = pretty(None, &columns, &rows, None, "");
+        let wanted = format!("| 503 see [1] |\n+-------------+\n [1] {message}");
+        assert!(drawn.ends_with(&wanted), "{drawn}");
+        assert_eq!(render(Format::Tsv, None, &columns, &rows), format!("a\n{message}"));
+    }
+
+    #[test]
+    fn control_characters_are_escaped_unless_table_is_verbatim() {
+        let (columns, rows) = ([Column::left("a")], one_row(json!({"a": "\u{1b}[2J and\rmore"})));
+        let drawn = pretty(Some("\u{7}"), &columns, &rows, None, "");
+        assert!(!drawn.contains(|c: char| c.is_control() && c != '\n'), "{drawn:?}");
+        assert!(verbatim(&columns, &rows).contains("\u{1b}[2J and\rmore"));
     }
 
     #[test]
@@ -274,7 +485,7 @@ mod tests {
     fn tags_render_as_block_or_flow_yaml() {
         let mut row = Row::new();
         row.insert("Member".into(), json!({"clonefrom": true, "rack": "a"}));
-        let rendered = render(Format::Pretty, None, &COLUMNS[..1], &[row.clone(), row.clone()]);
+        let rendered = pretty(None, &COLUMNS[..1], &[row.clone(), row.clone()], None, "");
         assert!(rendered.contains("| clonefrom: true |\n| rack: a         |\n+---"), "{rendered}");
         let rendered = render(Format::Tsv, None, &COLUMNS[..1], &[row]);
         assert_eq!(rendered, "Member\n{clonefrom: true, rack: a}");

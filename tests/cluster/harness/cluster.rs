@@ -460,6 +460,7 @@ impl Cluster {
             .args(before)
             .arg(self.nodes[k].config())
             .args(after)
+            .env_remove("COLUMNS")
             .output()
             .expect("the command runs");
         let text = [output.stdout, output.stderr].concat();

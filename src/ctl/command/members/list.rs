@@ -5,21 +5,24 @@ use super::{add, change, check, move_address, rekey};
 use crate::ctl::args::{Arbiter, ArbiterTask, Format, Members, MembersTask};
 use crate::ctl::client::{Client, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
+use crate::ctl::render::units;
 use crate::ctl::{Outcome, select};
 
 const COLUMNS: [Column; 12] = [
     Column::left("Member"),
-    Column::left("Raft id"),
-    Column::left("Address"),
+    Column::left("Raft id").optional(4),
+    Column::left("Address").optional(7),
     Column::left("Vote"),
     Column::left("Role"),
     Column::left("Answers"),
-    Column::right("Heard s ago"),
-    Column::right("Lag"),
-    Column::right("Log trails by"),
-    Column::right("Log write ms"),
-    Column::left("Version"),
-    Column::left("Since"),
+    Column::right("Heard s ago").optional(6),
+    Column::right("Lag").replaced_by("Receive lag", "Lag", units::size).optional(8),
+    Column::right("Log trails by")
+        .replaced_by("Raft log lag", "Log trails by", units::entries)
+        .optional(3),
+    Column::right("Log write ms").optional(2),
+    Column::left("Version").optional(5),
+    Column::left("Since").optional(1),
 ];
 
 pub fn members(client: &Client, task: &Members) -> Outcome {
@@ -56,7 +59,7 @@ fn show(client: &Client, task: &Members) -> Outcome {
     let rows: Vec<Row> = body["members"].as_array().into_iter().flatten().map(row).collect();
     line(&table::render(task.format, None, &COLUMNS, &rows));
     if task.format == Format::Pretty {
-        line(&footer(&body));
+        table::wrapped_line(&footer(&body));
     }
     Ok(())
 }
@@ -109,6 +112,18 @@ mod tests {
         assert_eq!((&shown["Since"], &non_voter["Since"]), (&json!(null), &json!("2026-01-31")));
         assert_eq!(non_voter["Vote"], "learner, by order");
         assert_eq!((&shown["Answers"], &shown["Heard s ago"]), (&json!("no"), &json!(90)));
+    }
+
+    #[test]
+    fn healthy_table_fits_80_columns_without_wrapping() {
+        let rows = [row(&json!({"name": "pg1", "raft_id": "1945087e88024feb", "vote": "voter",
+            "address": "192.168.100.101:2380", "role": "replica", "arbiter": true, "answers": true,
+            "heard_s_ago": 0, "lag": 120 << 20, "log_trails_by": 0, "version": "0.3.0"}))];
+        let drawn = table::pretty(None, &COLUMNS, &rows, Some(80), "-f yaml");
+        assert!(drawn.lines().all(|line| line.len() <= 80), "{drawn}");
+        assert!(drawn.lines().count() == 6 && drawn.contains(" 120 MB |"), "{drawn}");
+        let piped = table::pretty(None, &COLUMNS, &rows, None, "-f yaml");
+        assert!(piped.contains(" Lag | Log trails by |") && piped.contains("| 125829120 |"));
     }
 
     #[test]

@@ -1,0 +1,94 @@
+//! Adapts text to the terminal: its width, line wrapping and control characters.
+use std::{env, io};
+
+use comfy_table::Table;
+
+/// Output is never narrower than this, because it would be unreadable.
+const WIDTH_MIN: usize = 20;
+
+/// Returns the number of columns available for output: `COLUMNS` if it is set, and otherwise the
+/// width of the terminal. Returns `None` if standard output is a pipe or a file.
+pub(crate) fn width() -> Option<usize> {
+    let given = env::var("COLUMNS").ok().and_then(|text| text.trim().parse::<u16>().ok());
+    let measured = || rustix::termios::tcgetwinsize(io::stdout()).ok().map(|size| size.ws_col);
+    let columns = given.filter(|columns| *columns > 0).or_else(measured)?;
+    (columns > 0).then(|| usize::from(columns).max(WIDTH_MIN))
+}
+
+/// Wraps each line at spaces if a width is known, and escapes control characters. Continuation
+/// lines are indented by two more spaces. A word is never split, so that it can be copied.
+pub(crate) fn wrap(text: &str, width: Option<usize>) -> String {
+    let text = printable(text);
+    let Some(width) = width else { return text };
+    text.split('\n').map(|line| wrap_line(line, width)).collect::<Vec<_>>().join("\n")
+}
+
+fn wrap_line(line: &str, width: usize) -> String {
+    if width_of(line) <= width {
+        return line.to_owned();
+    }
+    let indent = &line[..line.len() - line.trim_start().len()];
+    let mut lines: Vec<String> = Vec::new();
+    for word in line.split_whitespace() {
+        match lines.last_mut() {
+            None => lines.push(format!("{indent}{word}")),
+            Some(last) if width_of(last) + width_of(word) < width => last.extend([" ", word]),
+            Some(_) => lines.push(format!("{indent}  {word}")),
+        }
+    }
+    lines.join("\n")
+}
+
+/// Escapes all control characters except newline and tab, so that a name or message from the
+/// cluster cannot control the terminal.
+pub(crate) fn printable(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character.is_control() && !matches!(character, '\n' | '\t') {
+            true => shown.extend(character.escape_default()),
+            false => shown.push(character),
+        }
+    }
+    shown
+}
+
+/// Returns the number of terminal columns that the longest line of `text` occupies.
+pub(super) fn width_of(text: &str) -> usize {
+    if text.is_ascii() {
+        return text.lines().map(str::len).max().unwrap_or_default();
+    }
+    // comfy-table knows which characters occupy two columns or none.
+    let widths = Table::new().add_row([text]).column_max_content_widths();
+    widths.first().copied().map_or(0, usize::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_line_wraps_with_hanging_indent() {
+        let text = " pg2: could not start PostgreSQL\n        to: pg1";
+        assert_eq!(wrap(text, Some(21)), " pg2: could not start\n   PostgreSQL\n        to: pg1");
+        assert_eq!(wrap(text, None), text);
+    }
+
+    #[test]
+    fn long_word_is_not_split() {
+        let token = "x".repeat(50);
+        assert_eq!(
+            wrap(&format!("token: {token} ok"), Some(20)),
+            format!("token:\n  {token}\n  ok")
+        );
+    }
+
+    #[test]
+    fn wide_characters_count_as_two_columns() {
+        assert_eq!(wrap("東京 大阪 京都", Some(10)), "東京 大阪\n  京都");
+    }
+
+    #[test]
+    fn control_characters_are_escaped() {
+        assert_eq!(wrap("a\u{1b}[2J\r\u{9b}é\n", None), "a\\u{1b}[2J\\r\\u{9b}é\n");
+    }
+}
