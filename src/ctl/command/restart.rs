@@ -34,6 +34,9 @@ pub fn restart(client: &Client, task: &Restart) -> Outcome {
         let second = jiff::Timestamp::now().as_second().unsigned_abs() as usize;
         list = list.get(second % list.len().max(1)).cloned().into_iter().collect();
     }
+    // A setting that prevents PostgreSQL from starting should hit a replica first, and a standby
+    // needs a raised limit such as max_connections before the primary has it.
+    list.sort_by_key(select::is_leader);
     if !chosen.force {
         let (question, declined) = question(&select::names(&list), at.as_deref(), task.pending);
         prompt::confirm_or_fail(&question, declined)?;
