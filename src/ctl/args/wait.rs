@@ -1,8 +1,32 @@
 //! Arguments of `wait`.
 use clap::Args;
 
+use super::Format;
+use crate::ctl::command::wait::condition::Condition;
+
 #[derive(Args, Debug)]
 pub struct Wait {
-    /// Conditions to wait for
-    pub conditions: Vec<String>,
+    /// Conditions that must hold together: leader, leader=NAME, streaming=N, no-pending-restart or
+    /// may-stop=NAME
+    ///
+    /// leader: the primary accepts writes, or the standby leader is running. With a name, the
+    /// leader must be that member.
+    ///
+    /// streaming=N: at least N replicas are streaming on the leader's timeline.
+    ///
+    /// no-pending-restart: PostgreSQL is running on every member and needs no restart. A member
+    /// takes a few seconds to notice a configuration change.
+    ///
+    /// may-stop=NAME: the host of this member can be stopped without an outage. The member is not
+    /// the leader, the cluster is not paused, the leader accepts writes, every other replica is
+    /// streaming within maximum_lag_on_failover, the other voters are a majority, and
+    /// synchronous_mode_strict keeps a standby.
+    #[arg(required = true, value_name = "CONDITION")]
+    pub conditions: Vec<Condition>,
+    /// Give up after this many seconds; 0 checks once
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    pub timeout: u64,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t)]
+    pub format: Format,
 }

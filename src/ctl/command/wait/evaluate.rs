@@ -1,0 +1,236 @@
+//! Decides whether a condition of `wait` holds. Whatever could not be checked is an obstacle.
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::condition::Condition;
+use crate::ctl::render::units;
+use surus_pure::config::{Dynamic, SynchronousMode, Tags};
+
+/// The responses that one poll has collected.
+#[derive(Debug, Default)]
+pub(super) struct Observation {
+    /// The body of `/cluster`.
+    pub(super) cluster: Value,
+    pub(super) dynamic: Dynamic,
+    /// Each queried member's own response, or the error of the request.
+    pub(super) statuses: BTreeMap<String, Result<Status, String>>,
+}
+
+/// A member's response to the leader's health check.
+#[derive(Debug)]
+pub(super) struct Status {
+    /// Whether the check passed.
+    pub(super) leads: bool,
+    /// The body, which is the same as that of `/patroni`.
+    pub(super) body: Value,
+}
+
+/// Returns the reasons why the condition does not hold. The list is empty if it holds.
+pub(super) fn obstacles(condition: &Condition, seen: &Observation) -> Vec<String> {
+    let surus = &seen.cluster["surus"];
+    if let Some(obstacle) = surus["joining"].as_str() {
+        return vec![format!("the node has not joined a cluster yet; waiting for {obstacle}")];
+    }
+    if surus["quorum"] != true {
+        return vec!["no member that responds has a quorum".into()];
+    }
+    if surus["initialize"].as_str().is_none_or(str::is_empty) {
+        return vec!["the cluster is not initialized yet".into()];
+    }
+    let checked = match condition {
+        Condition::Leader(wanted) => leader(seen, wanted.as_deref()),
+        Condition::Streaming(count) => streaming(seen, *count),
+        Condition::NoPendingRestart => Ok(pending_restarts(seen)),
+        Condition::MayStop(name) => may_stop(seen, name),
+    };
+    checked.unwrap_or_else(|obstacle| vec![obstacle])
+}
+
+/// The obstacles of a condition, or the one obstacle that prevents all further checks.
+type Checked = Result<Vec<String>, String>;
+
+fn leader(seen: &Observation, wanted: Option<&str>) -> Checked {
+    wanted.map(|name| seen.member(name)).transpose()?;
+    let (name, _) = seen.running_leader()?;
+    match wanted.filter(|wanted| *wanted != name) {
+        Some(wanted) => Err(format!("the leader is {name}, not {wanted}")),
+        None => Ok(blocked_commits(seen).into_iter().collect()),
+    }
+}
+
+fn blocked_commits(seen: &Observation) -> Option<String> {
+    let lacks_standby = seen.cluster["surus"]["no_synchronous"].is_string();
+    (seen.is_strict() && lacks_standby)
+        .then(|| "commits are blocked until there is a synchronous standby".into())
+}
+
+fn streaming(seen: &Observation, wanted: usize) -> Checked {
+    let (leader, status) = seen.running_leader()?;
+    let replicas: Vec<&str> = seen.servers().filter(|name| *name != leader).collect();
+    let mut missing: Vec<String> =
+        replicas.iter().filter_map(|name| seen.check_streaming(name, status).err()).collect();
+    let count = replicas.len() - missing.len();
+    if count >= wanted {
+        return Ok(Vec::new());
+    }
+    missing.insert(0, format!("replicas streaming: {count} of {}", replicas.len()));
+    Ok(missing)
+}
+
+fn pending_restarts(seen: &Observation) -> Vec<String> {
+    let obstacle = |name: &str| match seen.running(name) {
+        Err(obstacle) => Some(obstacle),
+        Ok(status) if status.body["pending_restart"] == true => {
+            let reasons = status.body["pending_restart_reason"].as_object().into_iter().flatten();
+            let names: Vec<&str> = reasons.map(|(parameter, _)| parameter.as_str()).collect();
+            Some(format!("{name} needs a restart for {}", names.join(", ")))
+        }
+        Ok(_) => None,
+    };
+    seen.servers().filter_map(obstacle).collect()
+}
+
+fn may_stop(seen: &Observation, name: &str) -> Checked {
+    seen.member(name)?;
+    let (leader, status) = seen.running_leader()?;
+    let mut missing = Vec::from_iter(lost_majority(seen, name));
+    if leader == name {
+        missing.push(format!(
+            "{name} is the leader; make another member the leader first, with `surus ctl switchover`"
+        ));
+    }
+    if seen.cluster["pause"] == true {
+        missing.push("the cluster is paused and would not react; run `surus ctl resume`".into());
+    }
+    let others: Vec<&str> = seen.servers().filter(|it| ![name, leader].contains(it)).collect();
+    missing.extend(others.iter().filter_map(|other| check_replica(seen, other, status).err()));
+    missing.extend(blocked_commits(seen));
+    if seen.is_strict() && !others.iter().any(|other| can_be_synchronous(seen, other, status)) {
+        missing.push(format!(
+            "without {name}, synchronous_mode_strict would block commits, because no other \
+             replica could be the synchronous standby"
+        ));
+    }
+    Ok(missing)
+}
+
+/// Checks that the other voters are a majority. A daemon gives up its vote when it stops cleanly,
+/// but that is not counted on, because the host may be reset before the daemon has finished.
+fn lost_majority(seen: &Observation, name: &str) -> Option<String> {
+    let votes = &seen.cluster["surus"]["votes"];
+    let is_dead = |voter: &str| list(&votes["dead"]).any(|dead| dead == voter);
+    let others = seen.members().filter(|(other, member)| *other != name && member["vote"] == true);
+    let (dead, alive): (Vec<&str>, Vec<&str>) = others.map(|it| it.0).partition(|it| is_dead(it));
+    if votes["majority"].as_u64().is_some_and(|majority| alive.len() as u64 >= majority) {
+        return None;
+    }
+    let remedy = match dead.is_empty() {
+        true => "start or add another voter, such as a witness".to_owned(),
+        false => format!("start {}", dead.join(", ")),
+    };
+    Some(format!(
+        "without {name}, only {} of {} voters would be running, which is not a majority; {remedy}",
+        alive.len(),
+        votes["voters"]
+    ))
+}
+
+/// Checks that a replica is complete and streams within `maximum_lag_on_failover`.
+fn check_replica(seen: &Observation, name: &str, leader: &Status) -> Result<(), String> {
+    if seen.member(name)?["build"].is_object() {
+        return Err(format!("{name} is being built"));
+    }
+    // Such a replica reads only the WAL archive.
+    if Tags::from(&seen.running(name)?.body["tags"]).nostream() {
+        return Ok(());
+    }
+    seen.check_streaming(name, leader)?;
+    let row = list(&seen.cluster["members"]).find(|row| row["name"] == name);
+    let lag = row.map_or(&Value::Null, |row| &row["lag"]);
+    match lag.as_u64().zip(units::size(lag)) {
+        None => Err(format!("the lag of {name} is unknown")),
+        Some((bytes, size)) if bytes > seen.dynamic.maximum_lag_on_failover => {
+            Err(format!("{name} is {size} behind, which exceeds maximum_lag_on_failover"))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+/// Returns true if the replica streams directly from the leader and no tag excludes it.
+fn can_be_synchronous(seen: &Observation, name: &str, leader: &Status) -> bool {
+    let is_sender = |row: &Value| row["application_name"] == name && row["state"] == "streaming";
+    list(&leader.body["replication"]).any(is_sender)
+        && seen.running(name).is_ok_and(|status| !Tags::from(&status.body["tags"]).nosync())
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+impl Observation {
+    /// Returns all members, including those that the `members` array of `/cluster` omits.
+    fn members(&self) -> impl Iterator<Item = (&str, &Value)> {
+        let members = self.cluster["surus"]["members"].as_object().into_iter().flatten();
+        members.map(|(name, member)| (name.as_str(), member))
+    }
+
+    fn member(&self, name: &str) -> Result<&Value, String> {
+        let member = self.cluster["surus"]["members"].get(name);
+        member.ok_or_else(|| format!("{name} is not a member of the cluster"))
+    }
+
+    /// Returns the names of the members that are not witnesses.
+    fn servers(&self) -> impl Iterator<Item = &str> {
+        self.members().filter(|(_, member)| member["witness"] != true).map(|(name, _)| name)
+    }
+
+    fn is_strict(&self) -> bool {
+        self.dynamic.synchronous_mode_strict
+            && self.dynamic.synchronous_mode != SynchronousMode::Off
+            && self.dynamic.standby_cluster.is_none()
+    }
+
+    /// Returns the status of a member whose PostgreSQL is running.
+    fn running(&self, name: &str) -> Result<&Status, String> {
+        let status = self.statuses.get(name).ok_or_else(|| format!("{name} is down"))?;
+        let status = status.as_ref().map_err(|error| format!("could not check {name}: {error}"))?;
+        match status.body["state"].as_str().unwrap_or("unknown") {
+            "running" => Ok(status),
+            state => Err(format!("PostgreSQL on {name} is in the state \"{state}\"")),
+        }
+    }
+
+    /// Returns the name and status of the leader, if it passes its own health check.
+    fn running_leader(&self) -> Result<(&str, &Status), String> {
+        let surus = &self.cluster["surus"];
+        if let Some(phase) = surus["switchover"]["phase"].as_str() {
+            return Err(format!("a leader change is in progress: {phase}"));
+        }
+        let leads = |row: &&Value| row["role"] == "leader" || row["role"] == "standby_leader";
+        let row = list(&self.cluster["members"]).find(leads);
+        let Some(name) = row.and_then(|row| row["name"].as_str()) else {
+            let reason = surus["no_leader"].as_str().map(|reason| format!(": {reason}"));
+            return Err(format!("there is no leader{}", reason.unwrap_or_default()));
+        };
+        let status = self.running(name)?;
+        match status.leads {
+            true => Ok((name, status)),
+            false => Err(format!("{name} is not serving as the leader yet")),
+        }
+    }
+
+    fn check_streaming(&self, name: &str, leader: &Status) -> Result<(), String> {
+        let body = &self.running(name)?.body;
+        if body["replication_state"] != "streaming" {
+            return Err(format!("{name} is not streaming"));
+        }
+        match body["timeline"] == leader.body["timeline"] {
+            true => Ok(()),
+            false => Err(format!("{name} is not on the leader's timeline yet")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
