@@ -6,7 +6,12 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
-/// Returns the dump as text. Lines are not wrapped.
+use crate::config::redact::HIDDEN;
+
+/// A list that would make a line longer than this gets one line for each item.
+const LINE_CHARS_MAX: usize = 100;
+
+/// Returns the dump as text. Messages are not wrapped.
 pub fn text(dump: &Value) -> String {
     let mut out = String::new();
     verdict(&mut out, dump);
@@ -15,7 +20,11 @@ pub fn text(dump: &Value) -> String {
     raft(&mut out, dump);
     lease(&mut out, dump);
     decisions(&mut out, dump);
-    section(&mut out, "PostgreSQL", &dump["postgresql"]);
+    let mut postgresql = dump["postgresql"].clone();
+    if let Some(id) = postgresql.get_mut("raft_id") {
+        *id = raft_id(id).into();
+    }
+    section(&mut out, "PostgreSQL", &postgresql);
     section(&mut out, "Callbacks", &dump["callbacks"]);
     section(&mut out, "Configuration", &dump["config"]);
     out
@@ -26,12 +35,37 @@ fn write_line(out: &mut String, line: std::fmt::Arguments) {
     let _ = writeln!(out, "{line}");
 }
 
-/// Formats a string as is, null or an empty string as a dash, and any other value as JSON.
+/// Formats a Raft ID as `surus ctl members` does. The ID 0 means that the member is unknown.
+fn raft_id(id: &Value) -> String {
+    id.as_u64().filter(|id| *id > 0).map_or("-".to_owned(), |id| format!("{id:016x}"))
+}
+
+fn raft_ids(ids: &Value) -> String {
+    format_value(&list(ids).iter().map(raft_id).collect())
+}
+
+/// Returns the number of recoveries from a lost majority. After a recovery, the cluster ID has the
+/// form `ORIGINAL+EPOCH.MEMBER`.
+fn cluster_epoch(cluster_id: &Value) -> &str {
+    match cluster_id.as_str().filter(|id| !id.is_empty()) {
+        None => "-",
+        Some(id) => id.split(['+', '.']).nth(1).unwrap_or("0"),
+    }
+}
+
+/// Formats a value on one line, without quotes. Null and an empty string are shown as a dash.
 fn format_value(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::String(text) if text.is_empty() => "-".to_owned(),
         Value::String(text) => text.clone(),
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(format_value).collect::<Vec<_>>().join(", "))
+        }
+        Value::Object(object) => {
+            let pairs = object.iter().map(|(key, value)| format!("{key}: {}", format_value(value)));
+            format!("{{{}}}", pairs.collect::<Vec<_>>().join(", "))
+        }
         other => other.to_string(),
     }
 }
@@ -83,8 +117,9 @@ fn members(out: &mut String, dump: &Value) {
         write_line(
             out,
             format_args!(
-                "  {} ({id}): {}, {}, node {}, timeline {}, last seen {}",
+                "  {} ({}): {}, {}, node {}, timeline {}, last seen {}",
                 format_value(&member["name"]),
+                raft_id(&id.parse::<u64>().ok().into()),
                 format_value(&facts["role"]),
                 format_value(&facts["state"]),
                 format_value(&facts["node_state"]),
@@ -93,7 +128,7 @@ fn members(out: &mut String, dump: &Value) {
             ),
         );
         if !facts["build"].is_null() {
-            write_line(out, format_args!("    build: {}", facts["build"]));
+            compact_entry(out, "build:", &facts["build"], 2);
         }
     }
 }
@@ -119,7 +154,7 @@ fn machines(out: &mut String, dump: &Value) {
             out,
             format_args!("    waiting for {}{until}", format_value(&machine["waiting_for"])),
         );
-        write_line(out, format_args!("    knowledge {}", machine["knowledge"]));
+        compact_entry(out, "knowledge:", &machine["knowledge"], 2);
         for step in list(&machine["transitions"]) {
             write_line(
                 out,
@@ -141,22 +176,23 @@ fn raft(out: &mut String, dump: &Value) {
     write_line(
         out,
         format_args!(
-            "\nRaft: {}, term {}, arbiter {}, commit {}, applied {}, log {}..{}",
+            "\nRaft: {}, cluster epoch {}, term {}, arbiter {}, commit {}, applied {}, log {}..{}",
             format_value(&raft["role"]),
+            cluster_epoch(&raft["cluster_id"]),
             format_value(&raft["term"]),
-            format_value(&raft["leader"]),
+            raft_id(&raft["leader"]),
             format_value(&raft["commit"]),
             format_value(&raft["applied"]),
             format_value(&raft["first_index"]),
             format_value(&raft["last_index"])
         ),
     );
+    let (voters, learners) = (raft_ids(&raft["voters"]), raft_ids(&raft["learners"]));
+    write_line(out, format_args!("  voters {voters}, learners {learners}"));
     write_line(
         out,
         format_args!(
-            "  voters {}, learners {}, quorum seen {}, slowest write {} us of {}",
-            raft["voters"],
-            raft["learners"],
+            "  quorum seen {}, slowest write {} us of {}",
             relative(dump, &raft["quorum_at"]),
             format_value(&raft["fsync_max_us"]),
             format_value(&raft["fsync_count"])
@@ -170,7 +206,7 @@ fn raft(out: &mut String, dump: &Value) {
             format_args!(
                 "  peer {} ({}) at {}: {connected}, match index {}, last seen {}",
                 format_value(&peer["name"]),
-                format_value(&peer["id"]),
+                raft_id(&peer["id"]),
                 format_value(&peer["addr"]),
                 format_value(&peer["matched"]),
                 relative(dump, &peer["last_heard"])
@@ -185,7 +221,7 @@ fn lease(out: &mut String, dump: &Value) {
     write_line(
         out,
         format_args!(
-            "\nLease: {held}, epoch {}, deadline {}, earliest next grant {}",
+            "\nLease: {held}, lease epoch {}, deadline {}, earliest next grant {}",
             format_value(&lease["epoch"]),
             relative(dump, &lease["deadline"]),
             relative(dump, &lease["not_before"])
@@ -195,7 +231,7 @@ fn lease(out: &mut String, dump: &Value) {
     write_line(
         out,
         format_args!(
-            "Guard: {armed}, pid {}, epoch {}, deadline {}, stopped PostgreSQL {} times",
+            "Guard: {armed}, pid {}, lease epoch {}, deadline {}, stopped PostgreSQL {} times",
             format_value(&guard["pid"]),
             format_value(&guard["epoch"]),
             relative(dump, &guard["deadline"]),
@@ -210,7 +246,7 @@ fn decisions(out: &mut String, dump: &Value) {
         write_line(
             out,
             format_args!(
-                "  {} epoch {}: {} ({})",
+                "  {} lease epoch {}: {} ({})",
                 format_value(&decision["at"]),
                 format_value(&decision["epoch"]),
                 format_value(&decision["winner"]),
@@ -237,23 +273,64 @@ fn section(out: &mut String, title: &str, value: &Value) {
     indented(out, value, 1);
 }
 
-/// Writes one key and value per line, indented by two spaces per level. Lists stay on one line.
+/// Writes one key or list item per line, indented by two spaces per level.
 fn indented(out: &mut String, value: &Value, depth: usize) {
-    let margin = "  ".repeat(depth);
     match value {
         Value::Object(object) => {
-            for (key, value) in object {
-                match value {
-                    Value::Object(inner) if !inner.is_empty() => {
-                        write_line(out, format_args!("{margin}{key}:"));
-                        indented(out, value, depth + 1);
-                    }
-                    other => {
-                        write_line(out, format_args!("{margin}{key}: {}", format_value(other)))
-                    }
+            // This setting is no secret, but the JSON redacts it because of its name.
+            let is_shown =
+                |(key, value): &(&String, &Value)| *key != "server_tokens" || *value != HIDDEN;
+            for (key, value) in object.iter().filter(is_shown) {
+                match value.as_object().is_some_and(|inner| !inner.is_empty()) {
+                    true => nested_entry(out, &format!("{key}:"), value, depth),
+                    false => compact_entry(out, &format!("{key}:"), value, depth),
                 }
             }
         }
-        other => write_line(out, format_args!("{margin}{}", format_value(other))),
+        Value::Array(items) => items.iter().for_each(|item| compact_entry(out, "-", item, depth)),
+        other => write_line(out, format_args!("{}{}", "  ".repeat(depth), format_value(other))),
+    }
+}
+
+/// Writes a value on the line of its label, unless it is a list or map that does not fit.
+fn compact_entry(out: &mut String, label: &str, value: &Value, depth: usize) {
+    let line = format!("{}{label} {}", "  ".repeat(depth), format_value(value));
+    match (value.is_array() || value.is_object()) && line.chars().count() > LINE_CHARS_MAX {
+        true => nested_entry(out, label, value, depth),
+        false => write_line(out, format_args!("{line}")),
+    }
+}
+
+fn nested_entry(out: &mut String, label: &str, value: &Value, depth: usize) {
+    write_line(out, format_args!("{}{label}", "  ".repeat(depth)));
+    indented(out, value, depth + 1);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::consensus::recovery::quorum_loss::recovered_id;
+
+    #[test]
+    fn long_values_are_spread_over_lines() {
+        let slots = vec![json!({"name": "pg2", "restart_lsn": 83_886_296}); 20];
+        let shown = text(&json!({"machines": [{"knowledge": {"slots": slots}}],
+            "cluster": {"members": {"1": {}}}, "facts": {"1": {"facts": {"build": {"a": slots}}}},
+            "postgresql": {"slots": slots}, "config": {"restapi": {"server_tokens": HIDDEN}}}));
+        assert!(shown.lines().all(|line| line.len() <= LINE_CHARS_MAX), "{shown}");
+        assert_eq!(shown.matches("- {name: pg2, restart_lsn: 83886296}").count(), 60);
+        assert!(!shown.contains(HIDDEN), "{shown}");
+    }
+
+    #[test]
+    fn raft_ids_are_hexadecimal_and_epochs_are_named() {
+        let raft = json!({"cluster_id": recovered_id("ab", 3, 255), "leader": 255, "voters": [255],
+            "learners": [255], "peers": [{"id": 255}]});
+        let shown = text(&json!({"raft": raft, "cluster": {"members": {"255": {}}},
+            "lease": {"epoch": 4}, "postgresql": {"raft_id": 255}}));
+        assert_eq!(shown.matches("00000000000000ff").count(), 6, "{shown}");
+        assert!(shown.contains("cluster epoch 3") && shown.contains("lease epoch 4"), "{shown}");
     }
 }
