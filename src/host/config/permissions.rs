@@ -22,8 +22,13 @@ pub fn exposure(file: &Path) -> Option<String> {
 pub fn exposed_secret(file: &Path, what: &str) -> Option<String> {
     let mode = std::fs::metadata(file).ok()?.permissions().mode();
     let name = file.display();
-    (mode & 0o006 != 0)
-        .then(|| format!("every OS user on this host can read the {what} in {name}: chmod o-rw"))
+    let access = match mode & 0o006 {
+        0 => return None,
+        0o002 => "modify",
+        0o004 => "read",
+        _ => "read and modify",
+    };
+    Some(format!("every OS user on this host can {access} the {what} in {name}: chmod o-rw"))
 }
 
 #[cfg(test)]
@@ -51,5 +56,9 @@ mod tests {
         );
         assert!(warning_for("password: x", 0o644).ends_with("chmod o-r"));
         assert!(warning_for("ttl: 3", 0o666).ends_with("chmod o-w"));
+        for (mode, access) in [(0o602, "can modify the"), (0o606, "can read and modify the")] {
+            warning_for("x", mode);
+            assert!(exposed_secret(&file, "key").is_some_and(|warning| warning.contains(access)));
+        }
     }
 }

@@ -116,10 +116,9 @@ pub fn apply(tree: &mut Node, env: &BTreeMap<String, String>, report: &Report) {
 }
 
 /// Prefixes of the variables for Patroni's DCS types.
-const STORES: [&str; 7] =
-    ["ETCD", "CONSUL", "ZOOKEEPER", "EXHIBITOR", "KUBERNETES", "CITUS", "DCS_"];
+const STORES: [&str; 6] = ["ETCD", "CONSUL", "ZOOKEEPER", "EXHIBITOR", "KUBERNETES", "DCS_"];
 
-/// Warns about `PATRONI_*` variables that have no effect.
+/// Warns about `PATRONI_*` variables that have no effect, and rejects those for Citus.
 fn warn_unknown_variables(env: &BTreeMap<String, String>, report: &Report) {
     let known: Vec<String> = known_names().collect();
     for (variable, value) in env {
@@ -128,6 +127,10 @@ fn warn_unknown_variables(env: &BTreeMap<String, String>, report: &Report) {
             continue;
         }
         let source: Arc<str> = Arc::from(format!("environment variable {variable}"));
+        if suffix.starts_with("CITUS_") && !value.is_empty() {
+            report.fault(Fault::new(&Place::new(&source, None), "citus", ignored_keys::CITUS));
+            continue;
+        }
         let scored = known.iter().map(|name| (strsim::jaro_winkler(suffix, name), name));
         let nearest = scored.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|(score, _)| *score > 0.85);
         let registers = suffix == "CONSUL_REGISTER_SERVICE"

@@ -30,6 +30,11 @@ pub const REGISTERS_SERVICE: &str = "has no effect in Surus, so clients can no l
      register the service with each node's Consul agent yourself, with a health check on GET \
      /primary (and a second service with GET /replica)";
 
+/// The error for Citus settings. If they were ignored, the coordinator would keep sending queries
+/// to the former primary of a worker after a failover.
+pub(super) const CITUS: &str =
+    "Citus is not supported; remove this setting, or manage this cluster with Patroni";
+
 /// Returns the keys of a section that have no effect.
 pub fn keys(section: &str) -> impl Iterator<Item = &'static str> {
     let rows = UNUSED_KEYS.iter().filter(move |(at, ..)| *at == section);

@@ -21,8 +21,8 @@ enum Use {
 }
 
 /// Patroni's DCS types and extensions, which Surus does not use.
-const STORES: [&str; 8] =
-    ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "citus", "mpp"];
+const STORES: [&str; 7] =
+    ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "mpp"];
 
 const ROWS: &[(&str, Use, &str)] = &[
     (
@@ -160,6 +160,11 @@ fn walk(node: &Node, path: &str, report: &Report) {
                 report.warn(Fault::new(&child.place, &here, message));
                 warn_consul_registration(&here, child, report);
             }
+            None if path.is_empty() && key == "citus" => {
+                if truth(child) {
+                    report.fault(Fault::new(&child.place, &here, ignored_keys::CITUS));
+                }
+            }
             None if is_custom_method(path, child) => {}
             None => report.warn(Fault::new(&child.place, &here, unknown(path, key, &known))),
         }
@@ -220,7 +225,12 @@ pub fn unknown_key_message<'a>(key: &str, known: impl Iterator<Item = &'a str>) 
 
 /// Returns the warning for an unknown key, with `remedy` as the advice if no known key is similar.
 fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>, remedy: &str) -> String {
-    let scored = known.map(|name| (strsim::jaro_winkler(key, name), name));
+    // One wrong letter in a short key such as `ttl` gives a low Jaro-Winkler score.
+    let similarity = |name| match strsim::osa_distance(key, name) {
+        1 => 1.0,
+        _ => strsim::jaro_winkler(key, name),
+    };
+    let scored = known.map(|name| (similarity(name), name));
     let nearest = scored.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|(score, _)| *score > 0.8);
     match nearest {
         Some((_, name)) => format!("is unknown and has no effect; did you mean `{name}`?"),
@@ -249,6 +259,12 @@ mod tests {
              is a PostgreSQL parameter",
         ];
         assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn short_key_with_one_wrong_letter_gets_suggestion() {
+        let dynamic = crate::config::Dynamic::from_value(Some(&serde_json::json!({"tll": 10})));
+        assert!(dynamic.warnings[0].ends_with("did you mean `ttl`?"), "{:?}", dynamic.warnings);
     }
 
     /// An operator who is advised to remove such a key would lose the setting. Source:

@@ -105,8 +105,10 @@ fn wal_keep<'a>(
     let by_size = version.has(Feature::WAL_KEEP_SIZE);
     let chosen = if by_size { size.or(segments) } else { segments.or(size) };
     if chosen == Some(None) {
+        let is_size = size.is_some() && (by_size || segments.is_none());
+        let name = if is_size { "wal_keep_size" } else { "wal_keep_segments" };
         warnings.push(format!(
-            "postgresql.parameters.wal_keep_size: invalid value; using {WAL_KEEP_MB}MB instead"
+            "postgresql.parameters.{name}: invalid value; using {WAL_KEEP_MB}MB instead"
         ));
     }
     let megabytes = chosen.flatten().unwrap_or(WAL_KEEP_MB);
@@ -131,6 +133,15 @@ mod tests {
     fn value_of(given: Value, name: &str, version: u32) -> (Option<String>, usize) {
         let (found, warnings) = values(given, version);
         (found.into_iter().find(|(n, _)| *n == name).map(|(_, v)| v), warnings)
+    }
+
+    #[test]
+    fn invalid_wal_keep_setting_is_reported_under_given_name() {
+        for name in WAL_KEEP {
+            let (given, mut warnings) = (json!({name: "x"}), Vec::new());
+            owned_values(|name| given.get(name), Version(150_000), &mut warnings);
+            assert!(warnings[0].contains(name), "{warnings:?}");
+        }
     }
 
     #[test]
