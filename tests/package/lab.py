@@ -2,7 +2,8 @@
 """Boots bare Debian hosts with systemd-nspawn, on a private network without a route out. Needs root.
 
 The hosts are pg1, pg2, pg3 (10.0.0.1 to 10.0.0.3) and app (10.0.0.10). Commands run as the user admin, who can use
-sudo, and ssh to every host as admin or root. `apt install` offers PostgreSQL, HAProxy and pgBackRest.
+sudo, and ssh to every host as admin or root. `apt install` offers PostgreSQL, HAProxy and pgBackRest. The directory
+/srv/shared is the same on all hosts, like a network file system.
 """
 
 import argparse
@@ -32,6 +33,7 @@ if [ -e disk.img ]; then mount -o loop,X-mount.mkdir disk.img mount/var/lib/post
 mkdir -p /run/systemd/nspawn
 mount -t tmpfs tmpfs /run/systemd/nspawn
 exec systemd-nspawn --boot --directory=mount --machine="$name" --network-namespace-path="/run/netns/$network" \
+    --bind="$PWD/../shared:/srv/shared" \
     --register=no --keep-unit --settings=no --link-journal=no --resolv-conf=off --timezone=off --console=read-only
 """
 
@@ -173,7 +175,7 @@ class Lab:
         if self.directory.exists():
             raise SystemExit(f"{self.directory} exists; remove an earlier lab with `down`")
         tree = bare_tree()
-        self.directory.mkdir(parents=True)
+        (self.directory / "shared").mkdir(parents=True)
         (self.directory / "tree").symlink_to(tree)
         output("ip", "netns", "add", self.switch)
         output("ip", "-n", self.switch, "link", "add", "bridge0", "up", "type", "bridge")
