@@ -46,7 +46,10 @@ pub fn remove(client: &Client, request: &RemoveMember) -> Outcome {
         return Ok(());
     };
     let (vote, last_contact) = (&member["vote"], &member["heard_s_ago"]);
-    let vote = vote.as_str().unwrap_or("member");
+    let vote = match vote.as_str() {
+        Some("left") => "member that gave up its vote",
+        vote => vote.unwrap_or("member"),
+    };
     let last_contact =
         last_contact.as_u64().map_or(String::from("never"), |s| format!("{s} s ago"));
     line(&format!("{} is a {vote}; last contact: {last_contact}", request.name));
