@@ -6,6 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::consensus::{GiveUpVote, Propose};
 use crate::node::NodeContext;
+use crate::node::api::release;
 use crate::os::clock;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::failover::readiness::{CandidateWait, Readiness};
@@ -25,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// # Errors
 /// Returns the reason for the rejection.
 pub async fn propose(context: &Rc<NodeContext>, command: Command) -> Result<Report, Problem> {
-    let command = with_wall_clock(command);
+    let command = release::with_cause(context, with_wall_clock(command)).await;
     loop {
         let (reply, answer) = oneshot::channel();
         context.consensus.do_send(Propose(command.clone(), reply));

@@ -206,7 +206,9 @@ async fn try_report_loss(
     leader: &Lineage,
     is_another: bool,
 ) -> Result<(), Problem> {
-    let timeline = server.control().await?.position().0;
+    // The control file of a running standby dates from its last restartpoint.
+    let running = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.timeline);
+    let timeline = server.control().await?.position().0.max(running);
     let ours = server.own_history(timeline)?;
     let Some(left) = divergence_point(timeline, ours.as_deref(), leader, is_another) else {
         return Ok(());

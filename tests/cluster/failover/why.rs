@@ -1,10 +1,16 @@
 //! Tests of `ctl why` after each cause of a change of primary.
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+
 use jiff::{SignedDuration, Timestamp};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use crate::disk::{self, unshare_mounts};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::{http, process};
+use crate::prerequisite::require;
 
 /// Runs `ctl` on node `k` and returns its exit code and its output as one line. Also checks that
 /// the output fits a terminal of 80 columns, apart from single long words such as paths.
@@ -162,4 +168,56 @@ fn why_explains_missing_primary_lost_quorum_and_recovery() {
         &expect_change(&cluster, 0, "recovery").1,
         &["`surus recover`: n2 continues", "surus rejoin"],
     );
+}
+
+/// A small file system in memory for each data directory.
+struct DataDisks(Vec<PathBuf>);
+
+impl DataDisks {
+    fn mount(cluster: &Cluster) -> Result<DataDisks, String> {
+        unshare_mounts()?;
+        let mut disks = DataDisks(Vec::new());
+        for data in cluster.nodes.iter().map(|node| node.data()) {
+            disk::run(
+                "mount",
+                &["-t", "tmpfs", "-o", "size=250m,mode=700", "none", disk::text(&data)],
+            )?;
+            cluster.chown_to_daemon_user(&data);
+            disks.0.push(data);
+        }
+        Ok(disks)
+    }
+}
+
+impl Drop for DataDisks {
+    fn drop(&mut self) {
+        for data in &self.0 {
+            data.parent().into_iter().for_each(process::kill_all);
+            disk::run("umount", &["-l", disk::text(data)]).ok();
+        }
+    }
+}
+
+#[test]
+fn why_names_failed_start_and_full_disk() {
+    let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
+    let Some(_disks) = require("namespaces", DataDisks::mount(&cluster)) else { return };
+    (0..3).for_each(|k| cluster.start(k));
+    let old = cluster.wait_settled(120);
+    let node = &cluster.nodes[old];
+    node.column("ALTER SYSTEM SET shared_preload_libraries = 'misspelt'").expect("a primary");
+    process::signal(node.postmaster().expect("a postmaster"), Signal::QUIT);
+    let (new, text) = expect_change(&cluster, old, "start_failed");
+    assert_contains(&text, &["could not be restarted", "could not access file \"misspelt\""]);
+
+    fs::write(node.data().join("postgresql.auto.conf"), "").expect("the file is writable");
+    assert_eq!(cluster.wait_settled(120), new);
+    let node = &cluster.nodes[new];
+    let mut ballast = File::create(node.data().join("ballast")).expect("a new file");
+    io::copy(&mut io::repeat(0), &mut ballast).expect_err("the disk fills up");
+    wait_until("PostgreSQL to run out of space", 60, || {
+        node.sql("SELECT pg_logical_emit_message(true, 'x', 'y'), pg_switch_wal()");
+        cluster.others(new).iter().any(|k| cluster.nodes[*k].accepts_writes())
+    });
+    assert_contains(&expect_change(&cluster, new, "disk_full").1, &["free disk space"]);
 }

@@ -1,0 +1,44 @@
+//! Adds the specific cause to a lease release, which the `node` flow proposes without knowing it.
+use std::time::Duration;
+
+use crate::node::NodeContext;
+use crate::os::procfs::blocking;
+use surus_pure::chart::Name;
+use surus_pure::cluster::failover::cause::Cause;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::flow::node::{Node, State};
+use surus_pure::machine::Flow;
+
+/// Time limit for checking the free space. A disk that hangs must not delay the release.
+const DISK_CHECK_MAX: Duration = Duration::from_millis(500);
+
+/// Returns `command`, with the cause as its reason if it releases the lease after a failure.
+pub(crate) async fn with_cause(context: &NodeContext, mut command: Command) -> Command {
+    if let Command::Release { reason, .. } = &mut command
+        && let Some(state) = failed_in(context)
+    {
+        let cause = match state {
+            State::Recovering | State::Promoting if is_disk_full(context).await => Cause::DiskFull,
+            State::Recovering => Cause::StartFailed,
+            State::Promoting if context.facts(0).watchdog_failed => Cause::WatchdogUnusable,
+            State::Promoting | State::Withdrawing => Cause::PromotionFailed,
+            _ => Cause::DataUnusable,
+        };
+        *reason = cause.release_reason(&context.seen.borrow().shown.failure);
+    }
+    command
+}
+
+/// Returns the state from which the `node` flow went to `releasing_lease`, while it is there.
+fn failed_in(context: &NodeContext) -> Option<State> {
+    let machines = context.machines.borrow();
+    let last = machines.get(Node::ID)?.1.transitions.last()?;
+    State::from_text(&last.from).filter(|_| last.to == State::ReleasingLease.text())
+}
+
+/// Checks the disk itself, because PostgreSQL may have had no space to log the cause.
+async fn is_disk_full(context: &NodeContext) -> bool {
+    let Ok(server) = context.server() else { return false };
+    let check = blocking(move || server.has_space_for_segment());
+    matches!(tokio::time::timeout(DISK_CHECK_MAX, check).await, Ok(Ok(false)))
+}
