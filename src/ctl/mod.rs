@@ -98,7 +98,7 @@ pub(crate) fn exit_code(outcome: Outcome) -> i32 {
         Ok(()) => 0,
         Err(Stop::Code(code)) => code,
         Err(Stop::Error(text)) => {
-            eprintln!("Error: {text}");
+            eprintln!("Error: {}", render::terminal::printable(&text));
             1
         }
         Err(Stop::Aborted) => {

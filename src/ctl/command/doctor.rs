@@ -44,7 +44,9 @@ pub fn doctor(client: &Client, task: &Doctor) -> Outcome {
     };
     line(&match (task.check, task.format) {
         (true, _) => summary(&found),
-        (_, Format::Pretty) => text::render(&found, task.all, text::width()),
+        (_, Format::Pretty) => {
+            text::render(&found, task.all, crate::ctl::render::terminal::width())
+        }
         (_, Format::Json) => json!(found).to_string(),
         (_, format) => {
             table::render(format, None, &COLUMNS, &found.iter().map(row).collect::<Vec<_>>())

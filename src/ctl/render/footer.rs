@@ -15,6 +15,7 @@ pub fn footers(body: &Value) -> Vec<String> {
     lines.extend(leader_change(&surus["switchover"]));
     lines.extend(surus["no_leader"].as_str().map(|reason| format!(" No leader: {reason}")));
     lines.extend(surus["no_leader_members"].as_array().into_iter().flatten().filter_map(obstacle));
+    lines.extend(surus["no_leader_remedy"].as_str().map(|remedy| format!(" Remedy: {remedy}")));
     if let Some(leader) = surus["resume_waits_for"].as_str() {
         lines.push(format!(
             " Resume waits for {leader}, the leader, whose PostgreSQL may still be running; start \

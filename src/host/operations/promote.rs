@@ -166,11 +166,11 @@ async fn record_commits_wait(
             let names = Some((timeline, STRICT_PLACEHOLDER.to_owned()));
             context.seen.borrow_mut().server.first_names = names;
         }
-        Ok(false) => tracing::info!(
+        Ok(false) => tracing::warn!(
             "some commits were acknowledged before synchronous replication took effect"
         ),
         Err(problem) => {
-            tracing::info!(%problem, "could not verify after the promotion that commits wait for a standby")
+            tracing::warn!(%problem, "could not verify after the promotion that commits wait for a standby")
         }
     }
 }

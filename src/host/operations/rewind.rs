@@ -71,11 +71,11 @@ pub async fn check_divergence(
         let because = format!("this node is streaming the leader's timeline {timeline}");
         divergence = Divergence { yes: false, because };
     }
-    tracing::info!(
-        diverged = divergence.yes,
-        because = divergence.because,
-        "compared the local WAL with the leader's history"
-    );
+    let because = &divergence.because;
+    match divergence.yes {
+        true => tracing::info!("the local WAL has diverged from the leader's history: {because}"),
+        false => tracing::debug!("the local WAL is part of the leader's history: {because}"),
+    }
     if divergence.yes {
         if !follows && !source.is_remote() {
             report_loss(context, &server, &lineage, is_another, REPORT_MAX).await;

@@ -1,17 +1,8 @@
 //! Formats the findings for a terminal.
-use std::{env, io};
-
 use surus_pure::doctor::{Finding, Severity};
 
 /// The column at which the text of a finding begins.
 const INDENT: usize = 10;
-
-/// Returns `COLUMNS` or the width of the terminal, or `None` if the output is not a terminal.
-pub(super) fn width() -> Option<usize> {
-    let given = env::var("COLUMNS").ok().and_then(|text| text.parse().ok());
-    let measured = || rustix::termios::tcgetwinsize(io::stdout()).ok().map(|size| size.ws_col);
-    given.or_else(measured).map(usize::from).filter(|columns| *columns > 0)
-}
 
 pub(super) fn severity_label(severity: Severity) -> &'static str {
     match severity {

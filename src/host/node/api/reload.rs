@@ -30,7 +30,7 @@ pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
     redact::register(&new);
     apply_rejectable_changes(context, &old, &mut new, &mut changed);
     for warning in &new.warnings {
-        tracing::warn!(warning, "configuration");
+        tracing::warn!("configuration: {warning}");
     }
     store_config(context, new);
     propagate_changes(context, &old, &mut changed).await;

@@ -157,11 +157,11 @@ impl Server {
         for option in options {
             let name = option_name(option);
             if BASEBACKUP_FORBIDDEN.contains(&name) {
-                tracing::error!(
+                tracing::warn!(
                     "postgresql.basebackup: ignoring `--{name}`, because Surus sets this option"
                 );
             } else if name == "compress" && !(unpacks && option.contains("=server")) {
-                tracing::error!(
+                tracing::warn!(
                     "postgresql.basebackup: ignoring `{option}`, because a data directory can \
                      only be transferred with server-side compression (`compress: server-gzip`), \
                      which requires PostgreSQL 15 or later"

@@ -90,7 +90,7 @@ fn may_change(handle: &Handle, next: &Value, query: &[(String, String)]) -> Resu
 fn warnings(handle: &Handle, before: Option<&Value>, after: &Value) -> Vec<String> {
     let locked_out = snapshot(handle, |snapshot| hba_check::warnings(snapshot, before, after));
     for warning in &locked_out {
-        tracing::warn!(warning, "configuration");
+        tracing::warn!("configuration: {warning}");
     }
     config::warnings(before, after).into_iter().chain(locked_out).collect()
 }
