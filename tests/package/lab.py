@@ -51,10 +51,13 @@ def cgroup_root() -> Path:
     return Path(output("findmnt", "--types=cgroup2", "--first-only", "--noheadings", "--output=TARGET").strip())
 
 
-def pid_in_host(pid: str) -> int:
-    """Translates a PID on this machine to the PID namespace of the process."""
-    status = Path("/proc", pid, "status").read_text()
-    return int(status.partition("NSpid:")[2].splitlines()[0].split()[-1])
+def is_init(pid: str) -> bool:
+    """Returns whether a process has PID 1 in its own namespace. It may have exited since it was listed."""
+    try:
+        status = Path("/proc", pid, "status").read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+    return status.partition("NSpid:")[2].splitlines()[0].split()[-1] == "1"
 
 
 def delete_network_namespace(name: str) -> None:
@@ -86,9 +89,9 @@ class Host:
         """Returns the PID of the host's systemd on this machine, or None if the host is off."""
         try:
             pids = (self.cgroup / "payload/init.scope/cgroup.procs").read_text().split()
-            return min(pids, key=pid_in_host)
-        except (OSError, ValueError):
+        except OSError:
             return None
+        return next(filter(is_init, pids), None)
 
     def power_on(self) -> None:
         if self.init_pid():
