@@ -25,6 +25,12 @@ impl Problem {
     }
 }
 
+/// Returns the error message in the cause of a journal record, or `None` if no operation failed.
+pub fn error_in(cause: &str) -> Option<&str> {
+    let (activity, error) = cause.strip_prefix("failed ")?.split_once(": ")?;
+    (!activity.contains(' ')).then_some(error)
+}
+
 /// `{problem:.600}` truncates the message to 600 characters.
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -23,12 +23,12 @@ use flow_log::{FlowLog, Transition};
 use ledger::{Ledger, exit_on_write_error, last_record};
 use surus_pure::flow::any::{self as flows, Creation, Local};
 use surus_pure::flow::cluster_init::ClusterInit;
+use surus_pure::machine::Machine;
 use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
 use surus_pure::machine::stack::{ChildOf, Frame, Moved, Order, Outcome};
-use surus_pure::machine::{Machine, error_in};
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Operation, Report};
-use surus_pure::problem::Problem;
+use surus_pure::problem::{Problem, error_in};
 use surus_pure::view::{MachineView, Recorded, TransitionView};
 
 /// Transitions kept in memory for `dump`.

@@ -17,10 +17,11 @@ use surus_pure::cluster::state::Purpose;
 use surus_pure::cluster::{Millis, NEVER};
 use surus_pure::config::Dynamic;
 use surus_pure::flow::node::{Node, State};
-use surus_pure::machine::{Flow, error_in};
+use surus_pure::machine::Flow;
 use surus_pure::node::status::{self, why_blocked};
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::problem::error_in;
 use surus_pure::view::{LocalView, WatchdogView};
 
 /// Returns the wall-clock time of the last `pre_promote` failure, as long as that failure prevents

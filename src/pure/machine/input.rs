@@ -76,12 +76,6 @@ impl<F: Flow> Input<F> {
     }
 }
 
-/// Returns the error message in a record's cause, or `None` if the cause is not a failed operation.
-pub fn error_in(cause: &str) -> Option<&str> {
-    let (activity, error) = cause.strip_prefix("failed ")?.split_once(": ")?;
-    (!activity.contains(' ')).then_some(error)
-}
-
 /// Shortens `text` to about `chars_max` characters. It keeps the beginning, which names the
 /// attempt, and the end, which has the outcome.
 fn shortened(text: &str, chars_max: usize) -> String {

@@ -27,7 +27,7 @@ mod input;
 mod record;
 pub mod stack;
 
-pub use input::{Input, error_in};
+pub use input::Input;
 pub use record::{Effect, Journal, Record, Step};
 
 /// The states of a flow's chart.

@@ -255,7 +255,7 @@ impl Frame {
         let flow = self.machine.flow();
         if self.machine.has_failed() {
             // An operation's error says what failed, so it is passed on unchanged.
-            return Err(match (self.machine.problem(), super::error_in(&self.cause)) {
+            return Err(match (self.machine.problem(), crate::problem::error_in(&self.cause)) {
                 (None, Some(error)) => error.into(),
                 (why, _) => problem!("{flow} {state}: {}", why.unwrap_or(&self.cause)),
             });

@@ -1,8 +1,7 @@
 //! Clears an operator's requests once the node flow has accepted them or they no longer apply.
 use super::situation::OperatorRequests;
 use crate::flow::node::State;
-use crate::machine::error_in;
-use crate::problem::{Problem, problem};
+use crate::problem::{Problem, error_in, problem};
 
 /// Updates the requests after a transition of the node flow. A request that the transition fulfills
 /// is cleared, and so is a reinitialization of a replica that is now the leader. Executing that

@@ -3,7 +3,7 @@ use crate::node::NodeContext;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::failures::{cannot_stream, crashed, retrying, start_failed};
-use surus_pure::machine::error_in;
+use surus_pure::problem::error_in;
 
 /// Returns the findings. `has_restarted` is true if the postmaster has just restarted its children.
 pub(super) fn findings(context: &NodeContext, has_restarted: bool) -> Vec<Finding> {
