@@ -41,6 +41,8 @@ pub use self::endpoints::{base, configured_endpoints, local_endpoints};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// The query of a health check that `doctor` must not mistake for that of a load balancer.
+pub const NOT_A_BALANCER: &str = "client=surus-ctl";
 /// Timeout for the response to a restart or a switchover.
 pub const ACTION_WAIT: Duration = Duration::from_secs(600);
 

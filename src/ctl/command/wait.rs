@@ -15,6 +15,7 @@ use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::terminal;
 use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, Stop};
+use surus_host::rest_client::NOT_A_BALANCER;
 use surus_pure::config::Dynamic;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -86,7 +87,7 @@ fn observe(client: &Client, needs_replicas: bool) -> Result<Observation, Problem
 fn status(client: &Client, member: &Member) -> Result<Status, Problem> {
     let is_standby_leader = select::has_role(member, RoleChoice::StandbyLeader);
     let path = if is_standby_leader { "/standby-leader" } else { "/primary" };
-    let response = client.get(&member.base, path)?;
+    let response = client.get(&member.base, &format!("{path}?{NOT_A_BALANCER}"))?;
     let body: Value = serde_json::from_str(&response.body)
         .context(format_args!("unexpected response with status code {}", response.code))?;
     Ok(Status { leads: response.code == 200, body })

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use actix_web::{HttpRequest, web};
 use serde_json::{Value, json};
 
+use crate::rest_client::NOT_A_BALANCER;
+
 /// A load balancer checks at least twice within this window.
 const WINDOW: Duration = Duration::from_secs(60);
 const ADDRESSES_MAX: usize = 100;
@@ -47,7 +49,8 @@ impl Balancers {
     /// Records a request. `segment` is the first segment of its path.
     pub fn record(&self, request: &HttpRequest, segment: &str) {
         let client = request.peer_addr().map(|at| at.ip().to_canonical());
-        if let Some(client) = client.filter(|_| is_leader_check(segment)) {
+        let is_balancer = is_leader_check(segment) && request.query_string() != NOT_A_BALANCER;
+        if let Some(client) = client.filter(|_| is_balancer) {
             self.record_at(client, Instant::now());
         }
     }
@@ -179,5 +182,17 @@ mod tests {
         assert!(
             !observations.by_address.contains_key(&IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, 1]))
         );
+    }
+
+    #[test]
+    fn polling_by_ctl_is_not_recorded() {
+        let recorded = |uri: &str| {
+            let request = actix_web::test::TestRequest::with_uri(uri)
+                .peer_addr(([192, 0, 2, 1], 50_000).into());
+            let balancers = Balancers::default();
+            balancers.record(&request.to_http_request(), "primary");
+            balancers.0.into_inner().expect("no panic").by_address.len()
+        };
+        assert_eq!((recorded("/primary"), recorded(&format!("/primary?{NOT_A_BALANCER}"))), (1, 0));
     }
 }
