@@ -305,7 +305,7 @@ pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
 async fn repeat_checkpoint(server: &Server, first: Duration) -> Result<(), Problem> {
     let mut took_ms = vec![first.as_millis() as u64];
     while is_worth_another(&took_ms) {
-        tracing::info!(?took_ms, "writing another checkpoint to shorten the shutdown");
+        tracing::debug!(?took_ms, "writing another checkpoint to shorten the shutdown");
         let begun = Instant::now();
         server.checkpoint().await?;
         took_ms.push(begun.elapsed().as_millis() as u64);

@@ -59,7 +59,11 @@ fn failover(snapshot: &Snapshot) -> Option<Finding> {
     snapshot.leader()?;
     let change = change::last(snapshot, false).filter(|change| change.cause.is_failure())?;
     snapshot.id_of(change.old_primary.as_deref()?)?;
-    let remedy = format!("run `surus ctl why` to see what was lost; {}", change.remedy?);
+    let remedy = format!(
+        "run `surus ctl why` to see what was lost, because a rejoin discards those commits (see \
+         after-a-failover.md); {}",
+        change.remedy?
+    );
     Some(warning("failover", format!("{}: {}", change.title, change.description), remedy))
 }
 
@@ -92,8 +96,10 @@ fn voters(snapshot: &Snapshot) -> Option<Finding> {
         _ if dead => Severity::Warning,
         _ => return None,
     };
-    let remedy = "`surus ctl members` lists the voters; a witness can serve as a third voter without \
-         PostgreSQL";
+    let remedy = match dead {
+        true => "bring the missing member back; remove it only if it is permanently lost",
+        false => "add a member, or a witness, which votes without PostgreSQL",
+    };
     Some(Finding::new(severity, "voters", text.into(), remedy))
 }
 

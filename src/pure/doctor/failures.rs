@@ -19,7 +19,7 @@ pub fn start_failed(config: &Config, error: &str) -> Finding {
 
 /// Returns the finding for a recent crash of the postmaster or of one of its children.
 pub fn crashed(message: &str) -> Finding {
-    let remedy = "find the cause in PostgreSQL's log, or in `dmesg` if a process was killed; this \
+    let remedy = "see PostgreSQL's log for details, or `dmesg` if a process was killed; this \
                   finding ends when PostgreSQL has run for a minute";
     warning("crashed", message, remedy)
 }

@@ -34,11 +34,11 @@ fn unresponsive(snapshot: &Snapshot, member: &Member) -> Finding {
     let remedy = match snapshot.fresh() {
         true => {
             format!(
-                "start the member's daemon, or run `surus ctl members remove {name}` if the \
-                 member is permanently lost"
+                "check the host and start the member's daemon, or run `surus ctl members remove \
+                 {name}` if the member is permanently lost"
             )
         }
-        false => String::from("start the member's daemon"),
+        false => String::from("check the host and start the member's daemon"),
     };
     let text = match member.left {
         true => "the member's daemon has been stopped",

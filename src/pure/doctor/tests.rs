@@ -184,7 +184,7 @@ fn removal_is_not_suggested_without_quorum() {
     };
     assert!(remedy(&made).contains("`surus ctl members remove n3`"));
     made.view.raft.quorum_at = 1;
-    assert_eq!(remedy(&made), "start the member's daemon");
+    assert_eq!(remedy(&made), "check the host and start the member's daemon");
 }
 
 /// A standby cluster of this cluster often has members with the same names.
