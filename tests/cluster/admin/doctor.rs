@@ -197,6 +197,11 @@ fn full_raft_disk_is_named_first_after_daemon_has_exited() {
     };
     let primary = cluster.leader();
     let replica = cluster.others(primary)[0];
+    // A transition on the full disk would stop the daemon before its next disk check.
+    wait_until("the replica's flows to be idle", 30, || {
+        let status = http::get_json(&cluster.nodes[replica].rest(), "/patroni");
+        status.is_some_and(|status| status["surus"]["node_state"] == "following")
+    });
     disks[replica].fill();
     wait_until("the notice arrives", 30, || {
         cluster.ctl(primary, &["list"]).1.contains("disk full")
