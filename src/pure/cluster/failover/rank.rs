@@ -75,12 +75,15 @@ fn failed_promotion(facts: &Facts) -> u32 {
     if is_last { facts.failed_timeline } else { 0 }
 }
 
-/// Returns one candidate's verdict. `others` are the eligible members except `best`.
+/// The score and name of each eligible member except the best.
+type Rivals<'a> = [(&'a Score, &'a str)];
+
+/// Returns one candidate's verdict.
 fn verdict(
     cluster: &ClusterState,
     candidate: &Candidate,
     evaluated: &Result<Score, Ineligible>,
-    (best, others): (Option<(&Score, &Candidate)>, &[(&Score, &str)]),
+    (best, others): (Option<(&Score, &Candidate)>, &Rivals),
 ) -> Verdict {
     let (outcome, rule, inputs) = match evaluated {
         Err(why) => ("refused", why.to_string(), why.inputs()),
