@@ -112,7 +112,7 @@ pub fn explain(
 /// Returns why the lease of `holder` expired. A holder that hangs lets it expire deliberately.
 fn expiry_cause(ctx: &Context, (gossip, seen): (&Gossip, &LeaderSeen), holder: RaftId) -> Cause {
     let facts = gossip.recent(ctx, holder).filter(|_| gossip.is_responsive(ctx, holder));
-    match (seen.hang(ctx.cluster), facts) {
+    match (seen.hang(ctx), facts) {
         _ if ctx.name_of(holder).is_none() => Cause::Recovery,
         _ if ctx.cluster.replaces_leader() => Cause::DeclaredDown,
         (Some(hang), _) => hang,

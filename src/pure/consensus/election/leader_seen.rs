@@ -1,9 +1,9 @@
 //! Tracks the last leader's highest reported WAL position on every member.
-use crate::cluster::RaftId;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::state::ClusterState;
+use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 
 /// The highest position that a leader has reported, and the newest timeline that any member has
@@ -16,9 +16,8 @@ pub struct LeaderSeen {
     timeline: u32,
     /// The epoch and the holder of a lease under which a crashed primary has not started yet.
     recovering: Option<(u64, RaftId)>,
-    /// The epoch of a lease whose holder reported a hang and has not served since, and what hung.
-    /// The report ends when the guard stops PostgreSQL, which is before the lease expires.
-    hang: Option<(u64, Cause)>,
+    /// The last hang that a lease holder reported: its epoch, the time of the report, and what hung.
+    hang: Option<(u64, Millis, Cause)>,
 }
 
 impl LeaderSeen {
@@ -38,8 +37,12 @@ impl LeaderSeen {
     }
 
     /// Returns the hang for which the holder of the current lease stopped renewing it, if any.
-    pub(crate) fn hang(&self, cluster: &ClusterState) -> Option<Cause> {
-        self.hang.filter(|(epoch, _)| *epoch == cluster.epoch).map(|(_, cause)| cause)
+    ///
+    /// The holder stops reporting the hang when its guard stops PostgreSQL, shortly before the lease
+    /// expires. Every report within the last `ttl` therefore counts.
+    pub(crate) fn hang(&self, ctx: &Context) -> Option<Cause> {
+        let (lease, (epoch, at, cause)) = (ctx.cluster.lease.as_ref()?, self.hang?);
+        (epoch == lease.epoch && ctx.now.saturating_sub(at) <= lease.ttl_ms).then_some(cause)
     }
 
     /// Records the lease holder's position, so that the lag of candidates can be evaluated after it
@@ -51,9 +54,7 @@ impl LeaderSeen {
         if ctx.lease_is(facts.raft_id, ctx.cluster.epoch) {
             if facts.hangs() {
                 let cause = if facts.disk_hangs { Cause::DiskHung } else { Cause::ServerHung };
-                self.hang = Some((ctx.cluster.epoch, cause));
-            } else if facts.postmaster_alive && facts.sql.is_some() {
-                self.hang = None;
+                self.hang = Some((ctx.cluster.epoch, ctx.now, cause));
             }
             if facts.is_writable() {
                 self.recovering = None;
