@@ -186,11 +186,13 @@ mod tests {
     /// The arbiter is member 1, so only that member is reachable.
     #[test]
     fn expiry_cause_depends_on_holders_report() {
-        // The second report follows the guard's stop of PostgreSQL.
+        // The second report follows the guard's stop of PostgreSQL, which it does not show yet.
         let cause = |holder, first: Facts| {
             let (example, mut gossip) = (Example::of(cluster(holder)), Gossip::new(1));
             let mut seen = LeaderSeen::default();
-            for facts in [first, Facts::default()] {
+            let stale =
+                Facts { postmaster_alive: true, sql: Some(Default::default()), ..Facts::default() };
+            for facts in [first, stale] {
                 let facts = Facts { raft_id: holder, ..facts };
                 seen.observe(&example.at(1), &facts);
                 gossip.receive(&example.at(1), &mut Outbox::default(), facts.into());
