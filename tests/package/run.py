@@ -41,7 +41,9 @@ class Cluster:
         self.app = lab.hosts["app"]
 
     def running(self) -> list[Host]:
-        return [host for host in self.members if host.init_pid()]
+        """Returns the hosts on which the service runs."""
+        powered = [host for host in self.members if host.init_pid()]
+        return [host for host in powered if host.attempt("systemctl is-active surus").returncode == 0]
 
     def primaries(self) -> list[Host]:
         check = "curl --silent --fail --max-time 5 http://localhost:8008/primary"
