@@ -91,6 +91,11 @@ fn replica_build_resumes_after_crash_at_any_step() {
         cluster.nodes[replica].wipe_data();
         crash_at_each(&mut cluster, replica, &records);
         assert_eq!(cluster.wait_settled(60), leader, "after crashes at {records:?}");
+        // PostgreSQL streams before the flow ends. Wiping its data now would count as a failure.
+        wait_until("the build to end", 60, || {
+            let status = http::get_json(&cluster.nodes[replica].rest(), "/patroni");
+            status.is_some_and(|status| status["surus"]["node_state"] == "following")
+        });
     }
     let write_log = writers.stop();
     assert_eq!(write_log.overlap_ms(), 0);
