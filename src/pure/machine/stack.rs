@@ -254,7 +254,7 @@ impl Frame {
     fn result(&self, state: &str) -> Result<Report, Problem> {
         let flow = self.machine.flow();
         if self.machine.has_failed() {
-            // An operation's error says what failed, so it is passed on unchanged.
+            // An operation's error is self-explanatory, so it is returned unchanged.
             return Err(match (self.machine.problem(), crate::problem::error_in(&self.cause)) {
                 (None, Some(error)) => error.into(),
                 (why, _) => problem!("{flow} {state}: {}", why.unwrap_or(&self.cause)),

@@ -88,7 +88,7 @@ fn facts<'a>(snapshot: &Snapshot<'a>, id: RaftId) -> Option<&'a Facts> {
     snapshot.heard(id).filter(|_| snapshot.is_responsive(id)).map(|heard| &*heard.facts)
 }
 
-/// Returns the last decision if it chose nobody and no lease has been granted since.
+/// Returns the last decision if it selected no member and no lease was granted later.
 fn undecided(cluster: &ClusterState) -> Option<&Decision> {
     let last = cluster.decisions.last().filter(|_| cluster.lease.is_none())?;
     (last.winner.is_none() && !last.is_recovery()).then_some(last)

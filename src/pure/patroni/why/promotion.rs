@@ -143,7 +143,7 @@ impl<'a> Contest<'a> {
         furthest(&election, &self.candidates, among)
     }
 
-    /// Returns the member with the most WAL among those that a failover request could promote.
+    /// Returns the most advanced member that a failover request could promote.
     pub(super) fn best_on_request(&self) -> Option<&'a str> {
         let named = self.candidates.iter().rev().filter_map(|candidate| {
             let name = candidate.member.name.as_str();
