@@ -140,15 +140,18 @@ impl<'a> Files<'a> {
     pub fn signal(self, path: &Path) -> Result<(), Problem> {
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600).custom_flags(libc::O_NOFOLLOW);
-        let made = self.at(path, || options.open(path));
-        made.map(drop).context(format_args!("could not write {}", path.display()))
+        let make = || {
+            let mode = mode_of(path, parent_dir(path), Readers::Cluster)?;
+            options.open(path)?.set_permissions(Permissions::from_mode(mode))
+        };
+        self.at(path, make).context(format_args!("could not write {}", path.display()))
     }
 
     /// Replaces a PostgreSQL file atomically and durably. Read permissions are preserved unless the
     /// text contains a secret.
     pub fn write(self, path: &Path, text: &str) -> Result<(), Problem> {
         if holds_secret(text) {
-            return self.write_private(path, text);
+            return self.write_secret(path, text);
         }
         self.write_bytes(path, text.as_bytes())
     }
@@ -156,6 +159,11 @@ impl<'a> Files<'a> {
     /// Like [`Files::write`], for arbitrary bytes.
     pub fn write_bytes(self, path: &Path, content: &[u8]) -> Result<(), Problem> {
         self.write_atomically(path, content, Readers::AsBefore, true)
+    }
+
+    /// Like [`Files::write_private`], but a data directory's group access applies to the file.
+    pub(crate) fn write_secret(self, path: &Path, text: &str) -> Result<(), Problem> {
+        self.write_atomically(path, text.as_bytes(), Readers::Cluster, true)
     }
 
     /// Like [`Files::write`], but only the PostgreSQL OS user can read the file (mode 0600).
@@ -190,7 +198,7 @@ impl<'a> Files<'a> {
             return Ok(false);
         }
         let readers = match holds_secret(text) {
-            true => Readers::Owner,
+            true => Readers::Cluster,
             false => Readers::AsBefore,
         };
         match self.write_resolved(path, symlink_target, text.as_bytes(), (readers, true)) {

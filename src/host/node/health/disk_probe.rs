@@ -27,7 +27,11 @@ pub async fn watch_disk(context: Rc<NodeContext>) {
                     context.warn_once(&message);
                 }
                 // The disk has just responded, so this call is unlikely to hang.
-                let fits = blocking(move || server.has_space_for_segment()).await.unwrap_or(true);
+                let check = move || {
+                    server.apply_file_mode(&server.data_dir.join("pg_wal").join(DISK_PROBE));
+                    server.has_space_for_segment()
+                };
+                let fits = blocking(check).await.unwrap_or(true);
                 context.seen.borrow_mut().server.lacks_segment = !fits;
             }
             Err(problem) => context.warn_once(&problem.to_string()),

@@ -17,7 +17,7 @@ pub async fn write_patroni_cache(context: &NodeContext) -> Result<(), Problem> {
         if !server.files().exists(&server.data_dir.join("PG_VERSION"))? {
             return Ok(());
         }
-        server.files().write_private(&server.data_dir.join(CACHE), &config.to_string())
+        server.files().write_secret(&server.data_dir.join(CACHE), &config.to_string())
     })
     .await?
 }

@@ -143,7 +143,7 @@ impl Server {
         if !dir.starts_with(&self.data_dir) || !self.files().exists(&self.data_dir)? {
             return Ok(());
         }
-        let made = self.files().make_dir(dir);
+        let made = self.files().make_dir_like(dir, &self.data_dir);
         made.context(format_args!("postgresql.config_dir: could not create {}", dir.display()))
     }
 

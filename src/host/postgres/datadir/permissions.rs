@@ -1,6 +1,8 @@
 //! Fixes file permissions that prevent PostgreSQL from starting. Remounting a volume can give a
 //! group access to the data directory and the private key in it. With `fsGroup`, Kubernetes does
 //! this at every pod start.
+mod group_access;
+
 use std::fs::{self, Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;

@@ -99,7 +99,10 @@ impl Server {
             if let Some(dir) = path.parent() {
                 files.make_dir(dir).context(format_args!("could not create {}", dir.display()))?;
             }
-            files.write_private(&path, own)?;
+            match own.contains("PRIVATE KEY") {
+                true => files.write_private(&path, own)?,
+                false => files.write_secret(&path, own)?,
+            }
             tracing::info!(path = %path.display(), "restored this server's TLS file");
         }
         files.remove(&saved)

@@ -46,6 +46,8 @@ impl Server {
         }
         let output = program.arg("-D").arg(&target.path).run().await?;
         self.finish_populate(target, bootstrap_marker.at(Phase::Restored).text()).await?;
+        // initdb has set the mode of the staging directory only, if one was used.
+        self.apply_group_access(false).await?;
         Ok(output)
     }
 

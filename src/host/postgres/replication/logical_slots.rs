@@ -173,7 +173,8 @@ impl Server {
             if temporary.try_exists()? {
                 fs::remove_dir_all(&temporary)?;
             }
-            fs::create_dir(&temporary)
+            fs::create_dir(&temporary)?;
+            fs::set_permissions(&temporary, fs::metadata(&dir)?.permissions())
         };
         files
             .below(&dir, make)
