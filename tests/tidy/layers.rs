@@ -100,6 +100,7 @@ const COMMANDS: Rows = &[
          host/postgres/Connection host/postgres/client/error/sqlstate \
          host/postgres/client/libpq_defaults host/postgres/client/session \
          host/postgres/datadir/bootstrap_marker host/postgres/provision/initdb host/rest_client \
+         host/postgres/provision/custom_method \
          host/storage/decommission host/storage/offline_dump",
     ),
     ("demo", "pure host/config/bin_dir host/os/account host/os/private_file"),

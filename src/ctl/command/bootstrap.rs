@@ -1,5 +1,7 @@
 //! `bootstrap plan`: shows the commands, files and disk space that bootstrapping a cluster would
 //! use, without running anything.
+mod standby;
+
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
@@ -17,7 +19,7 @@ use surus_host::postgres::provision::initdb::{
 };
 use surus_pure::config::command_words;
 use surus_pure::config::redact::redacted_text;
-use surus_pure::config::{Bootstrap, Config, CreateMethod, CustomMethod, Postgresql};
+use surus_pure::config::{Bootstrap, Config, CreateMethod, CustomMethod, Dynamic, Postgresql};
 use surus_pure::postgres::guc::recovery::restored;
 use surus_pure::postgres::guc::settings::conf_settings;
 use surus_pure::problem::Problem;
@@ -69,6 +71,10 @@ fn plan(config: &Config) -> Result<Vec<String>, Problem> {
     let (scope, name) = (&config.scope, &config.name);
     let mut lines =
         vec![format!("Plan for {name} to bootstrap cluster {scope}. Nothing was run or changed.")];
+    if let Some(remote) = Dynamic::from_value(Some(&bootstrap.dcs)).standby_cluster {
+        lines.extend(standby::steps((scope, postgresql), (bootstrap, &remote), argv));
+        return Ok(lines);
+    }
     for (at, method) in bootstrap.methods.iter().enumerate() {
         let order = if at == 0 { "" } else { ", only if the previous method fails" };
         lines.push(format!("\nmethod {}: {}{order}", at + 1, method.name()));

@@ -1,6 +1,7 @@
 //! Parses the `bootstrap` section, which applies only once, when the cluster is created.
 use serde_json::{Map, Value};
 
+use super::bootstrap_standby::warn_about_ignored_keys;
 use super::postgresql_parse::{command, is_map};
 use crate::config::parse::reader::Section;
 use crate::config::redact::redacted_text;
@@ -35,6 +36,7 @@ pub(crate) fn read(section: &Section) -> Bootstrap {
             section.child("dcs").fault("pause", message);
         }
     }
+    warn_about_ignored_keys(section);
     Bootstrap {
         dcs: Value::Object(section.map("dcs").unwrap_or_default()),
         initdb: command_options(section, "initdb", &INITDB_FORBIDDEN),

@@ -2,6 +2,7 @@
 pub(crate) mod account_security;
 pub(crate) mod bootstrap;
 pub(crate) mod bootstrap_parse;
+pub(crate) mod bootstrap_standby;
 pub mod by_role;
 pub(crate) mod ciphers;
 pub(crate) mod daemon;
