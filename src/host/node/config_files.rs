@@ -1,6 +1,8 @@
 //! Renders PostgreSQL's configuration files for a given role.
 mod apply;
+mod first_start;
 mod former_archive;
+mod inherited;
 mod prerequisites;
 mod proposed;
 mod recovery;
@@ -31,6 +33,7 @@ use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
 pub use apply::{apply_as_primary, apply_configuration};
+pub(crate) use first_start::prepare_first_start;
 pub use former_archive::{former_archive_is_obsolete, needs_former_archive};
 pub use proposed::check_settings;
 pub use recovery::{recovery_files, restored};

@@ -47,6 +47,9 @@ impl NodeContext {
         let logical_slots_ready = logical::count_ready(self);
         let mut seen = self.seen.borrow_mut();
         seen.serial += 1;
+        if self.view().cluster.leader().is_some() {
+            seen.remarks.restored_backup = None;
+        }
         Facts {
             raft_id: self.id,
             name: config.name.clone(),

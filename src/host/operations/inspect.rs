@@ -9,6 +9,7 @@ use crate::node::NodeContext;
 use crate::operations::guard;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::postgres::datadir::inspect::new_data::NewData;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::operation::{Inspection, Report};
 use surus_pure::problem::Problem;
@@ -66,6 +67,7 @@ pub async fn inspect_and_record(context: &Rc<NodeContext>) -> Result<Report, Pro
         found = context.server()?.inspect().await?;
     }
     let restored = server.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping());
+    let restored = restored || is_restored_by_operator(context, &server, &found.data)?;
     let copy = server.copy_id().await?;
     let unmanaged = found.postmaster.is_some() && !found.started_by_us;
     // A server that Surus does not know is adopted only if it responds on the configured port.
@@ -93,6 +95,27 @@ pub async fn inspect_and_record(context: &Rc<NodeContext>) -> Result<Report, Pro
     context.wake.postmaster.notify_one();
     context.wake.poll.notify_one();
     Ok(Report::Inspected(inspection))
+}
+
+/// Returns true if the operator has restored a backup from which the cluster can be created. A
+/// backup with standby.signal may be meant to follow a primary that is running elsewhere.
+fn is_restored_by_operator(
+    context: &NodeContext,
+    server: &Server,
+    data: &DataDirectory,
+) -> Result<bool, Problem> {
+    let is_new = context.view().cluster.system_identifier().is_none();
+    if !is_new || !matches!(data, DataDirectory::Present { was_primary: false, .. }) {
+        return Ok(false);
+    }
+    let Some(NewData::Restored { is_standby }) = server.new_data()? else { return Ok(false) };
+    if is_standby && context.dynamic().standby_cluster.is_none() {
+        context.seen.borrow_mut().remarks.restored_backup = Some(String::from(
+            "the data directory is a restored backup with standby.signal; to create the cluster \
+             from it, rename that file to recovery.signal and restart the daemon",
+        ));
+    }
+    Ok(!is_standby)
 }
 
 /// Selects the PostgreSQL binaries again if their version differs from that of the data or of the

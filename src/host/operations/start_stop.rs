@@ -81,7 +81,12 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
     }
     ensure_same_cluster(context, &server).await?;
     adoption::warn_before_start(context, &server).await?;
-    let config = context.postgresql()?;
+    let (config, server) = (context.postgresql()?, context.listening_as_configured()?);
+    config_files::prepare_first_start(context, &server, standby, || match &start_as {
+        StartAs::Primary { epoch } => guard::must_be_armed(context, *epoch),
+        _ => Ok(()),
+    })
+    .await?;
     if standby.is_some() && !server.files().exists(&server.data_dir.join("standby.signal"))? {
         match standby {
             Some(Some(_)) => {
@@ -92,7 +97,6 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
         }
         logical::mark_slots_unready(context, &server).await;
     }
-    let server = context.listening_as_configured()?;
     let version = context.seen.borrow().versions.dynamic;
     let mut files = config_files::files(context, &server, standby).await?;
     if std::mem::take(&mut context.seen.borrow_mut().local_copy.is_flushed) {

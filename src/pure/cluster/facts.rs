@@ -72,7 +72,7 @@ pub struct Facts {
     /// Progress of a restored cluster's recovery, or `None` if none is in progress.
     #[serde(default)]
     pub recovery: Option<Box<RecoveryProgress>>,
-    /// Whether a bootstrap method has restored data that is not a cluster yet.
+    /// Whether a bootstrap method or the operator has restored data that is not a cluster yet.
     #[serde(default)]
     pub restored: bool,
     /// The last poll of the remote server, or `None` unless this node is a standby leader.

@@ -53,6 +53,7 @@ impl Implementation<Names, Input<ClusterInit>> for ClusterInit {
             Guard::HasData => self.has_data,
             Guard::HasRemote => self.remote.is_some(),
             Guard::IsForeign => self.runs,
+            Guard::StartsPrimary => !self.runs && self.remote.is_none(),
             Guard::NothingToCopy => self.remote.as_ref().is_some_and(|remote| {
                 remote.source.is_none() && !remote.methods.iter().any(|m| m.no_leader)
             }),
@@ -221,6 +222,18 @@ mod tests {
         let permission = WipePermission::OwnLeftovers;
         assert_eq!(copied(false), Operation::ClearDataDirectory { permission });
         assert_eq!((copied(true), cleanup(None)), (aside.clone(), aside));
+    }
+
+    /// Otherwise the recovery of a large backup would be interrupted every ten minutes.
+    #[test]
+    fn slow_start_of_adopted_primary_is_awaited_again() {
+        for (runs, next) in [(false, State::Adopting), (true, State::Stopping)] {
+            let (mut machine, _) =
+                Machine::start(ClusterInit { runs, has_data: true, ..init(None) });
+            machine.handle(Input::Done { visit: machine.visit(), report: Report::Done });
+            machine.handle(Input::Elapsed { visit: machine.visit(), delay: Delay::StartTimeout });
+            assert_eq!(machine.state(), next, "runs: {runs}");
+        }
     }
 
     /// A server that Surus did not start keeps serving, even if the watchdog cannot be opened.

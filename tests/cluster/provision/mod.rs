@@ -2,6 +2,7 @@
 pub(crate) mod adopt;
 pub(crate) mod bootstrap;
 pub(crate) mod bring_up;
+pub(crate) mod inherited;
 pub(crate) mod major_upgrade;
 pub(crate) mod origin;
 pub(crate) mod prerequisites;

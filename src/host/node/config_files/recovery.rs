@@ -1,10 +1,17 @@
 //! Renders PostgreSQL's configuration files for the recovery of a restored cluster.
+use super::inherited::{override_inherited, read};
 use crate::node::{NodeContext, config_files};
 use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
+use crate::postgres::datadir::bootstrap_marker::Phase;
 use surus_pure::config::CustomMethod;
+use surus_pure::postgres::format::backup_label;
+use surus_pure::postgres::guc::inherited::{
+    Own, RESTORE_COMMAND, Setting, requested_recovery, target_defaults,
+};
 use surus_pure::postgres::guc::recovery::{self, Restored};
-use surus_pure::postgres::guc::settings::{conf_settings, raised_arguments};
+use surus_pure::postgres::guc::recovery_target::PARAMETERS as TARGETS;
+use surus_pure::postgres::guc::settings::{Parameters, conf_settings, raised_arguments};
 use surus_pure::postgres::hba::trusting;
 use surus_pure::problem::Problem;
 
@@ -12,48 +19,103 @@ use surus_pure::problem::Problem;
 /// method's command is kept. In a backup without the signal file, a target can only be left over
 /// from an earlier restore.
 pub fn restored(server: &Server, method: &CustomMethod) -> Result<Restored, Problem> {
-    let at = |name: &str| server.data_dir.join(name);
-    let auto = server.files().read(&at("postgresql.auto.conf"))?.unwrap_or_default();
-    let recovers = server.files().exists(&at("recovery.signal"))?;
-    let keeps = method.keep_existing_recovery_conf;
-    let keeps = keeps || recovers && recovery::sets_target(method, &auto);
-    let method = CustomMethod { keep_existing_recovery_conf: keeps, ..method.clone() };
-    Ok(recovery::restored(&method, &auto))
+    Ok(plan(server, method, &server.settings_in_files(None)?)?.0)
 }
 
-/// Removes the settings in the method's section from postgresql.auto.conf, which takes precedence.
-fn prefer_section(server: &Server, how: &Restored) -> Result<(), Problem> {
-    let (files, path) = (server.files(), server.data_dir.join("postgresql.auto.conf"));
-    let Some(auto) = files.read(&path)? else { return Ok(()) };
-    let is_named = |name: &str| how.parameters.contains_key(&name.to_lowercase());
-    files.write_if_changed(&path, &recovery::without(&auto, is_named)).map(drop)
+/// Returns how the restored data is recovered, and the recovery settings from its files that remain
+/// in effect. The method's section takes precedence over them.
+fn plan(
+    server: &Server,
+    method: &CustomMethod,
+    settings: &[Setting],
+) -> Result<(Restored, Parameters), Problem> {
+    let exists = |name: &str| server.files().exists(&server.data_dir.join(name));
+    let (recovers, is_standby) = (exists("recovery.signal")?, exists("standby.signal")?);
+    let is_left_over = is_standby && (recovers || is_backup_of_standby(server)?);
+    // Once recovery has begun, the other files contain only what Surus wrote or rejected.
+    let has_begun = has_begun(server)?;
+    let settings: Vec<_> = settings.iter().filter(|it| it.is_auto || !has_begun).cloned().collect();
+    let mut kept = requested_recovery(&settings, is_standby && !is_left_over);
+    let keeps = method.keep_existing_recovery_conf
+        || recovers && recovery::sets_target(method, &conf_settings(&kept));
+    let method = CustomMethod { keep_existing_recovery_conf: keeps, ..method.clone() };
+    let mut how = recovery::restored(&method, &conf_settings(&kept));
+    let is_target = |name: &String| TARGETS.contains(&name.as_str());
+    let has_target = how.parameters.keys().any(is_target);
+    kept.retain(|name, _| {
+        let is_replaced = how.parameters.contains_key(name) || has_target && is_target(name);
+        !is_replaced && (keeps || how.recovers && name == RESTORE_COMMAND)
+    });
+    if how.keeps_signals && is_left_over {
+        // With standby.signal, PostgreSQL would wait for more WAL indefinitely.
+        (how.keeps_signals, how.recovers) = (false, recovers || kept.contains_key(RESTORE_COMMAND));
+    }
+    Ok((how, kept))
+}
+
+fn has_begun(server: &Server) -> Result<bool, Problem> {
+    Ok(server.bootstrap_marker()?.is_some_and(|marker| marker.phase >= Phase::Recovering))
+}
+
+fn is_backup_of_standby(server: &Server) -> Result<bool, Problem> {
+    let text = server.files().read(&server.data_dir.join("backup_label"))?.unwrap_or_default();
+    Ok(backup_label::parse(&text).is_ok_and(|label| label.from.as_deref() == Some("standby")))
 }
 
 /// Renders the configuration files for recovery: the usual files with the method's recovery
-/// settings appended. Settings that must take precedence go on the command line.
+/// settings appended. Settings that must take precedence are passed on the command line.
+/// Postcondition: the inherited settings are overridden, and all other recovery settings are in
+/// postgresql.auto.conf.
 pub async fn recovery_files(
     context: &NodeContext,
     server: &Server,
     method: &CustomMethod,
 ) -> Result<ConfFiles, Problem> {
     let own = context.postgresql()?;
-    let how = restored(server, method)?;
-    if how.keeps_auto_conf && !method.keep_existing_recovery_conf {
-        prefer_section(server, &how)?;
-    }
-    let mut files = config_files::files(context, server, None).await?;
-    if let Some(text) = &mut files.postgresql_conf {
-        text.push_str(&format!("\n# recovery\n{}", conf_settings(&how.parameters)));
-    }
+    let (mut files, _) = prepare(context, server, method).await?;
     let addresses = addresses(&server.connection.host, own.port).await;
     let hba = trusting(&own.superuser.username, &own.replication.username, &addresses);
+    files.arguments.push(format!("--hba_file={}", server.write_trusting_hba(hba).await?));
+    Ok(files)
+}
+
+/// Like [`recovery_files`], for a backup that the operator restored. If its files have no
+/// restore_command, that of `postgresql.recovery_conf` is used.
+pub(super) async fn files_for_manual_restore(
+    context: &NodeContext,
+    server: &Server,
+) -> Result<(ConfFiles, Restored), Problem> {
+    let requested = requested_recovery(&read(context, server).await?, false);
+    let mut section = context.settings().recovery_conf;
+    section.retain(|name, _| name == RESTORE_COMMAND && !requested.contains_key(name));
+    let recovery_conf = Some(section).filter(|section| !section.is_empty());
+    let method =
+        CustomMethod { keep_existing_recovery_conf: true, recovery_conf, ..Default::default() };
+    prepare(context, server, &method).await
+}
+
+async fn prepare(
+    context: &NodeContext,
+    server: &Server,
+    method: &CustomMethod,
+) -> Result<(ConfFiles, Restored), Problem> {
+    let settings = read(context, server).await?;
+    let (how, kept) = plan(server, method, &settings)?;
+    let own = if has_begun(server)? { Own::All } else { Own::Only(Vec::new()) };
+    override_inherited(context, server, settings, (own, kept)).await?;
+    server.apply_group_access(false).await?;
+    let mut files = config_files::files(context, server, None).await?;
+    if let Some(text) = &mut files.postgresql_conf {
+        // PostgreSQL rejects an empty target that follows another kind of target.
+        let defaults = conf_settings(&target_defaults(&how.parameters));
+        text.push_str(&format!("\n# recovery\n{defaults}{}", conf_settings(&how.parameters)));
+    }
     let control = server.control().await?;
     files.arguments.extend(raised_arguments(&files.arguments, &control.settings));
-    files.arguments.extend(how.arguments);
-    files.arguments.push(format!("--hba_file={}", server.write_trusting_hba(hba).await?));
+    files.arguments.extend(how.arguments.clone());
     // The logging collector would hide the reason for a failed recovery from Surus.
     files.arguments.extend(["--logging_collector=off", "--log_destination=stderr"].map(Into::into));
-    files.keep_auto_conf = how.keeps_auto_conf;
+    files.keep_auto_conf = true;
     files.signal = if how.keeps_signals {
         Signal::Keep
     } else if !how.recovers {
@@ -63,7 +125,7 @@ pub async fn recovery_files(
     } else {
         Signal::Recovery
     };
-    Ok(files)
+    Ok((files, how))
 }
 
 async fn addresses(host: &str, port: u16) -> Vec<String> {

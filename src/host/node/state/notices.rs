@@ -16,6 +16,8 @@ pub struct Notices {
     pub(crate) switchover_obstacle: String,
     /// The notice about this node's full disks, if there are any.
     pub(crate) full_disk: Option<String>,
+    /// The notice about a backup that the operator restored here, until the cluster has a leader.
+    pub(crate) restored_backup: Option<String>,
 }
 
 impl Notices {
@@ -39,7 +41,8 @@ impl Notices {
         let dropped = self.dropped.as_ref().filter(|(_, at)| now < at + DROPPED_NOTICE_MS);
         let upstream = self.upstream.clone().filter(|_| is_paused);
         let dropped = dropped.map(|(text, _)| text.clone());
-        [dropped, upstream, self.full_disk.clone()].into_iter().flatten().collect()
+        let all = [dropped, upstream, self.full_disk.clone(), self.restored_backup.clone()];
+        all.into_iter().flatten().collect()
     }
 }
 

@@ -1,4 +1,5 @@
 //! Writes and validates PostgreSQL's configuration files.
+pub(crate) mod effective;
 pub mod files;
 pub(crate) mod min_limits;
 pub(crate) mod preload_libraries;

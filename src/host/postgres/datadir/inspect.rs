@@ -1,5 +1,7 @@
 //! Inspects the data directory to determine whether it is empty, unfinished, complete or broken,
 //! and which processes use it.
+pub(crate) mod new_data;
+
 use std::path::{Path, PathBuf};
 
 use crate::os::procfs::{blocking, with_suffix};

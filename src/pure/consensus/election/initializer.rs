@@ -166,6 +166,18 @@ impl Survey<'_> {
             {
                 Ok((true, (*timeline, *lsn)))
             }
+            DataDirectory::Present { timeline, lsn, .. } if facts.restored => {
+                // That data may be newer than the backup and its archive (P4).
+                let has_other_data = |facts: &Facts| {
+                    matches!(facts.data, DataDirectory::Present { .. }) && !facts.restored
+                };
+                self.member_with(has_other_data).map_or(Ok((true, (*timeline, *lsn))), |other| {
+                    Err(problem!(
+                        "has a restored backup, and {other} has other data; to create the \
+                         cluster from the backup, move that data away"
+                    ))
+                })
+            }
             DataDirectory::Present { .. } => {
                 reject("has the data directory of a standby; start the primary's node first")
             }

@@ -1,5 +1,6 @@
 //! Parses the files and the output of PostgreSQL and its tools.
 pub mod backup_label;
+pub mod backup_manifest;
 pub mod basebackup_progress;
 pub mod controldata;
 pub mod postmaster_pid;

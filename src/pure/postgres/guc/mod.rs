@@ -1,5 +1,6 @@
 //! Computes and checks PostgreSQL's configuration parameters (GUCs).
 pub mod entries;
+pub mod inherited;
 pub mod managed;
 pub mod recovery;
 pub mod recovery_target;

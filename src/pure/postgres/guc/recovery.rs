@@ -242,7 +242,7 @@ pub fn setting_in(text: &str, name: &str) -> Option<String> {
 }
 
 /// Splits a line into the setting name and the rest. The name is empty for a comment line.
-fn split_name(line: &str) -> (&str, &str) {
+pub(super) fn split_name(line: &str) -> (&str, &str) {
     let line = line.trim_start();
     let ends = |c: char| c.is_ascii() && !c.is_ascii_alphanumeric() && !"_.".contains(c);
     line.split_at(line.find(ends).unwrap_or(line.len()))

@@ -67,6 +67,16 @@ fn chosen(all: &[Facts], failures: u32, waited: Millis) -> Option<(RaftId, bool)
 }
 
 #[test]
+fn cluster_starts_from_restored_backup_unless_member_has_other_data() {
+    let beside = |data| {
+        chosen(&[Facts { restored: true, ..holds(1, present(false, 9)) }, holds(2, data)], 0, 0)
+    };
+    assert_eq!(beside(DataDirectory::Empty), Some((1, true)));
+    assert_eq!(beside(present(true, 5)), Some((2, true)));
+    assert_eq!(beside(present(false, 5)), None);
+}
+
+#[test]
 fn cluster_starts_from_primary_data_or_from_scratch() {
     use DataDirectory::Empty;
     let choice_with = |data: DataDirectory| chosen(&[holds(1, Empty), holds(2, data)], 0, 0);
