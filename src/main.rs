@@ -6,6 +6,8 @@ use surus::cli;
 use surus::host::daemon::{panics, pid1, run, signals};
 use surus::host::guard;
 use surus::tools::{patroni, wale};
+use surus_host::postgres::delta;
+use surus_pure::postgres::delta::protocol;
 
 #[cfg(panic = "abort")]
 compile_error!(
@@ -23,8 +25,10 @@ fn main() {
     let mut rest = std::env::args_os().skip(1);
     // Dispatch before anything else is initialized, so that the guard depends on as little as
     // possible.
-    if rest.next().is_some_and(|command| command == "guard") {
-        guard::process::main(rest);
+    match rest.next().as_ref().and_then(|command| command.to_str()) {
+        Some("guard") => guard::process::main(rest),
+        Some(protocol::COMMAND) => delta::main(rest),
+        _ => {}
     }
     let args: Vec<_> = std::env::args_os().skip(1).collect();
     let name = Path::new(&called_as).file_name().unwrap_or_default().to_string_lossy();

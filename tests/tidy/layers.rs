@@ -72,6 +72,7 @@ const POSTGRES: Rows = &[
     ("wal", "client process datadir recovery"),
     ("provision", "client conf process datadir recovery"),
     ("replication", "client process provision"),
+    ("delta", "client datadir"),
 ];
 
 const NODE: Rows = &[

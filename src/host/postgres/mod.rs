@@ -16,6 +16,7 @@ use surus_pure::problem::{Problem, problem};
 pub mod client;
 pub mod conf;
 pub mod datadir;
+pub mod delta;
 pub mod postmaster;
 pub mod process;
 pub mod provision;

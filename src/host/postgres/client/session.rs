@@ -127,6 +127,11 @@ impl Session {
         Ok(Session { client, driver, limit })
     }
 
+    /// Returns the driver's client, for statements with parameters or binary results.
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
     pub fn is_closed(&self) -> bool {
         self.client.is_closed()
     }

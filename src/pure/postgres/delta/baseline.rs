@@ -66,3 +66,64 @@ impl Baseline {
         (self.is_ancestor_of(source) && self.wal_end <= start).then_some(self.bound)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn history(switches: &[(u32, u64)]) -> Vec<Switch> {
+        switches.iter().map(|&(timeline, at)| Switch { timeline, at: Lsn(at) }).collect()
+    }
+
+    fn local() -> Baseline {
+        Baseline {
+            system_identifier: "7".into(),
+            catalog_version: "1".into(),
+            checksums: false,
+            wal_log_hints: true,
+            timeline: 2,
+            history: history(&[(1, 10)]),
+            wal_end: Lsn(50),
+            bound: Lsn(40),
+        }
+    }
+
+    fn source(timeline: u32, switches: &[(u32, u64)]) -> SourceFacts {
+        SourceFacts {
+            system_identifier: "7".into(),
+            catalog_version: "1".into(),
+            checksums: false,
+            wal_log_hints: true,
+            timeline,
+            history: history(switches),
+        }
+    }
+
+    /// Spec: CPY-7.
+    #[test]
+    fn local_wal_must_end_on_the_history_of_the_source() {
+        assert!(local().is_ancestor_of(&source(2, &[(1, 10)])));
+        assert!(local().is_ancestor_of(&source(4, &[(1, 10), (2, 50)])));
+        assert!(!local().is_ancestor_of(&source(3, &[(1, 10), (2, 49)])));
+        assert!(!local().is_ancestor_of(&source(2, &[(1, 11)])));
+        assert!(!local().is_ancestor_of(&source(3, &[(1, 10)])));
+        assert!(!local().is_ancestor_of(&source(1, &[])));
+    }
+
+    /// Spec: CPY-7.
+    #[test]
+    fn bound_requires_the_same_cluster_logged_hints_and_a_later_start() {
+        let same = || source(2, &[(1, 10)]);
+        assert_eq!(local().bound_for(&same(), Lsn(50)), Some(Lsn(40)));
+        assert_eq!(local().bound_for(&same(), Lsn(49)), None);
+        for other in [
+            SourceFacts { system_identifier: "8".into(), ..same() },
+            SourceFacts { catalog_version: "2".into(), ..same() },
+            SourceFacts { checksums: true, ..same() },
+            SourceFacts { wal_log_hints: false, ..same() },
+        ] {
+            assert_eq!(local().bound_for(&other, Lsn(50)), None, "{other:?}");
+        }
+        assert_eq!(Baseline { wal_log_hints: false, ..local() }.bound_for(&same(), Lsn(50)), None);
+    }
+}
