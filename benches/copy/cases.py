@@ -2,7 +2,6 @@
 
 import math
 import os
-import shutil
 import statistics
 import time
 from collections.abc import Callable, Iterator
@@ -12,7 +11,7 @@ from pathlib import Path
 import dataset
 from copiers import DeltaCopy, PgBackRest, base_backup
 from dataset import MIB
-from hosts import LINK, SOURCE_ADDRESS, Failure, Host, run, wait_until
+from hosts import LINK, SOURCE_ADDRESS, Failure, Host, remove_tree, run, wait_until
 from report import memory_row, percent, row, size_text, step
 from servers import STANDBY_PORT, Server
 
@@ -98,7 +97,7 @@ class Benchmark:
         """Makes the target empty or a copy of the stale replica, and flushes all dirty pages."""
         target = self.local_target.data_dir
         if target.exists():
-            shutil.rmtree(target)
+            remove_tree(target)
         if is_stale:
             run("cp", "--archive", "--reflink=never", self.stale.data_dir, target)
         else:

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from hosts import Failure, give_to_os_user
+from hosts import Failure, give_to_os_user, remove_files
 from servers import Server
 
 MIB = 1 << 20
@@ -146,6 +146,12 @@ def add_hard_links(table: Path, count: int) -> list[Path]:
     return links
 
 
+def is_complete(copy: Path, original: Path) -> bool:
+    # filecmp caches results by size and modification time, which may miss a recent write.
+    filecmp.clear_cache()
+    return copy.exists() and filecmp.cmp(original, copy, shallow=False)
+
+
 class ExtraFiles:
     """Additional files of the source, and their copies that have not been verified yet."""
 
@@ -155,17 +161,14 @@ class ExtraFiles:
 
     def truncate_complete_copies(self) -> None:
         """Frees the disk space of each copy that equals its original."""
-        filecmp.clear_cache()
         for file, copy in list(self.unverified.items()):
-            if copy.exists() and filecmp.cmp(file, copy, shallow=False):
+            if is_complete(copy, file):
                 os.truncate(copy, 0)
                 del self.unverified[file]
 
     def verify_and_remove(self) -> None:
         """Checks the remaining copies, and removes all files from the source and the target."""
-        self.truncate_complete_copies()
         for file, copy in self.unverified.items():
-            raise Failure(f"{copy} is missing or differs from {file}")
-        for file, copy in self.copies.items():
-            file.unlink()
-            copy.unlink()
+            if not is_complete(copy, file):
+                raise Failure(f"{copy} is missing or differs from {file}")
+        remove_files([*self.copies, *self.copies.values()])

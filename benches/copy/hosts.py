@@ -2,10 +2,12 @@
 
 import os
 import pwd
+import shutil
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -46,6 +48,17 @@ def wait_until(event: str, has_happened: Callable[[], bool], interval: float = 0
 def give_to_os_user(path: Path) -> None:
     user = pwd.getpwnam(OS_USER)
     os.chown(path, user.pw_uid, user.pw_gid)
+
+
+def remove_files(files: Iterable[Argument]) -> None:
+    """Removes files in parallel, because each removal may wait for the disk to discard blocks."""
+    with ThreadPoolExecutor(32) as pool:
+        list(pool.map(os.unlink, files))
+
+
+def remove_tree(directory: Path) -> None:
+    remove_files(Path(parent, name) for parent, _, names in os.walk(directory) for name in names)
+    shutil.rmtree(directory)
 
 
 class Host:

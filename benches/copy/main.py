@@ -77,7 +77,7 @@ def measure(options: argparse.Namespace, cleanup: ExitStack) -> None:
     programs = servers.find_programs()
     versions = f"PostgreSQL {servers.version(programs)}; {run('pgbackrest', 'version')}"
     directory = Path(tempfile.mkdtemp(prefix="surus-copy-", dir=options.directory.resolve()))
-    cleanup.callback(shutil.rmtree, directory)
+    cleanup.callback(hosts.remove_tree, directory)
     hosts.give_to_os_user(directory)
     source, remote = cleanup.enter_context(hosts.host()), cleanup.enter_context(hosts.host())
     hosts.connect(source, remote)
