@@ -154,9 +154,13 @@ impl Copier {
             let is_ancestor = facts.is_some_and(|facts| baseline.is_ancestor_of(&facts));
             self.meter.update(|progress| progress.uses_baseline = is_ancestor);
         }
-        let (checksums, blocks_per_segment) =
-            (source.server.checksums, source.server.blocks_per_segment);
-        Ok(PageRules { bound, start: backup.start, checksums, blocks_per_segment })
+        Ok(PageRules {
+            bound,
+            later_bound: self.request.baseline.as_ref().map(|baseline| baseline.bound),
+            start: backup.start,
+            checksums: source.server.checksums,
+            blocks_per_segment: source.server.blocks_per_segment,
+        })
     }
 
     async fn fetch_wal(

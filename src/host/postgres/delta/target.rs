@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FallocateFlags, Mode};
+use rustix::fs::{Advice, FallocateFlags, Mode};
 
 use super::links::{Link, WAL};
 use super::source::ServerFacts;
@@ -95,12 +95,9 @@ impl Target {
 
     /// Flushes all files, and then writes the two that make the directory a startable backup.
     pub fn finish(self, label: &[u8], control: &[u8]) -> Result<(), Problem> {
-        for (_, dir, open) in &self.file_systems {
-            rustix::fs::syncfs(open).map_err(io::Error::from).at("flush", dir)?;
-        }
-        if !syncfs_reports_errors() {
-            self.flush_each_file()?;
-        }
+        // Linux keeps a page that it failed to write in its cache. The next attempt would read the
+        // page from there and find nothing to fetch.
+        self.flush_all().inspect_err(|_| drop(self.for_each_file(evict)))?;
         write(&self.data_dir.join("backup_label"), label)?;
         flush(&self.data_dir)?;
         let path = self.data_dir.join(control_file::PATH);
@@ -110,11 +107,18 @@ impl Target {
         flush(&self.data_dir.join("global"))
     }
 
-    fn flush_each_file(&self) -> Result<(), Problem> {
+    fn flush_all(&self) -> Result<(), Problem> {
+        for (_, dir, open) in &self.file_systems {
+            rustix::fs::syncfs(open).map_err(io::Error::from).at("flush", dir)?;
+        }
+        if syncfs_reports_errors() { Ok(()) } else { self.for_each_file(flush) }
+    }
+
+    fn for_each_file(&self, action: fn(&Path) -> Result<(), Problem>) -> Result<(), Problem> {
         for dir in self.dirs.iter().map(|dir| self.data_dir.join(dir)) {
             for name in entries(&dir)? {
                 if !files::is_preserved(&name.to_string_lossy()) {
-                    flush(&dir.join(name))?;
+                    action(&dir.join(name))?;
                 }
             }
         }
@@ -155,6 +159,12 @@ fn write(path: &Path, contents: &[u8]) -> Result<(), Problem> {
 
 fn flush(path: &Path) -> Result<(), Problem> {
     File::open(path).and_then(|file| file.sync_all()).at("flush", path)
+}
+
+/// Removes a file from the page cache.
+fn evict(path: &Path) -> Result<(), Problem> {
+    let file = File::open(path).at("open", path)?;
+    rustix::fs::fadvise(file, 0, None, Advice::DontNeed).map_err(io::Error::from).at("evict", path)
 }
 
 fn create_dir(path: &Path) -> Result<(), Problem> {

@@ -19,6 +19,9 @@ use surus_pure::problem::{Problem, problem};
 /// has vanished), and the offset and contents of a range that differs, if any. A page with a token
 /// is one range, and all data after the last token is another.
 ///
+/// A comparison by LSN includes the flag `PD_ALL_VISIBLE`, in either byte order. VACUUM sets it
+/// without advancing the LSN during any period in which `wal_log_hints` is off.
+///
 /// `OFFSET 0` makes the source read each piece once. An empty file is not opened, because it could
 /// be a named pipe.
 const COMPARE: &str = "\
@@ -32,8 +35,10 @@ const COMPARE: &str = "\
     LEFT JOIN LATERAL ( \
       SELECT page * 8192, substr(data, page * 8192 + 1, 8192) \
       FROM generate_series(0, (least(length(data), known) + 8191) / 8192 - 1) AS page \
-      WHERE CASE (by_lsn >> page) & 1 \
-        WHEN 1 THEN substr(data, page * 8192 + 1, 8) <> substr(tokens, page * 16 + 1, 8) \
+      WHERE CASE WHEN (by_lsn >> page) & 1 = 1 AND length(data) >= (page + 1) * 8192 \
+        THEN substr(data, page * 8192 + 1, 8) <> substr(tokens, page * 16 + 1, 8) \
+          OR (get_byte(data, page * 8192 + 10) # get_byte(tokens, page * 16 + 10)) & 4 <> 0 \
+          OR (get_byte(data, page * 8192 + 11) # get_byte(tokens, page * 16 + 11)) & 4 <> 0 \
         ELSE substr(sha256(substr(data, page * 8192 + 1, 8192)), 1, 16) \
           <> substr(tokens, page * 16 + 1, 16) END \
       UNION ALL \

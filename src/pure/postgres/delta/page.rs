@@ -44,6 +44,8 @@ impl Block {
 pub struct PageRules {
     /// The LSN below which pages may be compared by LSN.
     pub bound: Option<Lsn>,
+    /// The bound that a later attempt may use, even if this attempt's source is too far behind.
+    pub later_bound: Option<Lsn>,
     /// The start of the backup. Recovery restores every page that is changed after it.
     pub start: Lsn,
     pub checksums: bool,
@@ -63,7 +65,8 @@ impl PageRules {
     /// Returns the token of a local page. The last page of a file may be incomplete.
     pub fn token(&self, bytes: &[u8], block: Option<Block>) -> Token {
         let is_lsn = as_page(bytes, block).is_some_and(|(page, block)| {
-            self.is_below_bound(page, block) && (!self.checksums || has_valid_checksum(page, block))
+            is_below(self.bound, page, block)
+                && (!self.checksums || has_valid_checksum(page, block))
         });
         let mut token = Token { is_lsn, bytes: [0; TOKEN_BYTES] };
         if is_lsn {
@@ -87,14 +90,15 @@ impl PageRules {
     /// full disk can cut a write short, and the next attempt would accept the page by its LSN.
     pub fn must_write_lsn_last(&self, bytes: &[u8], block: Option<Block>) -> bool {
         !self.checksums
-            && as_page(bytes, block).is_some_and(|(page, block)| self.is_below_bound(page, block))
+            && as_page(bytes, block)
+                .is_some_and(|(page, block)| is_below(self.later_bound, page, block))
     }
+}
 
-    /// The visibility map and the free space map change without advancing their pages' LSNs.
-    fn is_below_bound(&self, page: &Page, block: Block) -> bool {
-        let lsn = lsn(page);
-        block.is_main_fork && lsn != Lsn(0) && self.bound.is_some_and(|bound| lsn < bound)
-    }
+/// The visibility map and the free space map change without advancing their pages' LSNs.
+fn is_below(bound: Option<Lsn>, page: &Page, block: Block) -> bool {
+    let lsn = lsn(page);
+    block.is_main_fork && lsn != Lsn(0) && bound.is_some_and(|bound| lsn < bound)
 }
 
 fn as_page(bytes: &[u8], block: Option<Block>) -> Option<(&Page, Block)> {
@@ -148,6 +152,7 @@ mod tests {
     const MAIN: Option<Block> = Some(Block { is_main_fork: true, number: 7 });
     const RULES: PageRules = PageRules {
         bound: Some(Lsn(100)),
+        later_bound: Some(Lsn(100)),
         start: Lsn(200),
         checksums: true,
         blocks_per_segment: Some(131_072),
@@ -198,7 +203,8 @@ mod tests {
         for (checksums, lsn) in [(true, 99), (false, 99), (false, 100)] {
             let rules = PageRules { checksums, ..RULES };
             let is_accepted = rules.token(&torn(lsn), MAIN).is_lsn;
-            assert_eq!(rules.must_write_lsn_last(&page(lsn), MAIN), is_accepted);
+            let earlier = PageRules { bound: None, ..rules };
+            assert_eq!(earlier.must_write_lsn_last(&page(lsn), MAIN), is_accepted);
         }
     }
 
