@@ -8,7 +8,7 @@ use std::process::Command;
 const LISTING: &str = "name\tlast_modified\texpanded_size_bytes\twal_segment_backup_start\t\
     wal_segment_offset_backup_start\twal_segment_backup_stop\twal_segment_offset_backup_stop\n\
     base_000000010000000000000002_00000040\t2026-11-22T20:00:00.000Z\t1048576000\t\
-    000000010000000000000002\t00000028\t000000010000000000000002\t00000100\n";
+    000000010000000000000002\t00000040\t000000010000000000000002\t00000100\n";
 
 struct Fixture(tempfile::TempDir);
 

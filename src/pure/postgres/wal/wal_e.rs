@@ -60,21 +60,30 @@ pub fn parse(text: &str) -> Result<Backup, ListingError> {
             header[index]
         ))
     };
+    let begin = segment_start(field(segment)).ok_or_else(|| wrong(segment))?;
+    let within = offset_in(field(segment), field(offset)).ok_or_else(|| wrong(offset))?;
     let size = Some(field(bytes)).filter(|text| !text.is_empty());
     Ok(Backup {
-        start: position(field(segment), field(offset)).ok_or_else(|| wrong(segment))?,
+        start: Lsn(begin + within),
         bytes: size.map(str::parse).transpose().map_err(|_| wrong(bytes))?,
     })
 }
 
-/// Converts the name of a 16 MiB segment and an offset within it, both hexadecimal, to an LSN.
-fn position(segment: &str, offset: &str) -> Option<Lsn> {
+/// Returns the LSN at which a 16 MiB segment begins.
+fn segment_start(segment: &str) -> Option<u64> {
     let hex = |text: &str| u64::from_str_radix(text, 16).ok();
     let is_segment_name = segment.len() == 24 && segment.is_ascii();
     let (log, number) = is_segment_name.then(|| (&segment[8..16], &segment[16..24]))?;
-    let number = hex(number).filter(|number| *number < 1 << 8)?;
-    let offset = hex(offset).filter(|offset| *offset < 1 << 24)?;
-    Some(Lsn((hex(log)? << 32) + (number << 24) + offset))
+    Some((hex(log)? << 32) + (hex(number).filter(|number| *number < 1 << 8)? << 24))
+}
+
+/// Parses the offset within `segment`, which is decimal. For a backup of a stopped server, WAL-E
+/// repeats the hexadecimal end of the segment's name instead, so the offset is unknown.
+fn offset_in(segment: &str, offset: &str) -> Option<u64> {
+    if segment.get(16..) == Some(offset) {
+        return Some(0);
+    }
+    offset.parse().ok().filter(|offset| *offset < 1 << 24)
 }
 
 #[cfg(test)]
@@ -84,7 +93,7 @@ mod tests {
     const LISTING: &str = "name\tlast_modified\texpanded_size_bytes\twal_segment_backup_start\t\
         wal_segment_offset_backup_start\twal_segment_backup_stop\twal_segment_offset_backup_stop\n\
         base_000000010000000A00000002_00000040\t2026-11-22T20:00:00.000Z\t1000000000\t\
-        000000010000000A000000C2\t00000028\t000000010000000A000000C3\t00000100\n";
+        000000010000000A000000C2\t00000040\t000000010000000A000000C3\t00000100\n";
 
     /// Spec: WE-2, WE-5.
     #[test]
@@ -92,6 +101,18 @@ mod tests {
         let backup = parse(LISTING).expect("a backup");
         assert_eq!(backup.start.to_string(), "A/C2000028");
         assert_eq!(backup.bytes, Some(1_000_000_000));
+    }
+
+    #[test]
+    fn offset_is_decimal_unless_server_was_stopped() {
+        let start = |offset: &str| {
+            let listing = LISTING.replace("\t00000040\t", &format!("\t{offset}\t"));
+            parse(&listing).map(|backup| backup.start.to_string())
+        };
+        assert_eq!(start("01234568").as_deref(), Ok("A/C212D688"));
+        assert_eq!(start("000000C2").as_deref(), Ok("A/C2000000"));
+        let Err(ListingError::Unreadable(why)) = start("x") else { panic!("x is no offset") };
+        assert!(why.ends_with("for wal_segment_offset_backup_start"), "{why}");
     }
 
     /// Spec: WE-2.
@@ -107,8 +128,8 @@ mod tests {
         let segment = "000000010000000A000000C2";
         for (good, odd) in [
             ("1000000000", "much"),
-            ("\t00000028\t", "\tffffffffffffffff\t"),
-            ("\t00000028\t", "\t01000000\t"),
+            ("\t00000040\t", "\tffffffffffffffff\t"),
+            ("\t00000040\t", "\t16777216\t"),
             (segment, "000000010000000A00000100"),
             (segment, "C2"),
         ] {
@@ -126,7 +147,7 @@ mod tests {
             000000010000000000000015\t00000015\t\t\n";
         let header = LISTING.lines().next().expect("a header");
         let backup = parse(&format!("{header}\r\n{row}")).expect("a backup");
-        assert_eq!((backup.start.to_string().as_str(), backup.bytes), ("0/15000015", None));
+        assert_eq!((backup.start.to_string().as_str(), backup.bytes), ("0/15000000", None));
         let limits = Limits { wal_megabytes: 200, wal_percent: 30 };
         assert!(limits.allow(&backup, (200 << 20) - 1) && !limits.allow(&backup, 200 << 20));
     }
