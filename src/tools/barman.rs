@@ -214,7 +214,7 @@ impl Api {
         let log = args.log_file.as_ref().map(open).transpose()?;
         let config = ureq::Agent::config_builder()
             .timeout_global(Some(RESPONSE_TIMEOUT))
-            .http_status_as_error(true)
+            .http_status_as_error(false)
             .build();
         Ok(Api {
             agent: plain_agent(config),
@@ -331,16 +331,29 @@ impl Api {
     }
 
     fn get(&self, path: &str) -> Result<String, Problem> {
-        let answer = self.agent.get(format!("{}/{path}", self.base)).call();
-        let text = answer.and_then(|mut answer| answer.body_mut().read_to_string());
-        text.map_err(|error| error.to_string().into())
+        body_of(self.agent.get(format!("{}/{path}", self.base)).call())
     }
 
     fn post(&self, path: &str, body: &Value) -> Result<Value, Problem> {
         let request = self.agent.post(format!("{}/{path}", self.base));
         let request = request.header("Content-Type", "application/json");
-        let mut answer = request.send(body.to_string()).map_err(|error| error.to_string())?;
-        let text = answer.body_mut().read_to_string().map_err(|error| error.to_string())?;
+        let text = body_of(request.send(body.to_string()))?;
         serde_json::from_str(&text).map_err(|error| error.to_string().into())
     }
+}
+
+/// Returns the body of a successful response. The error includes the API's explanation, because the
+/// status is 404 for both an unknown server and an unknown backup.
+fn body_of(
+    response: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
+) -> Result<String, Problem> {
+    let mut response = response.map_err(|error| error.to_string())?;
+    let text = response.body_mut().read_to_string().map_err(|error| error.to_string())?;
+    let status = response.status();
+    if status.is_success() {
+        return Ok(text);
+    }
+    let body: Value = serde_json::from_str(&text).unwrap_or_default();
+    let reason = body["error"].as_str().map(|reason| format!(": {reason}"));
+    Err(problem!("HTTP status {}{}", status.as_u16(), reason.unwrap_or_default()))
 }

@@ -163,3 +163,11 @@ fn messages_go_to_log_file_and_tls_options_are_rejected() {
         );
     }
 }
+
+#[test]
+fn error_response_is_reported_with_its_reason() {
+    let unknown = (404, r#"{"error": "404 Not Found: Backup 'latest' does not exist"}"#);
+    let (url, _requests) = api(vec![OK, unknown, unknown]);
+    let (code, text) = capture(&url, &RECOVER);
+    assert!(code == 2 && text.contains("Backup 'latest' does not exist"), "{code}: {text}");
+}
