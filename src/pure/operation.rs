@@ -46,8 +46,10 @@ pub enum Operation {
     /// everything needed to start it.
     VerifyRestored { method: String },
     /// Waits until a restored cluster has left recovery, and reports its progress meanwhile.
+    /// Reports `Rejected` if the data made recovery fail, and `LimitsTooLow` if it needs a restart.
     AwaitRecovery,
-    /// Compares the end of recovery with the configured recovery target.
+    /// Compares the end of recovery with the configured recovery target, or with the end of the
+    /// archive if there is none. Reports `Rejected` if they differ, and fails if it cannot tell.
     CheckTarget,
     /// Sets the configured superuser name and password, using a passwordless connection.
     CreateSuperuser,
@@ -77,7 +79,8 @@ pub enum Operation {
     Checkpoint,
     /// Creates the replication and rewind roles if they are missing.
     CreateRoles,
-    /// Runs the operator's `post_bootstrap` script in the new cluster.
+    /// Runs the operator's `post_bootstrap` script in the new cluster. Reports `Rejected` if the
+    /// script failed and may have changed restored data.
     RunPostBootstrap,
     /// Runs the operator's `pre_promote` script. Its failure prevents the promotion.
     RunPrePromote,
@@ -175,6 +178,13 @@ pub enum Operation {
         member: Option<String>,
         /// The timeline and LSN of the checkpoint before the shutdown, or `None` if it failed.
         checkpoint: Option<(u32, Lsn)>,
+    },
+    /// Shows why the bootstrap of a restored cluster is blocked, and waits until the next attempt
+    /// is due. Fails if the operator has removed the data or changed the method.
+    AwaitRepair {
+        method: String,
+        /// The error of the last attempt.
+        obstacle: String,
     },
 }
 

@@ -269,9 +269,6 @@ async fn restored_cluster_is_verified_before_start() {
         Ok(true),
         "the copy ID contained in a backup is replaced"
     );
-    fs::remove_file(server.data_dir.join("pg_hba.conf")).expect("initdb created pg_hba.conf");
-    let closed = daemon.execute(verify()).await.expect_err("no client could log in");
-    assert!(closed.says("without a pg_hba.conf"), "{closed}");
 }
 
 #[actix::test]

@@ -1,4 +1,5 @@
 //! Bootstraps a cluster: runs initdb or a custom restore, recovers, and creates the initial roles.
+pub(crate) mod repair;
 pub mod retry;
 
 use std::rc::Rc;
@@ -6,9 +7,10 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::config_files::{self, recovery_files, restored};
+use crate::operations::recovery_target::launch;
 use crate::operations::{data_directory, guard};
-use crate::postgres::conf::files::Signal;
-use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase};
+use crate::postgres::conf::files::{ConfFiles, Signal};
+use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase, RestoreRecord};
 use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::postmaster::start::Ready;
 use crate::postgres::process::command::Output;
@@ -19,6 +21,7 @@ use surus_pure::config::{Bootstrap, CustomMethod, PgUser, Postgresql};
 use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::operation::{Ran, Report, WipePermission};
 use surus_pure::postgres::conninfo::pgpass;
+use surus_pure::postgres::guc::settings::raised_arguments;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::problem::{Problem, problem};
 
@@ -49,14 +52,14 @@ fn ran(program: &str, output: Output) -> Report {
 pub async fn create_cluster(context: &Rc<NodeContext>, method: &str) -> Result<Report, Problem> {
     let server = context.server()?;
     let config = context.config();
+    context.seen.borrow_mut().creation.recovery = None;
     if method == INITDB {
         return initdb(context, &server).await;
     }
     let method = custom(context, method)?;
-    let known = server
-        .bootstrap_marker()?
-        .filter(|known| known.is_same_bootstrap(&BootstrapMarker::of_method(&method)));
-    if let Some(known) = known.filter(BootstrapMarker::is_worth_keeping) {
+    if let Some(known) = server.bootstrap_marker()?.filter(BootstrapMarker::is_worth_keeping)
+        && server.restore_fits(&known, &method)?
+    {
         tracing::info!(mark = known.text(), "continuing with the previously restored data");
         return Ok(Report::Done);
     }
@@ -133,8 +136,8 @@ async fn append_hba(context: &Rc<NodeContext>, lines: &[String]) -> Result<(), P
 /// contains the lines of `bootstrap.pg_hba` unless `postgresql.pg_hba` replaces it.
 ///
 /// # Errors
-/// Returns an error if there is no cluster, it has a different version, there are no rules for
-/// pg_hba.conf, or recovery would end with a shutdown.
+/// Returns an error if there is no cluster, it has a different version, or recovery would end with
+/// a shutdown.
 pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<Report, Problem> {
     let server = context.server()?;
     let method = custom(context, method)?;
@@ -151,11 +154,6 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
     // the backup contains another copy ID
     context.seen.borrow_mut().local_copy.id = server.assign_copy_id().await?;
     server.complete_restored(triggers(&method)).await?;
-    if !has_rules(context, &server)? {
-        return Err(problem!(
-            "{dir} was restored without a pg_hba.conf: set postgresql.pg_hba or bootstrap.pg_hba"
-        ));
-    }
     append_hba(context, &bootstrap(context).pg_hba).await?;
     if restored(&server, &method)?.action == Some("shutdown".into()) {
         return Err(
@@ -188,11 +186,13 @@ fn triggers(method: &CustomMethod) -> Vec<String> {
 }
 
 /// Starts the restored cluster. An interrupted recovery is continued, not restarted. Postcondition:
-/// the postmaster has written its lock file, but may not accept connections yet.
+/// the postmaster has written its lock file, but may not accept connections yet. Reports
+/// [`Report::Rejected`] instead if the backup is newer than the target or cannot be recovered.
 ///
 /// # Errors
-/// Returns an error if the guard is not armed for `epoch`, the method is no longer in the
-/// configuration file, or PostgreSQL exited.
+/// Returns an error if the guard is not armed for `epoch`, the method has changed in the
+/// configuration file, there are no rules for pg_hba.conf, the archive does not work, or PostgreSQL
+/// exited for another reason.
 pub async fn start_restored(
     context: &Rc<NodeContext>,
     epoch: u64,
@@ -203,22 +203,19 @@ pub async fn start_restored(
     let _doing = context.override_state(PgState::StartingAfterBootstrap);
     if server.postmaster_handle().await?.is_none() {
         let method = custom(context, method)?;
-        let mut files = recovery_files(context, &server, &method).await?;
-        let bootstrap_marker = BootstrapMarker::of_method(&method);
-        if server.bootstrap_marker()?.is_some_and(|known| known.phase >= Phase::Recovering) {
-            // PostgreSQL removes the signal file when recovery ends. Writing it again would restart
-            // recovery.
-            files.signal = Signal::Keep;
+        let (files, record) = prepare_recovery(context, &server, &method).await?;
+        if let Some(mut record) = record
+            && let Some(why) =
+                launch::check_before_start(&server, &files.arguments, &mut record).await?
+        {
+            return Ok(Report::Rejected(why));
         }
-        let (writer, written) = (server.clone(), files.clone());
-        let write = move || writer.write_conf_files(&written);
-        server.held.changing(write).await??;
-        server.mark_bootstrap(&bootstrap_marker.at(Phase::Recovering)).await?;
-        files.signal = Signal::Keep;
         server.rotate_server_log().await?;
         // Check again, because the restored server becomes a primary and the guard may have exited.
         guard::must_be_armed(context, epoch)?;
-        server.start(&files, LOCK_FILE_TIMEOUT, Ready::LeaseStatus).await?;
+        if let Err(exit) = server.start(&files, LOCK_FILE_TIMEOUT, Ready::LeaseStatus).await {
+            return launch::examine_exit(&server, exit).await;
+        }
     }
     {
         let mut seen = context.seen.borrow_mut();
@@ -227,6 +224,54 @@ pub async fn start_restored(
     }
     context.wake.postmaster.notify_one();
     Ok(Report::Done)
+}
+
+/// Writes the files for a start in recovery. Returns them, and the record of the restore unless an
+/// earlier version of Surus began the recovery.
+async fn prepare_recovery(
+    context: &NodeContext,
+    server: &Server,
+    method: &CustomMethod,
+) -> Result<(ConfFiles, Option<RestoreRecord>), Problem> {
+    if !has_rules(context, server)? {
+        return Err(problem!(
+            "{} was restored without a pg_hba.conf: set postgresql.pg_hba or bootstrap.pg_hba",
+            server.data_dir.display()
+        ));
+    }
+    let known = server.bootstrap_marker()?;
+    if let Some(known) = &known
+        && !server.restore_fits(known, method)?
+    {
+        return Err(problem!(
+            "bootstrap.{} has changed since the backup was restored",
+            method.name
+        ));
+    }
+    let phase = known.map_or(Phase::Restored, |known| known.phase);
+    let mut files = recovery_files(context, server, method).await?;
+    let mut record = match phase >= Phase::Recovering {
+        true => server.restore_record()?,
+        false => Some(RestoreRecord::new(launch::read_backup(server).await?)),
+    };
+    if let Some(record) = &mut record {
+        record.update(method, &server.control().await?.settings);
+        files.arguments.extend(raised_arguments(&files.arguments, &record.limits));
+        server.write_restore_record(record).await?;
+    }
+    // The messages of this server decide whether the restore is kept.
+    files.arguments.push("--lc_messages=C".into());
+    if phase >= Phase::Recovering && !server.is_unreplayed_backup()? {
+        // PostgreSQL removes the signal file when recovery ends. Writing it again would restart
+        // recovery.
+        files.signal = Signal::Keep;
+    }
+    let (writer, written) = (server.clone(), files.clone());
+    server.held.changing(move || writer.write_conf_files(&written)).await??;
+    let marker = BootstrapMarker::of_method(method).at(phase.max(Phase::Recovering));
+    server.mark_bootstrap(&marker).await?;
+    files.signal = Signal::Keep;
+    Ok((files, record))
 }
 
 fn role(user: &PgUser, kind: RoleKind) -> NewRole {
@@ -271,7 +316,8 @@ pub async fn seal_cluster(context: &Rc<NodeContext>) -> Result<Report, Problem> 
 /// recorded so that the script is not run again; an interrupted script is run again.
 ///
 /// # Errors
-/// Returns an error if the script exits with a non-zero code.
+/// Returns an error if the script fails. If it may have changed restored data, the failure is
+/// reported as [`Report::Rejected`] instead, because a second run could apply a change twice.
 pub async fn post_bootstrap(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let config = context.config();
     let script = config.bootstrap.as_ref().and_then(|b| b.post_bootstrap.clone());
@@ -292,12 +338,32 @@ pub async fn post_bootstrap(context: &Rc<NodeContext>) -> Result<Report, Problem
         return Ok(Report::Done);
     }
     let to = server.with_verified_host(server.script_connection().await?, &passfile).await;
-    let output = server.post_bootstrap(&script, &script_dsn(&to), &passfile(&to)).await?;
+    let is_restored = bootstrap_marker.as_ref().is_some_and(BootstrapMarker::is_worth_keeping);
+    let before = if is_restored { Some(transaction_horizon(&server).await?) } else { None };
+    let output = match server.post_bootstrap(&script, &script_dsn(&to), &passfile(&to)).await {
+        Ok(output) => output,
+        // If the guard has stopped the server, the script counts as interrupted.
+        Err(problem) if is_restored => {
+            let is_unchanged = transaction_horizon(&server).await.ok() == before;
+            let is_interrupted = server.postmaster_handle().await?.is_none();
+            return match is_unchanged || is_interrupted {
+                true => Err(problem),
+                false => Ok(Report::Rejected(problem)),
+            };
+        }
+        Err(problem) => return Err(problem),
+    };
     if let Some(bootstrap_marker) = bootstrap_marker {
         server.mark_bootstrap(&bootstrap_marker.at(Phase::Scripted)).await?;
     }
     let program = String::from("post_bootstrap");
     Ok(Report::Ran(Ran { program, code: output.code, tail: output.tail }))
+}
+
+/// Returns a value that changes whenever a transaction that has written something ends.
+async fn transaction_horizon(server: &Server) -> Result<Option<String>, Problem> {
+    let query = "SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())";
+    server.session("Surus bootstrap").await?.value(query).await
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ pub mod sync;
 
 use std::rc::Rc;
 
+use bootstrap::repair::await_repair;
 use bootstrap::{create_roles, create_superuser, post_bootstrap};
 use recovery_target::{await_recovery, check_target};
 use start_stop::start;
@@ -44,6 +45,7 @@ pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, 
         Op::CreateCluster { method } => bootstrap::create_cluster(node, &method).await,
         Op::VerifyRestored { method } => bootstrap::verify_restored(node, &method).await,
         Op::AwaitRecovery => with_retry(node, Needs::Restored, || await_recovery(node)).await,
+        Op::AwaitRepair { method, obstacle } => await_repair(node, &method, &obstacle).await,
         Op::CheckTarget => with_retry(node, Needs::Recovered, || check_target(node)).await,
         Op::CreateSuperuser => with_retry(node, Needs::Recovered, || create_superuser(node)).await,
         Op::CreateRoles => with_retry(node, Needs::Primary, || create_roles(node)).await,

@@ -1,16 +1,26 @@
 //! Monitors the recovery of a restored cluster and checks its end against the recovery target.
+mod archive;
+pub(super) mod launch;
+
 use std::rc::Rc;
 use std::time::{Duration, Instant};
+
+use jiff::Timestamp;
 
 use crate::node::NodeContext;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::{Session, literal};
+use crate::postgres::datadir::bootstrap_marker::RestoreRecord;
 use crate::postgres::{Connection, Server};
+use archive::Archive;
 use surus_pure::operation::Report;
 use surus_pure::postgres::guc::recovery_target::{
     PARAMETERS, RecoveryEnd, RecoveryProgress, last_switch, left_by_restores,
 };
+use surus_pure::postgres::restore::missing_wal::EndOfWal;
+use surus_pure::postgres::restore::server_log::is_paused_on_request;
 use surus_pure::postgres::state::PgState;
+use surus_pure::postgres::wal::timeline_history;
 use surus_pure::problem::{Problem, problem};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -21,6 +31,12 @@ const STALL_THRESHOLD: Duration = Duration::from_secs(10);
 const PROGRESS_QUERY: &str = "SELECT pg_catalog.pg_is_in_recovery(), \
     pg_catalog.pg_last_wal_replay_lsn(), pg_catalog.pg_last_xact_replay_timestamp()::text, \
     CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_is_wal_replay_paused() END";
+/// Makes a session interpret times as the startup process did, which ignores the settings of roles
+/// and databases.
+const SERVER_TIME_SETTINGS: &str = "SELECT pg_catalog.set_config(s.name, coalesce((\
+    SELECT f.setting FROM pg_catalog.pg_file_settings f \
+    WHERE pg_catalog.lower(f.name) = pg_catalog.lower(s.name) ORDER BY f.seqno DESC LIMIT 1), \
+    s.boot_val), false) FROM pg_catalog.pg_settings s WHERE s.name IN ('TimeZone', 'DateStyle')";
 
 enum RecoveryPoll {
     Ended,
@@ -60,21 +76,32 @@ impl Drop for ProgressGuard {
 /// waiting for an operator. There is no timeout; the flow's delay cancels the operation.
 ///
 /// # Errors
-/// Returns an error if PostgreSQL exits or repeatedly rejects Surus's login.
+/// Returns an error if PostgreSQL repeatedly rejects Surus's login, or exits for a reason other
+/// than the restored data.
 pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?.under_trusting_hba();
     let _doing = context.override_state(PgState::StartingAfterBootstrap);
     let _progress_guard = ProgressGuard(context.clone());
     let mut denials = Denials::default();
     let (mut last, mut since) = (String::new(), Instant::now());
+    let mut examined_pause = None;
     loop {
         let Some(held) = server.postmaster_handle().await? else {
-            return Err(problem!("PostgreSQL exited during recovery{}", server.log_tail()));
+            let exit = problem!("PostgreSQL exited during recovery{}", server.log_tail());
+            return launch::examine_exit(&server, exit).await;
         };
         match poll_recovery(&server).await {
             RecoveryPoll::Ended => return Ok(Report::Done),
             RecoveryPoll::Denied(why) => denials.record(why)?,
             RecoveryPoll::Running(mut progress) => {
+                if progress.paused && examined_pause.replace(progress.lsn) != Some(progress.lsn) {
+                    if launch::has_low_limits(&server).await? {
+                        return Ok(Report::LimitsTooLow);
+                    }
+                    if let Some(why) = newer_backup(&server).await? {
+                        return Ok(Report::Rejected(why));
+                    }
+                }
                 let now = format!("{} {}", progress.lsn, progress.doing);
                 if now != last {
                     (last, since) = (now, Instant::now());
@@ -87,7 +114,7 @@ pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem
     }
 }
 
-fn publish_progress(context: &NodeContext, progress: RecoveryProgress) {
+pub(super) fn publish_progress(context: &NodeContext, progress: RecoveryProgress) {
     let before = context.seen.borrow_mut().creation.recovery.replace(progress.clone());
     let hint = before.map(|before| before.hint);
     if !progress.hint.is_empty() && hint.as_ref() != Some(&progress.hint) {
@@ -101,10 +128,13 @@ fn publish_progress(context: &NodeContext, progress: RecoveryProgress) {
 fn hint(server: &Server, progress: &RecoveryProgress, is_stalled: bool) -> String {
     let Connection { host, port, user, .. } = &server.connection;
     if progress.paused {
+        let reason = match is_paused_on_request(&server.log_lines()) {
+            true => "by pg_wal_replay_pause() and has not reached its end; to continue,",
+            false => "at its target; inspect the data and, if it is correct,",
+        };
         return format!(
-            "recovery is paused at its target; inspect the data and, if it is correct, run \
-             `SELECT pg_wal_replay_resume()` (host {host}, port {port}, user {user}; no password \
-             is needed from this host)"
+            "recovery is paused {reason} run `SELECT pg_wal_replay_resume()` (host {host}, port \
+             {port}, user {user}; no password is needed from this host)"
         );
     }
     let file = progress.doing.strip_prefix("waiting for ");
@@ -146,15 +176,20 @@ async fn poll_recovery(server: &Server) -> RecoveryPoll {
     })
 }
 
-/// Reads where recovery stopped. Precondition: PostgreSQL has finished recovery.
+/// Reads where recovery stopped. Reports [`Report::Rejected`] if that is not the target or, without
+/// a target, the end of the archive. Precondition: PostgreSQL has finished recovery.
 ///
 /// # Errors
-/// Returns an error if recovery did not stop at the configured target, or the server does not
-/// respond.
+/// Returns an error if the server does not respond or a file cannot be read.
 pub async fn check_target(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?.under_trusting_hba();
     let _doing = context.override_state(PgState::StartingAfterBootstrap);
-    let end = recovery_end(&server).await?;
+    let mut end = recovery_end(&server).await?;
+    let record = server.restore_record()?;
+    if record.as_ref().is_some_and(|record| end.lsn < record.backup.checkpoint) {
+        // The history file came with the backup, so it describes an earlier recovery.
+        end.reached.clear();
+    }
     tracing::info!(
         timeline = end.timeline,
         lsn = %end.lsn,
@@ -163,21 +198,71 @@ pub async fn check_target(context: &Rc<NodeContext>) -> Result<Report, Problem> 
         reached = end.reached,
         "recovery stopped"
     );
-    end.check_target_reached()?;
-    ensure_no_commits_skipped(&server, &end).await?;
-    Ok(Report::Recovered(end))
+    let mut rejection = end.check_target_reached().err();
+    if rejection.is_none() {
+        rejection = newer_backup(&server).await?;
+    }
+    if rejection.is_none() {
+        rejection = skipped_commits(&server, &end).await?;
+    }
+    if let (None, Some(record)) = (&rejection, record.filter(|record| record.must_reach_end)) {
+        rejection = early_end(&server, record, &end).await?;
+    }
+    Ok(rejection.map_or(Report::Recovered(end), Report::Rejected))
+}
+
+async fn session_for_times(server: &Server) -> Result<Session, Problem> {
+    let session = Session::open_with_retries(&server.connection, "Surus recovery").await?;
+    session.run(SERVER_TIME_SETTINGS).await?;
+    Ok(session)
+}
+
+/// Returns a rejection if the backup is newer than the target time, as PostgreSQL interprets it.
+async fn newer_backup(server: &Server) -> Result<Option<Problem>, Problem> {
+    let Some(record) = server.restore_record()? else { return Ok(None) };
+    let target = record.target.filter(|target| target.name == "recovery_target_time");
+    let Some(target) = target else { return Ok(None) };
+    let query = format!(
+        "SELECT pg_catalog.floor(pg_catalog.date_part('epoch', {}::pg_catalog.timestamptz))::int8",
+        literal(&target.value)
+    );
+    let seconds = session_for_times(server).await?.value(&query).await?;
+    let time = seconds.and_then(|text| Timestamp::from_second(text.parse().ok()?).ok());
+    let time = time.ok_or_else(|| problem!("could not convert {target} to a time"))?;
+    Ok(record.backup.check_time(&target, time).err())
+}
+
+/// Returns a rejection if a recovery without a target ended before the end of the archive.
+async fn early_end(
+    server: &Server,
+    mut record: RestoreRecord,
+    end: &RecoveryEnd,
+) -> Result<Option<Problem>, Problem> {
+    if let Some(archive) = Archive::of(server, &[]).await? {
+        let text = server.history_text(end.timeline)?.unwrap_or_default();
+        let end = EndOfWal {
+            history: &timeline_history::parse(&text)?,
+            archived: record.archived,
+            wal_segment_bytes: record.backup.wal_segment_bytes,
+        };
+        if let Some(why) = archive.wal_after(&end).await? {
+            return Ok(Some(why));
+        }
+    }
+    record.must_reach_end = false;
+    server.write_restore_record(&record).await.map(|()| None)
 }
 
 /// Rejects a recovery that lacks commits from before its target. PostgreSQL follows the newest
 /// timeline, which an earlier restore from the same archive may have created. That timeline
 /// contains nothing that was written after the earlier restore's target.
-async fn ensure_no_commits_skipped(server: &Server, end: &RecoveryEnd) -> Result<(), Problem> {
+async fn skipped_commits(server: &Server, end: &RecoveryEnd) -> Result<Option<Problem>, Problem> {
     if !end.asked.starts_with("recovery_target_time = ") {
-        return Ok(());
+        return Ok(None);
     }
     let history = server.history_text(end.timeline)?.unwrap_or_default();
     for (timeline, since) in left_by_restores(&history, end.lsn) {
-        let session = Session::open_with_retries(&server.connection, "Surus recovery").await?;
+        let session = session_for_times(server).await?;
         let left_out = format!("{}::pg_catalog.timestamptz", literal(&since));
         let query = format!(
             "SELECT pg_catalog.current_setting('recovery_target_timeline') = 'latest' \
@@ -185,14 +270,14 @@ async fn ensure_no_commits_skipped(server: &Server, end: &RecoveryEnd) -> Result
              AND pg_catalog.pg_last_xact_replay_timestamp() < {left_out}"
         );
         if session.value(&query).await?.as_deref() == Some("t") {
-            return Err(problem!(
+            return Ok(Some(problem!(
                 "recovery followed the timeline of an earlier restore, which lacks the commits \
                  from {since} onward; add recovery_target_timeline: {timeline} to the method's \
                  recovery_conf"
-            ));
+            )));
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 async fn recovery_end(server: &Server) -> Result<RecoveryEnd, Problem> {
@@ -224,6 +309,14 @@ mod tests {
     use super::*;
     use crate::node::testing::FakeNode;
     use crate::postgres::testing::server_with_row;
+
+    /// Runs the check, and returns a rejection as the error.
+    async fn verdict(node: &FakeNode) -> Result<(), Problem> {
+        match check_target(&node.context).await.expect("the check runs") {
+            Report::Rejected(why) => Err(why),
+            _ => Ok(()),
+        }
+    }
 
     #[test]
     fn hint_explains_what_recovery_waits_for() {
@@ -260,7 +353,7 @@ mod tests {
         let checked = async |transaction: &'static str| {
             let end = ["1", "0/3000060", "", "", "", "", "", transaction];
             node.runs_at(server_with_row(move |_| Vec::from(end.map(String::from))).await);
-            check_target(&node.context).await
+            verdict(&node).await
         };
         checked("").await.expect("no target was requested");
         let missed = checked("7").await.expect_err("recovery continued to the end of WAL");
@@ -283,7 +376,7 @@ mod tests {
                 false => Vec::from(end.map(String::from)),
             };
             node.runs_at(server_with_row(answer).await);
-            check_target(&node.context).await
+            verdict(&node).await
         };
         checked("f").await.expect("the first restore had the same target");
         let refused = checked("t").await.expect_err("five minutes of commits are missing");

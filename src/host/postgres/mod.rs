@@ -251,7 +251,7 @@ fn major_version_cache() -> MutexGuard<'static, Majors> {
 }
 
 /// Timeout for read-only tools.
-const TOOL_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const TOOL_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn parse_major(text: &str) -> Option<u32> {
     let version = text.split_whitespace().find(|w| w.starts_with(|c: char| c.is_ascii_digit()))?;

@@ -2,6 +2,9 @@
 //!
 //! Each step is a state, so a restarted daemon continues where it stopped. It does not run initdb
 //! twice, lose a recovery target or skip a script.
+//!
+//! A restore may have taken hours, so it is given up only if a step reports
+//! [`Report::Rejected`]. After any other error it is kept, and the steps are repeated.
 use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
@@ -15,6 +18,8 @@ include!(concat!(env!("OUT_DIR"), "/bootstrap.rs"));
 const SECOND_MS: Millis = 1000;
 /// The delay used when no timeout is configured, because a chart's delays must be numbers.
 const NO_LIMIT_MS: Millis = 365 * 24 * 3_600_000;
+/// The time between attempts to bring a restored cluster into service, in ms.
+pub const RETRY_MS: Millis = 10 * SECOND_MS;
 pub const INITDB: &str = "initdb";
 
 /// The knowledge of the bootstrap flow, persisted with every transition.
@@ -41,6 +46,9 @@ pub struct Bootstrap {
     /// The error messages of all methods so far, or empty if none failed.
     #[serde(default)]
     pub problem: String,
+    /// The last error after which the restored data was kept, or empty if there was none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub obstacle: String,
 }
 
 /// The configured timeout of each step. `None` means no timeout.
@@ -87,11 +95,19 @@ impl Bootstrap {
 }
 
 impl Implementation<Names, Input<Bootstrap>> for Bootstrap {
-    fn allows(&self, guard: Guard, _input: &Input<Self>) -> bool {
+    fn allows(&self, guard: Guard, input: &Input<Self>) -> bool {
+        let is_rejected = matches!(input, Input::Done { report: Report::Rejected(_), .. });
+        let method_remains = self.method + 1 < self.methods.len();
         match guard {
             Guard::HasScript => self.has_script,
             Guard::IsRestored => self.method_name() != INITDB,
-            Guard::MethodRemains => self.method + 1 < self.methods.len(),
+            Guard::MethodRemains => method_remains,
+            Guard::WasBlocked => !self.obstacle.is_empty(),
+            Guard::IsRejected => is_rejected,
+            Guard::IsRejectedAndMethodRemains => is_rejected && method_remains,
+            Guard::LimitsAreTooLow => {
+                matches!(input, Input::Done { report: Report::LimitsTooLow, .. })
+            }
         }
     }
 
@@ -104,13 +120,26 @@ impl Implementation<Names, Input<Bootstrap>> for Bootstrap {
             (Action::NoteRecovery, Input::Done { report: Report::Recovered(end), .. }) => {
                 self.recovery = Some(end.clone());
             }
-            (Action::NoteProblem, Input::Failed { problem, .. }) => {
+            (Action::NoteObstacle, Input::Failed { problem, .. }) => {
+                self.obstacle = problem.to_string();
+            }
+            (Action::NoteObstacle, Input::Elapsed { delay, .. }) => {
+                self.obstacle = self.timeout_message(*delay);
+            }
+            (
+                Action::NoteProblem,
+                Input::Failed { problem, .. }
+                | Input::Done { report: Report::Rejected(problem), .. },
+            ) => {
                 self.record_problem(&problem.to_string());
             }
             (Action::NoteTimeout, Input::Elapsed { delay, .. }) => {
                 self.record_problem(&self.timeout_message(*delay));
             }
-            (Action::NextMethod, _) => self.method += 1,
+            (Action::NextMethod, _) => {
+                self.method += 1;
+                self.obstacle.clear();
+            }
             _ => {}
         }
     }
@@ -134,6 +163,9 @@ impl Flow for Bootstrap {
                 Operation::StartPostgres { start_as: StartAs::Restored { epoch, method } }
             }
             Activity::AwaitRecovery => Operation::AwaitRecovery,
+            Activity::AwaitRepair => {
+                Operation::AwaitRepair { method, obstacle: self.obstacle.clone() }
+            }
             Activity::CheckTarget => Operation::CheckTarget,
             Activity::CreateSuperuser => Operation::CreateSuperuser,
             Activity::StopRestored => Operation::StopPostgres { mode: StopMode::Fast },
@@ -169,6 +201,60 @@ impl FollowsSituation for Bootstrap {}
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::machine::Machine;
+
+    /// Returns a flow with a second method, whose steps have succeeded until it reached `state`.
+    fn restoring(state: State) -> Machine<Bootstrap> {
+        let methods = vec![String::from("restore"), String::from(INITDB)];
+        let flow = Bootstrap { methods, has_script: true, ..Bootstrap::default() };
+        let (mut machine, _) = Machine::start(flow);
+        while machine.state() != state {
+            finish(&mut machine, Report::Done);
+        }
+        machine
+    }
+
+    fn finish(machine: &mut Machine<Bootstrap>, report: Report) -> State {
+        let visit = machine.visit();
+        machine.handle(Input::Done { visit, report });
+        machine.state()
+    }
+
+    #[test]
+    fn restore_is_kept_after_error_in_any_later_step() {
+        use State::*;
+        let recovery = [Launching, Recovering, CheckingTarget, NamingSuperuser, Settling];
+        let steps = [Starting, RunningScript, CreatingRoles, Sealing];
+        for state in recovery.into_iter().chain(steps) {
+            let mut machine = restoring(state);
+            let visit = machine.visit();
+            machine.handle(Input::Failed { visit, problem: "port in use".into() });
+            assert_eq!(finish(&mut machine, Report::Done), AwaitingRepair, "{state:?}");
+            assert_eq!(machine.knowledge().obstacle, "port in use");
+            assert_eq!(finish(&mut machine, Report::Done), Verifying);
+            let visit = machine.visit();
+            machine.handle(Input::Failed { visit, problem: "disk full".into() });
+            assert_eq!(machine.state(), Suspending);
+        }
+    }
+
+    #[test]
+    fn rejected_restore_is_given_up() {
+        use State::*;
+        for state in [Launching, Recovering, CheckingTarget, RunningScript] {
+            let mut machine = restoring(state);
+            let next = finish(&mut machine, Report::Rejected("too new".into()));
+            assert_eq!(next, if state == RunningScript { Failed } else { Clearing });
+            assert_eq!(machine.knowledge().problem, "method restore: too new");
+        }
+    }
+
+    #[test]
+    fn recovery_is_restarted_for_higher_limits() {
+        let mut machine = restoring(State::Recovering);
+        assert_eq!(finish(&mut machine, Report::LimitsTooLow), State::RaisingLimits);
+        assert_eq!(finish(&mut machine, Report::Done), State::Launching);
+    }
 
     #[test]
     fn every_method_is_tried() {

@@ -5,6 +5,7 @@ use crate::cluster::facts::DataDirectory;
 use crate::postgres::guc::recovery_target::RecoveryEnd;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
+use crate::problem::Problem;
 
 /// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -57,6 +58,11 @@ pub enum Report {
     },
     /// The command was applied.
     Applied,
+    /// The restored data cannot become the requested cluster, so repeating the step is useless.
+    Rejected(Problem),
+    /// Recovery can continue only after a restart, because the WAL raised a limit such as
+    /// `max_connections`.
+    LimitsTooLow,
 }
 
 /// The reason why PostgreSQL does not run on a new replica, as far as it can be determined.

@@ -6,6 +6,7 @@ pub mod delta;
 pub mod format;
 pub mod guc;
 pub mod hba;
+pub mod restore;
 pub mod slot;
 pub mod state;
 pub mod version;

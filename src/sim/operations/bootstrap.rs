@@ -6,7 +6,7 @@ use crate::model::daemon::Work;
 use crate::model::host::Host;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::wal::Wal;
-use surus_pure::flow::bootstrap::INITDB;
+use surus_pure::flow::bootstrap::{INITDB, RETRY_MS};
 use surus_pure::operation::Report;
 
 /// The base of the system identifiers of created clusters; the first identifier is one higher.
@@ -50,6 +50,14 @@ pub fn verify_restored(host: &mut Host, ctx: &mut Context) -> Progress {
     replica::verify_copy(host, ctx)
 }
 
+pub fn await_repair(host: &Host, work: &Work) -> Progress {
+    match host.postgres.cluster() {
+        _ if work.polls == 1 => Again(RETRY_MS),
+        Some(_) => Done(Report::Done),
+        None => Progress::failed("the restored data was removed from the data directory"),
+    }
+}
+
 /// Runs `CreateSuperuser` or `CreateRoles`, each of which is one transaction.
 pub fn create_roles(host: &mut Host, ctx: &mut Context) -> Progress {
     let id = ctx.next_serial();
@@ -66,7 +74,7 @@ pub fn create_roles(host: &mut Host, ctx: &mut Context) -> Progress {
 
 pub fn run_post_bootstrap(host: &mut Host, ctx: &mut Context) -> Progress {
     if ctx.fails() {
-        return Progress::failed("post_bootstrap ended with exit code 1");
+        return Done(Report::Rejected("post_bootstrap ended with exit code 1".into()));
     }
     if !host.postgres.accepts_writes() {
         return Progress::failed("PostgreSQL does not accept writes");

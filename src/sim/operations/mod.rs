@@ -133,6 +133,7 @@ fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
         Operation::CreateCluster { method } => bootstrap::create_cluster(host, work, &method, ctx),
         Operation::VerifyRestored { .. } => bootstrap::verify_restored(host, ctx),
         Operation::AwaitRecovery => recovery_target::await_recovery(host, work, ctx),
+        Operation::AwaitRepair { .. } => bootstrap::await_repair(host, work),
         Operation::CheckTarget => recovery_target::check_target(),
         Operation::CreateSuperuser | Operation::CreateRoles => bootstrap::create_roles(host, ctx),
         Operation::SealCluster => bootstrap::seal(host),

@@ -18,7 +18,7 @@ pub fn await_recovery(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Pr
         let generation = server.generation;
         work.generation = Some(generation);
         if fails {
-            return Progress::failed("recovery ended before its target was reached");
+            return Done(Report::Rejected("recovery ended before its target was reached".into()));
         }
         let took = ctx.rng.between(50, 4000);
         ctx.on_host(host.at, took, HostEvent::PgPromoted { generation });

@@ -8,6 +8,7 @@ pub(crate) mod origin;
 pub(crate) mod prerequisites;
 pub(crate) mod recipe;
 pub(crate) mod replica_methods;
+pub(crate) mod restore;
 pub(crate) mod rewind;
 pub(crate) mod wale;
 pub(crate) mod wiped;

@@ -49,6 +49,9 @@ where
     loop {
         let fences = fences(context);
         let done = match ensure_server(context, needs).await {
+            // Not every step can report a rejection. The flow's next launch reports it again.
+            Ok(Report::Rejected(problem)) => Err(problem),
+            Ok(Report::LimitsTooLow) => Err("recovery needs a restart with higher limits".into()),
             Ok(_) => step().await,
             Err(problem) => Err(problem),
         };
@@ -82,10 +85,10 @@ async fn ensure_server(context: &Rc<NodeContext>, needs: Needs) -> Result<Report
     match needs {
         Needs::Nothing => Ok(Report::Done),
         Needs::Restored => restart().await,
-        Needs::Recovered => {
-            restart().await?;
-            recovery_target::await_recovery(context).await
-        }
+        Needs::Recovered => match restart().await? {
+            Report::Done => recovery_target::await_recovery(context).await,
+            other => Ok(other),
+        },
         Needs::Primary => start_stop::start(context, StartAs::Primary { epoch }).await,
     }
 }

@@ -267,3 +267,12 @@ async fn interrupted_post_bootstrap_is_run_again() {
     let ran = std::fs::read_to_string(node.dir.path().join("ran")).expect("the script ran");
     assert_eq!(ran.lines().count(), 2, "the script is not run again after it has succeeded");
 }
+
+/// No client could log in. The error occurs after verification, so that the restore is kept.
+#[actix::test]
+async fn recovery_does_not_start_without_hba_rules() {
+    let node = FakeNode::new("");
+    let server = node.context.server().expect("the node has a server");
+    let prepared = prepare_recovery(&node.context, &server, &CustomMethod::default()).await;
+    assert!(prepared.is_err_and(|problem| problem.says("without a pg_hba.conf")));
+}

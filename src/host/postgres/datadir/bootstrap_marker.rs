@@ -4,6 +4,8 @@
 //! The marker exists from before the first write until all roles exist and all scripts have run, so
 //! that a restarted daemon does not mistake the directory for a complete cluster. The marker
 //! records the phase, so that bootstrap continues after a finished restore instead of repeating it.
+mod record;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -13,6 +15,8 @@ use crate::postgres::conf::files::without_missing_includes;
 use surus_pure::config::CustomMethod;
 use surus_pure::postgres::connection_security::requires_channel_binding;
 use surus_pure::problem::{Problem, problem};
+
+pub(crate) use record::RestoreRecord;
 
 const MARKER_PREFIX: &str = "bootstrap";
 /// The pg_hba file that allows passwordless local connections while restored passwords are unknown.
@@ -128,6 +132,7 @@ impl Server {
         let server = self.clone();
         let seal = move || {
             server.files().remove(&trusting_hba(&server.data_dir))?;
+            server.files().remove(&server.restore_record_path())?;
             server.keep_generated_conf()?;
             server.mark_finished()
         };

@@ -42,6 +42,11 @@ impl Server {
         self.log_since(0)
     }
 
+    /// Returns the last lines of the server log that are safe to publish. This call blocks.
+    pub(crate) fn log_lines(&self) -> Vec<String> {
+        self.own_lines(0)
+    }
+
     /// Returns the lines after byte `start` that explain a failure, formatted as the suffix of a
     /// message. Statements and passwords are omitted, because the message is public.
     ///

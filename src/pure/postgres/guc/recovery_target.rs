@@ -1,4 +1,6 @@
 //! Checks that recovery stopped at the configured recovery target.
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::postgres::wal::lsn::Lsn;
@@ -12,6 +14,31 @@ pub const PARAMETERS: [&str; 5] = [
     "recovery_target_time",
     "recovery_target_xid",
 ];
+
+/// A recovery target: one of [`PARAMETERS`] and its value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Target {
+    pub name: String,
+    pub value: String,
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} `{}`", self.name, self.value)
+    }
+}
+
+/// Parses `recovery_target_xid` as PostgreSQL does, with `strtoull` in base 0. The upper 32 bits of
+/// the result are the epoch, which PostgreSQL ignores.
+pub(crate) fn transaction_id(value: &str) -> u64 {
+    let value = value.trim_start().trim_start_matches('+');
+    let (digits, radix) = match value.strip_prefix("0x").or(value.strip_prefix("0X")) {
+        Some(digits) => (digits, 16),
+        None => (value, if value.starts_with('0') { 8 } else { 10 }),
+    };
+    let end = digits.find(|c: char| !c.is_digit(radix)).unwrap_or(digits.len());
+    u64::from_str_radix(&digits[..end], radix).unwrap_or_default()
+}
 
 /// The point at which a restored cluster's recovery ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,16 +73,20 @@ impl RecoveryEnd {
     }
 }
 
-/// Returns true if the recorded reason matches the kind of target. PostgreSQL writes the reason, so
-/// it shows which target ended recovery.
+/// Returns true if the recorded reason matches the target. PostgreSQL writes the reason, so it
+/// shows which target ended recovery, and where.
 fn matches_target(name: &str, value: &str, reason: &str) -> bool {
     let side = reason.strip_prefix("before ").or(reason.strip_prefix("after "));
-    let value = value.trim();
     match name {
         "recovery_target" => reason == "reached consistency",
         "recovery_target_name" => reason == format!("at restore point \"{value}\""),
-        "recovery_target_xid" => side == Some(&format!("transaction {value}")),
-        "recovery_target_lsn" => side.is_some_and(|rest| rest.starts_with("LSN ")),
+        "recovery_target_xid" => {
+            side == Some(&format!("transaction {}", transaction_id(value) as u32))
+        }
+        "recovery_target_lsn" => {
+            let stop = side.and_then(|rest| rest.strip_prefix("LSN ")?.parse::<Lsn>().ok());
+            stop.zip(value.parse::<Lsn>().ok()).is_some_and(|(stop, target)| stop >= target)
+        }
         "recovery_target_time" => {
             side.is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
         }
@@ -167,6 +198,18 @@ mod tests {
                 .check_target_reached()
                 .is_err()
         );
+    }
+
+    #[test]
+    fn values_are_compared_as_postgres_reads_them() {
+        let is_reached = |asked, reached| end(asked, reached).check_target_reached().is_ok();
+        for xid in ["4294968021", "0x2D5", "01325", " 725 "] {
+            let asked = format!("recovery_target_xid = {xid}");
+            assert_eq!(end(&asked, "before transaction 725").check_target_reached(), Ok(()));
+        }
+        assert!(is_reached("recovery_target_name = a = b ", "at restore point \"a = b \""));
+        assert!(is_reached("recovery_target_lsn = 00/0a000000", "after LSN 0/A000028"));
+        assert!(!is_reached("recovery_target_lsn = 0/A000000", "after LSN 0/9000028"));
     }
 
     #[test]

@@ -1,0 +1,58 @@
+//! Keeps a finished restore while the operator repairs the host or the configuration.
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::node::NodeContext;
+use crate::operations::recovery_target::publish_progress;
+use surus_pure::flow::bootstrap::RETRY_MS;
+use surus_pure::operation::Report;
+use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
+use surus_pure::postgres::state::PgState;
+use surus_pure::problem::{Problem, problem};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Publishes `obstacle` and waits until the next attempt is due or the configuration is reloaded.
+/// The message stays published during that attempt, until recovery reports its progress.
+///
+/// # Errors
+/// Returns an error if the operator has abandoned the restore.
+pub(crate) async fn await_repair(
+    context: &Rc<NodeContext>,
+    method: &str,
+    obstacle: &str,
+) -> Result<Report, Problem> {
+    let _doing = context.override_state(PgState::StartFailed);
+    // The obstacle comes last, because a command's output and everything after it may be removed.
+    let hint = format!(
+        "the restored data is kept and the attempt is repeated every {} s (to restore again, \
+         change the command of bootstrap.{method} and reload, or empty the data directory): \
+         {obstacle}",
+        RETRY_MS / 1000
+    );
+    let doing = String::from("blocked");
+    publish_progress(context, RecoveryProgress { doing, hint, ..RecoveryProgress::default() });
+    let (config, due) = (context.config(), Instant::now() + Duration::from_millis(RETRY_MS));
+    while Instant::now() < due && Arc::ptr_eq(&config, &context.config()) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    // Data that cannot be inspected is kept, and the next attempt reports the error.
+    match why_abandoned(context, method) {
+        Ok(Some(why)) => Err(why),
+        Ok(None) | Err(_) => Ok(Report::Done),
+    }
+}
+
+fn why_abandoned(context: &NodeContext, name: &str) -> Result<Option<Problem>, Problem> {
+    let (server, config) = (context.server()?, context.config());
+    if !server.files().exists(&server.data_dir.join("PG_VERSION"))? {
+        return Ok(Some("the restored data was removed from the data directory".into()));
+    }
+    let method = config.bootstrap.as_ref().and_then(|section| section.custom(name));
+    let fits = match (method, server.bootstrap_marker()?) {
+        (Some(method), Some(marker)) => server.restore_fits(&marker, method)?,
+        (method, _) => method.is_some(),
+    };
+    Ok((!fits).then(|| problem!("bootstrap.{name} has changed since the backup was restored")))
+}

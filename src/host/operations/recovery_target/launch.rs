@@ -1,0 +1,98 @@
+//! Checks a restored backup before its recovery starts, and examines a recovery that has exited.
+use super::archive::{Archive, setting};
+use crate::postgres::datadir::bootstrap_marker::RestoreRecord;
+use crate::postgres::{Server, TOOL_TIMEOUT};
+use surus_pure::operation::Report;
+use surus_pure::postgres::format::controldata;
+use surus_pure::postgres::guc::recovery_target::{PARAMETERS, Target};
+use surus_pure::postgres::guc::settings::raised_arguments;
+use surus_pure::postgres::restore::backup::Backup;
+use surus_pure::postgres::restore::server_log::{advice, blames_data};
+use surus_pure::problem::{Problem, problem};
+
+/// Reads the state of a backup on which PostgreSQL has not been started.
+pub(crate) async fn read_backup(server: &Server) -> Result<Backup, Problem> {
+    let program = server.tool("pg_controldata").env("TZ", "UTC0").arg("-D").arg(&server.data_dir);
+    let text = program.timeout(TOOL_TIMEOUT).run().await?.stdout;
+    Ok(Backup::new(&controldata::parse(&text)?, &text))
+}
+
+/// Records where a server that is started with `arguments` will end its recovery. Returns the
+/// reason for rejecting the backup, if it is newer than the target. Precondition: the configuration
+/// files are written.
+///
+/// # Errors
+/// Returns an error if the settings cannot be read, or if recovery has no target and the archive
+/// does not work. PostgreSQL would then promote the server at the end of the backup.
+pub(crate) async fn check_before_start(
+    server: &Server,
+    arguments: &[String],
+    record: &mut RestoreRecord,
+) -> Result<Option<Problem>, Problem> {
+    let exists = |name: &str| server.files().exists(&server.data_dir.join(name));
+    let is_standby = exists("standby.signal")?;
+    if !is_standby && !exists("recovery.signal")? {
+        return Ok(None);
+    }
+    record.target = None;
+    for name in PARAMETERS {
+        let value = setting(server, arguments, name).await?;
+        if !value.is_empty() {
+            record.target = Some(Target { name: name.to_owned(), value });
+        }
+    }
+    record.must_reach_end = record.target.is_none() && !is_standby;
+    if record.must_reach_end
+        && let Some(archive) = Archive::of(server, arguments).await?
+    {
+        let timeline = setting(server, arguments, "recovery_target_timeline").await?;
+        record.archived = archive.last_segment(&record.backup, &timeline).await?;
+        if record.archived.is_none()
+            && let Some(failure) = archive.failure(&record.backup).await?
+        {
+            return Err(problem!(
+                "recovery would lose all changes after the backup (to accept that, set \
+                 restore_command to /bin/false), because {failure}"
+            ));
+        }
+    }
+    server.write_restore_record(record).await?;
+    Ok(record.target.as_ref().and_then(|target| record.backup.check(target).err()))
+}
+
+/// Returns true if the WAL has raised a limit such as `max_connections` above the value of the
+/// latest start. PostgreSQL updates the control file, and then pauses or exits.
+pub(super) async fn has_low_limits(server: &Server) -> Result<bool, Problem> {
+    let options = server.files().read(&server.data_dir.join("postmaster.opts"))?;
+    let given: Vec<String> = options.unwrap_or_default().split('"').map(str::to_owned).collect();
+    let raised = raised_arguments(&given, &server.control().await?.settings);
+    if !raised.is_empty() {
+        let raised = raised.join(" ");
+        tracing::warn!("the WAL needs higher limits; restarting the recovery with {raised}");
+    }
+    Ok(!raised.is_empty())
+}
+
+/// Reports [`Report::Rejected`] if the restored data is the cause of `exit`.
+///
+/// # Errors
+/// Returns an error in all other cases, in which recovery can continue after a repair.
+pub(crate) async fn examine_exit(server: &Server, exit: Problem) -> Result<Report, Problem> {
+    let log = server.log_lines();
+    if !blames_data(&log) {
+        return Err(exit);
+    }
+    if has_low_limits(server).await? {
+        return Ok(Report::LimitsTooLow);
+    }
+    let Some(record) = server.restore_record()? else { return Ok(Report::Rejected(exit)) };
+    if let Some(archive) = Archive::of(server, &[]).await?
+        && let Some(failure) = archive.failure(&record.backup).await?
+    {
+        return Err(problem!("PostgreSQL exited during recovery, and {failure}"));
+    }
+    Ok(Report::Rejected(match advice(&log, &record.backup, record.target.as_ref()) {
+        Some(advice) => problem!("{advice}; {exit}"),
+        None => exit,
+    }))
+}

@@ -1,0 +1,114 @@
+//! Determines from the server log why the recovery of a restored backup has exited or paused.
+//!
+//! The server runs with `lc_messages=C` until recovery has ended, so its messages are in English.
+use super::backup::Backup;
+use crate::postgres::guc::recovery_target::Target;
+
+/// Parts of fatal messages whose cause is the host or the configuration, not the restored data.
+const HOST_FAULTS: [&str; 12] = [
+    "No space left on device",
+    "Disk quota exceeded",
+    "Read-only file system",
+    "Permission denied",
+    "Too many open files",
+    "Cannot allocate memory",
+    "out of memory",
+    "out of shared memory",
+    // restore_command was not found or was killed.
+    "could not restore file",
+    "must specify",
+    // The location of a tablespace that the WAL creates.
+    "FATAL:  directory \"",
+    // A library that provides a custom WAL resource manager is not loaded.
+    "resource manager with ID",
+];
+
+fn fatal_lines(log: &[String]) -> impl Iterator<Item = &String> {
+    log.iter().filter(|line| line.contains("FATAL:  ") || line.contains("PANIC:  "))
+}
+
+/// Returns true if the log of one server run shows that the backup or its WAL made recovery fail.
+/// Any other exit leaves data from which recovery can continue.
+pub fn blames_data(log: &[String]) -> bool {
+    let has_failed = |line: &String| {
+        // SIGKILL comes from outside, usually from the OOM killer.
+        line.contains("startup process (PID ") && !line.contains("terminated by signal 9")
+    };
+    let is_host_fault = |line: &String| HOST_FAULTS.iter().any(|fault| line.contains(fault));
+    log.iter().any(has_failed) && !fatal_lines(log).any(is_host_fault)
+}
+
+/// Returns the cause and remedy for a recovery that could not reach `target` from `backup`.
+pub fn advice(log: &[String], backup: &Backup, target: Option<&Target>) -> Option<String> {
+    let says = |text: &str| fatal_lines(log).any(|line| line.contains(text));
+    let checkpoint = backup.position();
+    if says("is not a child of this server's history") || says("minimum recovery point") {
+        return Some(format!(
+            "the backup is on timeline {}, which the requested timeline left earlier; choose an \
+             older backup or set recovery_target_timeline",
+            backup.timeline
+        ));
+    }
+    let target = target?;
+    if says("before consistent recovery point") {
+        return Some(format!(
+            "the backup, which has a checkpoint {checkpoint}, ended after {target}; choose an \
+             older backup"
+        ));
+    }
+    says("before configured recovery target was reached").then(|| {
+        format!(
+            "{target} is not in the WAL that follows the backup's checkpoint {checkpoint}; choose \
+             an older backup if the target is earlier, and otherwise check that the archive is \
+             complete"
+        )
+    })
+}
+
+/// Returns true if the latest pause was requested with `pg_wal_replay_pause()`.
+pub fn is_paused_on_request(log: &[String]) -> bool {
+    let is_pause = |line: &&String| {
+        line.contains("recovery has paused") || line.contains("pausing at the end of recovery")
+    };
+    log.iter().rfind(is_pause).is_some_and(|line| line.contains("recovery has paused"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EXITED: &str = "LOG:  startup process (PID 7) exited with exit code 1";
+
+    fn log(lines: &[&str]) -> Vec<String> {
+        lines.iter().map(|line| format!("2026-12-06 10:00:00 UTC [7] {line}")).collect()
+    }
+
+    #[test]
+    fn data_is_blamed_only_for_failure_of_startup_process() {
+        let blames = |lines: &[&str]| blames_data(&log(lines));
+        assert!(blames(&["FATAL:  could not locate required checkpoint record", EXITED]));
+        assert!(!blames(&["FATAL:  could not create any TCP/IP sockets"]));
+        assert!(!blames(&["LOG:  received immediate shutdown request"]));
+        assert!(!blames(&["LOG:  startup process (PID 7) was terminated by signal 9: Killed"]));
+        assert!(!blames(&["FATAL:  could not extend file: No space left on device", EXITED]));
+        let not_installed = "FATAL:  could not restore file \"0\" from archive: command not found";
+        assert!(!blames(&[not_installed, EXITED]));
+    }
+
+    #[test]
+    fn backup_that_ended_after_target_is_explained() {
+        let target = Target { name: "recovery_target_xid".into(), value: "7".into() };
+        let advised = |line: &str| advice(&log(&[line]), &Backup::default(), Some(&target));
+        let early = "FATAL:  requested recovery stop point is before consistent recovery point";
+        let text = advised(early).expect("the message is known");
+        assert!(text.contains("ended after recovery_target_xid `7`; choose an older"), "{text}");
+        assert_eq!(advised("FATAL:  invalid page in block 3"), None);
+    }
+
+    #[test]
+    fn latest_pause_decides_its_reason() {
+        let (asked, target) = ("LOG:  recovery has paused", "LOG:  pausing at the end of recovery");
+        assert!(is_paused_on_request(&log(&[asked])));
+        assert!(!is_paused_on_request(&log(&[asked, target])));
+    }
+}
