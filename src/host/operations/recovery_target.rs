@@ -18,7 +18,7 @@ use surus_pure::postgres::guc::recovery_target::{
     PARAMETERS, RecoveryEnd, RecoveryProgress, last_switch, left_by_restores,
 };
 use surus_pure::postgres::restore::missing_wal::EndOfWal;
-use surus_pure::postgres::restore::server_log::is_paused_on_request;
+use surus_pure::postgres::restore::server_log::{Pause, latest_pause};
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::timeline_history;
 use surus_pure::problem::{Problem, problem};
@@ -84,7 +84,7 @@ pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem
     let _progress_guard = ProgressGuard(context.clone());
     let mut denials = Denials::default();
     let (mut last, mut since) = (String::new(), Instant::now());
-    let mut examined_pause = None;
+    let (mut examined_pause, mut pause) = (None, None);
     loop {
         let Some(held) = server.postmaster_handle().await? else {
             let exit = problem!("PostgreSQL exited during recovery{}", server.log_tail());
@@ -106,7 +106,11 @@ pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem
                 if now != last {
                     (last, since) = (now, Instant::now());
                 }
-                progress.hint = hint(&server, &progress, since.elapsed() > STALL_THRESHOLD);
+                // The reason is remembered, because only the end of the log is read.
+                if progress.paused && pause != Some(Pause::AtTarget) {
+                    pause = latest_pause(&server.log_lines()).or(pause);
+                }
+                progress.hint = hint(&server, &progress, pause, since.elapsed() > STALL_THRESHOLD);
                 publish_progress(context, progress);
             }
         }
@@ -125,12 +129,18 @@ pub(super) fn publish_progress(context: &NodeContext, progress: RecoveryProgress
 }
 
 /// Returns advice for the operator, or an empty string while recovery is progressing normally.
-fn hint(server: &Server, progress: &RecoveryProgress, is_stalled: bool) -> String {
+fn hint(
+    server: &Server,
+    progress: &RecoveryProgress,
+    pause: Option<Pause>,
+    is_stalled: bool,
+) -> String {
     let Connection { host, port, user, .. } = &server.connection;
     if progress.paused {
-        let reason = match is_paused_on_request(&server.log_lines()) {
-            true => "by pg_wal_replay_pause() and has not reached its end; to continue,",
-            false => "at its target; inspect the data and, if it is correct,",
+        let reason = match pause {
+            Some(Pause::AtTarget) => "at its target; inspect the data and, if it is correct,",
+            Some(Pause::Requested) => "by pg_wal_replay_pause() before its target; to continue,",
+            None => "for a reason that is not in the server log; to continue,",
         };
         return format!(
             "recovery is paused {reason} run `SELECT pg_wal_replay_resume()` (host {host}, port \
@@ -325,10 +335,11 @@ mod tests {
         let hint_for = |doing: &str, paused: bool, is_stalled: bool| {
             let doing = doing.to_owned();
             let progress = RecoveryProgress { doing, paused, ..RecoveryProgress::default() };
-            hint(&server, &progress, is_stalled)
+            hint(&server, &progress, Some(Pause::Requested), is_stalled)
         };
         let waits = "waiting for 000000010000000000000003";
         assert!(hint_for(waits, true, false).contains("pg_wal_replay_resume()"));
+        assert!(!hint_for(waits, true, false).contains("at its target"));
         assert!(hint_for(waits, false, true).contains("check that it is in the archive"));
         assert_eq!((hint_for(waits, false, false), hint_for("", false, true)), Default::default());
         std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");

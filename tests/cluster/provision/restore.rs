@@ -113,7 +113,7 @@ fn blocked_restore_is_replaced_when_its_command_changes() {
     let broken = "echo \"include 'absent.conf'\" >> $data/postgresql.conf";
     let pitr = method(&origin, (dir.path(), "broken"), broken, json!({}));
     let Some(cluster) = started(json!({"method": "pitr", "pitr": pitr})) else { return };
-    wait_for_hint(&cluster, "the restored data is kept");
+    wait_for_hint(&cluster, "retrying with the restored data");
     let pitr = method(&origin, (dir.path(), "fixed"), "", json!({}));
     cluster.edit(0, &json!({"bootstrap": {"pitr": pitr}}));
     cluster.nodes[0].signal(rustix::process::Signal::HUP);

@@ -26,10 +26,8 @@ pub(crate) async fn await_repair(
     let _doing = context.override_state(PgState::StartFailed);
     // The obstacle comes last, because a command's output and everything after it may be removed.
     let hint = format!(
-        "the restored data is kept and the attempt is repeated every {} s (to restore again, \
-         change the command of bootstrap.{method} and reload, or empty the data directory): \
-         {obstacle}",
-        RETRY_MS / 1000
+        "retrying with the restored data (to discard it, change bootstrap.{method}.command or \
+         empty the data directory): {obstacle}"
     );
     let doing = String::from("blocked");
     publish_progress(context, RecoveryProgress { doing, hint, ..RecoveryProgress::default() });

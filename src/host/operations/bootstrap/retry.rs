@@ -55,6 +55,9 @@ where
             Ok(_) => step().await,
             Err(problem) => Err(problem),
         };
+        if let Ok(Report::Rejected(why)) = &done {
+            tracing::warn!("the restored data cannot be used: {why}");
+        }
         let Err(problem) = done else { return done };
         tokio::time::sleep(FENCE_TIMEOUT).await;
         if failed_without_fencing(context, fences) {

@@ -65,12 +65,20 @@ pub fn advice(log: &[String], backup: &Backup, target: Option<&Target>) -> Optio
     })
 }
 
-/// Returns true if the latest pause was requested with `pg_wal_replay_pause()`.
-pub fn is_paused_on_request(log: &[String]) -> bool {
-    let is_pause = |line: &&String| {
-        line.contains("recovery has paused") || line.contains("pausing at the end of recovery")
-    };
-    log.iter().rfind(is_pause).is_some_and(|line| line.contains("recovery has paused"))
+/// The reason why replay is paused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pause {
+    AtTarget,
+    /// Somebody called `pg_wal_replay_pause()`.
+    Requested,
+}
+
+/// Returns the reason for the latest pause, or `None` if `log` shows none.
+pub fn latest_pause(log: &[String]) -> Option<Pause> {
+    log.iter().rev().find_map(|line| match line.contains("pausing at the end of recovery") {
+        true => Some(Pause::AtTarget),
+        false => line.contains("recovery has paused").then_some(Pause::Requested),
+    })
 }
 
 #[cfg(test)]
@@ -108,7 +116,8 @@ mod tests {
     #[test]
     fn latest_pause_decides_its_reason() {
         let (asked, target) = ("LOG:  recovery has paused", "LOG:  pausing at the end of recovery");
-        assert!(is_paused_on_request(&log(&[asked])));
-        assert!(!is_paused_on_request(&log(&[asked, target])));
+        assert_eq!(latest_pause(&log(&[asked])), Some(Pause::Requested));
+        assert_eq!(latest_pause(&log(&[asked, target])), Some(Pause::AtTarget));
+        assert_eq!(latest_pause(&[]), None);
     }
 }
