@@ -49,7 +49,7 @@ pub enum Operation {
     /// Reports `Rejected` if the data made recovery fail, and `LimitsTooLow` if it needs a restart.
     AwaitRecovery,
     /// Compares the end of recovery with the configured recovery target, or with the end of the
-    /// archive if there is none. Reports `Rejected` if they differ, and fails if it cannot tell.
+    /// archive if there is none. Reports `Rejected` if they differ, and fails if that is unknown.
     CheckTarget,
     /// Sets the configured superuser name and password, using a passwordless connection.
     CreateSuperuser,

@@ -121,7 +121,7 @@ pub fn inspection(b: &mut Bytes) -> Inspection {
 
 /// Returns an arbitrary report, including reports that the current operation never produces.
 pub fn report(b: &mut Bytes) -> Report {
-    match b.below(11) {
+    match b.below(13) {
         0 => Report::Inspected(inspection(b)),
         1 => Report::At { timeline: b.number() as u32, lsn: lsn(b) },
         2 => Report::Identified { system_identifier: identifier(b) },
@@ -140,6 +140,8 @@ pub fn report(b: &mut Bytes) -> Report {
             StartFault::Unclear,
             StartFault::Copy,
         ])),
+        11 => Report::Rejected(name(b).into()),
+        12 => Report::LimitsTooLow,
         _ => Report::Done,
     }
 }

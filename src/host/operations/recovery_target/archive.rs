@@ -44,7 +44,7 @@ impl<'a> Archive<'a> {
     }
 
     /// Fetches and discards a file. Returns the contents of a history file, and an empty string for
-    /// a segment. The inner error says how the command failed.
+    /// a segment. The inner error describes the failure of the command.
     async fn fetch(&self, name: &str) -> Result<Result<String, Problem>, Problem> {
         let server = self.server;
         let command = self.command.replace("%r", NO_RESTARTPOINT);

@@ -69,7 +69,7 @@ pub fn advice(log: &[String], backup: &Backup, target: Option<&Target>) -> Optio
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pause {
     AtTarget,
-    /// Somebody called `pg_wal_replay_pause()`.
+    /// A session called `pg_wal_replay_pause()`.
     Requested,
 }
 
