@@ -40,9 +40,9 @@ pub fn blames_data(log: &[String]) -> bool {
 
 /// Returns the cause and remedy for a recovery that could not reach `target` from `backup`.
 pub fn advice(log: &[String], backup: &Backup, target: Option<&Target>) -> Option<String> {
-    let says = |text: &str| fatal_lines(log).any(|line| line.contains(text));
+    let is_logged = |text: &str| fatal_lines(log).any(|line| line.contains(text));
     let checkpoint = backup.position();
-    if says("is not a child of this server's history") || says("minimum recovery point") {
+    if is_logged("is not a child of this server's history") || is_logged("minimum recovery point") {
         return Some(format!(
             "the backup is on timeline {}, which the requested timeline left earlier; choose an \
              older backup or set recovery_target_timeline",
@@ -50,13 +50,13 @@ pub fn advice(log: &[String], backup: &Backup, target: Option<&Target>) -> Optio
         ));
     }
     let target = target?;
-    if says("before consistent recovery point") {
+    if is_logged("before consistent recovery point") {
         return Some(format!(
             "the backup, which has a checkpoint {checkpoint}, ended after {target}; choose an \
              older backup"
         ));
     }
-    says("before configured recovery target was reached").then(|| {
+    is_logged("before configured recovery target was reached").then(|| {
         format!(
             "{target} is not in the WAL that follows the backup's checkpoint {checkpoint}; choose \
              an older backup if the target is earlier, and otherwise check that the archive is \
