@@ -61,6 +61,7 @@ async fn successful_method_without_data_is_run_again() {
 #[actix::test]
 async fn restored_server_is_not_started_after_guard_exits() {
     let node = restoring();
+    std::fs::write(node.dir.path().join("data/pg_hba.conf"), "").expect("written");
     let [entered, gone] = ["asked", "gone"].map(|name| node.dir.path().join(name));
     let (touch, until) = (entered.display(), gone.display());
     let waits = format!("touch {touch}; until test -e {until}; do sleep 0.01; done");
@@ -83,6 +84,7 @@ async fn restored_server_is_not_started_after_guard_exits() {
 #[actix::test]
 async fn recovery_is_marked_started_only_after_files_are_written() {
     let node = restoring();
+    std::fs::write(node.dir.path().join("data/pg_hba.conf"), "").expect("written");
     let guard = Rc::new(Guard::without_process(3, clock::now() + 60_000));
     *node.context.guarding.process.borrow_mut() = Some(guard);
     let server = node.context.server().expect("the node has a server");
