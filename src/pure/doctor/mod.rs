@@ -26,6 +26,7 @@ mod service_tests;
 #[cfg(test)]
 mod tests;
 mod trend;
+pub mod wal;
 
 pub use self::guard::GuardFacts;
 pub use self::host::{Disk, HostFacts, Postmaster, Service};

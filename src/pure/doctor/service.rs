@@ -139,7 +139,7 @@ fn not_streaming(
     };
     let remedy = format!(
         "look for a FATAL message in this member's PostgreSQL log; if a WAL segment has already \
-         been removed, run `surus ctl reinit {} {}`",
+         been removed, run `surus ctl reinit {} {} --keep-data`",
         snapshot.config.scope, facts.name
     );
     leader_runs(snapshot).then(|| warning("no_wal", text, remedy))

@@ -1,8 +1,10 @@
 //! The pure model of a node: the situation its flows receive, and the status it reports to peers.
 pub mod archive_bypass;
 pub mod assess;
+pub mod catch_up;
 pub mod paused_replay;
 pub mod promotion_restarts;
+pub mod recovery_timeline;
 pub mod requests;
 pub mod running_flows;
 pub mod situation;

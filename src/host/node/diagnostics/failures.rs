@@ -8,11 +8,11 @@ use surus_pure::problem::error_in;
 /// Returns the findings. `has_restarted` is true if the postmaster has just restarted its children.
 pub(super) fn findings(context: &NodeContext, has_restarted: bool) -> Vec<Finding> {
     let seen = context.seen.borrow();
+    let failures = &seen.server.failures;
     // A replica build replaces the data that failed, and reports its own errors.
     if matches!(seen.phase(), Phase::Building | Phase::Rebuilding) {
-        return Vec::new();
+        return failures.build_stalled.iter().cloned().collect();
     }
-    let failures = &seen.server.failures;
     let start = failures.start.as_deref();
     let restart = "a server process crashed, and PostgreSQL ended all sessions";
     let crash = failures.crash.as_deref().or(has_restarted.then_some(restart));
@@ -24,6 +24,10 @@ pub(super) fn findings(context: &NodeContext, has_restarted: bool) -> Vec<Findin
         crash.map(crashed),
         other.map(retrying),
         failures.streaming.as_deref().map(cannot_stream),
+        failures.wal_removed.clone(),
+        failures.build_stalled.clone(),
+        failures.history_not_archived.clone(),
+        failures.foreign_history.clone(),
     ];
     found.into_iter().flatten().collect()
 }

@@ -1,5 +1,6 @@
 //! Remembers why PostgreSQL last crashed, failed to start or failed to stream, for `doctor`.
 use surus_pure::cluster::Millis;
+use surus_pure::doctor::Finding;
 
 /// How long PostgreSQL must run after a crash before the crash is forgotten, in ms. A server in a
 /// crash loop can be healthy for a moment after each start.
@@ -14,6 +15,14 @@ pub(crate) struct Failures {
     pub crash: Option<String>,
     /// The reason why this replica is not streaming, if Surus has found it.
     pub streaming: Option<String>,
+    /// Set while this replica needs WAL that its upstream has removed.
+    pub wal_removed: Option<Finding>,
+    /// Set while a new replica receives no WAL for a reason other than its data.
+    pub build_stalled: Option<Finding>,
+    /// Set while the archive rejects a history file of this leader.
+    pub history_not_archived: Option<Finding>,
+    /// Set if the last check found a history file of another server.
+    pub foreign_history: Option<Finding>,
     /// The time (CLOCK_BOOTTIME, ms) of the first successful poll since the last crash.
     running_since: Option<Millis>,
 }

@@ -120,6 +120,8 @@ pub struct Observed {
     pub(crate) reception: Reception,
     /// The causes of the last crash and of the last failed start.
     pub(crate) failures: Failures,
+    /// The ID of a new copy that can never catch up, until that copy is examined.
+    pub(crate) stranded_copy: Option<CopyId>,
 }
 
 /// The end of the WAL that a standby had when its recovery started.

@@ -1,0 +1,47 @@
+//! Findings about missing WAL and timeline history files. Only the affected node can detect them.
+use super::{Finding, warning};
+use crate::config::Config;
+
+/// Returns the finding for a replica that needs a `segment` that `upstream` has removed.
+pub fn wal_removed(config: &Config, upstream: &str, segment: &str) -> Finding {
+    let text = format!(
+        "the member cannot catch up: {upstream} has removed WAL segment {segment}, and no \
+         restore_command provides it"
+    );
+    let remedy = format!(
+        "make the segment available to restore_command, or run `surus ctl reinit {} {} \
+         --keep-data` to copy the changed data",
+        config.scope, config.name
+    );
+    warning("wal_removed", text, remedy)
+}
+
+/// Returns the finding for a new replica that receives no WAL for a reason other than its data.
+pub fn build_stalled(upstream: &str, reason: &str) -> Finding {
+    let text = format!("the new replica is not receiving WAL from {upstream}: {reason}");
+    let remedy = "fix this error; the copied data is kept. If the login is rejected, check \
+                  postgresql.authentication.replication on this member and pg_hba on its source";
+    warning("build_stalled", text, remedy)
+}
+
+/// Returns the finding for history `files` that the archive rejected with `error`.
+pub fn history_not_archived(files: &str, error: &str) -> Finding {
+    let text = format!(
+        "a restore to the latest timeline may miss recent commits, because these history files \
+         could not be archived: {files}; the last error was: {error}"
+    );
+    let remedy = "fix the archive; archiving is retried automatically. If the archive already has \
+                  these files, set postgresql.recovery_conf.restore_command to let Surus check";
+    warning("history_not_archived", text, remedy)
+}
+
+/// Returns the finding for history `files` in `place` that another server wrote.
+pub fn foreign_history(files: &str, place: &str) -> Finding {
+    let text = format!(
+        "{place} contains {files}, which is not part of this cluster's history; a restore to the \
+         latest timeline would fail or return another server's data"
+    );
+    let remedy = "stop the other server from archiving there, remove its history files and WAL \
+                  segments from the archive and from pg_wal, and take a new backup";
+    warning("foreign_history", text, remedy)
+}

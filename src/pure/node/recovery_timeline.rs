@@ -1,0 +1,210 @@
+//! Keeps a standby off timelines that are not part of this cluster's history.
+//!
+//! With `recovery_target_timeline = latest`, PostgreSQL follows the last of the consecutive history
+//! files that it finds in the archive or in pg_wal. Another server may have archived that file,
+//! such as a promoted test restore. A standby that is past the fork then fails to start, and any
+//! other standby replays the other server's changes. A standby is therefore started with a fixed
+//! target timeline, and needs a restart when the cluster moves to a newer timeline.
+use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::facts::{Facts, RemoteFacts};
+use crate::cluster::failover::timelines::Timelines;
+use crate::cluster::standby::remote::remote_lacks_timeline;
+use crate::cluster::state::ClusterState;
+use crate::config::Dynamic;
+use crate::postgres::wal::timeline_history::Switch;
+
+/// A history file as PostgreSQL would read it: from the archive, or else from pg_wal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct History {
+    pub timeline: u32,
+    /// The timeline switches, oldest first. Empty for a placeholder or an invalid file.
+    pub switches: Vec<Switch>,
+    pub is_archived: bool,
+}
+
+/// The current timeline of the cluster and its recorded history.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Known {
+    /// The current timeline.
+    pub timeline: u32,
+    /// True if a server that accepts writes reports `timeline`. Otherwise a leader may have started
+    /// a newer timeline without recording it.
+    pub is_confirmed: bool,
+    timelines: Timelines,
+}
+
+/// The timeline that a standby must follow.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Target {
+    /// The newest timeline of this cluster that the standby can reach.
+    pub timeline: u32,
+    /// The histories from `timeline` onward that are not this cluster's, oldest first.
+    pub foreign: Vec<History>,
+}
+
+impl Known {
+    /// Returns the cluster's knowledge, or `None` if the archive may legitimately be ahead of it.
+    /// `leader` is the leader's report, `remote` the last poll of a standby cluster's remote
+    /// server, and `local_wal` the newest timeline of which this node has WAL.
+    pub fn of(
+        (cluster, dynamic): (&ClusterState, &Dynamic),
+        leader: Option<&Facts>,
+        remote: Option<&RemoteFacts>,
+        local_wal: u32,
+    ) -> Option<Known> {
+        if let Some(section) = &dynamic.standby_cluster {
+            let (timeline, polled) = (remote?.timeline, (remote, cluster.system_identifier()));
+            let is_newest = remote_lacks_timeline(section, polled, timeline.saturating_add(1));
+            return is_newest.then(|| Known { timeline, is_confirmed: true, ..Known::default() });
+        }
+        cluster.system_identifier()?;
+        let timelines = cluster.timelines.clone();
+        if let Some(sql) = leader.and_then(|it| it.sql.as_ref()).filter(|sql| !sql.in_recovery) {
+            return Some(Known { timeline: sql.timeline, is_confirmed: true, timelines });
+        }
+        // Local WAL may contain acknowledged commits, so it must always be replayed (promise P2).
+        let recorded = timelines.newest().unwrap_or(1).max(cluster.status.timeline);
+        let timeline = recorded.max(local_wal);
+        let has_left_remote = cluster.needs_former_remote_archive(local_wal, false);
+        (!has_left_remote).then_some(Known { timeline, is_confirmed: false, timelines })
+    }
+
+    /// Returns the target of a standby whose control file has timeline `own`. `found` holds the
+    /// history of `own`, if there is one, and the consecutive histories after it.
+    pub fn target(&self, own: u32, found: &[History]) -> Target {
+        let began = |timeline| self.timelines.began(timeline);
+        // The ancestors of an adopted cluster are recorded only by its first promotion.
+        let is_ours = |timeline: u32| {
+            timeline <= self.timeline
+                && (began(timeline).is_some() || began(self.timeline).is_none())
+        };
+        let reachable = found.iter().map(|history| history.timeline).filter(|n| is_ours(*n));
+        let timeline = reachable.fold(own, u32::max);
+        let is_foreign = |history: &&History| match began(history.timeline) {
+            _ if history.timeline < timeline => false,
+            _ if history.timeline > timeline => history.is_archived || !history.switches.is_empty(),
+            Some(switch) => history.is_archived && history.switches.last() != Some(&switch),
+            None => history.is_archived && self.is_confirmed && timeline > self.timeline,
+        };
+        Target { timeline, foreign: found.iter().filter(is_foreign).cloned().collect() }
+    }
+}
+
+impl Target {
+    /// Returns the value for recovery_target_timeline, or `None` if `latest` is safe.
+    pub fn fixed(&self) -> Option<u32> {
+        self.foreign.iter().any(|it| it.timeline > self.timeline).then_some(self.timeline)
+    }
+
+    /// Returns true if the archive has a foreign history under the ID of the target itself. The
+    /// standby must then start without the archive, whose file would replace the one in pg_wal.
+    pub fn collides(&self) -> bool {
+        self.foreign.iter().any(|history| history.timeline == self.timeline)
+    }
+
+    /// Returns true if the standby in `sql`, which was started with the target `running`, must be
+    /// restarted.
+    ///
+    /// A standby that follows `latest` switches to a foreign timeline at the next interruption of
+    /// streaming, unless it has replayed past the fork. If it has already switched, the comparison
+    /// with the leader after the restart finds the divergence.
+    pub fn needs_restart(&self, running: Option<u32>, sql: &SqlFacts) -> bool {
+        let is_ahead = |fork: &Switch| fork.timeline == sql.timeline && sql.replay_lsn <= fork.at;
+        let attracts = |history: &History| {
+            history.timeline == sql.timeline && !sql.streams_on(sql.timeline)
+                || history.switches.iter().any(is_ahead)
+        };
+        match running {
+            Some(fixed) => self.timeline > fixed,
+            None => self.foreign.iter().any(attracts),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::state::Initialize;
+    use crate::postgres::wal::lsn::Lsn;
+
+    fn left(timeline: u32, at: u64) -> Vec<Switch> {
+        vec![Switch { timeline, at: Lsn(at) }]
+    }
+
+    fn archived(timeline: u32, switches: Vec<Switch>) -> History {
+        History { timeline, switches, is_archived: true }
+    }
+
+    fn cluster() -> ClusterState {
+        let initialize = Initialize::Done { system_identifier: "7".into() };
+        ClusterState { initialize, ..ClusterState::default() }
+    }
+
+    /// Returns the knowledge of a cluster whose leader left timeline 1 at 500 for `timeline`.
+    fn led_on(timeline: u32) -> Known {
+        let mut cluster = cluster();
+        if timeline > 1 {
+            cluster.timelines.record(timeline, &left(1, 500));
+        }
+        let sql = Some(SqlFacts { timeline, ..SqlFacts::default() });
+        let leader = Facts { sql, ..Facts::default() };
+        Known::of((&cluster, &Dynamic::default()), Some(&leader), None, 1).expect("a leader")
+    }
+
+    #[test]
+    fn target_is_fixed_only_if_latest_is_foreign() {
+        let (foreign, ours) = (archived(2, left(1, 100)), archived(3, left(1, 500)));
+        let fixed = |leader, found: &[&History]| {
+            led_on(leader).target(1, &found.iter().copied().cloned().collect::<Vec<_>>()).fixed()
+        };
+        assert_eq!(fixed(1, &[]), None);
+        assert_eq!(fixed(1, &[&foreign]), Some(1));
+        assert_eq!(fixed(3, &[&foreign]), Some(1), "the leader's history is not archived yet");
+        assert_eq!(fixed(3, &[&foreign, &ours]), None);
+        assert_eq!(fixed(3, &[&foreign, &ours, &archived(4, Vec::new())]), Some(3));
+        let placeholder = History { timeline: 2, switches: Vec::new(), is_archived: false };
+        assert_eq!(fixed(1, &[&placeholder]), None, "the start removes the file");
+    }
+
+    #[test]
+    fn foreign_history_with_id_of_leaders_timeline_collides() {
+        let collides = |at| led_on(2).target(2, &[archived(2, left(1, at))]).collides();
+        assert!(collides(100) && !collides(500));
+    }
+
+    /// A leader may have failed before it recorded its timeline. Promise P2.
+    #[test]
+    fn timeline_of_local_wal_is_followed_without_leader() {
+        let fixed = |local_wal| {
+            let known = Known::of((&cluster(), &Dynamic::default()), None, None, local_wal);
+            known.expect("the cluster exists").target(1, &[archived(2, left(1, 100))]).fixed()
+        };
+        assert_eq!((fixed(1), fixed(2)), (Some(1), None));
+    }
+
+    #[test]
+    fn standby_cluster_follows_archive_unless_remote_accepts_writes() {
+        let dynamic = Dynamic::from_value(Some(&json!({"standby_cluster": {"host": "r"}})));
+        let known = |remote: Option<&RemoteFacts>| {
+            Known::of((&cluster(), &dynamic), None, remote, 1).map(|known| known.timeline)
+        };
+        let primary = RemoteFacts::of_primary("7", 4);
+        let standby = RemoteFacts { accepts_writes: Some(false), ..primary.clone() };
+        assert_eq!([Some(&primary), Some(&standby), None].map(known), [Some(4), None, None]);
+    }
+
+    #[test]
+    fn standby_is_restarted_before_fork_and_for_newer_timeline() {
+        let on = |timeline, at| SqlFacts { timeline, replay_lsn: Lsn(at), ..SqlFacts::default() };
+        let found = [archived(2, left(1, 100)), archived(3, left(1, 500))];
+        let target = led_on(1).target(1, &found[..1]);
+        assert!(
+            target.needs_restart(None, &on(1, 100)) && !target.needs_restart(None, &on(1, 101))
+        );
+        assert!(!target.needs_restart(Some(1), &on(1, 100)));
+        assert!(led_on(1).target(2, &found[..1]).needs_restart(None, &on(2, 200)), "it switched");
+        assert!(led_on(3).target(1, &found).needs_restart(Some(1), &on(1, 500)));
+    }
+}
