@@ -8,12 +8,12 @@ use crate::postgres::Server;
 use crate::postgres::recovery::timelines::name;
 use crate::postgres::wal::archive_history::HistoryArchiving;
 use surus_pure::cluster::Millis;
+use surus_pure::doctor::wal::history_not_archived;
 use surus_pure::problem::Problem;
 
-/// Number of failed archiving attempts after which Surus gives up.
-const ATTEMPTS_MAX: u32 = 3;
-/// Interval between archiving attempts.
+/// Interval after the first failed attempt. It grows by the same amount with each further failure.
 const RETRY_INTERVAL_MS: Millis = 10_000;
+const RETRY_INTERVAL_MS_MAX: Millis = 60_000;
 
 /// Starts archiving the history files below the leader's timeline in the background. Called by
 /// housekeeping; returns immediately.
@@ -21,9 +21,11 @@ pub fn archive_histories(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
     let leads = context.view().lease.held;
     let mut seen = context.seen.borrow_mut();
-    let Some(sql) = seen.server.sql.as_ref().filter(|sql| leads && !sql.in_recovery) else {
+    if !leads {
+        seen.server.failures.history_not_archived = None;
         return;
-    };
+    }
+    let Some(sql) = seen.server.sql.as_ref().filter(|sql| !sql.in_recovery) else { return };
     let of = (sql.timeline, sql.postmaster_start_time.clone());
     if seen.upkeep.histories.of != of {
         seen.upkeep.histories =
@@ -36,14 +38,18 @@ pub fn archive_histories(context: &Rc<NodeContext>) {
     seen.upkeep.histories.rests = true;
     let context = context.clone();
     actix::spawn(async move {
-        let outcome = archive_missing(&server, of.0).await;
+        let outcome = archive_missing(&context, &server, of.0).await;
         record_outcome(&context, &of, outcome);
     });
 }
 
-async fn archive_missing(server: &Server, timeline: u32) -> Result<HistoryArchiving, Problem> {
-    let archiving = server.archiving().await?;
-    server.archive_histories_up_to(timeline, &archiving).await
+async fn archive_missing(
+    context: &NodeContext,
+    server: &Server,
+    timeline: u32,
+) -> Result<HistoryArchiving, Problem> {
+    let (archiving, restore) = (server.archiving().await?, context.configured_restore_command());
+    server.archive_missing_histories(timeline, &archiving, restore.as_deref()).await
 }
 
 fn record_outcome(
@@ -51,13 +57,19 @@ fn record_outcome(
     of: &(u32, String),
     outcome: Result<HistoryArchiving, Problem>,
 ) {
-    let mut seen = context.seen.borrow_mut();
-    let progress = &mut seen.upkeep.histories;
+    let seen = &mut *context.seen.borrow_mut();
+    let (progress, reported) =
+        (&mut seen.upkeep.histories, &mut seen.server.failures.history_not_archived);
     if progress.of != *of {
         return;
     }
     match outcome {
-        Ok(HistoryArchiving::Whole) => return,
+        Ok(HistoryArchiving::Whole) => {
+            if reported.take().is_some() {
+                tracing::info!("archived the remaining timeline history files");
+            }
+            return;
+        }
         Ok(HistoryArchiving::NotYet) => {}
         Ok(HistoryArchiving::Lost) => {
             tracing::error!(
@@ -68,18 +80,14 @@ fn record_outcome(
             return;
         }
         Ok(HistoryArchiving::Lacks(numbers, problem)) => {
-            progress.attempts += 1;
-            if progress.attempts >= ATTEMPTS_MAX {
-                tracing::warn!(
-                    files = names(&numbers),
-                    problem,
-                    "could not archive these timeline history files; unless the archive has all \
-                     of them, a restore to `latest` stops before these timelines; see \
-                     docs/backup.md"
-                );
-                return;
+            let finding = history_not_archived(&names(&numbers), &problem);
+            if reported.is_none() {
+                tracing::warn!("{}; {}", finding.sentence, finding.remedy);
             }
-            progress.not_before = clock::now() + RETRY_INTERVAL_MS;
+            *reported = Some(finding);
+            progress.attempts = progress.attempts.saturating_add(1);
+            let interval = RETRY_INTERVAL_MS * Millis::from(progress.attempts);
+            progress.not_before = clock::now() + interval.min(RETRY_INTERVAL_MS_MAX);
         }
         Err(problem) => {
             tracing::warn!("could not archive the history files of skipped timelines: {problem}");
@@ -89,7 +97,7 @@ fn record_outcome(
     progress.rests = false;
 }
 
-/// Returns the names of the files that the operator must copy to the archive.
+/// Returns the names of the history files of these timelines.
 fn names(timelines: &[u32]) -> String {
     timelines.iter().map(|timeline| name(*timeline)).collect::<Vec<_>>().join(" ")
 }
@@ -123,10 +131,10 @@ mod tests {
 
     /// Otherwise a restore to `latest` stops at the second promotion.
     #[actix::test]
-    async fn abandoned_archiving_is_retried_after_next_promotion() {
+    async fn archiving_starts_again_after_next_promotion() {
         let node = FakeNode::new("");
         node.lease(1);
-        let (of, attempts) = ((2, String::new()), ATTEMPTS_MAX);
+        let (of, attempts) = ((2, String::new()), 3);
         let known = ArchivedHistories { of, attempts, not_before: 0, rests: true };
         node.context.seen.borrow_mut().upkeep.histories = known;
         node.set_sql_facts(SqlFacts { timeline: 3, ..SqlFacts::default() });
@@ -143,7 +151,7 @@ mod tests {
     }
 
     #[actix::test]
-    async fn archiving_is_abandoned_after_three_failures() {
+    async fn rejected_history_is_reported_and_retried_until_archived() {
         let node = FakeNode::new("");
         let of = (2, String::from("its start"));
         let known = ArchivedHistories { of: of.clone(), ..ArchivedHistories::default() };
@@ -152,7 +160,7 @@ mod tests {
             node.context.seen.borrow_mut().upkeep.histories.rests = true;
             record_outcome(&node.context, &of, outcome);
             let progress = &mut node.context.seen.borrow_mut().upkeep.histories;
-            let soon = clock::now() + 1..=clock::now() + RETRY_INTERVAL_MS;
+            let soon = clock::now() + 1..=clock::now() + RETRY_INTERVAL_MS_MAX;
             (progress.rests, soon.contains(&std::mem::take(&mut progress.not_before)))
         };
         let lacks = || Ok(HistoryArchiving::Lacks(vec![3], String::new()));
@@ -161,10 +169,12 @@ mod tests {
             (false, false),
             "the next attempt is not delayed"
         );
-        assert_eq!((after(lacks()), after(lacks())), ((false, true), (false, true)));
-        assert!(after(lacks()).0);
+        let reported = || node.context.seen.borrow().server.failures.history_not_archived.clone();
+        assert!((0..100).all(|_| after(lacks()) == (false, true)));
+        assert!(reported().is_some_and(|it| it.sentence.contains("00000003.history")));
         assert_eq!(after(Err("it does not answer".into())), (false, true));
         assert!(after(Ok(HistoryArchiving::Whole)).0, "nothing is left to do");
+        assert_eq!(reported(), None);
         assert!(after(Ok(HistoryArchiving::Lost)).0, "the loss is logged only once");
         record_outcome(&node.context, &(3, String::new()), Err("of another server".into()));
         assert!(node.context.seen.borrow().upkeep.histories.rests);

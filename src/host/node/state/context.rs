@@ -144,6 +144,14 @@ impl NodeContext {
         view.reports(clock::now(), self.dynamic().ttl_ms)
     }
 
+    /// Returns the restore_command of `postgresql.recovery_conf` or `postgresql.parameters`. The
+    /// configuration files of a primary may not contain it.
+    pub(crate) fn configured_restore_command(&self) -> Option<String> {
+        let (settings, name) = (self.settings(), "restore_command");
+        let value = settings.recovery_conf.get(name).or_else(|| settings.parameter(name))?;
+        value.as_str().filter(|command| !command.is_empty()).map(str::to_owned)
+    }
+
     /// Returns which logical slots PostgreSQL's own worker synchronizes to this node.
     pub(crate) fn slot_synchronization(&self) -> Synchronization {
         let view = self.view();

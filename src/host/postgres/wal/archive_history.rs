@@ -80,6 +80,17 @@ impl Server {
         timeline: u32,
         archiving: &Archiving,
     ) -> Result<HistoryArchiving, Problem> {
+        self.archive_missing_histories(timeline, archiving, None).await
+    }
+
+    /// Like [`Server::archive_histories_up_to`], but skips the files that `restore_command` finds.
+    /// Such a file may belong to another server, whose WAL would be unusable if it were replaced.
+    pub(crate) async fn archive_missing_histories(
+        &self,
+        timeline: u32,
+        archiving: &Archiving,
+        restore_command: Option<&str>,
+    ) -> Result<HistoryArchiving, Problem> {
         self.withdraw_stale_requests().await?;
         let Some(own) = self.read_history(timeline).await? else {
             return Ok(HistoryArchiving::Lost);
@@ -94,15 +105,15 @@ impl Server {
         }
         let state = self.archive_state(&name(timeline)).await?;
         let is_ancestor = |number: u32| parents.iter().any(|switch| switch.timeline == number);
-        let offered = match archiving {
+        match archiving {
             Archiving::Off => return Ok(HistoryArchiving::Whole),
             _ if state == ArchiveState::Waiting => return Ok(HistoryArchiving::NotYet),
             Archiving::Waiting => return Ok(HistoryArchiving::NotYet),
-            Archiving::Command(_) => HISTORIES_MAX,
-            Archiving::Library => HISTORIES_BY_SERVER_MAX,
-        };
+            Archiving::Command(_) | Archiving::Library => {}
+        }
+        // PostgreSQL skips the history if archiving was off when the timeline started.
         if state != ArchiveState::Archived
-            && let Err(problem) = self.archive_own_history(archiving, timeline).await
+            && let Err(problem) = self.archive_by(archiving, timeline).await
         {
             // Without the leader's history, a reader would mistake a skipped ID for the newest
             // timeline.
@@ -110,19 +121,50 @@ impl Server {
             let missing = std::iter::once(timeline).chain(skipped).collect();
             return Ok(HistoryArchiving::Lacks(missing, problem.into()));
         }
+        // restore_command may read a different archive, which would lack the leader's history.
+        let mut reader = restore_command;
+        if let Some(command) = reader.filter(|_| timeline > 2) {
+            let fetched = self.fetch_history(command, timeline, ARCHIVE_COMMAND_TIMEOUT).await;
+            reader = reader.filter(|_| fetched.is_ok_and(|text| text.as_ref() == Some(&own)));
+        }
+        self.archive_older_histories((timeline, &own), archiving, reader).await
+    }
+
+    /// Archives the histories below the leader's, newest first. `reader` is a restore_command that
+    /// is known to read the same archive.
+    async fn archive_older_histories(
+        &self,
+        (timeline, own): (u32, &str),
+        archiving: &Archiving,
+        reader: Option<&str>,
+    ) -> Result<HistoryArchiving, Problem> {
+        let parents = timeline_history::parse(own)?;
+        let offered =
+            if *archiving == Archiving::Library { HISTORIES_BY_SERVER_MAX } else { HISTORIES_MAX };
         let (mut missing, mut last_error) = (Vec::new(), String::new());
         let (mut may_be_archived, started) = (false, Instant::now());
         for number in (2..timeline).rev().take(offered) {
             if may_be_archived && started.elapsed() > ARCHIVE_COMMAND_TIMEOUT {
                 break;
             }
-            match self.archive_history(archiving, (number, is_ancestor(number)), &own).await {
+            if self.is_archived_on_request(&name(number)).await? {
+                continue;
+            }
+            let is_ancestor = parents.iter().any(|switch| switch.timeline == number);
+            if let Some(command) = reader
+                && self.fetch_history(command, number, ARCHIVE_COMMAND_TIMEOUT).await?.is_some()
+            {
+                may_be_archived |= is_ancestor;
+                continue;
+            }
+            match self.archive_history(archiving, (number, is_ancestor), own).await {
                 Ok(()) => {}
                 // The leader of that timeline archived its history and then the earlier ones,
                 // unless it failed in between. They are offered again, and the archive rejects any
                 // that it already has.
-                Err(_) if is_ancestor(number) => may_be_archived = true,
-                Err(_) if may_be_archived => {}
+                Err(_) if reader.is_none() && (is_ancestor || may_be_archived) => {
+                    may_be_archived = true;
+                }
                 Err(problem) => {
                     missing.push(number);
                     last_error = problem.into();
@@ -162,19 +204,6 @@ impl Server {
         Ok(())
     }
 
-    /// Archives the history of this primary's timeline and marks it as done, as PostgreSQL would.
-    /// PostgreSQL skips it if archiving was off when the timeline started.
-    async fn archive_own_history(
-        &self,
-        archiving: &Archiving,
-        timeline: u32,
-    ) -> Result<(), Problem> {
-        self.archive_by(archiving, timeline).await?;
-        let done = self.status_dir().join(format!("{}.done", name(timeline)));
-        let server = self.clone();
-        self.held.changing(move || server.files().write(&done, "")).await?
-    }
-
     /// Archives one history file. For a skipped ID, which is not an ancestor of the current
     /// timeline, the placeholder is replaced with the leader's history only while archive_command
     /// runs.
@@ -200,16 +229,16 @@ impl Server {
 
     /// Like [`Server::history_text`], but on a blocking thread, because the disk of a running
     /// server may hang.
-    async fn read_history(&self, timeline: u32) -> Result<Option<String>, Problem> {
+    pub(super) async fn read_history(&self, timeline: u32) -> Result<Option<String>, Problem> {
         let server = self.clone();
         blocking(move || server.history_text(timeline)).await?
     }
 
-    /// Archives the history file of a timeline as it is in pg_wal.
+    /// Archives the history file of a timeline as it is in pg_wal, and marks it as archived.
     async fn archive_by(&self, archiving: &Archiving, number: u32) -> Result<(), Problem> {
         match archiving {
             Archiving::Command(command) => {
-                self.archive(command, &name(number), ARCHIVE_COMMAND_TIMEOUT).await
+                self.archive_by_command(command, &name(number), ARCHIVE_COMMAND_TIMEOUT).await
             }
             _ => self.archive_by_server(&name(number), ARCHIVER_TIMEOUT).await,
         }

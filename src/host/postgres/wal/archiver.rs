@@ -1,4 +1,5 @@
-//! Archives files through the running server's archiver, as only it can call archive_library.
+//! Requests the archiving of files with `.ready` files, as PostgreSQL does. Only the server's
+//! archiver can call archive_library, and an asynchronous archive_command ignores other files.
 //!
 //! The archiver handles history files first and then the oldest segment, and does not continue
 //! until that file is archived. A request that the library rejects is therefore withdrawn. If this
@@ -15,6 +16,8 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Polling interval for a file that is waiting to be archived.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum wait for the end of a command that the server's archiver is running.
+const ARCHIVER_COMMAND_WAIT: Duration = Duration::from_secs(10);
 /// Contents of the `.ready` files that Surus writes. PostgreSQL's are empty.
 const OWN_STATUS_CONTENT: &str = "surus\n";
 /// Held while the archiver has a request from this daemon. Any other `.ready` file written by Surus
@@ -57,6 +60,63 @@ impl Server {
             self.reload().await.ok();
         }
         archived
+    }
+
+    /// Runs archive_command for a history file while the file has a `.ready` file. An asynchronous
+    /// archiver, such as pgBackRest with archive-async, rejects a file that has none.
+    ///
+    /// The server's archiver may process the request too. This call waits for it, so that the
+    /// caller can replace the file afterward.
+    ///
+    /// # Errors
+    /// Returns an error if neither the command nor the server's archiver archives the file.
+    pub(crate) async fn archive_by_command(
+        &self,
+        command: &str,
+        file: &str,
+        timeout: Duration,
+    ) -> Result<(), Problem> {
+        let _request = REQUEST_LOCK.lock().await;
+        if self.archive_state(file).await? == ArchiveState::Waiting {
+            // The request is PostgreSQL's own, and must not be withdrawn.
+            return self.archive(command, file, timeout).await;
+        }
+        let (server, name) = (self.clone(), file.to_owned());
+        self.held.changing(move || server.request_archiving(&name)).await??;
+        let archived = self.archive(command, file, timeout).await;
+        if archived.is_err() {
+            // The archive may have rejected the file because the server is archiving it.
+            self.wait_for_archiver_command().await;
+        }
+        let (server, name, is_archived) = (self.clone(), file.to_owned(), archived.is_ok());
+        let finish = move || match is_archived {
+            true => server.mark_archived_blocking(&name),
+            false => server.withdraw(&name),
+        };
+        self.held.changing(finish).await??;
+        self.wait_for_archiver_command().await;
+        if self.archive_state(file).await? == ArchiveState::Archived { Ok(()) } else { archived }
+    }
+
+    /// Waits until the command that the server's archiver is running now, if any, has ended.
+    async fn wait_for_archiver_command(&self) {
+        let running = async || {
+            let server = self.clone();
+            let find = move || server.child_of(|title| title.contains(": archiver"));
+            blocking(find).await.ok()?.ok()?
+        };
+        let (Some(run), started) = (running().await, Instant::now()) else { return };
+        while started.elapsed() < ARCHIVER_COMMAND_WAIT && running().await == Some(run) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns true if the file was archived at the request of Surus. An empty `.done` file proves
+    /// nothing, because a standby creates one for each file that it receives.
+    pub(crate) async fn is_archived_on_request(&self, file: &str) -> Result<bool, Problem> {
+        let (server, done) = (self.clone(), self.status_path(file, "done"));
+        let content = blocking(move || server.files().read(&done)).await??;
+        Ok(content.as_deref() == Some(OWN_STATUS_CONTENT))
     }
 
     /// Like [`Server::archive_by_server`], for a file that was preserved next to a primary's data.

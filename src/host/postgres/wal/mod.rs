@@ -4,5 +4,6 @@ pub mod archive_pending;
 pub(crate) mod archive_status;
 pub(crate) mod archiver;
 pub(crate) mod end_of_wal;
+pub(crate) mod fetch_history;
 pub mod prune;
 pub(crate) mod timeline_fork;

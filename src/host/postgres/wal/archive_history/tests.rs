@@ -37,6 +37,12 @@ async fn skipped_ids_get_history_in_archive_and_placeholder_in_pg_wal() {
     assert_eq!(archived(2), timeline_history::parse("1\t0/3000000\tled\n"));
     assert!(is_placeholder(&std::fs::read_to_string(file(&wal, 4)).expect("there")));
     let outcome = server.archive_histories_up_to(5, &by("false")).await;
+    assert_eq!(outcome, Ok(HistoryArchiving::Whole), "an archived file is not offered again");
+    for number in [3, 4] {
+        let done = server.status_dir().join(format!("{}.done", name(number)));
+        std::fs::write(done, "").expect("write");
+    }
+    let outcome = server.archive_histories_up_to(5, &by("false")).await;
     assert!(matches!(outcome, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [4, 3]));
     let outcome = server.archive_histories_up_to(5, &Archiving::Library).await;
     assert!(
@@ -204,4 +210,37 @@ fn histories_of_abandoned_lineage_are_not_written() {
     std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n").expect("write");
     server.write_missing_histories(2..4, (4, "1\t0/9\tb\n")).expect("there is nothing to do");
     assert!(!file(&server.wal_dir(), 2).exists());
+}
+
+/// pgBackRest with archive-async archives only the files that have a `.ready` file. A request that
+/// remained after a failure would make PostgreSQL archive the placeholder.
+#[tokio::test]
+async fn history_has_ready_file_only_while_command_runs() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, own) = (Server::example(dir.path()), "1\t0/3\ta\n");
+    std::fs::write(file(&server.wal_dir(), 3), own).expect("write");
+    std::fs::write(server.status_dir().join("00000003.history.done"), "").expect("write");
+    let refused = server.archive_histories_up_to(3, &by("false")).await;
+    assert!(matches!(refused, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [2]));
+    assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+    let archive = dir.path().display();
+    let command = by(&format!("test -f pg_wal/archive_status/%f.ready && cp %p {archive}/%f"));
+    assert_eq!(server.archive_histories_up_to(3, &command).await, Ok(HistoryArchiving::Whole));
+    assert_eq!(std::fs::read_to_string(file(dir.path(), 2)).expect("archived"), own);
+    assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+}
+
+/// The other server's WAL would be unusable with the leader's history.
+#[tokio::test]
+async fn foreign_history_under_skipped_id_is_not_replaced() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (server, own, foreign) = (Server::example(dir.path()), "1\t0/9\ta\n", "1\t0/3\tb\n");
+    std::fs::write(file(&server.wal_dir(), 4), own).expect("write");
+    std::fs::write(file(dir.path(), 2), foreign).expect("write");
+    let archive = dir.path().display();
+    let (archiving, restore) = (by(&format!("cp %p {archive}/%f")), format!("cp {archive}/%f %p"));
+    let outcome = server.archive_missing_histories(4, &archiving, Some(&restore)).await;
+    assert_eq!(outcome, Ok(HistoryArchiving::Whole));
+    let text = |number| std::fs::read_to_string(file(dir.path(), number)).expect("archived");
+    assert_eq!([2, 3, 4].map(text), [foreign, own, own]);
 }

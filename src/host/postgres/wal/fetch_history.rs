@@ -1,0 +1,102 @@
+//! Reads timeline history files through restore_command, as PostgreSQL does during recovery.
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::postgres::process::command::Program;
+use crate::postgres::recovery::timelines::name;
+use surus_pure::node::recovery_timeline::History;
+use surus_pure::postgres::wal::{expand_archive_command, timeline_history};
+use surus_pure::problem::Problem;
+
+/// The value that PostgreSQL substitutes for `%r` when it requests a history file.
+const NO_RESTART_POINT: &str = "000000000000000000000000";
+/// The highest exit code with which restore_command reports a missing file.
+const NOT_FOUND_CODE_MAX: i32 = 125;
+/// Numbers the temporary files, because fetches may overlap.
+static FETCHES: AtomicU64 = AtomicU64::new(0);
+
+impl Server {
+    /// Returns the archive's history file of `timeline`, or `None` if the command does not provide
+    /// it. The file of that name in pg_wal is not changed.
+    ///
+    /// # Errors
+    /// Returns an error if the command cannot be run, is killed or times out.
+    pub(crate) async fn fetch_history(
+        &self,
+        command: &str,
+        timeline: u32,
+        timeout: Duration,
+    ) -> Result<Option<String>, Problem> {
+        // PostgreSQL removes files with this prefix after a crash.
+        let path = format!("pg_wal/xlogtemp.history{}", FETCHES.fetch_add(1, Ordering::Relaxed));
+        let command = command.replace("%r", NO_RESTART_POINT);
+        let command = expand_archive_command(&command, &path, &name(timeline));
+        let script = format!("cd \"$1\" && rm -f {path} || exit 126\nshift\n{command}");
+        let program = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref());
+        let program = program.args(["-c", &script, "sh"]).arg(&self.data_dir).timeout(timeout);
+        let output = program.run_any(&mut |_, _| true).await;
+        let (server, path) = (self.clone(), self.data_dir.join(path));
+        let take = move || {
+            let text = server.files().read(&path);
+            server.files().remove(&path).and(text)
+        };
+        let (text, output) = (blocking(take).await?, output?);
+        match output.code {
+            1..=NOT_FOUND_CODE_MAX => Ok(None),
+            _ => output.successful("restore_command").and(text),
+        }
+    }
+
+    /// Returns the history of timeline `own`, if there is one, and the consecutive histories after
+    /// it. PostgreSQL searches the same files for the latest timeline. `timeout` applies to each
+    /// run of the restore `command`.
+    pub(crate) async fn histories_from(
+        &self,
+        own: u32,
+        command: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Vec<History>, Problem> {
+        let mut found = Vec::new();
+        for timeline in own.max(2)..u32::MAX {
+            let archived = match command {
+                Some(command) => self.fetch_history(command, timeline, timeout).await?,
+                None => None,
+            };
+            let is_archived = archived.is_some();
+            let text = if is_archived { archived } else { self.read_history(timeline).await? };
+            match text.map(|text| timeline_history::parse(&text).unwrap_or_default()) {
+                Some(switches) => found.push(History { timeline, switches, is_archived }),
+                None if timeline > own => break,
+                None => {}
+            }
+        }
+        Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn histories_are_read_from_archive_before_pg_wal() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (server, timeout) = (Server::example(dir.path()), Duration::from_secs(60));
+        let wal = server.wal_dir();
+        for (place, timeline) in [(dir.path(), 2), (&wal, 2), (&wal, 3), (dir.path(), 5)] {
+            fs::write(place.join(name(timeline)), "1\t0/3\ta\n").expect("written");
+        }
+        let files = fs::read_dir(&wal).expect("pg_wal exists").count();
+        let command = format!("cp {}/%f %p", dir.path().display());
+        let found = server.histories_from(1, Some(&command), timeout).await.expect("readable");
+        let found: Vec<_> = found.iter().map(|it| (it.timeline, it.is_archived)).collect();
+        assert_eq!(found, [(2, true), (3, false)]);
+        assert_eq!(fs::read_dir(&wal).expect("pg_wal exists").count(), files);
+        let killed = server.fetch_history("kill -9 $$", 2, timeout).await;
+        assert!(killed.is_err(), "a failed check does not mean that the file is absent");
+    }
+}
