@@ -18,7 +18,7 @@ use crate::node::health::{
 };
 use crate::node::hooks::callbacks;
 use crate::node::maintenance::daily_snapshot;
-use crate::node::standby::torn_record;
+use crate::node::standby::{foreign_history, stalled_replay, torn_record};
 use crate::node::{NodeContext, ha_loop};
 use crate::operations::{guard, inspect, propose};
 use crate::os::systemd::Notifier;
@@ -135,6 +135,8 @@ async fn run_node(built: Built) {
         }
         monitor::poll(&context, 0).await;
         actix::spawn(torn_record::keep_repairing(context.clone()));
+        actix::spawn(stalled_replay::keep_reporting(context.clone()));
+        actix::spawn(foreign_history::keep_checking(context.clone()));
         let on_end = Box::new(move |_| {
             ended.send(()).ok();
         });

@@ -100,7 +100,7 @@ impl NodeContext {
     }
 
     /// Returns the time in ms for which the `node` flow has been in its current state.
-    fn since_last_transition(&self) -> Millis {
+    pub(crate) fn since_last_transition(&self) -> Millis {
         let machines = self.machines.borrow();
         machines.get(Node::ID).map_or(0, |(_, view)| clock::now().saturating_sub(view.since))
     }

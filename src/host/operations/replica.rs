@@ -25,7 +25,7 @@ use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, problem};
 
-mod catch_up;
+pub(crate) mod catch_up;
 
 pub use catch_up::{examine_copy, watch_replay};
 

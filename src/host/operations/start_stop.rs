@@ -10,6 +10,7 @@ use crate::node::slots::logical;
 use crate::node::source;
 use crate::node::standby::restore_command;
 use crate::node::{NodeContext, config_files};
+use crate::operations::replica::catch_up::missing_segment;
 use crate::operations::{bootstrap, guard};
 use crate::os::procfs::{blocking, is_pg_ctl_stopping};
 use crate::postgres::Server;
@@ -62,7 +63,7 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
             let is_primary = matches!(start_as, StartAs::Primary { .. });
             let ready = if is_primary { Ready::ReadWrite } else { Ready::Accepting };
             let begun = server.await_ready(&held, ready);
-            until_ready(context, begun, server.wait_for_missing_segment()).await?;
+            until_ready(context, begun, missing_segment(context, &server, &start_as)).await?;
             context.seen.borrow_mut().versions.applied = None; // its files are unknown
             return started(context, &server, &start_as).await;
         }
@@ -116,7 +117,7 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
         guard::must_be_armed(context, *epoch)?;
     }
     let begun = restore_command::start(context, &server, &files, (standby, ready));
-    if until_ready(context, begun, server.wait_for_missing_segment()).await? {
+    if until_ready(context, begun, missing_segment(context, &server, &start_as)).await? {
         // A change that arrived meanwhile found no server to reload, so housekeeping must apply it.
         context.seen.borrow_mut().versions.applied = version;
     }

@@ -1,5 +1,6 @@
 //! Tests of bootstrap, adoption and replica creation.
 pub(crate) mod adopt;
+pub(crate) mod archive_faults;
 pub(crate) mod bootstrap;
 pub(crate) mod bring_up;
 pub(crate) mod inherited;

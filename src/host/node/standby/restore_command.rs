@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::node::standby::foreign_history;
 use crate::node::standby::streaming_check::streams;
 use crate::node::{NodeContext, config_files};
 use crate::os::clock;
@@ -23,7 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Starts PostgreSQL with `files` and waits until it is `ready`. `standby` is `None` for a primary;
 /// for a standby it holds the upstream, if there is one. If a standby's restore_command hangs or
 /// may have caused PostgreSQL to exit, the standby is restarted without it, and housekeeping
-/// restores the command later. Returns true if the files are in effect unmodified.
+/// restores the command later. A standby follows no foreign timeline. Returns true if the files are
+/// in effect unmodified.
 ///
 /// # Errors
 /// Returns an error if PostgreSQL exited or could not be stopped.
@@ -33,6 +35,14 @@ pub async fn start(
     files: &ConfFiles,
     (standby, ready): (Option<&Option<Source>>, Ready),
 ) -> Result<bool, Problem> {
+    let mut files = files.clone();
+    if let Some(upstream) = standby
+        && foreign_history::avoid_at_start(context, server, &mut files, upstream.is_some()).await
+    {
+        disable_restore_command(context);
+        return server.start(&files, RECOVERY_MAX, ready).await.map(|_| false);
+    }
+    let files = &files;
     let patience = match standby {
         Some(upstream) => restore_timeout(context, server, files, upstream.is_some()).await?,
         None => None,
@@ -60,6 +70,8 @@ pub async fn start(
     server.stop(StopMode::Fast, Some(Duration::from_millis(FAST_STOP_MS_MAX))).await?;
     let mut without = files.clone();
     without.postgresql_conf.get_or_insert_default().push_str("restore_command = ''\n");
+    // The first start may have copied a foreign history file to pg_wal.
+    foreign_history::avoid_at_start(context, server, &mut without, false).await;
     disable_restore_command(context);
     server.start(&without, RECOVERY_MAX, ready).await?;
     // Only a successful second start points to restore_command as the cause.

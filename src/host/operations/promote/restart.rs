@@ -3,8 +3,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::guard::deadline::lock;
-use crate::node::standby::restore_command;
 use crate::node::standby::restore_command::RECOVERY_MAX;
+use crate::node::standby::{foreign_history, restore_command};
 use crate::node::{NodeContext, config_files};
 use crate::operations::guard;
 use crate::operations::start_stop::ensure_same_cluster;
@@ -56,12 +56,15 @@ async fn restart(
     restore_command::reset_restore_override(context);
     let server = context.listening_as_configured()?;
     ensure_same_cluster(context, &server).await?;
-    // Check again, because the shutdown took time and the new server is about to accept writes.
-    guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     let mut files = config_files::files(context, &server, standby).await?;
     if let Some(text) = &mut files.postgresql_conf {
         text.push_str(last_line);
     }
+    if standby.is_some() {
+        foreign_history::avoid_at_start(context, &server, &mut files, false).await;
+    }
+    // Check again, because the shutdown took time and the new server is about to accept writes.
+    guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     server.start(&files, RECOVERY_MAX, ready).await?;
     context.seen.borrow_mut().server.postmaster_alive = true;
     context.wake.postmaster.notify_one();

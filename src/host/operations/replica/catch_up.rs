@@ -2,49 +2,176 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::node::NodeContext;
 use crate::node::health::monitor;
 use crate::node::provision::progress;
-use surus_pure::operation::{Report, StartFault};
+use crate::node::standby::stalled_replay::{self, Obstacle, ReplayWatch};
+use crate::node::{NodeContext, source};
+use crate::os::clock;
+use crate::postgres::Server;
+use surus_pure::cluster::Millis;
+use surus_pure::doctor::wal::build_stalled;
+use surus_pure::node::archive_bypass::RUNNING_RESTORE_MS_MAX;
+use surus_pure::node::catch_up::{Completion, Supply, patience_ms};
+use surus_pure::operation::{Report, Source, StartAs, StartFault};
 use surus_pure::postgres::format::controldata::Control;
-use surus_pure::problem::Problem;
+use surus_pure::problem::{Problem, problem};
 
-/// Waits until the new replica streams, restores from an archive or has left recovery. A `nostream`
-/// node is done once PostgreSQL responds. There is no timeout except the flow's delay.
+/// Bounds of the polling interval, which grows because replaying an archive can take long.
+const POLL_MS_MIN: Millis = 20;
+const POLL_MS_MAX: Millis = 500;
+
+/// Waits until the new replica is built, as [`Completion`] defines it. There is no timeout except
+/// the flow's delay. A restore_command that does not return also ends the wait, because it may
+/// delay the replica on purpose, and otherwise only the `node` flow can bypass it.
 ///
 /// # Errors
-/// Returns an error if PostgreSQL exits.
+/// Returns an error if PostgreSQL exits, or if the copy can never catch up with its upstream.
 pub async fn watch_replay(context: &Rc<NodeContext>) -> Result<Report, Problem> {
-    let nostream = context.config().tags.nostream();
+    let (server, upstream) = (context.server()?, build_upstream(context));
+    let restore_max = Duration::from_millis(RUNNING_RESTORE_MS_MAX);
+    tokio::select! {
+        built = until_built(context) => built?,
+        _ = server.restore_command_hangs(restore_max) => {}
+        obstacle = Box::pin(until_stranded(context, upstream.as_ref())) => {
+            let member = upstream.as_ref().map_or("", |source| &source.member);
+            let reason = match obstacle {
+                Stranded::Removed(segment) => format!(
+                    "it has removed WAL segment {segment}, and no restore_command provides it"
+                ),
+                Stranded::Diverged(reason) => reason,
+            };
+            return Err(problem!("the new replica cannot catch up with {member}: {reason}"));
+        }
+    }
+    progress::record_method_success(context);
+    Ok(Report::Done)
+}
+
+fn build_upstream(context: &NodeContext) -> Option<Source> {
+    context.flows.borrow().running_build().and_then(|(_, build)| build.upstream.clone())
+}
+
+async fn until_built(context: &Rc<NodeContext>) -> Result<(), Problem> {
+    let (mut completion, started) = (Completion::default(), clock::now());
     loop {
         monitor::poll(context, 0).await;
-        let (alive, streams) = {
-            let seen = context.seen.borrow();
-            let streams =
-                seen.server.sql.as_ref().is_some_and(|sql| {
-                    nostream || sql.replication_state.is_some() || !sql.in_recovery
-                });
-            (seen.server.postmaster_alive, streams)
-        };
-        if streams {
-            progress::record_method_success(context);
-            return Ok(Report::Done);
+        if is_built(context, &mut completion) {
+            return Ok(());
         }
-        if !alive {
+        if !context.seen.borrow().server.postmaster_alive {
             return Err("PostgreSQL exited before it started streaming".into());
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        let interval = (clock::now().saturating_sub(started) / 50).clamp(POLL_MS_MIN, POLL_MS_MAX);
+        tokio::time::sleep(Duration::from_millis(interval)).await;
     }
 }
 
-/// Determines whether the copied data is the reason that PostgreSQL does not run. This relies on
-/// the files that PostgreSQL leaves behind, because its messages may be localized or sent to the
-/// logging collector.
+fn is_built(context: &NodeContext, completion: &mut Completion) -> bool {
+    let (view, upstream) = (context.view(), build_upstream(context));
+    let supply = match upstream {
+        _ if context.config().tags.nostream() => Supply::NoStream,
+        Some(_) => Supply::Stream,
+        None => Supply::Archive,
+    };
+    let reported = upstream.and_then(|source| context.reports(&view).named(&source.member));
+    let end = reported.and_then(|facts| facts.sql.as_ref()).map(|sql| sql.position());
+    let seen = context.seen.borrow();
+    seen.server.sql.as_ref().is_some_and(|sql| completion.observe(clock::now(), sql, supply, end))
+}
+
+/// The reason why a copy can never catch up.
+enum Stranded {
+    /// The upstream has removed the WAL segment with this name.
+    Removed(String),
+    Diverged(String),
+}
+
+/// Withdraws the finding about a stalled build when the wait ends or is canceled.
+struct StallReport<'a>(&'a NodeContext);
+
+impl Drop for StallReport<'_> {
+    fn drop(&mut self) {
+        self.0.seen.borrow_mut().server.failures.build_stalled = None;
+    }
+}
+
+/// Waits until the copy proves unable to catch up with `upstream`, and records that for
+/// [`examine_copy`]. A stall with another cause is only reported.
+async fn until_stranded(context: &Rc<NodeContext>, upstream: Option<&Source>) -> Stranded {
+    let Some(source) = upstream else { return std::future::pending().await };
+    let patience = patience_ms(context.since_last_transition());
+    let (mut watch, _report) = (ReplayWatch::default(), StallReport(context));
+    loop {
+        tokio::time::sleep(stalled_replay::POLL_INTERVAL).await;
+        let found = watch.poll(context, source).await;
+        let seen = &mut *context.seen.borrow_mut();
+        seen.server.failures.build_stalled = None;
+        let stranded = match found {
+            Some((Obstacle::Removed(name), ms)) if ms >= patience => Stranded::Removed(name),
+            Some((Obstacle::Diverged(why), ms)) if ms >= patience => Stranded::Diverged(why),
+            Some((Obstacle::Other(problem), _)) => {
+                let finding = build_stalled(&source.member, &problem.to_string());
+                seen.server.failures.build_stalled = Some(finding);
+                continue;
+            }
+            _ => continue,
+        };
+        seen.server.stranded_copy = Some(seen.local_copy.id);
+        return stranded;
+    }
+}
+
+/// Waits until a new replica that accepts no connections yet proves to lack a WAL segment, and
+/// returns its name. Without the upstream's confirmation this takes ten minutes.
+pub(crate) async fn missing_segment(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    start_as: &StartAs,
+) -> String {
+    let upstream = match start_as {
+        StartAs::Standby { source } => source.as_ref(),
+        StartAs::Primary { .. } | StartAs::Restored { .. } => None,
+    };
+    let timed_out = async {
+        loop {
+            let segment = server.wait_for_missing_segment().await;
+            if !is_inaccessible(context, server, upstream).await {
+                return segment;
+            }
+        }
+    };
+    // These futures are large, and would otherwise be part of every start's stack frame.
+    tokio::select! {
+        segment = Box::pin(timed_out) => segment,
+        Stranded::Removed(segment) = Box::pin(until_stranded(context, upstream)) => segment,
+    }
+}
+
+/// Returns true if `upstream` is still the leader or the remote server, but the login fails. It may
+/// have the missing WAL, and another copy could not stream from it either.
+async fn is_inaccessible(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    upstream: Option<&Source>,
+) -> bool {
+    let leads = |source: &Source| context.view().cluster.leader() == Some(source.member.as_str());
+    let Some(source) = upstream.filter(|it| it.is_remote() || leads(it)) else { return false };
+    let Ok(remote) = source::replication_remote(context, source).await else { return false };
+    server.probe(&remote).await.is_err()
+}
+
+/// Determines whether the copied data is the reason that PostgreSQL does not run or catch up. This
+/// relies on the files that PostgreSQL leaves behind, because its messages may be localized or sent
+/// to the logging collector.
 ///
 /// # Errors
 /// Returns an error if the data directory cannot be inspected, which implies nothing about the
 /// data.
 pub async fn examine_copy(context: &NodeContext) -> Result<Report, Problem> {
+    let stranded = context.seen.borrow_mut().server.stranded_copy.take();
+    if stranded == Some(context.seen.borrow().local_copy.id) {
+        return Ok(Report::Examined(StartFault::Copy));
+    }
     let server = context.server()?;
     let found = server.inspect().await?;
     let view = context.view();

@@ -114,7 +114,7 @@ impl Server {
     }
 
     /// Returns the highest timeline of the segments in pg_wal, or 0 without any. This call blocks.
-    fn newest_timeline(&self) -> Result<u32, Problem> {
+    pub(crate) fn newest_timeline(&self) -> Result<u32, Problem> {
         let segments = self.files().entries(&self.data_dir.join("pg_wal"))?;
         let timeline = |path: &PathBuf| {
             let name = path.file_name()?.to_str().filter(|name| name.len() == 24)?;

@@ -74,9 +74,14 @@ impl Server {
     /// fetching it.
     async fn wanted_segment(&self) -> (Option<String>, bool) {
         let activity = self.startup_activity().await.unwrap_or_default();
+        let fetches = self.running_restore_command().await != Ok(None);
+        (activity.strip_prefix("waiting for ").map(str::to_owned), fetches)
+    }
+
+    /// Returns the PID of the restore_command that recovery is waiting for, if any.
+    pub(crate) async fn running_restore_command(&self) -> Result<Option<i32>, Problem> {
         let server = self.clone();
-        let child = blocking(move || server.child_of_recovery(false)).await;
-        (activity.strip_prefix("waiting for ").map(str::to_owned), !matches!(child, Ok(Ok(None))))
+        Ok(blocking(move || server.child_of_recovery(false)).await??.map(|(pid, _)| pid))
     }
 
     /// Waits until `find` has returned the same process for `timeout`, and returns its PID.

@@ -2,6 +2,7 @@
 pub mod identify_system;
 pub(crate) mod logical_slots;
 pub mod physical_slots;
+pub(crate) mod removed_wal;
 pub mod roles;
 pub mod status;
 pub mod sync_standby;

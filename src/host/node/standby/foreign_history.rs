@@ -1,0 +1,176 @@
+//! Detects timeline history files of other servers and keeps a standby from following them, by the
+//! rules in [`surus_pure::node::recovery_timeline`].
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::node::NodeContext;
+use crate::os::clock;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::postgres::conf::files::ConfFiles;
+use crate::postgres::recovery::timelines::name;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::doctor::Finding;
+use surus_pure::doctor::wal::foreign_history;
+use surus_pure::node::recovery_timeline::{Known, Target};
+use surus_pure::postgres::guc::recovery::setting_in;
+use surus_pure::problem::Problem;
+
+/// Timeouts for one run of restore_command: before a start with an upstream, before a start that
+/// an election may be waiting for, and in the background.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+const URGENT_START_TIMEOUT: Duration = Duration::from_secs(2);
+const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks of the archive while neither the server nor the timeline changes.
+const CHECK_INTERVAL_MS: Millis = 30_000;
+const TARGET_OPTION: &str = "--recovery_target_timeline=";
+const SETTINGS_QUERY: &str = "SELECT pg_catalog.current_setting('recovery_target_timeline'), \
+    pg_catalog.current_setting('restore_command')";
+
+/// Changes the `files` of a standby that is about to start, so that it follows no foreign timeline.
+/// Returns true if this required disabling restore_command.
+pub(crate) async fn avoid_at_start(
+    context: &NodeContext,
+    server: &Server,
+    files: &mut ConfFiles,
+    has_upstream: bool,
+) -> bool {
+    let conf = files.postgresql_conf.as_deref().unwrap_or_default();
+    let command = setting_in(conf, "restore_command").filter(|command| !command.is_empty());
+    let timeout = if has_upstream { START_TIMEOUT } else { URGENT_START_TIMEOUT };
+    // The future is large, and would otherwise be part of every start's stack frame.
+    let find = |command| Box::pin(find_target(context, server, command, timeout));
+    let mut found = find(command.as_deref()).await;
+    let collides = matches!(&found, Ok(Some((_, target))) if target.collides());
+    match &found {
+        Ok(Some((_, target))) => finding(target).iter().for_each(log),
+        Ok(None) => {}
+        Err(problem) => {
+            context.warn_once(&format!("could not check the timeline history files: {problem}"));
+        }
+    }
+    if collides || found.is_err() && command.is_some() {
+        found = find(None).await;
+    }
+    if collides {
+        files.postgresql_conf.get_or_insert_default().push_str("restore_command = ''\n");
+    }
+    files.arguments.retain(|argument| !argument.starts_with(TARGET_OPTION));
+    if let Some(timeline) = found.ok().flatten().and_then(|(_, target)| target.fixed()) {
+        tracing::info!("starting PostgreSQL with recovery_target_timeline = {timeline}");
+        // On the command line, the value reaches neither a backup nor the next start.
+        files.arguments.push(format!("{TARGET_OPTION}{timeline}"));
+    }
+    collides
+}
+
+/// Returns the cluster's knowledge and the resulting target, or `None` if the cluster cannot
+/// distinguish its own timelines from others.
+async fn find_target(
+    context: &NodeContext,
+    server: &Server,
+    command: Option<&str>,
+    timeout: Duration,
+) -> Result<Option<(Known, Target)>, Problem> {
+    if known(context, u32::MAX).is_none() {
+        return Ok(None);
+    }
+    let control = server.control().await?;
+    let own = control.timeline.max(control.min_recovery_timeline);
+    let found = server.histories_from(own, command, timeout).await?;
+    let reader = server.clone();
+    let local_wal = blocking(move || reader.newest_timeline()).await??;
+    // Read the cluster state last, because a leader may have started a timeline meanwhile.
+    Ok(known(context, local_wal.max(own)).map(|known| {
+        let target = known.target(own, &found);
+        (known, target)
+    }))
+}
+
+fn known(context: &NodeContext, local_wal: u32) -> Option<Known> {
+    let (view, dynamic, seen) = (context.view(), context.dynamic(), context.seen.borrow());
+    let leader = view.cluster.leader().and_then(|name| context.reports(&view).named(name));
+    let remote = seen.remote.as_ref().or_else(|| leader?.remote.as_deref());
+    Known::of((&view.cluster, &dynamic), leader, remote, local_wal)
+}
+
+fn finding(target: &Target) -> Option<Finding> {
+    let names: Vec<String> = target.foreign.iter().map(|it| name(it.timeline)).collect();
+    let is_archived = target.foreign.iter().any(|history| history.is_archived);
+    let place = if is_archived { "the WAL archive" } else { "pg_wal" };
+    (!names.is_empty()).then(|| foreign_history(&names.join(" "), place))
+}
+
+fn log(finding: &Finding) {
+    tracing::warn!("{}; {}", finding.sentence, finding.remedy);
+}
+
+/// Checks a server in service after each start or timeline change, and periodically. Runs forever.
+pub(crate) async fn keep_checking(context: Rc<NodeContext>) {
+    let (mut checked, mut due_at, mut restarted_for) = (None, 0, None);
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let Some((sql, timeline)) = subject(&context) else { continue };
+        let current = Some((sql.postmaster_start_time.clone(), timeline));
+        if current == checked && clock::now() < due_at {
+            continue;
+        }
+        let result = check(&context, &sql).await;
+        (checked, due_at) = (current, clock::now() + CHECK_INTERVAL_MS);
+        let (running, target) = match result {
+            Ok(Some(found)) => found,
+            Ok(None) => continue,
+            Err(problem) => {
+                tracing::debug!(%problem, "could not check the timeline history files");
+                continue;
+            }
+        };
+        let is_standby = |(sql, _): &(SqlFacts, u32)| sql.in_recovery;
+        let Some((sql, _)) = subject(&context).filter(is_standby) else { continue };
+        // One restart per target is enough, even if the check before the start fails.
+        let reason = Some((context.seen.borrow().local_copy.id, target.timeline, running));
+        if !target.needs_restart(running, &sql) || reason == restarted_for {
+            // The history of the leader's new timeline is about to arrive.
+            if running.is_some() && target.timeline < timeline {
+                due_at = 0;
+            }
+        } else if !context.view().cluster.is_paused() {
+            tracing::warn!(
+                "restarting PostgreSQL so that it follows only this cluster's timelines"
+            );
+            restarted_for = reason;
+            context.asked.requests.borrow_mut().restart = true;
+            context.wake.cycle.notify_one();
+        }
+    }
+}
+
+/// Returns the facts of a server in service and the cluster's timeline, if that is confirmed.
+fn subject(context: &NodeContext) -> Option<(SqlFacts, u32)> {
+    let timeline = known(context, 0).filter(|known| known.is_confirmed)?.timeline;
+    let seen = context.seen.borrow();
+    Some((seen.server.sql.clone().filter(|_| seen.phase().serves())?, timeline))
+}
+
+/// Updates the finding. Returns the server's fixed target timeline, if any, and the right target.
+async fn check(
+    context: &NodeContext,
+    sql: &SqlFacts,
+) -> Result<Option<(Option<u32>, Target)>, Problem> {
+    let server = context.server()?;
+    let rows = server.session("Surus timelines").await?.rows(SETTINGS_QUERY).await?;
+    let row = rows.first().ok_or("PostgreSQL did not report its recovery settings")?;
+    let running = row.get(0).and_then(|text| text.parse().ok());
+    let command = match sql.in_recovery {
+        true => row.get(1).filter(|command| !command.is_empty()).map(str::to_owned),
+        false => context.configured_restore_command(),
+    };
+    let found = find_target(context, &server, command.as_deref(), BACKGROUND_TIMEOUT).await?;
+    let Some((_, target)) = found.filter(|(known, _)| known.is_confirmed) else { return Ok(None) };
+    let (new, failures) = (finding(&target), &mut context.seen.borrow_mut().server.failures);
+    new.iter().filter(|_| new != failures.foreign_history).for_each(log);
+    failures.foreign_history = new;
+    Ok(Some((running, target)))
+}

@@ -1,0 +1,154 @@
+//! Determines why a standby obtains no more WAL, by the rules in [`surus_pure::node::catch_up`].
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::node::{NodeContext, source};
+use crate::os::clock;
+use crate::postgres::Server;
+use crate::postgres::client::session::Session;
+use surus_pure::cluster::Millis;
+use surus_pure::doctor::wal::wal_removed;
+use surus_pure::node::catch_up::{Activity, Stall, divergence_from, segment_in, timeline_at};
+use surus_pure::operation::Source;
+use surus_pure::postgres::wal;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::problem::{Problem, problem};
+
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Duration of a stall after which the upstream is queried, and the interval between the queries.
+const DIAGNOSIS_INTERVAL_MS: Millis = 10_000;
+/// Queries the replay LSN, and whether the startup process is waiting for WAL.
+const REPLAY_QUERY: &str = "SELECT pg_catalog.pg_last_wal_replay_lsn(), \
+    wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream') \
+    FROM pg_catalog.pg_stat_activity WHERE backend_type = 'startup'";
+
+/// The cause of a stall.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    /// The upstream has removed the WAL segment with this name.
+    Removed(String),
+    /// The local WAL is not part of the upstream's history, for this reason.
+    Diverged(String),
+    /// Nothing shows that the local data is the cause.
+    Other(Problem),
+}
+
+/// Observes the recovery of one server that has one upstream.
+#[derive(Default)]
+pub(crate) struct ReplayWatch {
+    stall: Stall,
+    session: Option<Session>,
+    segment_bytes: Option<u64>,
+    /// The last diagnosis, and the duration of the stall at that time.
+    diagnosis: Option<(Obstacle, Millis)>,
+}
+
+impl ReplayWatch {
+    /// Observes recovery once. While it is stalled, returns the cause and the duration of the stall
+    /// at which that cause was last confirmed.
+    pub(crate) async fn poll(
+        &mut self,
+        context: &Rc<NodeContext>,
+        source: &Source,
+    ) -> Option<(Obstacle, Millis)> {
+        let server = context.server().ok()?;
+        if self.segment_bytes.is_none() {
+            self.segment_bytes = Some(server.control().await.ok()?.wal_segment_bytes.max(1));
+        }
+        let segment_bytes = self.segment_bytes?;
+        let title = server.startup_activity().await.unwrap_or_default();
+        let wanted = segment_in(&title, segment_bytes);
+        // A server that is not consistent yet accepts no connections, so only the title is known.
+        let (position, is_waiting) = match self.query_replay(&server).await {
+            Some(answer) => answer,
+            None => (wanted?, title.starts_with("waiting for ")),
+        };
+        let activity = match server.running_restore_command().await {
+            Ok(Some(pid)) => Activity::Fetching(pid),
+            Ok(None) if is_waiting => Activity::Waiting,
+            _ => Activity::Other,
+        };
+        let stalled_ms = self.stall.observe(clock::now(), position, activity);
+        self.diagnosis.take_if(|(_, at)| stalled_ms < *at);
+        if stalled_ms >= self.diagnosis.as_ref().map_or(0, |(_, at)| *at) + DIAGNOSIS_INTERVAL_MS {
+            let start = wanted.unwrap_or(Lsn(position.0 - position.0 % segment_bytes));
+            let found = diagnose(context, source, (start, segment_bytes)).await;
+            self.diagnosis = Some((found.unwrap_or_else(Obstacle::Other), stalled_ms));
+        }
+        self.diagnosis.clone()
+    }
+
+    async fn query_replay(&mut self, server: &Server) -> Option<(Lsn, bool)> {
+        let session = match self.session.take() {
+            Some(session) => session,
+            None => server.session("Surus replay").await.ok()?,
+        };
+        let rows = session.rows(REPLAY_QUERY).await.ok()?;
+        self.session = Some(session);
+        let row = rows.first()?;
+        Some((row.get(0)?.parse().ok()?, row.get(1) == Some("t")))
+    }
+}
+
+/// Asks `source` why it does not send the segment that begins at `start`.
+///
+/// # Errors
+/// Returns an error if the source cannot be queried or shows no fault in the local data.
+async fn diagnose(
+    context: &Rc<NodeContext>,
+    source: &Source,
+    (start, segment_bytes): (Lsn, u64),
+) -> Result<Obstacle, Problem> {
+    let (server, remote) = (context.server()?, source::replication_remote(context, source).await?);
+    let accepts_writes = server.probe(&remote).await?.accepts_writes;
+    let upstream = server.lineage(&remote).await?;
+    if upstream.system_identifier != server.control().await?.system_identifier {
+        return Err("the upstream belongs to a different cluster".into());
+    }
+    let sql = context.seen.borrow().server.sql.clone();
+    // During a connection attempt, the reported timeline may be older than the replay position.
+    if let Some(sql) = sql.filter(|sql| !sql.streams_on(sql.timeline)) {
+        let ours = server.own_history(sql.timeline)?;
+        if let Some(reason) = divergence_from((&upstream, accepts_writes), &sql, ours.as_deref()) {
+            return Ok(Obstacle::Diverged(reason));
+        }
+    }
+    let segment = wal::file_name(timeline_at(&upstream, start), start, segment_bytes);
+    match server.has_removed(&remote, &segment).await? {
+        true => Ok(Obstacle::Removed(segment)),
+        false => Err(problem!(
+            "recovery is waiting for WAL segment {segment}; see {}",
+            server.log_path().display()
+        )),
+    }
+}
+
+/// Reports a standby in service whose upstream has removed WAL that it needs. Runs forever.
+pub(crate) async fn keep_reporting(context: Rc<NodeContext>) {
+    let (mut watch, mut previous) = (ReplayWatch::default(), None);
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let upstream = upstream_while_stalled(&context);
+        if upstream != previous {
+            (watch, previous) = (ReplayWatch::default(), upstream.clone());
+        }
+        let mut finding = None;
+        if let Some(source) = &upstream
+            && let Some((Obstacle::Removed(segment), _)) = watch.poll(&context, source).await
+        {
+            finding = Some(wal_removed(&context.config(), &source.member, &segment));
+        }
+        let known = &mut context.seen.borrow_mut().server.failures.wal_removed;
+        if let Some(new) = finding.as_ref().filter(|new| known.as_ref() != Some(*new)) {
+            tracing::error!("{}; {}", new.sentence, new.remedy);
+        }
+        *known = finding;
+    }
+}
+
+/// Returns the upstream of a standby in service that is behind and streams nothing.
+fn upstream_while_stalled(context: &NodeContext) -> Option<Source> {
+    let seen = context.seen.borrow();
+    let is_stalled = seen.phase().serves() && seen.server.sql.as_ref()?.reception_stalled;
+    context.flows.borrow().upstream_in_use().flatten().filter(|_| is_stalled)
+}

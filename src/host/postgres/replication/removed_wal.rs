@@ -1,0 +1,67 @@
+//! Asks another server whether it has removed a WAL segment.
+//!
+//! The segment is requested as the WAL receiver requests it, so the replication role needs no
+//! further privileges. psql cannot read a WAL stream, so pg_receivewal is used.
+use std::time::Duration;
+
+use crate::postgres::Server;
+use crate::postgres::process::command::Program;
+use crate::postgres::provision::basebackup::Remote;
+use surus_pure::problem::Problem;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Runs pg_receivewal in a directory with a partial file of segment `$1`, from which it resumes.
+/// The file has an invalid size, so pg_receivewal exits at the first WAL data and writes nothing.
+const REQUEST_SCRIPT: &str = r#"dir=$(mktemp -d) || exit
+trap 'rm -rf -- "$dir"' EXIT
+printf x > "$dir/$1.partial" || exit
+"$2" --no-loop --no-password --directory="$dir" --dbname="$3""#;
+
+impl Server {
+    /// Returns true if the server at `from` reports that it cannot send `segment`. Returns false if
+    /// it sends the segment or the request fails for another reason.
+    pub(crate) async fn has_removed(&self, from: &Remote, segment: &str) -> Result<bool, Problem> {
+        self.write_passfile(&from.passfile).await?;
+        let mut program = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref())
+            .args(["-c", REQUEST_SCRIPT, "request", segment])
+            .arg(self.program("pg_receivewal"))
+            .arg(&from.conninfo)
+            .timeout(REQUEST_TIMEOUT);
+        if let Some((name, path)) = self.passfile_env(&from.passfile) {
+            program = program.env(name, path);
+        }
+        let output = program.run_any(&mut |_, _| true).await?;
+        Ok(output.tail.iter().any(|line| names_segment(line, segment)))
+    }
+}
+
+/// Returns true if the line is the server's error about `segment`. The error may be in any language
+/// and may name a later timeline. The errors of pg_receivewal itself name the partial file.
+fn names_segment(line: &str, segment: &str) -> bool {
+    segment.get(8..).is_some_and(|number| line.contains(number)) && !line.contains(".partial")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::testing::with_programs;
+
+    #[tokio::test]
+    async fn segment_is_removed_only_if_server_reports_it() {
+        let segment = "000000010000000000000003";
+        for (message, is_removed) in [
+            (
+                "ERROR:  requested WAL segment 000000020000000000000003 has already been removed",
+                true,
+            ),
+            ("write-ahead log file \"000000010000000000000003.partial\" has 1 byte", false),
+            ("FATAL:  password authentication failed", false),
+        ] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let script = format!("echo '{message}' >&2; exit 1");
+            let server = with_programs(dir.path(), &[("pg_receivewal", script.as_str())]);
+            assert_eq!(server.has_removed(&Remote::default(), segment).await, Ok(is_removed));
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Tests replicas whose WAL archive lacks a segment or contains another server's timeline.
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+use surus::pure::doctor::Finding;
+
+use super::origin::as_postgres;
+use crate::admin::scripts::{plain_script, scripts};
+use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
+use crate::harness::sql::PASSWORD;
+
+/// Starts two nodes that archive to `dir`, and returns the cluster, its leader and its replica.
+fn archiving_pair(dir: &Path, mut postgresql: Value) -> Option<(Cluster, usize, usize)> {
+    let archive = dir.display();
+    postgresql["parameters"] = json!({
+        "archive_mode": "on", "archive_command": format!("cp %p {archive}/%f"),
+    });
+    postgresql["recovery_conf"] = json!({"restore_command": format!("cp {archive}/%f %p")});
+    let file = json!({ "postgresql": postgresql });
+    let cluster = Cluster::start_all(Spec { nodes: 2, file, ..Spec::steady() })?;
+    let leader = cluster.leader();
+    let replica = cluster.others(leader)[0];
+    Some((cluster, leader, replica))
+}
+
+#[track_caller]
+fn wait_for_finding(cluster: &Cluster, k: usize, id: &str) -> Finding {
+    let mut found = None;
+    wait_until(id, 90, || {
+        let output = cluster.ctl(k, &["doctor", "-f", "json"]).1;
+        let all: Vec<Finding> = serde_json::from_str(&output).unwrap_or_default();
+        let name = Some(&cluster.nodes[k].name);
+        found = all.into_iter().find(|it| it.id == id && it.member.as_ref() == name);
+        found.is_some()
+    });
+    found.expect("the finding was reported")
+}
+
+/// Inserts a row, completes its WAL segment and returns the segment's name.
+#[track_caller]
+fn write_segment(cluster: &Cluster, leader: usize, id: u32) -> String {
+    let node = &cluster.nodes[leader];
+    node.column(&format!("INSERT INTO acked VALUES ({id})")).expect("the leader accepts writes");
+    node.sql("SELECT pg_walfile_name(pg_switch_wal())").expect("the leader responds")
+}
+
+/// The fork is ahead of the replica, so PostgreSQL would accept the foreign timeline and never
+/// stream again. The fixed target must not keep the replica from following the next leader.
+#[test]
+fn replica_ignores_foreign_timeline_and_follows_next_one() {
+    let dir = scripts();
+    let Some((mut cluster, leader, replica)) = archiving_pair(dir.path(), json!({})) else {
+        return;
+    };
+    assert_eq!(cluster.nodes[replica].stop(30), Some(0));
+    write_segment(&cluster, leader, 1);
+    let fork = cluster.nodes[leader].sql("SELECT pg_current_wal_lsn()").expect("an LSN");
+    let (path, foreign) = (dir.path().join("00000002.history"), format!("1\t{fork}\ttest\n"));
+    fs::write(&path, &foreign).expect("write the history file");
+    cluster.chown_to_daemon_user(&path);
+    write_segment(&cluster, leader, 2);
+    cluster.start(replica);
+    wait_until("both rows", 60, || cluster.stored(replica).len() == 2);
+    let finding = wait_for_finding(&cluster, replica, "foreign_history");
+    assert!(finding.sentence.contains("00000002.history"), "{finding:?}");
+
+    let target = |k: usize| cluster.nodes[k].sql("SHOW recovery_target_timeline");
+    assert_eq!(target(replica).as_deref(), Some("1"));
+    cluster.wait_settled(60);
+    cluster.switch_over();
+    assert_eq!(cluster.wait_settled(90), replica);
+    write_segment(&cluster, replica, 3);
+    wait_until("the third row", 60, || cluster.stored(leader).len() == 3);
+    wait_until("the new history", 60, || dir.path().join("00000003.history").exists());
+    assert_eq!(fs::read_to_string(path).expect("the file is kept"), foreign);
+}
+
+/// A rejected login must not cost the copy. Once the leader confirms that the segment is gone, the
+/// next method runs.
+#[test]
+fn replica_without_wal_is_reported_and_built_by_next_method() {
+    let Some(bin) = bin_dir() else { return };
+    let dir = scripts();
+    let (backup, runs) = (dir.path().join("backup"), dir.path().join("runs"));
+    let body = format!(
+        "echo >> {}\nfor a; do case $a in \
+         --datadir=*) cp -a {}/. \"${{a#*=}}\" || exit; esac; done",
+        runs.display(),
+        backup.display()
+    );
+    let methods = json!({"create_replica_methods": ["old", "basebackup"],
+        "old": {"command": plain_script(dir.path(), "old.sh", &body)}});
+    let Some((mut cluster, leader, replica)) = archiving_pair(dir.path(), methods) else { return };
+    let address = cluster.address(leader);
+    let source = format!(
+        "host={} port={} user=postgres password={PASSWORD}",
+        address.host, address.postgresql
+    );
+    let (program, to) = (bin.join("pg_basebackup"), backup.display().to_string());
+    as_postgres(&program.display().to_string(), &["-N", "-c", "fast", "-d", &source, "-D", &to]);
+    assert_eq!(cluster.nodes[replica].stop(30), Some(0));
+    let segments = [1, 2, 3].map(|id| write_segment(&cluster, leader, id));
+    wait_until("the archive", 60, || dir.path().join(&segments[2]).exists());
+    for place in [dir.path().to_owned(), cluster.nodes[leader].data().join("pg_wal")] {
+        fs::remove_file(place.join(&segments[1])).expect("remove the segment");
+    }
+    cluster.start(replica);
+    let finding = wait_for_finding(&cluster, replica, "wal_removed");
+    assert!(finding.sentence.contains(&segments[1]) && finding.remedy.contains("--keep-data"));
+
+    let alter = |option: &str| {
+        cluster.nodes[leader].column(&format!("ALTER ROLE replicator {option}")).expect("accepted");
+    };
+    let copies = || fs::read_to_string(&runs).expect("the method has run").lines().count();
+    let before = copies();
+    alter("NOLOGIN");
+    let name = &cluster.nodes[replica].name;
+    let (code, output) = cluster.ctl(leader, &["reinit", "e2e", name, "--force"]);
+    assert_eq!(code, 0, "{output}");
+    wait_for_finding(&cluster, replica, "build_stalled");
+    alter("LOGIN");
+    wait_until("all rows", 180, || cluster.stored(replica).len() == 3);
+    assert_eq!(copies(), before + 1);
+}
