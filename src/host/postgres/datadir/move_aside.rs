@@ -86,23 +86,18 @@ impl Server {
     /// returns the destination. This call blocks.
     ///
     /// # Errors
-    /// Returns an error if the entries cannot be moved to a sibling directory.
+    /// Returns an error if the entries cannot be moved.
     pub(crate) fn move_entries_aside(
         &self,
         dir: &Path,
         entries: &[PathBuf],
     ) -> Result<PathBuf, Problem> {
         let files = self.files();
-        let [beside, _] = places(dir, &unused_suffix(files, &[dir.to_owned()], "left")?);
-        if !try_create_sibling(files, dir, &beside) {
-            return Err(problem!(
-                "could not move the contents of {} to a sibling directory; empty it",
-                dir.display()
-            ));
-        }
-        move_entries(files, entries, &beside)?;
-        files.sync_dir(&beside)?;
-        Ok(beside)
+        let tail = unused_suffix(files, &[dir.to_owned()], "left")?;
+        let target = create_destination(files, dir, &tail)?;
+        move_entries(files, entries, &target)?;
+        files.sync_dir(&target)?;
+        Ok(target)
     }
 
     /// Returns the interrupted move, if there is one. This call blocks.
@@ -237,11 +232,20 @@ fn create_destination(files: Files<'_>, dir: &Path, tail: &str) -> Result<PathBu
 
 /// Creates the sibling `beside`. Returns false if the entries of `dir` cannot be renamed into it.
 fn try_create_sibling(files: Files<'_>, dir: &Path, beside: &Path) -> bool {
-    let is_made = create_dir_like(files, dir, beside).is_ok() && same_device(dir, beside);
+    let is_made = create_dir_like(files, dir, beside).is_ok() && can_rename(files, dir, beside);
     if !is_made {
         let _ = files.at(beside, || fs::remove_dir(beside));
     }
     is_made
+}
+
+/// Returns true if entries can be renamed from one directory into the other. Equal device numbers
+/// are not sufficient, because a rename also fails between two mounts of one file system. The kernel
+/// reports that before it looks up the entry, so a name that does not exist serves as a probe.
+fn can_rename(files: Files<'_>, from: &Path, to: &Path) -> bool {
+    const ABSENT: &str = ".surus-probe";
+    let probe = files.below(from, || fs::rename(from.join(ABSENT), to.join(ABSENT)));
+    same_device(from, to) && !probe.is_err_and(|it| it.kind() == io::ErrorKind::CrossesDevices)
 }
 
 fn same_device(one: &Path, other: &Path) -> bool {
@@ -274,7 +278,11 @@ fn unused_suffix(files: Files<'_>, dirs: &[PathBuf], suffix: &str) -> Result<Str
     }
 }
 
-fn move_entries(files: Files<'_>, paths: &[PathBuf], target: &Path) -> Result<(), Problem> {
+pub(crate) fn move_entries(
+    files: Files<'_>,
+    paths: &[PathBuf],
+    target: &Path,
+) -> Result<(), Problem> {
     for path in paths {
         let to = target.join(path.file_name().unwrap_or_default());
         let moved = files.at(path, || match fs::symlink_metadata(&to) {
@@ -289,7 +297,11 @@ fn move_entries(files: Files<'_>, paths: &[PathBuf], target: &Path) -> Result<()
 
 /// Retargets a symlink with a single rename, so that the link always exists. The temporary link has
 /// a fixed name, so that an interrupted attempt leaves no stale file behind.
-fn retarget_symlink(files: Files<'_>, link: &Path, target: &Path) -> Result<(), Problem> {
+pub(crate) fn retarget_symlink(
+    files: Files<'_>,
+    link: &Path,
+    target: &Path,
+) -> Result<(), Problem> {
     let temporary = with_suffix(link, ".surus");
     let result = files.at(link, || {
         let _ = fs::remove_file(&temporary);
