@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::progress::{CopyEvent, CopyProgress, OnCopyEvent, ThroughputMeter};
+use super::tablespaces::{StagedTablespace, waldir_of};
 use crate::os::procfs::blocking;
-use crate::postgres::datadir::external_dirs;
 use crate::postgres::datadir::inspect::{COPIED, Presence};
-use crate::postgres::datadir::remove::{STAGING, make_data_dir};
+use crate::postgres::datadir::remove::make_data_dir;
+use crate::postgres::process::backends::real_path;
 use crate::postgres::process::command::{Output, Stream, option_name};
 use crate::postgres::{Server, TOOL_TIMEOUT};
 use surus_pure::config::value::tool_options::BASEBACKUP_FORBIDDEN;
@@ -60,20 +61,18 @@ impl Server {
         let options = self.basebackup_options(options).await?;
         self.write_passfile(&from.passfile).await?;
         let target = self.begin_populate("basebackup").await?;
-        let options = self.with_previous_waldir(options).await?;
+        let options = self.with_usable_waldir(self.with_previous_waldir(options).await?).await?;
+        let staged = self.prepare_tablespaces(from, &options, &target.path).await?;
         let mut program = self
             .tool("pg_basebackup")
             .arg(format!("--pgdata={}", target.path.display()))
             .args(["--wal-method=stream", "--no-password", "--progress"])
             .arg(format!("--dbname={}", from.conninfo))
-            .args(options.clone());
+            .args(staged.iter().map(StagedTablespace::mapping))
+            .args(options);
         if let Some((name, path)) = self.passfile_env(&from.passfile) {
             program = program.env(name, path);
         }
-        let (server, locations, major) =
-            (self.clone(), from.tablespaces.clone(), self.major().await?);
-        let mapped_by = options.clone();
-        blocking(move || server.record_tablespaces(&locations, &mapped_by, major)).await??;
         let (mut meter, mut found_directory_in_use) = (ThroughputMeter::default(), false);
         let copied = program
             .run_with(&mut |stream, line| match basebackup_progress::parse(line) {
@@ -96,9 +95,14 @@ impl Server {
         let server = self.clone();
         match copied {
             Ok(_) => {
-                // Do this first. The tablespaces are now reachable through symlinks, and a stale
-                // record would get them removed later.
-                blocking(move || server.forget_tablespaces()).await??;
+                let path = target.path.clone();
+                let place = move || {
+                    server.place_tablespaces(&staged, &path)?;
+                    // The tablespaces are now reachable through symlinks, and a stale record would
+                    // get them removed later.
+                    server.forget_tablespaces()
+                };
+                self.held.changing(place).await??;
                 self.finish_copy(target).await
             }
             Err(problem) => {
@@ -111,11 +115,28 @@ impl Server {
         }
     }
 
+    /// Records the external directories of a copy into `target`, and returns the tablespaces that
+    /// need a staging directory.
+    async fn prepare_tablespaces(
+        &self,
+        from: &Remote,
+        options: &[String],
+        target: &Path,
+    ) -> Result<Vec<StagedTablespace>, Problem> {
+        let (server, major) = (self.clone(), self.major().await?);
+        let (locations, options) = (from.tablespaces.clone(), options.to_vec());
+        let target = target.to_owned();
+        let prepare = move || {
+            server.record_tablespaces(&locations, &options, major)?;
+            server.stage_tablespaces((&locations, &options), &target, major)
+        };
+        self.held.changing(prepare).await?
+    }
+
     /// Checks that pg_basebackup supports the options, and that their `waldir` is unused.
     pub async fn check_basebackup(&self, options: &[String]) -> Result<(), Problem> {
         self.basebackup_options(options).await?;
-        let waldir = options.iter().rev().find_map(|option| option.strip_prefix("--waldir="));
-        let Some(waldir) = waldir.map(PathBuf::from) else { return Ok(()) };
+        let Some(waldir) = waldir_of(options) else { return Ok(()) };
         let server = self.clone();
         blocking(move || server.waldir_is_free(&waldir)).await?
     }
@@ -123,23 +144,8 @@ impl Server {
     /// Fails if `waldir` contains anything other than the WAL of the data directory being replaced,
     /// of a manually emptied data directory, or of an interrupted base backup.
     fn waldir_is_free(&self, waldir: &Path) -> Result<(), Problem> {
-        let entries = self.files().entries(waldir)?;
-        let real = self.files().at(waldir, || std::fs::canonicalize(waldir)).unwrap_or_default();
-        let mut outside = external_dirs::external_dirs(self.files(), &self.data_dir, None)?;
-        outside.extend(external_dirs::external_dirs(
-            self.files(),
-            &self.data_dir.join(STAGING),
-            None,
-        )?);
-        let ours = outside.iter().find(|outside| outside.wal && outside.target == real);
-        let left = self.left_behind()?;
-        let foreign = entries.iter().find(|path| {
-            let name = path.file_name().unwrap_or_default();
-            let is_ours =
-                ours.is_some_and(|ours| ours.ours.iter().any(|own| own.file_name() == Some(name)));
-            !is_ours && !left.contains(&real.join(name))
-        });
-        match foreign {
+        let waldir = self.usable_waldir(waldir)?;
+        match self.first_foreign(self.files().entries(&real_path(&waldir)?)?)? {
             None => Ok(()),
             Some(path) => Err(problem!(
                 "postgresql.basebackup: waldir {} is not empty (it contains {}); empty it or \

@@ -40,7 +40,8 @@ impl Server {
         }
         let bootstrap_marker = BootstrapMarker::of_initdb();
         let target = self.begin_populate(&bootstrap_marker.text()).await?;
-        let mut program = self.initdb_program().args(initdb_arguments(options, superuser));
+        let options = self.with_usable_waldir(options.to_vec()).await?;
+        let mut program = self.initdb_program().args(initdb_arguments(&options, superuser));
         if let Some(password) = password {
             program = program.secret_arg("pwfile", &format!("{}\n", password.0))?;
         }
