@@ -4,6 +4,7 @@ pub mod directories;
 mod host_check;
 pub mod local_member;
 pub mod permissions;
+mod preflight;
 mod prerequisites;
 mod settings;
 
@@ -27,6 +28,7 @@ use surus_pure::config::{
 pub use bin_dir::find_bin_dir;
 pub use host_check::check_settings;
 pub use host_check::{check_host, check_ports, raft_pki, raft_pki_at_start};
+pub use preflight::check_bootstrap;
 pub use prerequisites::check_prerequisites;
 
 /// The environment variable that holds the complete configuration if there is no file.

@@ -78,18 +78,18 @@ const POSTGRES: Rows = &[
 const NODE: Rows = &[
     ("health", "source"),
     ("provision", "source archive"),
-    ("diagnostics", "health maintenance"),
+    ("diagnostics", "health maintenance provision"),
     ("config_files", "source health hooks"),
     ("standby", "source config_files"),
     ("slots", "source health config_files"),
-    ("api", "watchdog health diagnostics config_files"),
+    ("api", "watchdog health diagnostics config_files provision"),
     ("status", "provision slots"),
     ("transitions", "hooks"),
     ("flow_actor", "health transitions"),
     (
         "ha_loop",
         "archive hooks maintenance watchdog health diagnostics config_files standby slots \
-         flow_actor",
+         flow_actor provision",
     ),
 ];
 

@@ -28,4 +28,7 @@ pub struct Reinit {
     /// Wait until the reinitialization has finished
     #[arg(long)]
     pub wait: bool,
+    /// Only check whether a new copy could be made; nothing is stopped or removed
+    #[arg(long, conflicts_with_all = ["cancel", "wait"])]
+    pub dry_run: bool,
 }

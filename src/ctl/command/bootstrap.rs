@@ -8,7 +8,7 @@ use clap::Subcommand;
 
 use crate::ctl::render::table::line;
 use surus_host::config::local_member::local_host;
-use surus_host::config::{find_bin_dir, load_file};
+use surus_host::config::{check_bootstrap, find_bin_dir, load_file};
 use surus_host::os::account::Account;
 use surus_host::os::fs::Files;
 use surus_host::os::procfs::with_suffix;
@@ -87,7 +87,17 @@ fn plan(config: &Config) -> Result<Vec<String>, Problem> {
     lines.extend(post_bootstrap_steps(postgresql, bootstrap)?);
     lines.extend(touched_paths(postgresql));
     lines.extend(space(postgresql, bootstrap));
+    lines.extend(preflight(postgresql, bootstrap));
     Ok(lines)
+}
+
+fn preflight(postgresql: &Postgresql, bootstrap: &Bootstrap) -> Vec<String> {
+    let mut found = check_bootstrap(postgresql, bootstrap).lines();
+    if found.is_empty() {
+        found.push(String::from("no findings"));
+    }
+    let rows = found.into_iter().map(|text| format!("  {text}"));
+    std::iter::once(String::from("\npreflight check")).chain(rows).collect()
 }
 
 fn limit(key: &str, seconds: Option<u64>) -> String {

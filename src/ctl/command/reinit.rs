@@ -6,12 +6,14 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 
 use super::restart::failed;
+use super::why;
 use crate::ctl::args::Reinit;
 use crate::ctl::client::{ACTION_WAIT, Client, OutageTimer, Response, parse};
 use crate::ctl::render::progress;
 use crate::ctl::render::table::{self, line};
 use crate::ctl::select::{self, Member};
-use crate::ctl::{Outcome, prompt};
+use crate::ctl::{Outcome, Stop, prompt};
+use surus_pure::doctor::preflight::Report;
 use surus_pure::problem::Problem;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -34,6 +36,10 @@ pub fn reinit(client: &Client, task: &Reinit) -> Outcome {
     let list = select::choose(&scope, &body, &names, None)?;
     if task.cancel {
         return list.iter().try_for_each(|member| cancel(client, member));
+    }
+    if task.dry_run {
+        let passed: Vec<bool> = list.iter().map(|member| dry_run(client, member, task)).collect();
+        return if passed.contains(&false) { Err(Stop::Code(1)) } else { Ok(()) };
     }
     if !task.force {
         let names = select::names(&list);
@@ -69,6 +75,33 @@ fn cancel(client: &Client, member: &Member) -> Outcome {
         }
         other => Err(failed("cancel reinitialize", &member.name, other).into()),
     }
+}
+
+/// Prints the result of a member's preflight check, and returns true if it passed. This is a GET
+/// request, so a daemon that does not support dry runs cannot mistake it for a reinitialize.
+fn dry_run(client: &Client, member: &Member, task: &Reinit) -> bool {
+    let (name, body) = (&member.name, request(task, task.force));
+    let fields = body.as_object().into_iter().flatten().map(|(key, value)| {
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        format!("{key}={}", why::percent_encoded(&text))
+    });
+    let path = format!("/why/reinitialize?{}", fields.collect::<Vec<_>>().join("&"));
+    let response = client.call("GET", &member.base, &path, None, ACTION_WAIT);
+    let report = response.iter().find_map(|it| serde_json::from_str::<Report>(&it.body).ok());
+    let Some(report) = report else {
+        line(&match response {
+            // An older daemon responds with its status, or does not know the path.
+            Ok(Response { code: 200 | 404, .. }) => table::failed(format_args!(
+                "{name} runs an older version of Surus that does not support `reinit --dry-run`"
+            )),
+            other => failed("reinitialize", name, other),
+        });
+        return false;
+    };
+    let verdict = if report.passed { "passed" } else { "failed" };
+    line(&format!("Member {name} {verdict} the check for reinitialize. Nothing was changed."));
+    report.lines().iter().for_each(|text| line(&format!("  {text}")));
+    report.passed
 }
 
 /// Builds the request body. Unset options are omitted, so the member's configuration applies.

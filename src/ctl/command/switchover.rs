@@ -10,6 +10,7 @@ use crate::ctl::schedule_time;
 use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, Stop, prompt};
 use surus_pure::config::{SynchronousMode, Tags};
+use surus_pure::doctor::preflight::Report;
 use surus_pure::patroni::why::DryRun;
 
 #[derive(Default)]
@@ -52,6 +53,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     }
     let mut force = task.force;
     if !task.force {
+        print_findings(client, &named, candidate.as_deref(), at.as_deref());
         // Print a notice, not another prompt, because scripts answer patronictl's prompts in order.
         if let Some(lost) =
             slot_loss_warning(&body, &all, candidate.as_deref()).filter(|_| at.is_none())
@@ -92,12 +94,7 @@ fn dry_run(client: &Client, task: &Switchover, body: &Value) -> Outcome {
     let leader = all.iter().find(|member| select::is_leader(member)).map(|it| it.name.clone());
     let leader = task.leader.clone().or(leader);
     let at = schedule_time::given_or_prompted(task.scheduled.as_deref(), "switchover", true)?;
-    let mut path = String::from("/why/switchover?force=true&replace=true");
-    for (key, value) in [("leader", &leader), ("candidate", &task.candidate), ("scheduled_at", &at)]
-    {
-        let encoded = value.iter().flat_map(|it| it.bytes()).map(|byte| format!("%{byte:02X}"));
-        path += &format!("&{key}={}", encoded.collect::<String>());
-    }
+    let path = dry_run_path(leader.as_deref(), task.candidate.as_deref(), at.as_deref());
     let mut result: DryRun = why::fetch(client, &path, "switchover --dry-run")?;
     if leader.is_none() {
         result.refusal = Some("the cluster has no primary; run `surus ctl why`".into());
@@ -111,6 +108,25 @@ fn dry_run(client: &Client, task: &Switchover, body: &Value) -> Outcome {
     let is_json = task.format.is_some_and(|format| format.is_json());
     line(&if is_json { json!(result).to_string() } else { why::text::dry_run(&result) });
     if result.accepted { Ok(()) } else { Err(Stop::Code(1)) }
+}
+
+fn dry_run_path(leader: Option<&str>, candidate: Option<&str>, at: Option<&str>) -> String {
+    let mut path = String::from("/why/switchover?force=true&replace=true");
+    for (key, value) in [("leader", leader), ("candidate", candidate), ("scheduled_at", at)] {
+        path += &format!("&{key}={}", why::percent_encoded(value.unwrap_or_default()));
+    }
+    path
+}
+
+/// Prints the preflight findings of the candidates. The daemon repeats the check when it receives
+/// the request, so a failure to get them is ignored.
+fn print_findings(client: &Client, leader: &str, candidate: Option<&str>, at: Option<&str>) {
+    let path = dry_run_path(Some(leader), candidate, at);
+    let Ok(mut body) = why::fetch::<Value>(client, &path, "switchover") else { return };
+    let report = body.get_mut("preflight").map(|it| serde_json::from_value::<Report>(it.take()));
+    if let Some(Ok(report)) = report {
+        report.lines().iter().for_each(|text| line(text));
+    }
 }
 
 /// Returns a warning with the number of logical slots whose consumers would have to resynchronize

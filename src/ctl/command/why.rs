@@ -45,6 +45,11 @@ pub(super) fn fetch<T: DeserializeOwned>(client: &Client, path: &str, what: &str
     serde_json::from_value(parse(response)?).map_err(invalid)
 }
 
+/// Encodes a value for a query string.
+pub(super) fn percent_encoded(text: &str) -> String {
+    text.bytes().map(|byte| format!("%{byte:02X}")).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

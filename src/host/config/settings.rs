@@ -22,6 +22,14 @@ use surus_pure::problem::{Problem, ResultExt};
 /// The check could not be run.
 pub(super) fn refused(config: &Config) -> Result<Vec<(String, String)>, Problem> {
     let Some(own) = &config.postgresql else { return Ok(Vec::new()) };
+    with_scratch_server(own, async |server: &Server| check(server, config, own).await)
+}
+
+/// Runs `work` on the configured server, with a temporary state directory.
+pub(super) fn with_scratch_server<T>(
+    own: &Postgresql,
+    work: impl AsyncFnOnce(&Server) -> Result<T, Problem>,
+) -> Result<T, Problem> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("could not start a runtime")?;
     // The state directory may belong to a running daemon, or may not exist yet.
@@ -31,7 +39,7 @@ pub(super) fn refused(config: &Config) -> Result<Vec<(String, String)>, Problem>
     files
         .as_postgres_user(|| fs::DirBuilder::new().mode(0o700).create(&dir))
         .context(dir.display())?;
-    let found = server_of(own, &dir).and_then(|it| runtime.block_on(check(&it, config, own)));
+    let found = server_of(own, &dir).and_then(|it| runtime.block_on(work(&it)));
     files.as_postgres_user(|| fs::remove_dir_all(&dir)).ok();
     found
 }

@@ -19,6 +19,7 @@ use crate::node::flow_actor::SituationChanged;
 use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
 use crate::node::maintenance::patroni_dynamic_json;
+use crate::node::provision::preflight;
 use crate::node::slots::{logical, physical, synchronized};
 use crate::node::standby::{paused_replay, streaming_check};
 use crate::node::{NodeContext, watchdog};
@@ -27,6 +28,7 @@ use crate::os::clock;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::schedule::is_stale;
+use surus_pure::doctor::preflight::Action;
 use surus_pure::node::situation::{Situation, Sources};
 use surus_pure::operation::Method;
 use surus_pure::patroni::admin::pause::second_primaries;
@@ -220,13 +222,37 @@ fn run_scheduled_restart(context: &Rc<NodeContext>) {
     }
     let wanted = restart::of_schedule(&schedule);
     if context.with_snapshot(|snapshot| restart::applies(&wanted, snapshot)) {
-        context.seen.borrow_mut().restart_timeout_ms = wanted.timeout_ms;
-        context.asked.requests.borrow_mut().restart = true;
-        context.wake.cycle.notify_one();
+        if preflight::is_serving(context) {
+            actix::spawn(check_and_restart(context.clone(), schedule, wanted.timeout_ms));
+        } else {
+            request_restart(context, wanted.timeout_ms);
+        }
     } else {
         tracing::info!(%schedule, "the conditions of the scheduled restart are not met; not restarting");
     }
     context.wake.poll.notify_one();
+}
+
+/// Runs a scheduled restart, or drops it if PostgreSQL would not come back.
+async fn check_and_restart(
+    context: Rc<NodeContext>,
+    schedule: serde_json::Value,
+    timeout_ms: Option<u64>,
+) {
+    let Err(problem) = preflight::for_running(&context, Action::Restart).await.result() else {
+        return request_restart(&context, timeout_ms);
+    };
+    tracing::error!(%schedule, "dropping the scheduled restart: {problem}");
+    let at = schedule["schedule"].as_str().unwrap_or_default();
+    let why = "failed its preflight check (see `surus ctl doctor`)";
+    context.seen.borrow_mut().remarks.record_dropped("restart", at, why, clock::now());
+    context.wake.poll.notify_one();
+}
+
+fn request_restart(context: &NodeContext, timeout_ms: Option<u64>) {
+    context.seen.borrow_mut().restart_timeout_ms = timeout_ms;
+    context.asked.requests.borrow_mut().restart = true;
+    context.wake.cycle.notify_one();
 }
 
 fn was_restarted(context: &NodeContext, schedule: &serde_json::Value) -> bool {

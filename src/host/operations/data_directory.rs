@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::archive::pending_wal;
-use crate::node::provision::free_space;
+use crate::node::provision::{free_space, preflight};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::inspect::{CLEARING, STARTED};
-use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::facts::{DataDirectory, Phase};
 use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX, is_permitted_by};
-use surus_pure::operation::{REINITIALIZE, Report, WipePermission};
+use surus_pure::operation::{REINITIALIZE, ReinitOptions, Report, WipePermission};
 use surus_pure::problem::{Problem, problem};
 
 /// Suffix for the data of a failed bootstrap attempt, which no client has ever written to.
@@ -74,6 +74,7 @@ pub async fn clear(
     server.ensure_exclusive().await?;
     let may_remove = || ensure_replaceable(context, &server, &permission);
     await_leader(context, &permission, may_remove).await?;
+    ensure_rebuild_possible(context).await?;
     pending_wal::archive_pending_before_removal(context, &server, may_remove).await?;
     // Check again, because archiving may take minutes and the leader may have failed meanwhile.
     may_remove()?;
@@ -82,6 +83,17 @@ pub async fn clear(
     server.clear_data_directory().await?;
     context.seen.borrow_mut().server.data = DataDirectory::Empty;
     Ok(Report::Done)
+}
+
+/// Runs the preflight check for a rejoin, which empties the data directory before a build begins.
+/// A build runs the check itself, for each method.
+async fn ensure_rebuild_possible(context: &NodeContext) -> Result<(), Problem> {
+    let rejoins = context.seen.borrow().phase() == Phase::Rejoining;
+    if !rejoins || !preflight::has_usable_data(context) {
+        return Ok(());
+    }
+    let checked = preflight::for_rebuild(context, &ReinitOptions::default()).await.result();
+    checked.map_err(|why| problem!("keeping the data, because no new copy could be made: {why}"))
 }
 
 /// Rejects a pending action if the data disk has not been mounted since a reboot. Otherwise the

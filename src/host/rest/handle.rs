@@ -14,6 +14,7 @@ use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::{Config, Dynamic};
 use surus_pure::consensus::recovery::snapshot_file::SnapshotKey;
 use surus_pure::doctor::HostFacts;
+use surus_pure::doctor::preflight::Report;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::patroni::failsafe::PromiseRequest;
 use surus_pure::problem::Problem;
@@ -71,6 +72,15 @@ pub enum Request {
     HostFacts { reply: oneshot::Sender<HostFacts> },
     /// Requests the complete dump of this node as JSON.
     Dump { reply: oneshot::Sender<Value> },
+    /// Runs the checks of `Reinitialize` and changes nothing. The error is the reason why the
+    /// request would be refused regardless of the preflight check.
+    CheckReinitialize {
+        force: bool,
+        reinit: ReinitOptions,
+        reply: oneshot::Sender<Result<Report, Problem>>,
+    },
+    /// Runs the preflight check for a promotion of this node.
+    CheckPromotion { reply: oneshot::Sender<Report> },
 }
 
 #[derive(Clone)]

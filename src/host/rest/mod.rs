@@ -140,7 +140,7 @@ async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &st
         "dump" => routes::read::dump(handle, auth::access::is_trusted(request, handle).await).await,
         "why" => {
             let trusted = auth::access::is_trusted(request, handle).await;
-            routes::read::why(handle, path, request.query_string(), trusted)
+            routes::preflight::get(handle, path, request.query_string(), trusted).await
         }
         "doctor" => {
             let is_admin = auth::access::is_admin(request, handle).await;

@@ -19,6 +19,7 @@ mod logical_slots;
 mod member;
 mod memory;
 mod order;
+pub mod preflight;
 pub mod prerequisites;
 mod service;
 #[cfg(test)]

@@ -4,8 +4,9 @@ use super::{Finding, Severity};
 /// The findings that come first among those of equal severity, in this order.
 const CAUSES: [&str; 4] = ["disk_space", "start_failed", "retrying", "crashed"];
 /// A finding, and the findings about the same member that it replaces.
-const REPLACES: [(&str, &[&str]); 9] = [
+const REPLACES: [(&str, &[&str]); 10] = [
     ("start_failed", &["crashed", "not_running", "no_wal", "not_listening", "no_answer"]),
+    ("start_failed", &["missing_library", "invalid_settings"]),
     ("crashed", &["not_running", "not_listening", "no_answer"]),
     ("retrying", &["not_running"]),
     ("broken_data", &["not_running"]),

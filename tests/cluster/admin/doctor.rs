@@ -66,6 +66,8 @@ fn first_start_is_neither_critical_nor_healthy() {
 fn failed_start_is_reported_steadily_with_its_cause() {
     let Some((cluster, _, replica)) = started() else { return };
     let node = &cluster.nodes[replica];
+    // The preflight check does not search a custom path, so the restart is attempted.
+    node.column("ALTER SYSTEM SET dynamic_library_path = '$libdir:/opt'").expect("accepted");
     node.column("ALTER SYSTEM SET shared_preload_libraries = 'misspelt'").expect("accepted");
     let cause = "could not start PostgreSQL: FATAL:  could not access file \"misspelt\"";
     let (_, output) = cluster.ctl(replica, &["restart", "e2e", &node.name, "--force"]);

@@ -92,8 +92,16 @@ fn failed_start_is_one_error_that_begins_with_its_cause() {
     let Some(cluster) = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }) else { return };
     let leader = cluster.leader();
     let replica = &cluster.nodes[1 - leader];
+    // PostgreSQL streams before the build ends, and no request is accepted until then.
+    wait_until("the build to end", 60, || {
+        let status = crate::harness::http::get_json(&replica.rest(), "/patroni");
+        status.is_some_and(|status| status["surus"]["node_state"] == "following")
+    });
     let (log, file) = (Tail::of(replica), replica.data().join("postgresql.auto.conf"));
-    fs::write(&file, "shared_preload_libraries = 'no_such_library'\n").expect("written");
+    // The preflight check does not search a custom path, so the restart is attempted.
+    let path = "dynamic_library_path = '$libdir:/opt'\n";
+    fs::write(&file, format!("{path}shared_preload_libraries = 'no_such_library'\n"))
+        .expect("written");
     cluster.ctl(leader, &["restart", "e2e", &replica.name, "--force"]);
     let attempts = || {
         let dump = replica.dump().unwrap_or_default().to_string();

@@ -6,6 +6,7 @@ pub(crate) mod bring_up;
 pub(crate) mod inherited;
 pub(crate) mod major_upgrade;
 pub(crate) mod origin;
+pub(crate) mod preflight;
 pub(crate) mod prerequisites;
 pub(crate) mod recipe;
 pub(crate) mod replica_methods;

@@ -349,6 +349,12 @@ impl Mount {
         Mount::tmpfs_of(at, "50%")
     }
 
+    pub fn bind(from: &Path, at: &Path) -> Option<Mount> {
+        std::fs::create_dir(at).expect("mkdir");
+        let mounted = run("mount", &["--bind", text(from), text(at)]);
+        require("namespaces", mounted.map(|_| Mount(at.to_owned())))
+    }
+
     pub fn tmpfs_of(at: &Path, size: &str) -> Option<Mount> {
         std::fs::create_dir(at).expect("mkdir");
         let size = format!("size={size}");

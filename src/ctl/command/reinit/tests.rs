@@ -93,6 +93,7 @@ fn one_failed_member_fails_the_command() {
         keep_data: false,
         cancel: false,
         wait: true,
+        dry_run: false,
     };
     assert_eq!(reinit(&client, &task), Err("Not every member was reinitialized".into()));
 }

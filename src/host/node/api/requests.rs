@@ -14,11 +14,13 @@ use crate::node::api::reload;
 use crate::node::config_files;
 use crate::node::diagnostics::host;
 use crate::node::health::remote_monitor;
+use crate::node::provision::preflight;
 use crate::os::clock;
 use crate::rest::handle::{Request, propose_wait_ms};
 use surus_pure::cluster::state::FailoverRequest;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::consensus::io::Input;
+use surus_pure::doctor::preflight::{Action, Report};
 use surus_pure::dump;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::patroni::admin::restart::STARTED;
@@ -48,15 +50,25 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
                 reply.send(validate_change(&context, &change).await).ok();
             });
         }
-        Request::Restart { timeout_ms, reply } => restart(context, timeout_ms, reply),
+        Request::Restart { timeout_ms, reply } => {
+            actix::spawn(check_and_restart(context.clone(), timeout_ms, reply));
+        }
         Request::Reinitialize { force, reinit, reply } => {
-            let requested = reinitialize(context, force, reinit);
             let context = context.clone();
             actix::spawn(async move {
-                if force && requested.is_ok() {
-                    until_build_cancelled(&context).await;
-                }
-                reply.send(requested).ok();
+                reply.send(check_and_reinitialize(&context, force, reinit).await).ok();
+            });
+        }
+        Request::CheckReinitialize { force, reinit, reply } => {
+            let context = context.clone();
+            actix::spawn(async move {
+                reply.send(check_reinitialize(&context, force, &reinit).await).ok();
+            });
+        }
+        Request::CheckPromotion { reply } => {
+            let context = context.clone();
+            actix::spawn(async move {
+                reply.send(preflight::for_running(&context, Action::Promotion).await).ok();
             });
         }
         Request::CancelReinitialize { reply } => {
@@ -173,6 +185,21 @@ fn busy(context: &NodeContext) -> Option<String> {
     context.local.borrow().busy.clone()
 }
 
+/// Restarts PostgreSQL, unless the preflight check shows that it would not come back.
+async fn check_and_restart(
+    context: Rc<NodeContext>,
+    timeout_ms: Option<u64>,
+    reply: oneshot::Sender<Result<(), Problem>>,
+) {
+    if busy(&context).is_none()
+        && let Err(why) = preflight::for_running(&context, Action::Restart).await.result()
+    {
+        reply.send(Err(problem!("restart refused, PostgreSQL is still running: {why}"))).ok();
+        return;
+    }
+    restart(&context, timeout_ms, reply);
+}
+
 fn restart(
     context: &Rc<NodeContext>,
     timeout_ms: Option<u64>,
@@ -216,11 +243,44 @@ async fn respond_to_slow_start(context: Rc<NodeContext>, limit: Duration) {
     }
 }
 
+/// Starts a reinitialize, unless it would discard usable data that no method could replace.
+async fn check_and_reinitialize(
+    context: &Rc<NodeContext>,
+    force: bool,
+    reinit: ReinitOptions,
+) -> Result<(), Problem> {
+    if preflight::has_usable_data(context) {
+        let checked = check_reinitialize(context, force, &reinit).await?.result();
+        checked.map_err(|why| problem!("reinitialize refused, nothing was changed: {why}"))?;
+    }
+    reinitialize(context, force, reinit)?;
+    if force {
+        until_build_cancelled(context).await;
+    }
+    Ok(())
+}
+
+async fn check_reinitialize(
+    context: &NodeContext,
+    force: bool,
+    reinit: &ReinitOptions,
+) -> Result<Report, Problem> {
+    may_reinitialize(context, force)?;
+    Ok(preflight::for_rebuild(context, reinit).await)
+}
+
 fn reinitialize(
     context: &Rc<NodeContext>,
     force: bool,
     reinit: ReinitOptions,
 ) -> Result<(), Problem> {
+    may_reinitialize(context, force)?;
+    context.asked.request_reinitialize(force, reinit)?;
+    context.wake.cycle.notify_one();
+    Ok(())
+}
+
+fn may_reinitialize(context: &NodeContext, force: bool) -> Result<(), Problem> {
     let view = context.view();
     let Some(leader) = view.cluster.leader() else {
         return Err("Cluster has no leader, can not reinitialize".into());
@@ -231,12 +291,7 @@ fn reinitialize(
     if let Some(task) = busy(context).filter(|_| !force) {
         return Err(problem!("{task} already in progress"));
     }
-    if let Some(why) = context.holds_foreign_data() {
-        return Err(why.into());
-    }
-    context.asked.request_reinitialize(force, reinit)?;
-    context.wake.cycle.notify_one();
-    Ok(())
+    context.holds_foreign_data().map_or(Ok(()), |why| Err(why.into()))
 }
 
 /// Waits until the running build is cancelled. Only then is a forced reinitialize acknowledged.

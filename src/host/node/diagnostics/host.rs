@@ -13,6 +13,7 @@ use crate::config::{check_prerequisites, exposures};
 use crate::node::NodeContext;
 use crate::node::diagnostics::{memory, other_managers, server};
 use crate::node::health::disk_space;
+use crate::node::provision::preflight;
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -31,14 +32,19 @@ pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
     let is_running = context.seen.borrow().server.postmaster_alive;
     let running = server.as_ref().filter(|_| is_running);
     let own = config.postgresql.clone().filter(|_| should_listen(context));
-    let (service, postmaster, mut not_listening_at, from_server, trust_rules, has_restarted) = tokio::join!(
-        service(),
-        postmaster(running),
-        not_listening_at(own),
-        server::query_server_facts(context, running),
-        server::trust_rules(running),
-        server::has_restarted(running)
-    );
+    let queries = async {
+        tokio::join!(
+            service(),
+            postmaster(running),
+            not_listening_at(own),
+            server::query_server_facts(context, running),
+            server::trust_rules(running),
+            server::has_restarted(running)
+        )
+    };
+    let (queried, obstacles) = tokio::join!(queries, preflight::findings(context));
+    let (service, postmaster, mut not_listening_at, from_server, trust_rules, has_restarted) =
+        queried;
     not_listening_at.retain(|_| should_listen(context));
     // Reload the certificate, because no client may have connected since it was replaced.
     context.rest.renew_certificate().await;
@@ -64,6 +70,7 @@ pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
     });
     let mut seen = seen.await.unwrap_or_default();
     seen.prerequisites.extend(super::failures::findings(context, has_restarted));
+    seen.prerequisites.extend(obstacles);
     let left_s = |end: i64| end - clock::epoch_s() as i64;
     let verdict = context.seen.borrow().settings.verdict.clone();
     let mut refused_settings: Vec<String> = verdict.refusals().map(|it| it.entry.key()).collect();

@@ -3,22 +3,25 @@ use std::rc::Rc;
 
 use crate::node::NodeContext;
 use crate::node::archive::pending_wal;
+use crate::node::provision::preflight::{PlannedCopy, has_usable_data};
 use crate::node::source;
 use crate::postgres::Server;
 use crate::postgres::client::error::{Refusal, sqlstate};
-use crate::postgres::datadir::free_space::size_of;
 use crate::postgres::provision::rewind_space::source_files;
 use crate::postgres::wal::prune::retained_wal_bytes;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::failover::data_loss::divergence_point;
+use surus_pure::doctor::preflight::{Action, Obstacle, Report};
+use surus_pure::flow::replica_build::BASEBACKUP;
 use surus_pure::operation::{Source, WipePermission};
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
 
-/// Checks the free space for a base backup of `source`. Data that will be removed counts as free.
+/// Runs the preflight check for a copy of `source` by the current method of the running build. Data
+/// that will be removed counts as free space.
 ///
 /// # Errors
-/// Returns an error if there is not enough space. The message lists what can be removed.
+/// Returns an error that lists the obstacles. For a lack of space, it lists what can be removed.
 pub async fn for_copy(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -26,14 +29,21 @@ pub async fn for_copy(
 ) -> Result<(), Problem> {
     // Data that is moved aside keeps its disk space.
     let is_preserved = must_preserve(context, server)?;
-    let checked = server.check_free_space(size(context, source).await, !is_preserved).await;
-    checked.map_err(|problem| match is_preserved {
+    let copy = PlannedCopy::survey(context, server, source).await?;
+    let space = copy.lack_of_space(!is_preserved).await.map(|problem| match is_preserved {
         true => problem!(
             "{problem}; the current contents of the data directory are preserved and keep their \
              disk space, unless you discard them with `surus ctl reinit --force`"
         ),
         false => problem,
-    })
+    });
+    let is_basebackup = context.flows.borrow().running_build().is_some_and(|(_, build)| {
+        build.methods.get(build.method).is_some_and(|method| method.name == BASEBACKUP)
+    });
+    let mut found = Vec::from_iter(space.map(Obstacle::Space));
+    found.extend(copy.obstacles(is_basebackup).await);
+    let replaces = has_usable_data(context) && !is_preserved;
+    Report::new(Action::Copy { replaces }, &found).result()
 }
 
 /// Returns true if a new base backup must not replace the contents of the data directory, which are
@@ -146,14 +156,8 @@ fn classify(problem: Problem) -> Refusal {
 /// Returns an error if there is not enough space. The message lists what can be removed.
 pub async fn for_copy_keeping_data(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let source = context.flows.borrow().upstream_in_use().flatten();
-    server.check_free_space(size(context, source.as_ref()).await, false).await
-}
-
-/// Returns the size of the source in bytes, or `None` if it is unknown. A remote cluster is not
-/// queried, because it may not have this cluster's superuser.
-async fn size(context: &NodeContext, source: Option<&Source>) -> Option<u64> {
-    let source = source.filter(|source| !source.is_remote())?;
-    size_of(&source::superuser_at(&context.postgresql().ok()?, source)).await
+    let copy = PlannedCopy::survey(context, server, source.as_ref()).await?;
+    copy.lack_of_space(false).await.map_or(Ok(()), Err)
 }
 
 #[cfg(test)]

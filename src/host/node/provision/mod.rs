@@ -1,4 +1,5 @@
 //! Runs the replica creation methods and reports their progress.
 pub mod free_space;
+pub(crate) mod preflight;
 pub mod progress;
 pub mod run_method;

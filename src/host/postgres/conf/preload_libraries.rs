@@ -6,6 +6,8 @@ use std::path::Path;
 use crate::os::procfs::with_suffix;
 use crate::postgres::Server;
 
+pub(crate) const LIBRARY_PATH: &str = "dynamic_library_path";
+pub(crate) const DEFAULT_LIBRARY_PATH: &str = "$libdir";
 /// Possible library directories, relative to the parent of the binary directory.
 const LIBRARY_DIRS: [&str; 4] = ["lib", "lib/postgresql", "lib64/pgsql", "lib/pgsql"];
 /// A library that ships with PostgreSQL, used to identify the library directory.
@@ -17,13 +19,24 @@ impl Server {
     /// Returns the first library in `named`, a value for `setting`, that is not installed. Also
     /// returns `None` if the library directory is unknown or cannot be checked.
     pub async fn missing_library(&self, setting: &str, named: &str) -> Option<String> {
+        self.missing_library_in(&self.configured(LIBRARY_PATH).await.ok()?, setting, named)
+    }
+
+    /// Like [`Server::missing_library`], for this value of `dynamic_library_path`.
+    pub(crate) fn missing_library_in(
+        &self,
+        path: &str,
+        setting: &str,
+        named: &str,
+    ) -> Option<String> {
         // Only the default path is checked. A custom path is the operator's responsibility.
-        let path = self.configured("dynamic_library_path").await.ok()?;
+        if path != DEFAULT_LIBRARY_PATH {
+            return None;
+        }
         let programs = fs::canonicalize(self.program("postgres")).ok()?;
         let prefix = programs.parent()?.parent()?;
         let mut candidates = LIBRARY_DIRS.iter().map(|lib_dir| prefix.join(lib_dir));
-        let dir =
-            candidates.find(|dir| path == "$libdir" && may_exist(&dir.join(BUNDLED_LIBRARY)))?;
+        let dir = candidates.find(|dir| may_exist(&dir.join(BUNDLED_LIBRARY)))?;
         let default_dir =
             if setting == LOCAL_PRELOAD.0 { &dir.join(LOCAL_PRELOAD.1) } else { &dir };
         let is_missing = |name: &&str| {

@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use super::bootstrap_marker::BootstrapMarker;
-use crate::os::fs::{Files, is_absent};
+use crate::os::fs::{Files, is_absent, is_not_data};
 use crate::postgres::Server;
 use crate::postgres::process::backends::{real_path, server_directories};
 use surus_pure::problem::{Problem, ResultExt, problem};
+
+const MOUNT_TABLE: &str = "/proc/self/mountinfo";
 
 impl Server {
     /// Returns the identity of the control file, or an empty string if there is none. PostgreSQL
@@ -80,6 +82,16 @@ impl Server {
         }
     }
 
+    /// Returns the mount points that emptying the data directory would have to remove. Unlike a
+    /// comparison of device numbers, the mount table also shows bind mounts. This call blocks.
+    pub(crate) fn mounts_inside(&self) -> Result<Vec<PathBuf>, Problem> {
+        let table = fs::read(MOUNT_TABLE).context(format_args!("could not read {MOUNT_TABLE}"))?;
+        let mut found = mounts_below(&String::from_utf8_lossy(&table), &real_path(&self.data_dir)?);
+        // A mount remains in the table when a later one hides it.
+        found.retain(|path| self.files().exists(path) != Ok(false));
+        Ok(found)
+    }
+
     /// Returns the directories that may contain clusters: the siblings of this cluster's directory
     /// `real`, and the data directories of all servers running on this host. Symlinks are resolved.
     ///
@@ -114,6 +126,21 @@ impl Server {
             _ => self.files().entries(parent),
         }
     }
+}
+
+/// Returns the mount points in `table` that are below `dir`, except below entries that are never
+/// removed. Source: proc_pid_mountinfo(5).
+fn mounts_below(table: &str, dir: &Path) -> Vec<PathBuf> {
+    let escaped = table.lines().filter_map(|line| line.split(' ').nth(4));
+    let points = escaped.map(|text| {
+        let text = text.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n");
+        PathBuf::from(text.replace("\\134", "\\"))
+    });
+    let is_inside = |point: &PathBuf| {
+        let first = point.strip_prefix(dir).ok().and_then(|rest| rest.iter().next());
+        first.is_some_and(|name| !is_not_data(Path::new(name)))
+    };
+    points.filter(is_inside).collect()
 }
 
 /// Returns a subdirectory not created by PostgreSQL that is a mount point or contains a cluster.

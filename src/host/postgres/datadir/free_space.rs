@@ -2,11 +2,14 @@
 //! because running out of space midway leaves the node without usable data.
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::fs::{statfs, statvfs};
+use tokio_postgres::SimpleQueryRow;
 
+use super::external_dirs::external_dirs;
 use super::move_aside::inside;
 use super::size::bytes_in;
 use crate::os::procfs::blocking;
@@ -27,6 +30,26 @@ const SUFFIXES: [&str; 5] = ["diverged", "failed", "rewind", "failed_bootstrap",
 /// Queries the size of the default tablespaces only, because others may be on other disks.
 const SIZE_QUERY: &str = "SELECT sum(pg_catalog.pg_tablespace_size(oid))::text \
     FROM pg_catalog.pg_tablespace WHERE spcname IN ('pg_default', 'pg_global')";
+const TABLESPACES_QUERY: &str = "SELECT location, pg_catalog.pg_tablespace_size(oid) \
+    FROM pg_catalog.pg_tablespace, pg_catalog.pg_tablespace_location(oid) location \
+    WHERE location LIKE '/%'";
+
+/// A file system.
+struct Disk {
+    device: u64,
+    /// Bytes available to unprivileged users.
+    free: u64,
+    /// Whether the file system may compress data.
+    compresses: bool,
+}
+
+/// The space that a copy needs on one file system.
+struct Demand {
+    /// The first of the copy's directories on the file system.
+    dir: PathBuf,
+    disk: Disk,
+    bytes: u64,
+}
 
 /// A data directory that was moved aside and still exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,29 +68,84 @@ impl Server {
     /// Returns an error that lists the available space, the required space and the moved-aside
     /// directories that can be removed. A failure to query the file system is only logged.
     pub async fn check_free_space(&self, size: Option<u64>, replaced: bool) -> Result<(), Problem> {
-        let server = self.clone();
-        blocking(move || server.check_free_space_blocking(size, replaced)).await?
+        self.check_space_for_copy(size, Vec::new(), replaced).await
     }
 
-    fn check_free_space_blocking(&self, size: Option<u64>, replaced: bool) -> Result<(), Problem> {
-        let (free, compresses) = match self.free() {
-            Ok(found) => found,
-            Err(error) => {
-                let dir = self.data_dir.display();
-                tracing::warn!("could not determine the free space for {dir}: {error}");
-                return Ok(());
-            }
+    /// Like [`Server::check_free_space`], for a copy that also has `tablespaces`, each with its
+    /// directory and its size. Directories on one file system share its free space.
+    pub(crate) async fn check_space_for_copy(
+        &self,
+        size: Option<u64>,
+        tablespaces: Vec<(PathBuf, u64)>,
+        replaced: bool,
+    ) -> Result<(), Problem> {
+        let server = self.clone();
+        let check = move || {
+            let demands = server.demands(size.unwrap_or(0), tablespaces);
+            demands.iter().try_for_each(|demand| server.check_demand(demand, replaced))
         };
-        let needed = FREE_SPACE_MIN.saturating_add(size.filter(|_| !compresses).unwrap_or(0));
-        if free >= needed {
+        blocking(check).await?
+    }
+
+    fn demands(&self, size: u64, tablespaces: Vec<(PathBuf, u64)>) -> Vec<Demand> {
+        let mut demands = Vec::<Demand>::new();
+        for (dir, bytes) in [(self.data_dir.clone(), size)].into_iter().chain(tablespaces) {
+            let disk = match self.disk_of(&dir) {
+                Ok(disk) => disk,
+                Err(error) => {
+                    let dir = dir.display();
+                    tracing::warn!("could not determine the free space for {dir}: {error}");
+                    continue;
+                }
+            };
+            let bytes = if disk.compresses { 0 } else { bytes };
+            match demands.iter_mut().find(|other| other.disk.device == disk.device) {
+                Some(other) => other.bytes = other.bytes.saturating_add(bytes),
+                None => {
+                    let margin = if dir == self.data_dir { FREE_SPACE_MIN } else { 0 };
+                    demands.push(Demand { dir, disk, bytes: bytes.saturating_add(margin) });
+                }
+            }
+        }
+        demands
+    }
+
+    fn check_demand(&self, demand: &Demand, replaced: bool) -> Result<(), Problem> {
+        if demand.disk.free >= demand.bytes {
             return Ok(());
         }
         let kept = self.moved_aside_dirs();
-        let space = free.saturating_add(if replaced { self.reclaimable_bytes(&kept) } else { 0 });
-        match space >= needed {
+        let space = demand.disk.free.saturating_add(self.freed_bytes(demand, replaced, &kept));
+        match space >= demand.bytes {
             true => Ok(()),
-            false => Err(insufficient_space(&self.data_dir, space, needed, &kept)),
+            false => Err(insufficient_space(&demand.dir, space, demand.bytes, &kept)),
         }
+    }
+
+    /// Returns the bytes that are freed on one file system before the copy starts: the leftovers of
+    /// an interrupted base backup, and the cluster's files if it is `replaced`.
+    fn freed_bytes(&self, demand: &Demand, replaced: bool, kept: &[MovedAsideDir]) -> u64 {
+        let size = |dir: &PathBuf| bytes_in(self.files(), dir);
+        let mut removed = self.copy_leftovers().unwrap_or_default();
+        let mut inside = 0;
+        if replaced {
+            let external = external_dirs(self.files(), &self.data_dir, None).unwrap_or_default();
+            if demand.dir == self.data_dir {
+                // The size of the data directory includes the targets of its symlinks.
+                let linked = external.iter().map(|one| size(&one.target)).sum();
+                inside = self.reclaimable_bytes(kept).saturating_sub(linked);
+            }
+            for one in external {
+                removed.extend(if one.wal { vec![one.target] } else { one.ours });
+            }
+        }
+        removed.sort();
+        removed.dedup();
+        removed.retain(|dir| {
+            !dir.starts_with(&self.data_dir)
+                && self.disk_of(dir).is_ok_and(|disk| disk.device == demand.disk.device)
+        });
+        inside.saturating_add(removed.iter().map(size).sum())
     }
 
     /// Checks that the file system of `dir` has space for `size` more bytes. Unless `is_own` marks
@@ -97,19 +175,19 @@ impl Server {
         bytes_in(self.files(), &self.data_dir).saturating_sub(retained)
     }
 
-    /// Returns the bytes available to unprivileged users on the file system of the data directory
-    /// (or its nearest existing ancestor), and whether that file system may compress data.
-    fn free(&self) -> io::Result<(u64, bool)> {
-        let dir = self.data_dir.ancestors().find(|dir| self.files().exists(dir).unwrap_or(false));
+    /// Returns the file system of `dir`, or of its nearest existing ancestor.
+    fn disk_of(&self, dir: &Path) -> io::Result<Disk> {
+        let dir = dir.ancestors().find(|dir| self.files().exists(dir).unwrap_or(false));
         let dir = dir.unwrap_or(Path::new("/"));
         self.files().at(dir, || {
             let (space, kind) = (statvfs(dir)?, statfs(dir)?);
             #[allow(clippy::unnecessary_cast)]
             let kind = kind.f_type as i64 & 0xffff_ffff;
-            Ok((
-                space.f_bavail.saturating_mul(space.f_frsize),
-                COMPRESSING_FILE_SYSTEMS.contains(&kind),
-            ))
+            Ok(Disk {
+                device: fs::metadata(dir)?.dev(),
+                free: space.f_bavail.saturating_mul(space.f_frsize),
+                compresses: COMPRESSING_FILE_SYSTEMS.contains(&kind),
+            })
         })
     }
 
@@ -175,20 +253,33 @@ fn insufficient_space(dir: &Path, free: u64, needed: u64, kept: &[MovedAsideDir]
 
 /// Returns the size in bytes of a server's default tablespaces, or `None` on failure or timeout.
 pub async fn size_of(to: &Connection) -> Option<u64> {
+    measure(to, SIZE_QUERY).await.first()?.try_get(0).ok()??.parse().ok()
+}
+
+/// Returns the location and the size in bytes of a server's other tablespaces. The result is empty
+/// on failure or timeout.
+pub(crate) async fn tablespace_sizes(to: &Connection) -> Vec<(PathBuf, u64)> {
+    let parse = |row: &SimpleQueryRow| {
+        Some((PathBuf::from(row.try_get(0).ok()??), row.try_get(1).ok()??.parse().ok()?))
+    };
+    measure(to, TABLESPACES_QUERY).await.iter().filter_map(parse).collect()
+}
+
+async fn measure(to: &Connection, query: &str) -> Vec<SimpleQueryRow> {
     let ask = async {
         let session = Session::open_without_timeout(to, "Surus size").await?;
         // Without a statement timeout, the source would continue the query after this node has
         // given up.
         session.run(&format!("SET statement_timeout = {}", SIZE_QUERY_TIMEOUT.as_millis())).await?;
-        session.value(SIZE_QUERY).await
+        session.rows(query).await
     };
     match tokio::time::timeout(SIZE_QUERY_TIMEOUT, ask).await {
-        Ok(Ok(size)) => size?.parse().ok(),
+        Ok(Ok(rows)) => rows,
         Ok(Err(problem)) => {
             tracing::info!(%problem, "could not query the size of the source server");
-            None
+            Vec::new()
         }
-        Err(_) => None,
+        Err(_) => Vec::new(),
     }
 }
 
@@ -254,12 +345,25 @@ mod tests {
         assert!(fits(free - tenth * 3 / 2, false));
     }
 
+    /// /proc has no free space.
+    #[tokio::test]
+    async fn tablespace_needs_space_on_its_own_file_system() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let check = async |dir: &Path| {
+            server.check_space_for_copy(Some(MB), vec![(dir.join("space"), 5 * MB)], true).await
+        };
+        assert_eq!(check(dir.path()).await, Ok(()));
+        let refused = check(Path::new("/proc")).await.expect_err("the tablespace does not fit");
+        assert!(refused.says("/proc/space: 0 MB available, 5 MB required"), "{refused}");
+    }
+
     /// A block count is about 4,000 times smaller, so every base backup would be refused.
     #[test]
     fn free_space_is_reported_in_bytes() {
         let dir = tempfile::tempdir().expect("a directory");
         let space = statvfs(dir.path()).expect("statvfs succeeds");
-        let (free, _) = Server::example(dir.path()).free().expect("statvfs succeeds");
+        let free = Server::example(dir.path()).disk_of(dir.path()).expect("statvfs succeeds").free;
         assert!(free / 8 > space.f_bavail, "{free} of {} blocks", space.f_bavail);
     }
 

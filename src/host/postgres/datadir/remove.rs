@@ -14,6 +14,7 @@ use super::inspect::CLEARING;
 use crate::os::account::Account;
 use crate::os::fs::Files;
 use crate::postgres::Server;
+use surus_pure::doctor::preflight::{Action, Obstacle, Report};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Staging subdirectory for a base backup into a data directory that Surus treats as empty but the
@@ -58,6 +59,9 @@ impl Server {
                 self.data_dir.display()
             ));
         }
+        // A mount point cannot be removed, and the rest would be gone by the time that is noticed.
+        let mounts: Vec<_> = self.mounts_inside()?.into_iter().map(Obstacle::Mount).collect();
+        Report::new(Action::Copy { replaces: true }, &mounts).result()?;
         // Resolve the symlinks before marking. The marker declares that parts are missing, which
         // allows the rest to be removed even without a leader.
         let elsewhere = external_dirs(files, &self.data_dir, catalog)?;

@@ -3,6 +3,7 @@ pub(crate) mod admin;
 pub(crate) mod check_config;
 pub(crate) mod failsafe;
 pub(crate) mod members;
+pub(crate) mod preflight;
 pub(crate) mod read;
 pub(crate) mod switchover;
 pub(crate) mod tokens;

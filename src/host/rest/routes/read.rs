@@ -103,16 +103,14 @@ pub fn events(handle: &Handle) -> Reply {
     Reply::json(200, &snapshot(handle, events::body))
 }
 
-/// Handles `GET /why`, and `GET /why/switchover`, whose query has the fields of a switchover request.
-/// Only a `trusted` client sees error messages and the authors of requests.
-pub(crate) fn why(handle: &Handle, path: &str, query: &str, trusted: bool) -> Reply {
+/// Handles `GET /why`. Only a `trusted` client sees error messages and the authors of requests.
+pub(super) fn why(handle: &Handle, path: &str, trusted: bool) -> Reply {
     snapshot(handle, |snapshot| match path.trim_matches('/') {
         "why" => Reply::json(200, &json!(why::explain(snapshot, trusted))),
-        "why/switchover" => {
-            let request = parameters(query).into_iter().map(|(key, value)| (key, value.into()));
-            Reply::json(200, &json!(why::dry_run(snapshot, &request.collect(), clock::epoch_s())))
-        }
-        _ => Reply::error(404, "the paths are /why and /why/switchover"),
+        _ => Reply::error(
+            404,
+            "the paths are /why, /why/switchover, /why/promotion and /why/reinitialize",
+        ),
     })
 }
 
@@ -203,7 +201,7 @@ async fn collect_dump(handle: &Handle) -> Value {
 /// Sends a request to the node and returns the reply. Returns `None` if too many requests of this
 /// kind are outstanding, because change requests share the same queue. A request stays outstanding
 /// until the node replies, even if its client has given up.
-async fn request_from_node<T: Send + 'static>(
+pub(super) async fn request_from_node<T: Send + 'static>(
     handle: &Handle,
     slots: &'static Semaphore,
     request: impl FnOnce(oneshot::Sender<T>) -> Request,

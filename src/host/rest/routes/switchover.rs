@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 use tokio::time::{Instant, timeout_at};
 
 use super::admin::propose;
+use super::preflight::{check_candidates, refusal};
 use crate::os::clock;
 use crate::rest::body::Body;
 use crate::rest::handle::Handle;
@@ -28,10 +29,16 @@ pub async fn post(handle: &Handle, body: Body<'_>, action: Action) -> Reply {
         Ok(body) => body,
         Err(reply) => return reply,
     };
-    let accepted = match validate(handle, action, &body).await {
+    let mut accepted = match validate(handle, action, &body).await {
         Ok(accepted) => accepted,
         Err(answer) => return answer.into(),
     };
+    // A failover request never waits for the preflight check, even if it names the leader.
+    if action == Action::Switchover
+        && let Some(answer) = refusal(&check_candidates(handle, &mut accepted).await)
+    {
+        return answer.into();
+    }
     let leader = snapshot(handle, |snapshot| snapshot.view.cluster.leader().map(str::to_owned));
     let request = accepted.request.clone();
     let command = match accepted.replaces.zip(request.candidate.clone()) {

@@ -16,6 +16,7 @@ use crate::problem::{Problem, problem};
 mod candidates;
 mod consumers;
 mod outcome;
+pub mod preflight;
 mod replacement;
 
 pub use candidates::has_permanent_obstacle;
