@@ -11,7 +11,7 @@ use super::postgres::wal::lsn::Lsn;
 mod flow_input;
 mod report;
 
-pub use flow_input::{FlowInput, Method, ReinitOptions, RejoinRules, Release};
+pub use flow_input::{BUILT_IN_DELTA, FlowInput, Method, ReinitOptions, RejoinRules, Release};
 pub use report::{Inspection, Ran, Report, StartFault};
 
 /// The timeout in ms for [`Operation::GiveUpVote`]. The arbiter may be lost meanwhile, and an
@@ -28,6 +28,12 @@ pub enum Operation {
     /// node's incomplete copy while no daemon was running is moved aside instead.
     ClearDataDirectory {
         /// The reason why the contents may be deleted.
+        permission: WipePermission,
+    },
+    /// Marks the contents of the data directory as an incomplete delta copy, under the conditions
+    /// for [`Operation::ClearDataDirectory`]. Contents that cannot be reused are left to it.
+    ReuseDataDirectory {
+        /// The reason why the contents may be overwritten.
         permission: WipePermission,
     },
     /// Renames the data directory to `<data_dir>.<suffix>`, adding a number if that name exists.
@@ -85,13 +91,14 @@ pub enum Operation {
     /// Runs the operator's `pre_promote` script. Its failure prevents the promotion.
     RunPrePromote,
     /// Checks that this replica method can run and that the source belongs to this cluster. Changes
-    /// nothing.
+    /// nothing. Reports `Resumable` if a delta copy can use the contents of the data directory.
     CheckMethod {
         method: String,
         /// The server to copy from, or `None` if the method needs none.
         source: Option<Source>,
     },
-    /// Populates the data directory from one source, using one replica method.
+    /// Populates the data directory from one source, using one replica method. A delta copy
+    /// finishes an interrupted copy that the method would otherwise remove.
     CopyCluster {
         method: String,
         /// The server to copy from, or `None` if the method needs none.

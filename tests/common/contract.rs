@@ -164,6 +164,8 @@ async fn check_standby_promotion(node: &mut impl Site) {
 
 async fn check_data_is_kept(node: &mut impl Site) {
     assert_refused(node, clear(), "a complete cluster is never removed as stale files (P4)").await;
+    let reuse = Operation::ReuseDataDirectory { permission: WipePermission::OwnLeftovers };
+    assert_refused(node, reuse, "a complete cluster is never overwritten as stale files").await;
     execute_ok(node, move_aside()).await;
     assert_eq!(inspect(node).await.data, DataDirectory::Empty);
     assert_eq!(examine_copy(node).await, StartFault::Copy, "the data directory is empty");

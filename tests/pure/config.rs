@@ -1,6 +1,7 @@
 //! End-to-end tests of configuration loading: Patroni files are accepted, every error is reported,
 //! and nothing panics.
 mod damaged;
+mod delta;
 mod methods;
 mod patroni_files;
 

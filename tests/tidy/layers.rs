@@ -38,6 +38,7 @@ const PURE: Rows = &[
     ("node/status", "flow postgres cluster"),
     ("node/wipe_check", "cluster config operation view"),
     ("flow", "chart machine operation node postgres cluster random"),
+    ("flow/replica_build", "chart machine operation node postgres cluster config random"),
     ("flow/any", "chart machine operation postgres cluster config"),
     ("guard", "cluster"),
     ("watchdog", "cluster config consensus"),

@@ -13,13 +13,13 @@ pub struct Reinit {
     /// Take the base backup from the leader
     #[arg(long)]
     pub from_leader: bool,
-    /// Use only this method from the member's create_replica_methods
+    /// Use only this method from the member's create_replica_methods, or basebackup or delta
     #[arg(long)]
     pub method: Option<String>,
     /// Use only this member as the source
     #[arg(long, value_name = "MEMBER")]
     pub source: Option<String>,
-    /// Keep the existing data directory, for a method that transfers only the differences
+    /// Keep the existing data and transfer only the differences, by default with delta
     #[arg(long)]
     pub keep_data: bool,
     /// Cancel a reinitialization that is in progress

@@ -56,17 +56,22 @@ pub fn headline(build: &Value) -> String {
 /// Returns the member from which the data is copied. That is unknown for a custom method, which is
 /// given a member's address but may read a backup repository instead.
 pub fn source(build: &Value) -> Option<&str> {
-    Some(text(build, "source")).filter(|name| !name.is_empty() && build["method"] == BASEBACKUP)
+    let is_built_in = build["method"] == BASEBACKUP || build["bytes_fetched"].is_u64();
+    Some(text(build, "source")).filter(|name| !name.is_empty() && is_built_in)
 }
 
 fn bytes(build: &Value) -> Vec<String> {
     let (done, total) = (number(build, "bytes_done"), number(build, "bytes_total"));
     let mut parts = vec![];
-    match (done, total) {
+    let amount = match (done, total) {
         (0, 0) => return parts,
-        (done, 0) => parts.push(format!("{} so far", BinaryBytes(done))),
-        (done, total) => parts.push(format!("{} of {}", BinaryBytes(done), BinaryBytes(total))),
-    }
+        (done, 0) => format!("{} so far", BinaryBytes(done)),
+        (done, total) => format!("{} of {}", BinaryBytes(done), BinaryBytes(total)),
+    };
+    parts.push(match build["bytes_fetched"].as_u64() {
+        Some(fetched) => format!("{amount} compared, {} fetched", BinaryBytes(fetched)),
+        None => amount,
+    });
     let rate = number(build, "bytes_per_second");
     if rate > 0 {
         parts.push(format!("{}/s", BinaryBytes(rate)));
@@ -114,6 +119,16 @@ mod tests {
         copy["bytes_per_second"] = (5 << 20).into();
         let wanted =
             "basebackup from n1: copying, 10.00 MiB of 40.00 MiB, 5.00 MiB/s, 6 seconds left";
+        assert_eq!(line(&copy), wanted);
+    }
+
+    /// Spec: CPY-12.
+    #[test]
+    fn delta_copy_shows_compared_and_fetched_bytes() {
+        let copy = json!({"method": "delta", "source": "n1", "phase": "copying", "eta_s": 6,
+            "bytes_done": 10 << 20, "bytes_total": 40 << 20, "bytes_fetched": 1 << 20});
+        let wanted = "delta from n1: copying, 10.00 MiB of 40.00 MiB compared, 1.00 MiB fetched, \
+             6 seconds left";
         assert_eq!(line(&copy), wanted);
     }
 

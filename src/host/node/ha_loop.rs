@@ -332,7 +332,7 @@ fn methods(context: &NodeContext) -> Vec<Method> {
     let (config, dynamic) = (context.config(), context.dynamic());
     let methods = config.postgresql.as_ref().map(|p| p.methods(dynamic.standby_cluster.as_ref()));
     let plain = |m: surus_pure::config::ReplicaMethod| Method {
-        name: m.name,
+        name: if m.is_delta() { surus_pure::operation::BUILT_IN_DELTA.into() } else { m.name },
         keep_data: m.keep_data,
         no_leader: m.no_leader,
     };

@@ -106,7 +106,7 @@ async fn ensure_disk_mounted(server: &Server) -> Result<(), Problem> {
 
 /// Refuses to remove a member's data while no other member leads, because the cluster may need this
 /// data (P4). A started removal continues, because the remainder is no longer usable.
-fn ensure_replaceable(
+pub(super) fn ensure_replaceable(
     context: &NodeContext,
     server: &Server,
     permission: &WipePermission,
@@ -142,7 +142,7 @@ fn is_revoked(context: &NodeContext, what: &str) -> bool {
 
 /// Like `may_remove`, but waits for a leader that is about to accept writes. A build gives up after
 /// a second refusal, which would lose the operator's request.
-async fn await_leader(
+pub(super) async fn await_leader(
     context: &NodeContext,
     permission: &WipePermission,
     may_remove: impl Fn() -> Result<(), Problem>,

@@ -40,6 +40,9 @@ pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, 
     match operation {
         Op::InspectNode => inspect::inspect(node).await,
         Op::ClearDataDirectory { permission } => data_directory::clear(node, permission).await,
+        Op::ReuseDataDirectory { permission } => {
+            replica::reuse_data_directory(node, permission).await
+        }
         Op::MoveDataDirectoryAside { suffix } => data_directory::move_aside(node, &suffix).await,
 
         Op::CreateCluster { method } => bootstrap::create_cluster(node, &method).await,

@@ -8,8 +8,8 @@ use crate::node::archive::pending_wal;
 use crate::node::config_files;
 use crate::node::diagnostics::adoption;
 use crate::node::health::remote_monitor;
-use crate::node::provision::free_space;
-use crate::node::provision::run_method::{basebackup, run_method};
+use crate::node::provision::run_method::run_method;
+use crate::node::provision::{self, free_space};
 use crate::node::source::{self, replication_remote};
 use crate::node::state::local::CopyOutput;
 use crate::operations::{data_directory, inspect};
@@ -17,19 +17,25 @@ use crate::postgres::Server;
 use crate::postgres::provision::basebackup::Remote;
 use crate::postgres::provision::custom_method;
 use crate::postgres::provision::tablespaces::tablespaces_of;
-use surus_pure::config::{CommandOption, HostPort, Postgresql, ReplicaMethod};
+use surus_pure::config::{HostPort, Postgresql, ReplicaMethod};
 use surus_pure::flow::replica_build::BASEBACKUP;
-use surus_pure::operation::{Report, Source, WipePermission};
+use surus_pure::operation::{BUILT_IN_DELTA, Report, Source, WipePermission};
 use surus_pure::postgres::conninfo::pgpass;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, problem};
 
+mod base_backup;
 pub(crate) mod catch_up;
+mod delta;
 
 pub use catch_up::{examine_copy, watch_replay};
+pub(super) use delta::reuse_data_directory;
 
-/// Checks the method, its source and the free disk space. Changes no data.
+const NO_SOURCE: &str = "there is no source to copy from";
+
+/// Checks the method, its source and the free disk space. Changes no data. Reports `Resumable` if
+/// a delta copy can use the contents of the data directory.
 ///
 /// # Errors
 /// Returns an error if the command is missing, an option is unknown, there is not enough free
@@ -45,6 +51,9 @@ pub async fn check_method(
         ensure_compatible_source(context, source).await?;
     }
     let server = context.server()?;
+    if name == BUILT_IN_DELTA {
+        return delta::check(context, &server, &source.ok_or(NO_SOURCE)?).await;
+    }
     if let Some(custom) = custom(context, name)? {
         let program = server.script(custom_method::command(&custom))?;
         if let Some(shown) = program.missing() {
@@ -56,10 +65,13 @@ pub async fn check_method(
         if !custom.keep_data || free_space::must_preserve(context, &server)? {
             free_space::for_copy(context, &server, source.as_ref()).await?;
         }
-        return Ok(Report::Done);
+        if custom.keep_data {
+            return Ok(Report::Done);
+        }
+        return delta::check_resumption(context, &server, source.as_ref()).await;
     }
-    server.check_basebackup(&CommandOption::arguments(&own.basebackup)).await?;
-    let source = source.ok_or("there is no source to copy from")?;
+    server.check_basebackup(&base_backup::configured_options(&own)).await?;
+    let source = source.ok_or(NO_SOURCE)?;
     let lineage = server.lineage(&login(context, &source).await?).await?;
     match context.view().cluster.system_identifier() {
         Some(wanted) if wanted != lineage.system_identifier => Err(problem!(
@@ -72,7 +84,7 @@ pub async fn check_method(
         )),
         _ => {
             free_space::for_copy(context, &server, Some(&source)).await?;
-            Ok(Report::Done)
+            delta::check_resumption(context, &server, Some(&source)).await
         }
     }
 }
@@ -106,7 +118,7 @@ fn custom(context: &NodeContext, name: &str) -> Result<Option<ReplicaMethod>, Pr
     }
     let own = context.postgresql()?;
     let all = own.methods(context.dynamic().standby_cluster.as_ref());
-    let found = all.into_iter().find(|method| method.name == name);
+    let found = all.into_iter().find(|method| method.name == name && !method.is_delta());
     found.map(Some).ok_or_else(|| {
         problem!(
             "`{name}` is no longer listed in postgresql.create_replica_methods; reinitialize the \
@@ -146,6 +158,8 @@ async fn tablespaces(own: &Postgresql, source: &Source) -> Vec<PathBuf> {
 /// `keep_data`, pending WAL is archived instead of removing files. Data that must be kept is always
 /// moved aside. Postcondition: the data directory is marked unfinished until a server runs on it.
 ///
+/// A delta copy runs in place of a method that would remove a resumable copy.
+///
 /// # Errors
 /// Returns an error if the data directory holds foreign data, the method fails, or pg_basebackup
 /// hangs.
@@ -159,7 +173,11 @@ pub async fn copy_cluster(
     if server.kill_orphaned_commands().await? > 0 {
         tracing::warn!("terminated a replica method that a previous daemon run left running");
     }
-    if !keep_data || free_space::must_preserve(context, &server)? {
+    let resumes = !keep_data && source.is_some() && delta::is_resumable(context, &server).await?;
+    let uses_delta = name == BUILT_IN_DELTA || resumes;
+    if uses_delta {
+        delta::prepare(context, &server).await?;
+    } else if !keep_data || free_space::must_preserve(context, &server)? {
         data_directory::clear(context, WipePermission::OwnLeftovers).await?;
     } else {
         server.ensure_exclusive().await?;
@@ -168,9 +186,10 @@ pub async fn copy_cluster(
     let _doing = context.override_state(PgState::CreatingReplica);
     context.seen.borrow_mut().shown.role = Role::Uninitialized;
     *context.copying.borrow_mut() = CopyOutput::default();
-    let remote = remote(context, source.as_ref()).await?;
-    match (custom(context, name)?, source) {
-        (Some(method), _) => {
+    let method = if uses_delta { None } else { custom(context, name)? };
+    match (method, source) {
+        (Some(method), source) => {
+            let remote = remote(context, source.as_ref()).await?;
             run_method(context, &server, &method, &remote, keep_data).await?;
             if server.files().exists(&server.data_dir.join("PG_VERSION"))? {
                 server.complete_restored(Vec::new()).await?;
@@ -178,13 +197,18 @@ pub async fn copy_cluster(
             }
         }
         (None, Some(source)) => {
-            let options = CommandOption::arguments(&context.postgresql()?.basebackup);
-            let copying = basebackup(context, &server, &remote, &options);
+            let copying = async {
+                if uses_delta {
+                    return provision::delta::copy(context, &server, &source).await;
+                }
+                let remote = remote(context, Some(&source)).await?;
+                base_backup::take(context, &server, &source, &remote).await
+            };
             tokio::join!(copying, config_files::prevalidate(context, &server, &source)).0?;
             server.save_restore_command(None).await?;
             context.seen.borrow_mut().local_copy.is_flushed = true;
         }
-        (None, None) => return Err("there is no source to copy from".into()),
+        (None, None) => return Err(NO_SOURCE.into()),
     }
     Ok(Report::Done)
 }

@@ -218,6 +218,10 @@ pub struct BuildProgress {
     pub bytes_done: u64,
     /// Total size in bytes, or 0 while it is unknown.
     pub bytes_total: u64,
+    /// The bytes that a delta copy has received, or `None` for another method. In a delta copy,
+    /// `bytes_done` counts the compared bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes_fetched: Option<u64>,
     /// Current throughput, or 0 while it is unknown.
     pub bytes_per_second: u64,
     /// Estimated seconds until completion, or `None` while the size or the throughput is unknown.

@@ -31,9 +31,10 @@ pub use parse::yaml::value as yaml_value;
 pub use section::bootstrap::{Bootstrap, CreateMethod, CustomMethod};
 pub use section::by_role::RoleSettings;
 pub use section::daemon::{REST_PORT, overlap};
+pub use section::delta::DeltaSettings;
 pub use section::log_format::{LogField, LogFormat};
 pub use section::postgresql::{
-    BinNames, Callbacks, PgUser, PostgresSettings, Postgresql, ReplicaMethod, SERVER_NAMES,
+    BinNames, Callbacks, DELTA, PgUser, PostgresSettings, Postgresql, ReplicaMethod, SERVER_NAMES,
     is_server_name,
 };
 pub use section::raft_access::PeerAccess;

@@ -11,7 +11,8 @@ use crate::cluster::Millis;
 use crate::cluster::state::command::Command;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::operation::{
-    FlowInput, Operation, ReinitOptions, Remote, Report, StartAs, StopMode, WipePermission,
+    BUILT_IN_DELTA, FlowInput, Operation, ReinitOptions, Remote, Report, StartAs, StopMode,
+    WipePermission,
 };
 
 include!(concat!(env!("OUT_DIR"), "/cluster_init.rs"));
@@ -147,7 +148,13 @@ impl ClusterInit {
     fn cleanup_operation(&self) -> Operation {
         let is_copy = |remote: &Remote| !remote.methods.iter().any(|method| method.keep_data);
         if self.remote.as_ref().is_some_and(is_copy) {
-            return Operation::ClearDataDirectory { permission: WipePermission::OwnLeftovers };
+            let permission = WipePermission::OwnLeftovers;
+            let mut methods = self.remote.iter().flat_map(|remote| &remote.methods);
+            // A delta copy continues with its files, whichever member creates the cluster.
+            return match methods.any(|method| method.name == BUILT_IN_DELTA) {
+                true => Operation::ReuseDataDirectory { permission },
+                false => Operation::ClearDataDirectory { permission },
+            };
         }
         Operation::MoveDataDirectoryAside { suffix: String::from("failed") }
     }

@@ -14,17 +14,20 @@ use crate::machine::any::Occurrence;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::node::situation::{LeaseStatus, Situation};
 use crate::operation::{
-    Method, Offer, OfferKind, Operation, ReinitOptions, Source, StartAs, StopMode, WipePermission,
+    BUILT_IN_DELTA, Method, Offer, OfferKind, Operation, ReinitOptions, Source, StartAs, StopMode,
+    WipePermission,
 };
 use crate::random;
 
 mod choice;
 mod failure;
 mod progress;
+mod resume;
 mod trial;
 
-use choice::{chosen, usable};
+use choice::{chosen, is_built_in, usable};
 pub use failure::Failure;
+pub use resume::{Attempts, RESUMED_BYTES_MIN};
 pub use trial::Trial;
 
 include!(concat!(env!("OUT_DIR"), "/replica_build.rs"));
@@ -85,6 +88,9 @@ pub struct ReplicaBuild {
     /// The number of complete copies that were discarded because PostgreSQL could not run on them.
     #[serde(default)]
     pub useless_copies: u32,
+    /// Whether the data directory still contains such a copy, which must not be resumed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_useless_copy: bool,
     /// The 10 most recent failures across all rounds, oldest first.
     #[serde(default)]
     pub failures: Vec<Failure>,
@@ -161,6 +167,7 @@ impl ReplicaBuild {
             refused: false,
             trial: Trial::default(),
             useless_copies: 0,
+            has_useless_copy: false,
             failures: vec![],
         }
     }
@@ -171,7 +178,7 @@ impl ReplicaBuild {
 
     /// Returns the current method's source, or `None` if the method restores without a leader.
     pub fn source(&self) -> Option<&Source> {
-        let wanted = !self.leaderless || self.method().name == BASEBACKUP;
+        let wanted = !self.leaderless || is_built_in(self.method());
         self.sources.get(self.source_at).filter(|_| wanted)
     }
 
@@ -217,9 +224,10 @@ impl Implementation<Names, Input<ReplicaBuild>> for ReplicaBuild {
             Guard::NobodyLeads => self.leader.is_none() && self.upstream.is_none(),
             Guard::WasRefusedBefore => self.refused,
             Guard::CopyIsUseless => self.copy_is_useless(input),
+            Guard::CanResume => self.can_resume(input),
             Guard::KeepsData => self.method().keep_data,
             Guard::SourceRemains => {
-                self.method().name == BASEBACKUP && self.source_at + 1 < self.sources.len()
+                is_built_in(self.method()) && self.source_at + 1 < self.sources.len()
             }
             Guard::MethodRemains => self.next_method().is_some(),
             Guard::LeavesToOthers => self.should_yield_creation(),
@@ -238,10 +246,13 @@ impl Implementation<Names, Input<ReplicaBuild>> for ReplicaBuild {
             Action::NoteFailure => self.record_failure(input),
             Action::ClaimDataDirectory => {
                 (self.permission, self.refused) = (WipePermission::OwnLeftovers, false);
+                self.has_useless_copy = false;
             }
             Action::NoteRefusal => self.refused = true,
             Action::CountStart => self.count_start(input),
-            Action::CountUselessCopy => self.useless_copies += 1,
+            Action::CountUselessCopy => {
+                (self.useless_copies, self.has_useless_copy) = (self.useless_copies + 1, true);
+            }
             Action::NextSource => {
                 (self.source_at, self.trial) = (self.source_at + 1, Trial::default());
             }
@@ -278,6 +289,9 @@ impl Flow for ReplicaBuild {
             Activity::ClearDataDirectory => {
                 Operation::ClearDataDirectory { permission: self.permission.clone() }
             }
+            Activity::ReuseDataDirectory => {
+                Operation::ReuseDataDirectory { permission: self.permission.clone() }
+            }
             Activity::RunMethod => Operation::CopyCluster {
                 method,
                 source: self.source().cloned(),
@@ -296,6 +310,8 @@ impl Flow for ReplicaBuild {
     fn delay(&self, delay: Delay) -> Millis {
         match delay {
             Delay::LeaderlessDelay => 10_000,
+            // The copier's check lists all files of the source.
+            Delay::CheckTimeout if self.method().name == BUILT_IN_DELTA => 600_000,
             Delay::CheckTimeout => 60_000,
             Delay::LocalTimeout => 600_000,
             // Copying a large cluster takes days. The operator must notice a stalled tool.

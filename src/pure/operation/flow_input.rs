@@ -96,6 +96,10 @@ pub struct Release {
     pub hand_over_to: Option<String>,
 }
 
+/// The name of the built-in method `delta` in flows and operations. It differs from the
+/// configured name, because the operator may also define a custom method named `delta`.
+pub const BUILT_IN_DELTA: &str = "built-in delta";
+
 /// The properties of a replica creation method that the flow needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Method {

@@ -39,6 +39,8 @@ pub enum Report {
         /// A one-sentence explanation.
         because: String,
     },
+    /// The method can run, and a delta copy can use the contents of the data directory.
+    Resumable,
     /// A new replica on which PostgreSQL does not run was examined.
     Examined(StartFault),
     /// A user-supplied command succeeded.

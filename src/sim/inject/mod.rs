@@ -284,7 +284,11 @@ fn operate(world: &mut World, fault: Fault) {
         Fault::Reinitialize { target } => {
             let node = resolve_target(world, target);
             world.checks.reinitialized.insert(node);
-            operator::request(world, node, |requests| requests.reinitialize = true);
+            // Every other node gets a delta copy. The simulated tool cannot keep data.
+            let keep_data = (node % 2 == 1 && !world.ctx.plan.has_tool).then_some(true);
+            operator::request(world, node, |requests| {
+                (requests.reinitialize, requests.build.keep_data) = (true, keep_data);
+            });
         }
         Fault::Restart { target } => {
             operator::request(world, resolve_target(world, target), |requests| {

@@ -1,4 +1,4 @@
-//! Simulates `ClearDataDirectory` and `MoveDataDirectoryAside`, and identifies the data's cluster.
+//! Simulates the operations that clear, reuse or move the data, and identifies the data's cluster.
 use crate::check::safety::last_copy;
 use crate::engine::context::Context;
 use crate::engine::world::World;
@@ -39,6 +39,16 @@ pub fn clear(world: &mut World, at: usize, work: &Work, permission: &WipePermiss
     }
     world.hosts[at].postgres.empty();
     Progress::Done(Report::Done)
+}
+
+/// Pages are not modeled, so reused data is as lost as removed data, and P4 applies equally.
+pub fn reuse(world: &mut World, at: usize, work: &Work, permission: &WipePermission) -> Progress {
+    let has_files = !matches!(world.hosts[at].postgres.data, Data::Empty);
+    let progress = clear(world, at, work, permission);
+    if has_files && matches!(progress, Progress::Done(_)) {
+        world.hosts[at].postgres.data = Data::Incomplete;
+    }
+    progress
 }
 
 fn evaluate_clearing(host: &Host, permission: &WipePermission, ctx: &Context) -> Clearing {

@@ -129,6 +129,9 @@ fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
         Operation::ClearDataDirectory { permission } => {
             data_directory::clear(world, at, work, &permission)
         }
+        Operation::ReuseDataDirectory { permission } => {
+            data_directory::reuse(world, at, work, &permission)
+        }
         Operation::MoveDataDirectoryAside { .. } => data_directory::move_aside(host),
         Operation::CreateCluster { method } => bootstrap::create_cluster(host, work, &method, ctx),
         Operation::VerifyRestored { .. } => bootstrap::verify_restored(host, ctx),
@@ -144,7 +147,9 @@ fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
         Operation::ShipWal { .. } => start_stop::ship_wal(),
         Operation::Promote { timeline } => promote::promote(host, work, timeline, ctx),
         Operation::RunPrePromote => promote::run_pre_promote(host, ctx),
-        Operation::CheckMethod { source, .. } => replica::check_method(world, at, source.as_ref()),
+        Operation::CheckMethod { method, source } => {
+            replica::check_method(world, at, &method, source.as_ref())
+        }
         Operation::CopyCluster { source, .. } => replica::copy(world, at, work, source.as_ref()),
         Operation::VerifyCopy { .. } => replica::verify_copy(host, ctx),
         Operation::WatchReplay => replica::watch_replay(host, ctx),

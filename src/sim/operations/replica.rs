@@ -8,7 +8,7 @@ use crate::model::host::Host;
 use crate::model::remote_site::REMOTE;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::replication::{copy_of, needs_more_wal, node_of, responding_source};
-use surus_pure::operation::{Report, Source, StartFault};
+use surus_pure::operation::{BUILT_IN_DELTA, Report, Source, StartFault};
 
 /// The number of copies per thousand that need WAL from their source to become consistent.
 const INCONSISTENT_PER_THOUSAND: u64 = 400;
@@ -17,7 +17,13 @@ const COPY_POLLS: u32 = 4;
 /// The time between two polls of a copy that hangs, in ms. It is shorter than a reboot.
 const HANG_POLL_MS: u64 = 40;
 
-pub fn check_method(world: &World, at: usize, source: Option<&Source>) -> Progress {
+pub fn check_method(world: &World, at: usize, method: &str, source: Option<&Source>) -> Progress {
+    // Every interrupted copy counts as large enough to be finished.
+    let is_resumable = match world.hosts[at].postgres.data {
+        Data::Empty => false,
+        Data::Incomplete => true,
+        Data::Present(_) => method == BUILT_IN_DELTA,
+    };
     let is_member = |source: &Source| {
         let from = responding_source(world, at, source);
         from.is_some_and(|from| world.is_of_this_cluster(&world.hosts[from]))
@@ -26,6 +32,7 @@ pub fn check_method(world: &World, at: usize, source: Option<&Source>) -> Progre
         Some(source) if !is_member(source) && !world.remote.is_source(source) => {
             Progress::failed("the source does not respond or belongs to a different cluster")
         }
+        Some(_) if is_resumable => Done(Report::Resumable),
         None | Some(_) => Done(Report::Done),
     }
 }

@@ -3,6 +3,7 @@ pub(crate) mod adopt;
 pub(crate) mod archive_faults;
 pub(crate) mod bootstrap;
 pub(crate) mod bring_up;
+pub(crate) mod delta;
 pub(crate) mod inherited;
 pub(crate) mod major_upgrade;
 pub(crate) mod origin;

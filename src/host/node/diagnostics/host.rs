@@ -99,13 +99,13 @@ fn should_listen(context: &NodeContext) -> bool {
     seen.server.postmaster_alive && seen.shown.doing.is_none() && !context.is_bootstrapping()
 }
 
-/// Returns the replica methods that have not been used recently. `basebackup` is excluded because
-/// it does not depend on a backup that could be lost.
+/// Returns the replica methods that have not been used recently. Built-in methods are excluded
+/// because they do not depend on a backup that could be lost.
 fn untried_methods(context: &NodeContext) -> Vec<String> {
     let Ok(own) = context.postgresql() else { return Vec::new() };
     let methods = own.methods(context.dynamic().standby_cluster.as_ref());
     let tried = context.tried_methods.borrow().recent(clock::epoch_s());
-    let names = methods.into_iter().map(|method| method.name);
+    let names = methods.into_iter().filter(|method| !method.is_delta()).map(|method| method.name);
     names.filter(|name| name != BASEBACKUP && !tried.contains(name)).collect()
 }
 

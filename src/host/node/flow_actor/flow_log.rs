@@ -116,6 +116,7 @@ fn needs_operator(operation: &Operation) -> bool {
         operation,
         InspectNode
             | ClearDataDirectory { .. }
+            | ReuseDataDirectory { .. }
             | MoveDataDirectoryAside { .. }
             | StartPostgres { .. }
             | StopPostgres { .. }

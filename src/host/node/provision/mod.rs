@@ -1,4 +1,5 @@
 //! Runs the replica creation methods and reports their progress.
+pub(crate) mod delta;
 pub mod free_space;
 pub(crate) mod preflight;
 pub mod progress;

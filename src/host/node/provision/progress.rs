@@ -4,6 +4,7 @@ use crate::node::state::local::CopyOutput;
 use crate::os::clock;
 use crate::postgres::provision::progress::CopyEvent;
 use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::config::DELTA;
 use surus_pure::flow::replica_build::{ReplicaBuild, State};
 use surus_pure::machine::Flow;
 
@@ -42,6 +43,10 @@ pub fn progress(context: &NodeContext) -> Option<BuildProgress> {
 
 /// Records that the build's method works, because the replica that it created is now in service.
 pub fn record_method_success(context: &NodeContext) {
+    if context.copying.borrow().bytes_fetched.is_some() {
+        // A delta copy has run in place of the method.
+        return;
+    }
     let flows = context.flows.borrow();
     let build = flows.running_build().map(|(_, build)| build);
     if let Some(method) = build.and_then(|build| build.methods.get(build.method)) {
@@ -54,6 +59,11 @@ fn add_output(progress: &mut BuildProgress, state: State, live: &CopyOutput) {
     progress.last_lines = live.lines.clone();
     if matches!(state, State::Waiting | State::Leaderless | State::BackingOff) {
         return;
+    }
+    progress.bytes_fetched = live.bytes_fetched;
+    if live.bytes_fetched.is_some() {
+        // A delta copy may be finishing the work of another method.
+        progress.method = DELTA.into();
     }
     let transfer = live.seen;
     (progress.bytes_done, progress.bytes_total) = (transfer.bytes_done, transfer.bytes_total);
@@ -89,7 +99,7 @@ mod tests {
             add_output(
                 &mut progress,
                 state,
-                &CopyOutput { seen: transfer, lines: vec![line.into()] },
+                &CopyOutput { seen: transfer, lines: vec![line.into()], bytes_fetched: None },
             );
             (progress.bytes_done, progress.eta_s, !progress.phase.is_empty())
         };

@@ -323,6 +323,8 @@ pub struct CopyOutput {
     pub seen: CopyProgress,
     /// The last lines of the method's output, oldest first.
     pub lines: Vec<String>,
+    /// The bytes that a delta copy has received, or `None` for another method.
+    pub bytes_fetched: Option<u64>,
 }
 
 #[cfg(test)]

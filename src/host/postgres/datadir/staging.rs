@@ -171,7 +171,7 @@ fn release_reports_errors(release: &str) -> bool {
     (numbers.next(), numbers.next()) >= (Some(5), Some(8))
 }
 
-fn move_up(files: Files<'_>, from: &Path, to: &Path) -> Result<(), Problem> {
+pub(crate) fn move_up(files: Files<'_>, from: &Path, to: &Path) -> Result<(), Problem> {
     for path in files.entries(from)? {
         let name = path.file_name().unwrap_or_default();
         files

@@ -1,6 +1,7 @@
 //! Creates or repairs a data directory with initdb, pg_basebackup, pg_rewind or a custom method.
 pub mod basebackup;
 pub mod custom_method;
+pub(crate) mod delta_target;
 pub(crate) mod external_conf;
 pub mod initdb;
 pub(crate) mod needs;

@@ -214,6 +214,12 @@ impl Server {
         }
     }
 
+    /// Returns the tablespaces that an interrupted base backup has populated. This call blocks.
+    pub(crate) fn recorded_tablespaces(&self) -> Result<Vec<PathBuf>, Problem> {
+        let record = self.files().read(&self.state_dir.join(TABLESPACES_FILE))?.unwrap_or_default();
+        Ok(record.lines().filter_map(|line| Some(line.split_once(' ')?.1.into())).collect())
+    }
+
     /// Removes the record. Call it when the base backup has created its symlinks or has found a
     /// directory in use. This call blocks.
     pub(crate) fn forget_tablespaces(&self) -> Result<(), Problem> {

@@ -69,7 +69,7 @@ const ROWS: &[(&str, Use, &str)] = &[
     (
         "postgresql",
         Use::Open,
-        "parameters recovery_conf basebackup rewind parameters_primary parameters_replica \
+        "parameters recovery_conf basebackup delta rewind parameters_primary parameters_replica \
          parameters_standby_leader",
     ),
     (

@@ -6,6 +6,7 @@ pub(crate) mod bootstrap_standby;
 pub mod by_role;
 pub(crate) mod ciphers;
 pub(crate) mod daemon;
+pub(crate) mod delta;
 pub(crate) mod log;
 pub(crate) mod log_format;
 pub(crate) mod log_mode;

@@ -9,6 +9,9 @@ use serde_json::{Map, Value};
 
 use crate::config::{CommandOption, HostPort, RoleSettings, Secret, StandbyCluster, redact};
 
+/// The name of the built-in delta method in `create_replica_methods`, and of its section.
+pub const DELTA: &str = "delta";
+
 /// Process names that identify a PostgreSQL server.
 pub const SERVER_NAMES: [&str; 3] = ["postgres", "postmaster", "edb-postgres"];
 
@@ -94,7 +97,7 @@ impl Postgresql {
     pub fn method(&self, name: &str) -> ReplicaMethod {
         let mut known = self.create_replica_methods.iter().chain(&self.spare_methods);
         let found = known.find(|method| method.name == name).cloned();
-        let command = if name == "basebackup" { "" } else { name }.to_owned();
+        let command = if ["basebackup", DELTA].contains(&name) { "" } else { name }.to_owned();
         found.unwrap_or(ReplicaMethod { name: name.into(), command, ..ReplicaMethod::default() })
     }
 }
@@ -171,12 +174,12 @@ impl fmt::Debug for PgUser {
     }
 }
 
-/// An entry of create_replica_methods; `basebackup` is built in.
+/// An entry of create_replica_methods; `basebackup` and `delta` are built in.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct ReplicaMethod {
     /// Name of the method's section, or `basebackup`.
     pub name: String,
-    /// The command line. Empty for `basebackup`.
+    /// The command line. Empty for a built-in method.
     pub command: String,
     /// Whether the existing contents of the data directory are kept for the method to use.
     pub keep_data: bool,
@@ -189,4 +192,11 @@ pub struct ReplicaMethod {
     /// All keys except `command` and `keep_existing_recovery_conf`, in file order, formatted as
     /// Patroni formats them.
     pub extra: Vec<(String, String)>,
+}
+
+impl ReplicaMethod {
+    /// Returns true for the built-in `delta`. A section of that name with a `command` replaces it.
+    pub fn is_delta(&self) -> bool {
+        self.name == DELTA && self.command.is_empty()
+    }
 }

@@ -7,12 +7,13 @@ use serde_json::{Map, Value};
 use super::account_security;
 use super::by_role;
 use super::daemon::{listen, reachable};
+use super::delta;
 use crate::config::parse::reader::Section;
 use crate::config::parse::tree::{Kind, Node};
 use crate::config::value::scalar::python_text;
 use crate::config::value::tool_options::{BASEBACKUP_FORBIDDEN, REWIND_FORBIDDEN, command_options};
 use crate::config::{
-    BinNames, Callbacks, HostPort, PgUser, PostgresSettings, Postgresql, ReplicaMethod,
+    BinNames, Callbacks, DELTA, HostPort, PgUser, PostgresSettings, Postgresql, ReplicaMethod,
     SERVER_NAMES,
 };
 use crate::postgres::guc::managed::{is_from_local, is_owned};
@@ -51,6 +52,7 @@ pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgre
     if section.get("use_slots").is_some() {
         section.warn("use_slots", "has no effect here; set it in the dynamic configuration");
     }
+    let listed = methods(section);
     Postgresql {
         connect_address: reachable(section, connect, &listening, example),
         proxy_address: section.address("proxy_address", 5432),
@@ -71,8 +73,8 @@ pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgre
         custom_conf: section.filled_path("custom_conf"),
         basebackup: command_options(section, "basebackup", &BASEBACKUP_FORBIDDEN),
         rewind_options: command_options(section, "rewind", &REWIND_FORBIDDEN),
-        create_replica_methods: methods(section),
-        spare_methods: spare_methods(section),
+        spare_methods: spare_methods(section, &listed),
+        create_replica_methods: listed,
     }
 }
 
@@ -230,18 +232,22 @@ fn methods(section: &Section) -> Vec<ReplicaMethod> {
     names.into_iter().map(|name| method(section, name)).collect()
 }
 
-/// Returns a method for every subsection that has a `command`.
-fn spare_methods(section: &Section) -> Vec<ReplicaMethod> {
+/// Returns a method for every subsection that has a `command`, and for an unlisted `delta`.
+fn spare_methods(section: &Section, listed: &[ReplicaMethod]) -> Vec<ReplicaMethod> {
     let has_command = |(key, node): &&(String, Node)| {
         key != "basebackup" && matches!(node.kind, Kind::Map(_)) && node.get("command").is_some()
     };
-    let spare = section.entries().iter().filter(has_command);
+    let is_unlisted = |key: &str| key == DELTA && !listed.iter().any(ReplicaMethod::is_delta);
+    let spare = section.entries().iter().filter(|it| has_command(it) || is_unlisted(&it.0));
     spare.map(|(key, _)| method(section, key.clone())).collect()
 }
 
 fn method(section: &Section, name: String) -> ReplicaMethod {
     if name == "basebackup" {
         return ReplicaMethod { name, ..ReplicaMethod::default() };
+    }
+    if name == DELTA && section.get(DELTA).is_none_or(|node| node.get("command").is_none()) {
+        return delta::read(section);
     }
     if section.get(&name).is_some() && !is_map(section, &name) {
         section.fault(&name, "must be a map with `command` and the method's other keys");

@@ -1,7 +1,8 @@
 //! Chooses the sources and the methods of a replica build.
 use super::{BASEBACKUP, Event, ReplicaBuild};
+use crate::config::DELTA;
 use crate::machine::Input;
-use crate::operation::{Method, Offer, OfferKind, ReinitOptions, Source};
+use crate::operation::{BUILT_IN_DELTA, Method, Offer, OfferKind, ReinitOptions, Source};
 
 impl ReplicaBuild {
     /// Returns the index of the next method that can run in this round.
@@ -40,8 +41,8 @@ impl ReplicaBuild {
         last.map_or(0, |failure| failure.attempt + 1)
     }
 
-    /// Returns true if pg_basebackup copies from a member that the cluster has replaced: another
-    /// member has taken the lease, and the source does not report a running standby.
+    /// Returns true if a built-in method copies from a member that the cluster has replaced:
+    /// another member has taken the lease, and the source does not report a running standby.
     ///
     /// Silence alone is not sufficient, because PostgreSQL keeps sending while its daemon restarts.
     /// A custom method is never interrupted, because it may not use the source at all.
@@ -54,7 +55,7 @@ impl ReplicaBuild {
         let Some(source) = self.source().filter(|source| !source.is_remote()) else { return false };
         let is_replaced = *epoch != self.epoch && *leader != source.member;
         let is_offered = offers.iter().any(|offer| offer.source.member == source.member);
-        self.method().name == BASEBACKUP && is_replaced && !is_offered
+        is_built_in(self.method()) && is_replaced && !is_offered
     }
 
     pub(super) fn choose(&mut self, input: &Input<Self>, leaderless: bool) {
@@ -75,7 +76,7 @@ pub fn usable(
     sources: &[Source],
     leaderless: bool,
 ) -> Option<usize> {
-    let can_run = |method: &Method| match (leaderless, method.name == BASEBACKUP) {
+    let can_run = |method: &Method| match (leaderless, is_built_in(method)) {
         (false, _) => true,
         (true, true) => !sources.is_empty(),
         (true, false) => method.no_leader,
@@ -85,17 +86,29 @@ pub fn usable(
 
 /// Returns all configured methods, unless the operator requested a specific one.
 pub fn chosen(methods: Vec<Method>, reinit: &ReinitOptions) -> Vec<Method> {
-    let basebackup = || Method { name: BASEBACKUP.into(), keep_data: false, no_leader: false };
-    let mut methods = if methods.is_empty() { vec![basebackup()] } else { methods };
+    let built_in = |name: &str| Method { name: name.into(), keep_data: false, no_leader: false };
+    let mut methods = if methods.is_empty() { vec![built_in(BASEBACKUP)] } else { methods };
     if let Some(name) = &reinit.method {
-        methods.retain(|method| method.name == *name);
+        methods.retain(|method| configured_name(method) == name);
     } else if reinit.from_leader {
         methods.clear();
     }
     if let Some(keep_data) = reinit.keep_data {
-        // pg_basebackup needs an empty directory, so it cannot keep existing data.
+        // pg_basebackup needs an empty directory, and `can_resume` decides for a delta copy.
         methods.retain(|method| !keep_data || method.name != BASEBACKUP);
-        methods.iter_mut().for_each(|method| method.keep_data = keep_data);
+        methods.iter_mut().for_each(|method| method.keep_data = keep_data && !is_built_in(method));
     }
-    if methods.is_empty() { vec![basebackup()] } else { methods }
+    let wants_delta = reinit.keep_data == Some(true) || reinit.method.as_deref() == Some(DELTA);
+    let fallback = if wants_delta { BUILT_IN_DELTA } else { BASEBACKUP };
+    if methods.is_empty() { vec![built_in(fallback)] } else { methods }
+}
+
+/// Returns true for a built-in method, which always copies from its source.
+pub fn is_built_in(method: &Method) -> bool {
+    [BASEBACKUP, BUILT_IN_DELTA].contains(&method.name.as_str())
+}
+
+/// Returns the name by which the operator knows the method.
+pub fn configured_name(method: &Method) -> &str {
+    if method.name == BUILT_IN_DELTA { DELTA } else { &method.name }
 }

@@ -1,6 +1,7 @@
 //! Records the failures of replica creation methods for the operator.
 use serde::{Deserialize, Serialize};
 
+use super::choice::configured_name;
 use super::{BASEBACKUP, ReplicaBuild};
 use crate::chart::Name;
 use crate::machine::Input;
@@ -52,7 +53,7 @@ impl ReplicaBuild {
         }
         self.failures.push(Failure {
             attempt: self.attempt,
-            method: self.method().name.clone(),
+            method: configured_name(self.method()).to_owned(),
             source: self.source().map(|source| source.member.clone()).unwrap_or_default(),
             problem,
         });

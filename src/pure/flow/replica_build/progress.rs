@@ -1,4 +1,5 @@
 //! Reports the progress of a running replica build to operators.
+use super::choice::configured_name;
 use super::{Failure, ReplicaBuild, State};
 use crate::cluster::facts::BuildProgress;
 
@@ -8,6 +9,7 @@ impl ReplicaBuild {
         let phase = match state {
             State::Waiting | State::Leaderless => "waiting for a source",
             State::Clearing => "emptying the data directory",
+            State::Reusing => "preparing the data directory",
             State::CatchingUp => "catching up",
             State::BackingOff => "backing off",
             State::WaitingToStart => "waiting to start",
@@ -20,7 +22,7 @@ impl ReplicaBuild {
             _ => return None,
         };
         Some(BuildProgress {
-            method: self.method().name.clone(),
+            method: configured_name(self.method()).to_owned(),
             method_number: self.method as u32 + 1,
             methods: self.methods.len() as u32,
             attempt: self.attempt + 1,

@@ -1,6 +1,7 @@
 //! Checks the preconditions and options of `POST /reinitialize`.
 use serde_json::{Map, Value};
 
+use crate::config::DELTA;
 use crate::config::value::scalar::parse_bool;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
@@ -47,9 +48,11 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, A
 
 /// Returns why the request cannot be executed, if so. The check runs before anything is stopped.
 fn validation_error(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
-    let methods = snapshot.config.postgresql.as_ref().map(|p| p.create_replica_methods.as_slice());
-    let methods = methods.unwrap_or_default();
-    let known = |name: &str| methods.iter().any(|m| m.name == name) || name == "basebackup";
+    let own = snapshot.config.postgresql.as_ref();
+    let methods = own.map(|own| own.create_replica_methods.as_slice()).unwrap_or_default();
+    let has_delta = own.is_some_and(|own| own.method(DELTA).is_delta());
+    let is_built_in = |name: &str| name == "basebackup" || name == DELTA && has_delta;
+    let known = |name: &str| methods.iter().any(|m| m.name == name) || is_built_in(name);
     if let Some(name) = wanted.method.as_deref().filter(|name| !known(name)) {
         return Some(format!("{name} is not listed in postgresql.create_replica_methods"));
     }
@@ -67,11 +70,8 @@ fn validation_error(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
     if source == Some(snapshot.config.name.as_str()) {
         return Some("a member cannot be copied from itself".into());
     }
-    let keeps = |m: &&crate::config::ReplicaMethod| m.name != "basebackup";
-    let none_keeps =
-        if wanted.method.is_some() { !custom } else { !methods.iter().any(|m| keeps(&m)) };
-    if wanted.keep_data == Some(true) && (none_keeps || wanted.from_leader) {
-        return Some("basebackup cannot keep data; specify a method that can".into());
+    if wanted.keep_data == Some(true) && wanted.method.is_some() && !custom {
+        return Some("basebackup cannot keep data; omit the method to use delta".into());
     }
     None
 }

@@ -2,6 +2,7 @@
 pub mod baseline;
 pub mod control_file;
 pub mod files;
+mod local;
 pub mod page;
 pub mod protocol;
 pub mod wal_range;

@@ -81,7 +81,9 @@ fn check_no_unrequested_change(checks: &mut Checks, host: &Host, operation: &Ope
         Operation::StartPostgres { .. } => !host.postgres.runs(),
         Operation::StopPostgres { .. } => host.postgres.runs(),
         Operation::Promote { .. } | Operation::Rewind { .. } => true,
-        Operation::ClearDataDirectory { .. } | Operation::MoveDataDirectoryAside { .. } => true,
+        Operation::ClearDataDirectory { .. }
+        | Operation::ReuseDataDirectory { .. }
+        | Operation::MoveDataDirectoryAside { .. } => true,
         _ => false,
     };
     if changes {

@@ -1,0 +1,258 @@
+//! Runs the copier of the built-in method `delta` as a child process, and reports its progress.
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use tokio::sync::mpsc::unbounded_channel;
+
+use crate::node::NodeContext;
+use crate::node::provision::progress::record_progress;
+use crate::node::source::superuser_at;
+use crate::postgres::Server;
+use crate::postgres::process::command::{OnLine, Program, Stream};
+use crate::postgres::provision::delta_target::DeltaRecord;
+use crate::postgres::provision::progress::{CopyEvent, CopyProgress, ThroughputMeter};
+use surus_pure::config::DeltaSettings;
+use surus_pure::operation::Source;
+use surus_pure::postgres::delta::protocol::{COMMAND, Login, Phase, Progress, Request};
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// The path of the running binary. It remains valid after the file is replaced on disk.
+const OWN_BINARY: &str = "/proc/self/exe";
+/// The copier's name in error messages.
+const COPIER: &str = "the delta copier";
+/// The time without progress after which a check or a transfer is considered hung.
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
+/// The same limit while the source writes a checkpoint or the copier flushes its files.
+const QUIET_PHASE_TIMEOUT: Duration = Duration::from_secs(2 * 3600);
+const STALL_POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Checks that a delta copy from `source` can start. Changes nothing.
+///
+/// # Errors
+/// Returns an error if no host of the source accepts the login and passes the copier's checks.
+pub(crate) async fn check(
+    context: &NodeContext,
+    server: &Server,
+    source: &Source,
+) -> Result<(), Problem> {
+    let mut request = request(context, server)?;
+    request.data_dir = server.dir_for_delta_check().await?;
+    // These files are moved aside before the copy begins.
+    let left = server.left_behind()?;
+    request.claimed.extend(left.iter().filter_map(|path| Some(path.parent()?.to_owned())));
+    choose_host(context, server, source, &mut request).await.map(drop)
+}
+
+/// Runs one attempt of the delta copy that has begun in the data directory.
+///
+/// # Errors
+/// Returns an error if the copier fails or hangs. The next attempt continues with its files.
+pub(crate) async fn copy(
+    context: &NodeContext,
+    server: &Server,
+    source: &Source,
+) -> Result<(), Problem> {
+    context.copying.borrow_mut().bytes_fetched = Some(0);
+    let mut record = server.delta_record().await?;
+    let mut request = Request { baseline: record.baseline, ..request(context, server)? };
+    // A check lists all files of the source, so it is repeated only if something depends on it.
+    if request.baseline.is_some() || source.host.contains(',') {
+        let verdict = choose_host(context, server, source, &mut request).await?;
+        request.baseline.take_if(|_| !verdict.uses_baseline);
+    } else {
+        request.source = login(context, source, &source.host)?;
+    }
+    record.baseline = request.baseline.clone();
+    server.save_delta_record(&record).await?;
+    if request.waldir.is_none() && !server.files().exists(&server.data_dir.join("pg_wal"))? {
+        let options = server.with_previous_waldir(Vec::new()).await?;
+        let waldir = options.iter().find_map(|option| option.strip_prefix("--waldir="));
+        request.waldir = waldir.map(PathBuf::from);
+    }
+    let pages_compared_by = if record.baseline.is_some() { "LSN" } else { "hash" };
+    tracing::info!(source = source.member, pages_compared_by, "starting a delta copy");
+    let mut watch = Watch::new(Instant::now());
+    let request = Request { check_only: false, ..request };
+    if let Err(problem) = supervise(context, server, &request, &mut record, &mut watch).await {
+        record.attempts.record_failure(&watch.last);
+        if let Err(problem) = server.save_delta_record(&record).await {
+            tracing::warn!(%problem, "could not record the failure of the delta copy");
+        }
+        return Err(problem);
+    }
+    server.finish_delta().await?;
+    let (bytes_compared, bytes_fetched) = (watch.last.compared, watch.last.fetched);
+    tracing::info!(bytes_compared, bytes_fetched, "finished the delta copy");
+    Ok(())
+}
+
+/// Returns the request for a check, without a source and a baseline.
+fn request(context: &NodeContext, server: &Server) -> Result<Request, Problem> {
+    let settings = DeltaSettings::of(&context.postgresql()?);
+    Ok(Request {
+        data_dir: server.data_dir.clone(),
+        check_only: true,
+        system_identifier: context.view().cluster.system_identifier().map(str::to_owned),
+        jobs: settings.jobs,
+        max_rate: settings.max_rate,
+        waldir: settings.waldir,
+        tablespace_mapping: settings.tablespace_mapping,
+        claimed: server.recorded_tablespaces()?,
+        ..Request::default()
+    })
+}
+
+fn login(context: &NodeContext, source: &Source, host: &str) -> Result<Login, Problem> {
+    let source = Source { host: host.trim().to_owned(), ..source.clone() };
+    let to = superuser_at(&context.postgresql()?, &source);
+    Ok(Login {
+        host: to.host,
+        port: to.port,
+        user: to.user,
+        password: to.password.map(|password| password.0),
+        database: to.database,
+        options: to.options,
+    })
+}
+
+/// Points `request` at the first host of `source` that passes the check, and returns the check's
+/// report. The remote of a standby cluster may have several hosts.
+async fn choose_host(
+    context: &NodeContext,
+    server: &Server,
+    source: &Source,
+    request: &mut Request,
+) -> Result<Progress, Problem> {
+    let mut failures = Vec::new();
+    for host in source.host.split(',') {
+        request.source = login(context, source, host)?;
+        let mut last = Progress::default();
+        let mut on_line =
+            |stream, line: &str| report(stream, line).map(|report| last = report).is_none();
+        let checked = tokio::time::timeout(STALL_TIMEOUT, run(server, request, &mut on_line)).await;
+        match checked {
+            Ok(Ok(())) => return Ok(last),
+            Ok(Err(problem)) => failures.push(problem.to_string()),
+            Err(_) => failures.push(format!("{host} did not respond within {STALL_TIMEOUT:?}")),
+        }
+    }
+    Err(failures.join("; ").into())
+}
+
+/// Runs the copier as the PostgreSQL OS user. The request is a secret, because it has a password.
+async fn run(server: &Server, request: &Request, on_line: OnLine<'_>) -> Result<(), Problem> {
+    let text = serde_json::to_string(request).context("could not encode the copier's request")?;
+    let program = Program::new(OWN_BINARY, &server.state_dir, server.run_as.as_ref());
+    let program = program.arg(COMMAND).secret_arg("request", &text)?;
+    program.run_any(on_line).await?.successful(COPIER).map(drop)
+}
+
+fn report(stream: Stream, line: &str) -> Option<Progress> {
+    serde_json::from_str(line).ok().filter(|_| stream == Stream::Stdout)
+}
+
+/// Runs the copier until it exits or stalls.
+async fn supervise(
+    context: &NodeContext,
+    server: &Server,
+    request: &Request,
+    record: &mut DeltaRecord,
+    watch: &mut Watch,
+) -> Result<(), Problem> {
+    let (sender, mut receiver) = unbounded_channel();
+    let mut on_line = move |stream, line: &str| {
+        let report = report(stream, line);
+        sender.send(report.ok_or_else(|| line.to_owned())).ok();
+        report.is_none()
+    };
+    let copying = run(server, request, &mut on_line);
+    tokio::pin!(copying);
+    let mut outcome = None;
+    loop {
+        if outcome.is_none() {
+            tokio::select! {
+                done = &mut copying => outcome = Some(done),
+                Some(line) = receiver.recv() => watch.publish(context, line),
+                () = tokio::time::sleep(STALL_POLL_INTERVAL) => {}
+            }
+        }
+        while let Ok(line) = receiver.try_recv() {
+            watch.publish(context, line);
+        }
+        // The source may have switched to another history since the check.
+        let ignores_baseline = watch.last.phase != Phase::Starting && !watch.last.uses_baseline;
+        if record.baseline.take_if(|_| ignores_baseline).is_some() {
+            server.save_delta_record(record).await?;
+        }
+        if let Some(done) = outcome {
+            return done;
+        }
+        watch.ensure_progress(Instant::now())?;
+    }
+}
+
+/// The reports of a running copier.
+struct Watch {
+    last: Progress,
+    /// The time of the last report that differed from its predecessor.
+    changed_at: Instant,
+    meter: ThroughputMeter,
+}
+
+impl Watch {
+    fn new(now: Instant) -> Watch {
+        Watch { last: Progress::default(), changed_at: now, meter: ThroughputMeter::default() }
+    }
+
+    /// Shows a report, or any other line of the copier's output, to operators.
+    fn publish(&mut self, context: &NodeContext, line: Result<Progress, String>) {
+        let report = match line {
+            Ok(report) => report,
+            Err(text) => return record_progress(context, CopyEvent::Said(text)),
+        };
+        self.record(report, Instant::now());
+        if report.phase != Phase::Starting {
+            let is_received = report.phase != Phase::Copying;
+            let read = self.meter.read(report.compared, report.total);
+            context.copying.borrow_mut().bytes_fetched = Some(report.fetched);
+            record_progress(context, CopyEvent::Bytes(CopyProgress { is_received, ..read }));
+        }
+    }
+
+    fn record(&mut self, report: Progress, now: Instant) {
+        if report != self.last {
+            (self.last, self.changed_at) = (report, now);
+        }
+    }
+
+    fn ensure_progress(&self, now: Instant) -> Result<(), Problem> {
+        let is_transfer = self.last.phase == Phase::Copying;
+        let limit = if is_transfer { STALL_TIMEOUT } else { QUIET_PHASE_TIMEOUT };
+        match now.saturating_duration_since(self.changed_at) > limit {
+            true => Err(problem!("aborted after making no progress for {} s", limit.as_secs())),
+            false => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The copier keeps reporting while it waits for a frozen source. Promise P5.
+    #[test]
+    fn copier_is_stalled_if_its_reports_stop_changing() {
+        let started = Instant::now();
+        let mut watch = Watch::new(started);
+        let mut is_stalled = |phase, compared, timeouts: u32| {
+            let now = started + STALL_TIMEOUT * timeouts;
+            watch.record(Progress { phase, compared, ..Progress::default() }, now);
+            watch.ensure_progress(now).is_err()
+        };
+        assert!(!is_stalled(Phase::Starting, 0, 3), "the source is writing a checkpoint");
+        assert!(!is_stalled(Phase::Copying, 1, 4) && !is_stalled(Phase::Copying, 2, 8));
+        assert!(is_stalled(Phase::Copying, 2, 10));
+        assert!(!is_stalled(Phase::Finishing, 2, 11) && !is_stalled(Phase::Finishing, 2, 14));
+        assert!(is_stalled(Phase::Finishing, 2, 30));
+    }
+}

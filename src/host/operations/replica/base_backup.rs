@@ -1,0 +1,151 @@
+//! Runs the built-in method `basebackup` with the options that Surus adds to the operator's.
+use std::rc::Rc;
+
+use crate::node::NodeContext;
+use crate::node::provision::run_method::basebackup;
+use crate::postgres::Server;
+use crate::postgres::process::command::option_name;
+use crate::postgres::provision::basebackup::Remote;
+use surus_pure::config::{CommandOption, Postgresql};
+use surus_pure::flow::replica_build::BASEBACKUP;
+use surus_pure::operation::Source;
+use surus_pure::postgres::version::Feature;
+use surus_pure::problem::Problem;
+
+/// The compression for a distant source, best first, as the library's name and the option.
+const COMPRESSIONS: [(&str, &str); 2] =
+    [("zstd", "--compress=server-zstd:1"), ("lz4", "--compress=server-lz4")];
+const NO_COMPRESSION: &str = "--compress=none";
+const NO_CLEAN: &str = "no-clean";
+
+/// Returns the operator's options. `compress: none` only turns off the default compression.
+pub(super) fn configured_options(own: &Postgresql) -> Vec<String> {
+    let mut options = CommandOption::arguments(&own.basebackup);
+    options.retain(|option| option != NO_COMPRESSION);
+    options
+}
+
+/// Takes a base backup. After a failure, its files remain only if a delta copy can finish them.
+pub(super) async fn take(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    source: &Source,
+    remote: &Remote,
+) -> Result<(), Problem> {
+    let own = context.postgresql()?;
+    let mut options = configured_options(&own);
+    let cleans_up = !options.iter().any(|option| option_name(option) == NO_CLEAN)
+        && server.options_of("pg_basebackup").await?.contains(NO_CLEAN);
+    options.extend(cleans_up.then(|| format!("--{NO_CLEAN}")));
+    let compresses = !own.basebackup.iter().any(|option| option.name == "compress")
+        && is_distant(context, source)
+        && server.version().await?.has(Feature::SERVER_COMPRESSION);
+    let mut compressions = COMPRESSIONS.iter().filter(|_| compresses);
+    loop {
+        let compression = compressions.next();
+        let mut options = options.clone();
+        options.extend(compression.map(|(_, option)| (*option).to_owned()));
+        let Err(problem) = basebackup(context, server, remote, &options).await else {
+            return Ok(());
+        };
+        // A replication connection cannot query the libraries that the source was built with.
+        let is_unsupported = compression.is_some_and(|(library, _)| lacks(&problem, library));
+        if is_unsupported || cleans_up {
+            remove_unless_resumable(server).await;
+        }
+        if !is_unsupported {
+            return Err(problem);
+        }
+        tracing::info!(%problem, "repeating the base backup without this compression method");
+    }
+}
+
+/// Returns true if the output of pg_basebackup names the compression library, which it does if
+/// either side was built without it. The rest of the server's message may be translated.
+fn lacks(problem: &Problem, library: &str) -> bool {
+    let output = problem.to_string();
+    output.split(|c: char| !c.is_alphanumeric()).any(|word| word.eq_ignore_ascii_case(library))
+}
+
+/// Returns true for the remote of a standby cluster and for a member in another zone.
+fn is_distant(context: &NodeContext, source: &Source) -> bool {
+    let view = context.view();
+    let report = view.facts.values().find(|report| report.facts.name == source.member);
+    let zones = context.config().tags.zone().zip(report.and_then(|it| it.facts.tags.zone()));
+    source.is_remote() || zones.is_some_and(|(own, theirs)| own != theirs)
+}
+
+/// Removes the files of a failed base backup if they are not worth finishing or have filled the
+/// disk. A failure is only logged, because the next attempt also empties the directory.
+async fn remove_unless_resumable(server: &Server) {
+    let remove = async {
+        let is_ours = server.unfinished()?.as_deref() == Some(BASEBACKUP);
+        let has_space = server.check_free_space(None, false).await.is_ok();
+        if !is_ours || has_space && server.has_resumable_copy().await? {
+            return Ok(());
+        }
+        server.clear_data_directory().await
+    };
+    if let Err::<(), Problem>(problem) = remove.await {
+        tracing::warn!(%problem, "could not remove the files of the failed base backup");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::node::testing::FakeNode;
+    use surus_pure::cluster::facts::Facts;
+
+    /// Returns the compression of each run of a pg_basebackup that ends with `script`.
+    async fn compressions(node: &FakeNode, source: &Source, script: &str) -> Vec<String> {
+        node.install_programs();
+        let given = node.dir.path().join("given");
+        let help = "case $1 in --help) echo ' --no-clean --compress=METHOD'; exit;; esac";
+        node.install("pg_basebackup", &format!("{help}\necho $* >> {}\n{script}", given.display()));
+        let server = node.context.server().expect("the node has a server");
+        std::fs::remove_dir_all(&server.data_dir).expect("the directory exists");
+        take(&node.context, &server, source, &Remote::default()).await.ok();
+        let runs = std::fs::read_to_string(given).expect("pg_basebackup ran");
+        assert!(runs.lines().all(|run| run.contains("--no-clean")), "{runs}");
+        let method = |run: &str| {
+            run.split(' ').find_map(|it| it.strip_prefix("--compress=")).unwrap_or("").to_owned()
+        };
+        runs.lines().map(method).collect()
+    }
+
+    /// Spec: CPY-13.
+    #[actix::test]
+    async fn distant_source_uses_best_supported_compression() {
+        let remote = Source::remote("127.0.0.1", 1, None);
+        let runs = async |more: &str, script: &str| {
+            compressions(&FakeNode::new(more), &remote, script).await
+        };
+        assert_eq!(runs("", "echo 'connection refused' >&2; exit 1").await, ["server-zstd:1"]);
+        let refusal = "echo 'this build does not support compression with ZSTD, LZ4' >&2; exit 1";
+        assert_eq!(runs("", refusal).await, ["server-zstd:1", "server-lz4", ""]);
+        assert_eq!(runs("  basebackup: {compress: none}\n", "").await, [""]);
+        assert_eq!(runs("  basebackup: {compress: server-gzip}\n", "").await, ["server-gzip"]);
+        for (zone, expected) in [("a", ""), ("b", "server-zstd:1")] {
+            let node = FakeNode::new("tags: {zone: a}\n");
+            let tags = (&json!({"zone": zone})).into();
+            node.receive_facts(Facts { raft_id: 2, name: "n2".into(), tags, ..Facts::default() });
+            let member = Source { member: "n2".into(), ..remote.clone() };
+            assert_eq!(compressions(&node, &member, "").await, [expected]);
+        }
+    }
+
+    /// Spec: CPY-11.
+    #[actix::test]
+    async fn only_large_failed_base_backup_is_kept() {
+        for (size, is_kept) in [("1M", false), ("1G", true)] {
+            let node = FakeNode::new("");
+            let table = node.dir.path().join("data/table");
+            let script = format!("truncate -s {size} {}; exit 1", table.display());
+            compressions(&node, &Source::default(), &script).await;
+            assert_eq!(table.exists(), is_kept, "{size}");
+        }
+    }
+}
