@@ -95,7 +95,7 @@ fn request(context: &NodeContext, server: &Server) -> Result<Request, Problem> {
         system_identifier: context.view().cluster.system_identifier().map(str::to_owned),
         jobs: settings.jobs,
         max_rate: settings.max_rate,
-        waldir: settings.waldir,
+        waldir: settings.waldir.map(|dir| server.usable_waldir(&dir)).transpose()?,
         tablespace_mapping: settings.tablespace_mapping,
         claimed: server.recorded_tablespaces()?,
         ..Request::default()

@@ -122,13 +122,32 @@ impl Server {
             server.refuse_in_use()?;
             server.write_delta_record(&record)?;
             server.mark_unfinished(MARKER)?;
-            let staging = server.data_dir.join(STAGING);
-            if server.files().exists(&staging)? {
-                move_up(server.files(), &staging, &server.data_dir)?;
-            }
+            server.unstage_base_backup()?;
             server.make_writable()
         };
         self.held.changing(reuse).await?
+    }
+
+    /// Moves the files of an interrupted base backup out of its staging directories. Symlinks into
+    /// these directories are removed, and the copier recreates them. This call blocks.
+    fn unstage_base_backup(&self) -> Result<(), Problem> {
+        let files = self.files();
+        for dir in self.recorded_tablespaces()?.iter().chain([&self.data_dir]) {
+            if files.exists(&dir.join(STAGING))? {
+                move_up(files, &dir.join(STAGING), dir)?;
+            }
+        }
+        for link in files.entries(&self.data_dir.join("pg_tblspc"))? {
+            let target = files.at(&link, || match link.symlink_metadata()?.is_symlink() {
+                true => link.read_link(),
+                false => Ok(PathBuf::new()),
+            });
+            let target = target.context(format_args!("could not read {}", link.display()))?;
+            if target.iter().any(|name| name == STAGING) {
+                files.remove_durably(&link)?;
+            }
+        }
+        Ok(())
     }
 
     /// Begins a delta copy into the empty directory.

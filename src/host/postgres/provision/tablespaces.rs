@@ -214,7 +214,7 @@ impl Server {
         }
     }
 
-    /// Returns the tablespaces that an interrupted base backup has populated. This call blocks.
+    /// Returns the external directories of an interrupted base backup. This call blocks.
     pub(crate) fn recorded_tablespaces(&self) -> Result<Vec<PathBuf>, Problem> {
         let record = self.files().read(&self.state_dir.join(TABLESPACES_FILE))?.unwrap_or_default();
         Ok(record.lines().filter_map(|line| Some(line.split_once(' ')?.1.into())).collect())

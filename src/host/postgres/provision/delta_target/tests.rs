@@ -82,6 +82,12 @@ async fn large_staged_base_backup_is_moved_into_place() {
     assert_eq!(server.has_resumable_copy().await, Ok(false));
     table.set_len(RESUMED_BYTES_MIN).expect("extended");
     assert_eq!(server.has_resumable_copy().await, Ok(true));
+    let space = dir.path().join("space");
+    server.record_tablespaces(std::slice::from_ref(&space), &[], 16).expect("recorded");
+    fs::create_dir_all(space.join(STAGING).join("PG_16_1")).expect("mkdir");
+    fs::create_dir(target.path.join("pg_tblspc")).expect("mkdir");
+    symlink(space.join(STAGING), target.path.join("pg_tblspc/7")).expect("a link");
     assert_eq!(next_baseline(&server).await, None);
+    assert!(space.join("PG_16_1").exists() && !server.data_dir.join("pg_tblspc/7").is_symlink());
     assert!(server.data_dir.join("table").exists() && !target.path.exists());
 }
