@@ -22,14 +22,23 @@ const STOP: [&str; 2] = [
 
 const FULL_PAGE_WRITES: &str = "SELECT full_page_writes FROM pg_control_checkpoint()";
 
-/// Each tablespace with 0, and each database with its default tablespace.
-const LAYOUT: &str = "SELECT oid, 0::oid FROM pg_tablespace \
-    UNION ALL SELECT oid, dattablespace FROM pg_database";
+/// Lists each tablespace with NULL, and each database with a value that changes when the database
+/// is moved, even if it is then moved back. A move recreates `PG_VERSION`, whose time has a
+/// resolution of one second. `xmin` is used only for a recent file, because GRANT also changes it.
+const LAYOUT: &str = "SELECT oid, NULL FROM pg_tablespace UNION ALL \
+    SELECT oid, concat(dattablespace, modification, \
+      CASE WHEN modification > backend_start - interval '2 s' THEN xmin END) \
+    FROM pg_stat_get_activity(pg_backend_pid()), pg_database, pg_stat_file(concat_ws('/', \
+      CASE dattablespace WHEN 1663 THEN 'base' \
+        ELSE concat_ws('/', 'pg_tblspc', dattablespace, $1::text) END, \
+      oid, 'PG_VERSION'), true)";
+
+type Layout = BTreeMap<u32, Option<String>>;
 
 pub(super) struct Backup<'a> {
     source: &'a Source,
     pub start: Lsn,
-    layout: BTreeMap<u32, u32>,
+    layout: Layout,
 }
 
 impl<'a> Backup<'a> {
@@ -63,9 +72,9 @@ impl<'a> Backup<'a> {
     /// would create the tablespace at the source's location, regardless of the mapping. It would
     /// move the database by copying files that may have vanished before they were fetched.
     pub async fn has_layout_changed(&self) -> Result<bool, Problem> {
-        Ok(layout(self.source).await?.iter().any(|(oid, &tablespace)| match self.layout.get(oid) {
-            Some(&before) => before != tablespace,
-            None => tablespace == 0,
+        Ok(layout(self.source).await?.iter().any(|(oid, now)| match self.layout.get(oid) {
+            Some(before) => before != now,
+            None => now.is_none(),
         }))
     }
 
@@ -119,7 +128,8 @@ async fn release_wal(source: &Source) -> Result<(), Problem> {
     source.row(&format!("SELECT pg_drop_replication_slot({SLOT_NAME})"), &[]).await.map(drop)
 }
 
-async fn layout(source: &Source) -> Result<BTreeMap<u32, u32>, Problem> {
-    let rows = source.session.client().query(LAYOUT, &[]).await.map_err(|error| failed(&error))?;
+async fn layout(source: &Source) -> Result<Layout, Problem> {
+    let rows = source.session.client().query(LAYOUT, &[&source.server.tablespace_dir()]).await;
+    let rows = rows.map_err(|error| failed(&error))?;
     rows.iter().map(|row| Ok((column(row, 0)?, column(row, 1)?))).collect()
 }
