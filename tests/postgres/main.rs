@@ -2,6 +2,7 @@
 #[path = "../common/contract.rs"]
 mod contract;
 mod datadir;
+mod delta;
 #[path = "../common/disk.rs"]
 mod disk;
 #[path = "../common/failing_disk.rs"]

@@ -3,7 +3,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-/// Runs the full tier with every program replaced by `true`, and without PostgreSQL 16 to 18.
+/// Runs the full tier with every program replaced by `true`, and without other PostgreSQL versions.
 /// Returns the exit code and the standard output.
 fn run_full_tier(without: &str) -> (Option<i32>, String) {
     let checkout = tempfile::tempdir().expect("a temporary directory");
@@ -26,14 +26,16 @@ fn run_full_tier(without: &str) -> (Option<i32>, String) {
 
 #[test]
 fn missing_postgresql_version_fails_full_tier() {
-    let (code, summary) = run_full_tier("previous-release,postgresql-16,postgresql-18");
+    let without = "previous-release,postgresql-13,postgresql-14,postgresql-16,postgresql-18";
+    let (code, summary) = run_full_tier(without);
     assert_eq!(code, Some(1), "{summary}");
     assert!(summary.ends_with("\nFAILED: on_version 17\n"), "{summary}");
 }
 
 #[test]
 fn summary_names_prerequisites_that_were_left_out() {
-    let without = "previous-release,postgresql-16,postgresql-17,postgresql-18";
+    let without = "previous-release,postgresql-13,postgresql-14,postgresql-16,postgresql-17,\
+                   postgresql-18";
     let (code, summary) = run_full_tier(without);
     assert_eq!(code, Some(0), "{summary}");
     assert!(summary.contains(&format!("tests that need {without}")), "{summary}");
