@@ -95,7 +95,8 @@ pub fn select(dir: &str, entries: &mut Vec<Entry>) -> Result<(), Problem> {
     let unlogged: BTreeSet<String> = entries
         .iter()
         .filter_map(|entry| parse_name(&entry.name))
-        .filter_map(|(node, fork, _)| (fork == "init").then(|| node.to_owned()))
+        .filter(|(_, fork, _)| *fork == "init")
+        .map(|(node, ..)| node.to_owned())
         .collect();
     let has_relations = is_database_dir(dir);
     entries.retain(|Entry { name, .. }| {
