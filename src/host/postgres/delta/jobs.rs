@@ -1,46 +1,24 @@
 //! Runs the transfer of a list of files in parallel jobs, each with a thread and a session.
-use std::collections::BTreeSet;
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio_postgres::error::SqlState;
 
-use super::meter::Meter;
-use super::source::{Address, Source, session_ended};
+use super::source::{Source, session_ended};
 use super::transfer::{Failure, Transfer};
+use super::work::Work;
 use crate::postgres::client::error::describe_error;
 use crate::postgres::client::session::Session;
 use surus_pure::postgres::delta::files::File;
-use surus_pure::postgres::delta::page::PageRules;
-use surus_pure::postgres::delta::work::{Cursor, Piece, UNIT_BYTES};
+use surus_pure::postgres::delta::work::{Piece, UNIT_BYTES};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The interval at which the control session is checked while the jobs run.
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of times that one unit is repeated after a standby has cancelled its statement.
 const CONFLICTS_MAX: u32 = 10;
-
-/// The task that all jobs share.
-pub(super) struct Work {
-    pub address: Address,
-    pub data_dir: PathBuf,
-    pub file_mode: u32,
-    pub files: Vec<File>,
-    pub rules: PageRules,
-    pub jobs: u32,
-    pub meter: Arc<Meter>,
-    pub state: Mutex<State>,
-}
-
-#[derive(Default)]
-pub(super) struct State {
-    cursor: Cursor,
-    /// The indexes of the files that the source has removed since they were listed.
-    pub vanished: BTreeSet<usize>,
-}
 
 pub(super) fn runtime() -> Result<Runtime, Problem> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -66,10 +44,6 @@ impl Work {
             self.transfer(&control.session, &unit).await?;
         }
         Ok(self.state().vanished.iter().map(|&index| &self.files[index]).collect())
-    }
-
-    pub fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn spawn(self: &Arc<Work>) -> Result<oneshot::Receiver<Result<(), Problem>>, Problem> {

@@ -2,8 +2,8 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
+use super::local::{entries, metadata};
 use super::source::ServerFacts;
-use super::survey::{entries, metadata};
 use surus_pure::postgres::delta::files;
 use surus_pure::postgres::delta::protocol::Request;
 use surus_pure::problem::{Problem, ResultExt, problem};

@@ -21,19 +21,21 @@ mod backup;
 mod jobs;
 mod links;
 mod listing;
+mod local;
 mod meter;
 mod source;
 mod survey;
 mod target;
 mod transfer;
+mod work;
 
 use backup::Backup;
-use jobs::Work;
 use listing::Listing;
 use meter::Meter;
 use source::Source;
 use survey::Survey;
 use target::Target;
+use work::Work;
 
 /// The number of backups after which the copier gives up if the tablespaces change during each one.
 const ATTEMPTS_MAX: u32 = 3;

@@ -1,14 +1,13 @@
 //! Compares the local files with the source's listing. Nothing is changed here, so every error in
 //! this module leaves the local data as it was.
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fs::Metadata;
-use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::links::Links;
 use super::listing::Listing;
+use super::local::{entries, metadata};
 use super::source::ServerFacts;
 use surus_pure::postgres::delta::protocol::Request;
 use surus_pure::postgres::delta::{control_file, files};
@@ -163,25 +162,4 @@ fn check_stopped(data_dir: &Path) -> Result<(), Problem> {
         ));
     }
     Ok(())
-}
-
-/// Returns the metadata of `path` without following a link, or `None` if it does not exist.
-pub(super) fn metadata(path: &Path) -> Result<Option<Metadata>, Problem> {
-    match path.symlink_metadata() {
-        Err(error) if is_absent(&error) => Ok(None),
-        found => found.map(Some).context(format_args!("could not examine {}", path.display())),
-    }
-}
-
-/// Returns the names in `dir`, or none if it does not exist.
-pub(super) fn entries(dir: &Path) -> Result<Vec<OsString>, Problem> {
-    let names = dir.read_dir().and_then(|dir| dir.map(|entry| Ok(entry?.file_name())).collect());
-    match names {
-        Err(error) if is_absent(&error) => Ok(Vec::new()),
-        names => names.context(format_args!("could not list {}", dir.display())),
-    }
-}
-
-pub(super) fn is_absent(error: &std::io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }

@@ -1,18 +1,19 @@
 //! Prepares the local directories for a transfer and completes the copy, in a crash-safe order.
 use std::collections::BTreeSet;
-use std::fs::{File, OpenOptions, Permissions};
+use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Advice, FallocateFlags, Mode};
 
 use super::links::{Link, WAL};
+use super::local::{AtPath, entries, is_absent, metadata, open};
 use super::source::ServerFacts;
-use super::survey::{Survey, entries, is_absent, metadata};
+use super::survey::Survey;
 use crate::postgres::datadir::staging::syncfs_reports_errors;
 use surus_pure::postgres::delta::{control_file, files};
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::Problem;
 
 const ARCHIVE_STATUS: &str = "pg_wal/archive_status";
 
@@ -124,32 +125,6 @@ impl Target {
         }
         Ok(())
     }
-}
-
-/// Adds the action and the path to a file system error.
-pub(super) trait AtPath<T> {
-    fn at(self, action: &str, path: &Path) -> Result<T, Problem>;
-}
-
-impl<T> AtPath<T> for io::Result<T> {
-    fn at(self, action: &str, path: &Path) -> Result<T, Problem> {
-        self.map_err(|error| {
-            let advice = match error.kind() {
-                ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-                    "; the disk is full, so free some space, and the next attempt resumes the copy"
-                }
-                _ => "",
-            };
-            problem!("could not {action} {}: {error}{advice}", path.display())
-        })
-    }
-}
-
-/// Opens or creates a file for reading and writing, but never through a symbolic link.
-pub(super) fn open(path: &Path) -> Result<File, Problem> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false).custom_flags(libc::O_NOFOLLOW);
-    options.open(path).at("open", path)
 }
 
 fn write(path: &Path, contents: &[u8]) -> Result<(), Problem> {

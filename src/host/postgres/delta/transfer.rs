@@ -8,8 +8,8 @@ use futures_util::TryStreamExt;
 use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
 
-use super::jobs::Work;
-use super::target::{self, AtPath};
+use super::local::{self, AtPath};
+use super::work::Work;
 use surus_pure::postgres::delta::files;
 use surus_pure::postgres::delta::page::{Block, LSN_BYTES, PAGE_BYTES};
 use surus_pure::postgres::delta::work::{PIECE_BYTES, Piece};
@@ -150,7 +150,7 @@ impl<'a> Transfer<'a> {
             Some((open, local)) if open == index => local,
             _ => {
                 let path = self.work.data_dir.join(&*self.work.files[index].path);
-                Local { file: target::open(&path)?, path }
+                Local { file: local::open(&path)?, path }
             }
         };
         Ok(&self.open.insert((index, local)).1)
