@@ -110,7 +110,8 @@ fn uninitialized(snapshot: &Snapshot) -> Outage {
     let creator = cluster.lease.as_ref().and_then(|lease| cluster.name_of(lease.holder));
     let outage = match creator.filter(|_| snapshot.fresh()) {
         Some(name) => {
-            initializing(format!(" on {name}"), "wait; `surus ctl list` shows the progress")
+            let remedy = "wait, unless `surus ctl list` shows an error instead of the progress";
+            initializing(format!(" on {name}"), remedy)
         }
         // The data of a former replica shows that this is not a first start.
         None if !snapshot.fresh() && snapshot.facts().is_some_and(|own| own.copy != 0) => {
