@@ -21,6 +21,8 @@ pub mod sync;
 
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use bootstrap::repair::await_repair;
 use bootstrap::{create_roles, create_superuser, post_bootstrap};
 use recovery_target::{await_recovery, check_target};
@@ -36,61 +38,88 @@ use surus_pure::problem::Problem;
 /// # Errors
 /// Returns a message for operators that describes the failure and, if there is one, the remedy.
 pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, Problem> {
-    let node = &context;
-    match operation {
-        Op::InspectNode => inspect::inspect(node).await,
-        Op::ClearDataDirectory { permission } => data_directory::clear(node, permission).await,
-        Op::ReuseDataDirectory { permission } => {
-            replica::reuse_data_directory(node, permission).await
-        }
-        Op::MoveDataDirectoryAside { suffix } => data_directory::move_aside(node, &suffix).await,
+    begin(&context, operation).await
+}
 
-        Op::CreateCluster { method } => bootstrap::create_cluster(node, &method).await,
-        Op::VerifyRestored { method } => bootstrap::verify_restored(node, &method).await,
-        Op::AwaitRecovery => with_retry(node, Needs::Restored, || await_recovery(node)).await,
-        Op::AwaitRepair { method, obstacle } => await_repair(node, &method, &obstacle).await,
-        Op::CheckTarget => with_retry(node, Needs::Recovered, || check_target(node)).await,
-        Op::CreateSuperuser => with_retry(node, Needs::Recovered, || create_superuser(node)).await,
-        Op::CreateRoles => with_retry(node, Needs::Primary, || create_roles(node)).await,
-        Op::RunPostBootstrap => with_retry(node, Needs::Primary, || post_bootstrap(node)).await,
-        Op::SealCluster => bootstrap::seal_cluster(node).await,
+/// Creates the operation's future on the heap. Awaiting all operations in one function would give
+/// it a stack frame of several hundred kilobytes in an unoptimized build.
+fn begin(node: &Rc<NodeContext>, operation: Op) -> LocalBoxFuture<'_, Result<Report, Problem>> {
+    match operation {
+        Op::InspectNode => Box::pin(inspect::inspect(node)),
+        Op::ClearDataDirectory { permission } => Box::pin(data_directory::clear(node, permission)),
+        Op::ReuseDataDirectory { permission } => {
+            Box::pin(replica::reuse_data_directory(node, permission))
+        }
+        Op::MoveDataDirectoryAside { suffix } => {
+            Box::pin(async move { data_directory::move_aside(node, &suffix).await })
+        }
+
+        Op::CreateCluster { method } => {
+            Box::pin(async move { bootstrap::create_cluster(node, &method).await })
+        }
+        Op::VerifyRestored { method } => {
+            Box::pin(async move { bootstrap::verify_restored(node, &method).await })
+        }
+        Op::AwaitRecovery => {
+            Box::pin(with_retry(node, Needs::Restored, move || await_recovery(node)))
+        }
+        Op::AwaitRepair { method, obstacle } => {
+            Box::pin(async move { await_repair(node, &method, &obstacle).await })
+        }
+        Op::CheckTarget => Box::pin(with_retry(node, Needs::Recovered, move || check_target(node))),
+        Op::CreateSuperuser => {
+            Box::pin(with_retry(node, Needs::Recovered, move || create_superuser(node)))
+        }
+        Op::CreateRoles => Box::pin(with_retry(node, Needs::Primary, move || create_roles(node))),
+        Op::RunPostBootstrap => {
+            Box::pin(with_retry(node, Needs::Primary, move || post_bootstrap(node)))
+        }
+        Op::SealCluster => Box::pin(bootstrap::seal_cluster(node)),
 
         Op::StartPostgres { start_as } if is_bootstrap_start(node, &start_as) => {
-            with_retry(node, Needs::Nothing, || start(node, start_as.clone())).await
+            Box::pin(async move {
+                with_retry(node, Needs::Nothing, || start(node, start_as.clone())).await
+            })
         }
-        Op::StartPostgres { start_as } => start(node, start_as).await,
-        Op::StopPostgres { mode } => start_stop::stop(node, mode).await,
-        Op::Checkpoint => start_stop::checkpoint(node).await,
-        Op::ShipWal { timeline, lsn } => start_stop::ship_wal(node, timeline, lsn).await,
+        Op::StartPostgres { start_as } => Box::pin(start(node, start_as)),
+        Op::StopPostgres { mode } => Box::pin(start_stop::stop(node, mode)),
+        Op::Checkpoint => Box::pin(start_stop::checkpoint(node)),
+        Op::ShipWal { timeline, lsn } => Box::pin(start_stop::ship_wal(node, timeline, lsn)),
 
-        Op::CheckMethod { method, source } => replica::check_method(node, &method, source).await,
+        Op::CheckMethod { method, source } => {
+            Box::pin(async move { replica::check_method(node, &method, source).await })
+        }
         Op::CopyCluster { method, source, keep_data } => {
-            replica::copy_cluster(node, &method, source, keep_data).await
+            Box::pin(async move { replica::copy_cluster(node, &method, source, keep_data).await })
         }
-        Op::VerifyCopy { system_identifier } => replica::verify_copy(node, system_identifier).await,
-        Op::WatchReplay => replica::watch_replay(node).await,
-        Op::ExamineCopy => replica::examine_copy(node).await,
-        Op::CheckDivergence { source } => rewind::check_divergence(node, source).await,
-        Op::Rewind { source } => pg_rewind::rewind(node, source).await,
-        Op::PointUpstream { source } => standby::point_upstream(node, source).await,
-        Op::StopStreaming => standby::stop_streaming(node).await,
+        Op::VerifyCopy { system_identifier } => {
+            Box::pin(replica::verify_copy(node, system_identifier))
+        }
+        Op::WatchReplay => Box::pin(replica::watch_replay(node)),
+        Op::ExamineCopy => Box::pin(replica::examine_copy(node)),
+        Op::CheckDivergence { source } => Box::pin(rewind::check_divergence(node, source)),
+        Op::Rewind { source } => Box::pin(pg_rewind::rewind(node, source)),
+        Op::PointUpstream { source } => Box::pin(standby::point_upstream(node, source)),
+        Op::StopStreaming => Box::pin(standby::stop_streaming(node)),
 
-        Op::ArmGuard { epoch } => guard::arm_guard(node, epoch).await,
-        Op::DisarmGuard => guard::disarm_guard(node).await,
-        Op::RunPrePromote => promote::pre_promote(node).await,
-        Op::Promote { timeline } => promote::promote_unless_stalled(node, timeline).await,
-        Op::SetSynchronousStandbyNames { value } => sync::set_names(node, value).await,
-        Op::LeaveSynchronousSet => sync::leave_set(node).await,
+        Op::ArmGuard { epoch } => Box::pin(guard::arm_guard(node, epoch)),
+        Op::DisarmGuard => Box::pin(guard::disarm_guard(node)),
+        Op::RunPrePromote => Box::pin(promote::pre_promote(node)),
+        Op::Promote { timeline } => Box::pin(promote::promote_unless_stalled(node, timeline)),
+        Op::SetSynchronousStandbyNames { value } => Box::pin(sync::set_names(node, value)),
+        Op::LeaveSynchronousSet => Box::pin(sync::leave_set(node)),
 
-        Op::Propose { command } => propose::propose(node, command).await,
-        Op::GiveUpVote => propose::give_up_vote(node).await,
-        Op::AwaitReceived { member, timeline, lsn } => {
+        Op::Propose { command } => Box::pin(propose::propose(node, command)),
+        Op::GiveUpVote => Box::pin(propose::give_up_vote(node)),
+        Op::AwaitReceived { member, timeline, lsn } => Box::pin(async move {
             propose::await_received(node, member.as_deref(), (timeline, lsn)).await
-        }
+        }),
         Op::AwaitReady { member, checkpoint } => {
-            propose::await_ready(node, member.as_deref(), checkpoint).await
+            Box::pin(async move { propose::await_ready(node, member.as_deref(), checkpoint).await })
         }
-        Op::Run(_) => Err("a flow must be run by its actor, not as an operation".into()),
+        Op::Run(_) => {
+            Box::pin(async { Err("a flow must be run by its actor, not as an operation".into()) })
+        }
     }
 }
 
