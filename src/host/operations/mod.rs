@@ -92,9 +92,7 @@ fn begin(node: &Rc<NodeContext>, operation: Op) -> LocalBoxFuture<'_, Result<Rep
         Op::CopyCluster { method, source, keep_data } => {
             Box::pin(async move { replica::copy_cluster(node, &method, source, keep_data).await })
         }
-        Op::VerifyCopy { system_identifier } => {
-            Box::pin(replica::verify_copy(node, system_identifier))
-        }
+        Op::VerifyCopy { system_identifier: id } => Box::pin(replica::verify_copy(node, id)),
         Op::WatchReplay => Box::pin(replica::watch_replay(node)),
         Op::ExamineCopy => Box::pin(replica::examine_copy(node)),
         Op::CheckDivergence { source } => Box::pin(rewind::check_divergence(node, source)),
@@ -117,9 +115,7 @@ fn begin(node: &Rc<NodeContext>, operation: Op) -> LocalBoxFuture<'_, Result<Rep
         Op::AwaitReady { member, checkpoint } => {
             Box::pin(async move { propose::await_ready(node, member.as_deref(), checkpoint).await })
         }
-        Op::Run(_) => {
-            Box::pin(async { Err("a flow must be run by its actor, not as an operation".into()) })
-        }
+        Op::Run(_) => Box::pin(async { Err("a flow can be run only by its actor".into()) }),
     }
 }
 
