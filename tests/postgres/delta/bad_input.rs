@@ -167,7 +167,7 @@ fn copy_survives_wal_recycling_and_session_timeouts() {
     primary.sql(&format!(
         "CREATE ROLE impatient LOGIN SUPERUSER PASSWORD $${PASSWORD}$$;
          SELECT format('ALTER ROLE impatient SET %s = 1000', name) FROM pg_settings
-         WHERE name ~ '^(statement|idle.*|transaction)_timeout$' \\gexec"
+         WHERE name ~ '^(statement|idle.*session|transaction)_timeout$' \\gexec"
     ));
     let mut request = request(&target, &primary);
     request.source.user = "impatient".into();

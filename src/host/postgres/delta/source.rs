@@ -79,8 +79,8 @@ impl Address {
         let (session, start_time) = connect(&self.connection).await?;
         if start_time != self.start_time {
             return Err(Refusal::Denied(problem!(
-                "{}:{} is no longer the server on which the backup began; if it is a load \
-                 balancer, use the address of a single server",
+                "the source {}:{} has restarted since the backup began, or the address leads to \
+                 another server; if it is a load balancer, use the address of a single server",
                 self.connection.host,
                 self.connection.port
             )));
