@@ -92,11 +92,6 @@ fn failed_start_is_one_error_that_begins_with_its_cause() {
     let Some(cluster) = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }) else { return };
     let leader = cluster.leader();
     let replica = &cluster.nodes[1 - leader];
-    // PostgreSQL streams before the build ends, and no request is accepted until then.
-    wait_until("the build to end", 60, || {
-        let status = crate::harness::http::get_json(&replica.rest(), "/patroni");
-        status.is_some_and(|status| status["surus"]["node_state"] == "following")
-    });
     let (log, file) = (Tail::of(replica), replica.data().join("postgresql.auto.conf"));
     // The preflight check does not search a custom path, so the restart is attempted.
     let path = "dynamic_library_path = '$libdir:/opt'\n";

@@ -8,7 +8,6 @@ use serde_json::json;
 
 use crate::admin::single_node::single_node_spec;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
-use crate::harness::http;
 
 const LOCALE: &str = "xx_XX.UTF-8";
 
@@ -37,11 +36,6 @@ fn actions_that_cannot_succeed_are_refused_but_failover_is_not() {
     }
     let leader = cluster.wait_settled(120);
     let replica = &cluster.nodes[1 - leader];
-    // PostgreSQL streams before the build ends, and no request is accepted until then.
-    wait_until("the build to end", 60, || {
-        let status = http::get_json(&replica.rest(), "/patroni");
-        status.is_some_and(|status| status["surus"]["node_state"] == "following")
-    });
     let postmaster = replica.postmaster();
     assert_reinit_is_refused(&cluster, leader);
     assert_restart_is_refused(&cluster, leader);
