@@ -217,9 +217,14 @@ impl Node {
         self.start(settings);
     }
 
+    /// Sets the upstream without SQL. A standby whose WAL ends while a transaction holds an
+    /// exclusive lock on a catalog accepts no session until it receives more WAL.
     pub fn follow(&self, upstream: &Node) {
         let conninfo = format!("host={} port={} user={USER}", text(&upstream.home), upstream.port);
-        self.set("primary_conninfo", &conninfo);
+        let file = self.data.join("postgresql.auto.conf");
+        let settings = std::fs::read_to_string(&file).expect("read the file");
+        self.write(&file, &format!("{settings}primary_conninfo = '{conninfo}'\n"));
+        self.run(self.program("pg_ctl").arg("reload"));
     }
 
     /// Changes a setting and waits until new sessions use it.
