@@ -223,7 +223,7 @@ impl Node {
         let conninfo = format!("host={} port={} user={USER}", text(&upstream.home), upstream.port);
         let file = self.data.join("postgresql.auto.conf");
         let settings = std::fs::read_to_string(&file).expect("read the file");
-        self.write(&file, &format!("{settings}primary_conninfo = '{conninfo}'\n"));
+        self.write(&file, format!("{settings}primary_conninfo = '{conninfo}'\n"));
         self.run(self.program("pg_ctl").arg("reload"));
     }
 
