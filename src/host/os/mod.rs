@@ -3,6 +3,7 @@ pub mod account;
 pub mod clock;
 pub mod environment;
 pub mod fs;
+pub mod input_file;
 pub(crate) mod io_uring;
 pub(crate) mod keepalive;
 pub mod listen;
