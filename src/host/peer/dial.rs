@@ -21,7 +21,7 @@ use crate::log::rate_limit::REPEAT_AFTER;
 use surus_pure::config::HostPort;
 use surus_pure::problem::problem;
 
-const BACK_OFF_MIN: Duration = Duration::from_millis(50);
+pub const BACK_OFF_MIN: Duration = Duration::from_millis(50);
 const BACK_OFF_MAX: Duration = Duration::from_secs(2);
 /// Connect timeout for one IP address. A host name may resolve to several.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,8 +46,8 @@ pub struct Dial {
 }
 
 /// Keeps connecting until `stop` is dropped, which closes any open connection with a `Down` event.
-pub async fn dial_loop(dial: Dial, mut stop: oneshot::Receiver<()>) {
-    let mut back_off = BACK_OFF_MIN;
+/// `back_off` is the initial delay between attempts.
+pub async fn dial_loop(dial: Dial, mut back_off: Duration, mut stop: oneshot::Receiver<()>) {
     let mut last_failure = LastLogged::default();
     let mut lost_at: Option<Instant> = None;
     loop {

@@ -11,6 +11,8 @@
 //! (SEC-11). A connection is closed as soon as a key no longer matches.
 mod accept;
 mod access;
+#[cfg(test)]
+mod backoff_tests;
 mod connection;
 mod dial;
 pub mod frame;
@@ -30,6 +32,7 @@ pub(super) mod wire;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream};
@@ -187,7 +190,7 @@ impl Peers {
     /// Replaces the addresses to connect to. Connections to removed addresses are closed, and the
     /// rest stay open. Can be called from any thread.
     pub fn set_targets(&self, addrs: Vec<HostPort>) {
-        self.routes.set(addrs, |addr| self.dial(addr));
+        self.routes.set(addrs, |addr| self.dial(addr, dial::BACK_OFF_MIN));
     }
 
     /// Queues a frame for `addr`. Returns `false` and drops the frame if `addr` is not a target,
@@ -206,7 +209,7 @@ impl Peers {
         self.routes.send_to_id(raft_id, frame);
     }
 
-    fn dial(&self, addr: HostPort) -> Target {
+    fn dial(&self, addr: HostPort, back_off: Duration) -> Target {
         let (stop, stopped) = oneshot::channel();
         let queue = Arc::new(Queue::default());
         let context = ConnectionContext {
@@ -225,7 +228,7 @@ impl Peers {
             access,
             around: context,
         };
-        self.runtime.spawn(dial::dial_loop(dial, stopped));
+        self.runtime.spawn(dial::dial_loop(dial, back_off, stopped));
         Target { queue, redial, _stop: stop }
     }
 }

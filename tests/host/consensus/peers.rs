@@ -136,25 +136,6 @@ async fn closed_connection_is_reported_immediately_and_redialed() {
     a.expect(|e| matches!(e, PeerEvent::Down { .. }).then_some(())).await;
 }
 
-/// The reconnect backoff grew while the peer was down, possibly days ago. Without a reset, nothing
-/// would be sent to the peer for up to two seconds after each broken connection, and a leader's
-/// lease could expire in that time.
-#[tokio::test]
-async fn backoff_resets_after_one_second_connected() {
-    let (mut a, port) = (node(1).await, free_ports(1)[0]);
-    a.peers.set_targets(vec![local(port)]);
-    sleep(Duration::from_millis(900)).await;
-    let b = node_with(hello(2), None, port).await;
-    a.expect_up().await;
-    sleep(Duration::from_millis(1100)).await;
-    let watch = Stopwatch::start();
-    // Changing the access rule closes the connections that the old rule admitted.
-    b.peers.set_access(Access::Everybody);
-    a.expect_up().await;
-    let took = watch.elapsed();
-    assert!(took < Duration::from_millis(500), "{took:?}");
-}
-
 /// A partner's configured name may differ from the one in its handshake. Both addresses are dialed.
 #[tokio::test]
 async fn peer_is_down_only_after_last_connection_closes() {
@@ -170,31 +151,6 @@ async fn peer_is_down_only_after_last_connection_closes() {
     assert!(a.peers.is_open(&b.addr) && !a.peers.is_open(&alias));
     a.peers.set_targets(vec![]);
     assert_eq!(a.expect(down).await, b.addr);
-}
-
-/// The reconnect backoff grew while the peers were down. An incoming handshake cancels it.
-#[tokio::test]
-async fn incoming_handshake_triggers_immediate_dial() {
-    let mut a = node(1).await;
-    let mut away = Vec::new();
-    for id in 2..8 {
-        away.push((id, node(id).await.addr));
-    }
-    a.peers.set_targets(away.iter().map(|(_, addr)| addr.clone()).collect());
-    sleep(Duration::from_secs(4)).await;
-    let mut back = Vec::new();
-    for (id, addr) in &away {
-        let hello = Hello { raft_addr: addr.to_string(), ..hello(*id) };
-        let b = node_with(hello, None, addr.port).await;
-        b.peers.set_targets(vec![a.addr.clone()]);
-        back.push(b);
-    }
-    let watch = Stopwatch::start();
-    for _ in &back {
-        a.expect_up().await;
-    }
-    let took = watch.elapsed();
-    assert!(took < Duration::from_millis(500), "{took:?}");
 }
 
 #[tokio::test]
