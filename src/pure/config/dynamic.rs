@@ -1,14 +1,17 @@
 //! Parses the dynamic configuration into the cluster-wide settings.
 //!
 //! The stored text is never modified. An invalid value falls back to its default and causes a
-//! warning.
+//! warning. [`Dynamic::unusable`] lists such values, so that they can be refused before they are
+//! stored.
 pub(crate) mod command_settings;
 pub mod effective;
 pub mod ignore_slots;
 pub(crate) mod model;
 pub mod overridden;
+mod parameters;
 pub mod permanent_slots;
 pub mod slots_copy;
+pub mod unusable;
 
 use std::sync::Arc;
 
@@ -22,6 +25,7 @@ use super::section::postgresql_parse;
 use super::value::scalar::setting_text;
 use super::{Dynamic, HISTORY_MAX, StandbyCluster, SynchronousMode};
 use crate::postgres::slot::slot_name;
+use unusable::{DEFAULT_IS_USED, Findings, Unusable};
 
 const KEYS: &[&str] = &[
     "ttl",
@@ -68,6 +72,8 @@ const STANDBY_KEYS: &[&str] = &[
 
 /// One year. The limit prevents sums of configured durations from overflowing.
 const SECONDS_MAX: i64 = 31_536_000;
+/// Keys are rotated at most once per day.
+const REKEY_SECONDS_MIN: u64 = 86_400;
 
 impl Dynamic {
     /// All valid top-level keys, including the aliases of older Patroni versions.
@@ -81,21 +87,33 @@ impl Dynamic {
         dynamic.warnings = warnings.iter().map(ToString::to_string).collect();
         dynamic
     }
+
+    /// Returns the values that [`Dynamic::from_value`] ignores or replaces.
+    pub fn unusable(value: &Value) -> Vec<Unusable> {
+        parse(&Node::from_value(value, &Arc::from("dynamic configuration")), "").2
+    }
 }
 
 /// Parses the dynamic configuration at `path` in a file. Also returns its errors and warnings.
 pub(super) fn from_node(node: &Node, path: &str) -> (Dynamic, Vec<Fault>) {
-    let report = Report::default();
+    let (dynamic, warnings, _) = parse(node, path);
+    (dynamic, warnings)
+}
+
+fn parse(node: &Node, path: &str) -> (Dynamic, Vec<Fault>, Vec<Unusable>) {
+    let (report, findings) = (Report::default(), Findings::default());
     let top = Section::at(node, path, &report);
-    let mut dynamic = read(&top);
+    let mut dynamic = read(&top, &findings);
+    parameters::check(&top.child("postgresql"), &findings);
     fit_timings_to_ttl(&top, &mut dynamic);
     warn_unknown_top_level_keys(&top);
     let (mut problems, warnings) = report.finish();
+    let unusable = findings.finish(node, path, &problems);
     for fault in &mut problems {
-        fault.message.push_str("; its default is used instead");
+        fault.message.extend(["; ", DEFAULT_IS_USED]);
     }
     problems.extend(warnings);
-    (dynamic, problems)
+    (dynamic, problems, unusable)
 }
 
 impl Default for Dynamic {
@@ -104,26 +122,21 @@ impl Default for Dynamic {
     }
 }
 
-fn read(top: &Section) -> Dynamic {
+fn read(top: &Section, findings: &Findings) -> Dynamic {
+    let seconds = |keys: &[&str], min, default| seconds(top, findings, keys, min, default);
     Dynamic {
-        ttl_ms: seconds(top, &["ttl"], 2, 5),
-        loop_wait_ms: seconds(top, &["loop_wait"], 1, 2),
-        retry_timeout_ms: seconds(top, &["retry_timeout"], 1, 2),
+        ttl_ms: seconds(&["ttl"], 2, 5),
+        loop_wait_ms: seconds(&["loop_wait"], 1, 2),
+        retry_timeout_ms: seconds(&["retry_timeout"], 1, 2),
         maximum_lag_on_failover: unsigned(top, "maximum_lag_on_failover", Some("B"), 1_048_576),
         check_timeline: top.flag("check_timeline").unwrap_or(false),
-        max_timelines_history: max_timelines_history(top),
+        max_timelines_history: max_timelines_history(top, findings),
         primary_start_timeout_ms: seconds(
-            top,
             &["primary_start_timeout", "master_start_timeout"],
             0,
             300,
         ),
-        primary_stop_timeout_ms: seconds(
-            top,
-            &["primary_stop_timeout", "master_stop_timeout"],
-            0,
-            0,
-        ),
+        primary_stop_timeout_ms: seconds(&["primary_stop_timeout", "master_stop_timeout"], 0, 0),
         failsafe_mode: top.flag("failsafe_mode").unwrap_or(false),
         pause: top.flag("pause").unwrap_or(false),
         synchronous_mode: synchronous_mode(top),
@@ -132,17 +145,17 @@ fn read(top: &Section) -> Dynamic {
             .integer("synchronous_node_count", None, 1)
             .map_or(1, |count| u32::try_from(count).unwrap_or(u32::MAX)),
         maximum_lag_on_syncnode: top
-            .integer("maximum_lag_on_syncnode", Some("B"), -1)
+            .integer("maximum_lag_on_syncnode", Some("B"), i64::MIN)
             .unwrap_or(-1),
-        member_slots_ttl_ms: seconds(top, &["member_slots_ttl"], 0, 1800),
+        member_slots_ttl_ms: seconds(&["member_slots_ttl"], 0, 1800),
         voters_max: voters_max(top),
-        dead_voter_timeout_ms: seconds(top, &["dead_voter_timeout"], 0, 120),
+        dead_voter_timeout_ms: seconds(&["dead_voter_timeout"], 0, 120),
         join_requires_token: top.flag("join_requires_token").unwrap_or(false),
-        rekey_after_ms: seconds(top, &["rekey_after"], 0, 0),
+        rekey_after_ms: rekey_after(top, findings),
         postgresql: postgresql_parse::settings(&top.child("postgresql")),
-        permanent_slots: permanent_slots::read(top),
+        permanent_slots: permanent_slots::read(top, findings),
         restarts_for_slots: slots_copy::read(top),
-        ignored_slots: ignore_slots::read(top),
+        ignored_slots: ignore_slots::read(top, findings),
         standby_cluster: standby_cluster(top),
         leaves_standby: false,
         warnings: Vec::new(),
@@ -150,16 +163,24 @@ fn read(top: &Section) -> Dynamic {
 }
 
 /// Returns the value of the first of `keys` that is set, in ms. An out-of-range number is clamped.
-fn seconds(top: &Section, keys: &[&str], min: i64, default: i64) -> u64 {
-    let key = keys.iter().find(|key| top.get(key).is_some()).copied();
+fn seconds(top: &Section, findings: &Findings, keys: &[&str], min: i64, default: i64) -> u64 {
+    let mut set = keys.iter().copied().filter(|key| top.get(key).is_some());
+    let key = set.next();
+    if let (Some(key), Some(alias)) = (key, set.next())
+        && top.get(key).map(Node::value) != top.get(alias).map(Node::value)
+    {
+        top.warn(alias, format!("has no effect, because `{key}` is set"));
+    }
     let given = key.and_then(|key| top.integer(key, Some("s"), i64::MIN));
     let seconds = match (key, given) {
         (Some(key), Some(number)) if number < min => {
-            top.warn(key, format!("{number} is too small; {min} is used instead"));
+            let problem = format!("must be at least {min}, but is {number}");
+            findings.add(top, key, &problem, &format!("{min} is used instead"));
             min
         }
         (Some(key), Some(number)) if number > SECONDS_MAX => {
-            top.warn(key, format!("{number} is too large; {SECONDS_MAX} is used instead"));
+            let problem = format!("must be at most {SECONDS_MAX} (one year), but is {number}");
+            findings.add(top, key, &problem, &format!("{SECONDS_MAX} is used instead"));
             SECONDS_MAX
         }
         (_, given) => given.unwrap_or(default),
@@ -167,15 +188,25 @@ fn seconds(top: &Section, keys: &[&str], min: i64, default: i64) -> u64 {
     u64::try_from(seconds).unwrap_or(0).saturating_mul(1000)
 }
 
+fn rekey_after(top: &Section, findings: &Findings) -> u64 {
+    let ms = seconds(top, findings, &["rekey_after"], 0, 0);
+    if (1..REKEY_SECONDS_MIN).contains(&(ms / 1000)) {
+        let problem = format!("must be 0 or at least one day (1d), but is {} s", ms / 1000);
+        findings.add(top, "rekey_after", &problem, "one day is used instead");
+    }
+    ms
+}
+
 fn unsigned(top: &Section, key: &str, base: Option<&str>, default: u64) -> u64 {
     top.integer(key, base, 0).and_then(|n| u64::try_from(n).ok()).unwrap_or(default)
 }
 
-fn max_timelines_history(top: &Section) -> usize {
+fn max_timelines_history(top: &Section, findings: &Findings) -> usize {
     let rows = unsigned(top, "max_timelines_history", None, 0) as usize;
     if rows > HISTORY_MAX {
-        let message = format!("{rows} is too large; {HISTORY_MAX} is used instead");
-        top.warn("max_timelines_history", message);
+        let problem = format!("must be at most {HISTORY_MAX}, but is {rows}");
+        let consequence = format!("{HISTORY_MAX} is used instead");
+        findings.add(top, "max_timelines_history", &problem, &consequence);
     }
     rows.min(HISTORY_MAX)
 }
@@ -218,10 +249,17 @@ fn standby_cluster(top: &Section) -> Option<StandbyCluster> {
         create_replica_methods: section.texts("create_replica_methods").unwrap_or_default(),
         restore_command: text("restore_command"),
         archive_cleanup_command: text("archive_cleanup_command"),
-        recovery_min_apply_delay: section
-            .get("recovery_min_apply_delay")
-            .and_then(|node| setting_text(&node.value())),
+        recovery_min_apply_delay: apply_delay(&section),
     })
+}
+
+fn apply_delay(section: &Section) -> Option<String> {
+    let key = "recovery_min_apply_delay";
+    let text = setting_text(&section.get(key)?.value());
+    if text.is_none() {
+        section.fault(key, "must be a duration such as 5min");
+    }
+    text
 }
 
 fn port(section: &Section) -> Option<u16> {

@@ -50,6 +50,8 @@ impl Feature {
     /// `max_active_replication_origins`, which limits subscriptions. Earlier versions use the
     /// replication slot limit.
     pub const LIMIT_OF_ORIGINS: Feature = Feature(18);
+    /// `max_locks_per_transaction` defaults to 128 instead of 64.
+    pub const MORE_LOCKS_BY_DEFAULT: Feature = Feature(19);
 }
 
 /// Connection keywords that older libpq versions lack, with the major version that added each.
@@ -75,6 +77,11 @@ impl Version {
     /// Returns the major version: 15 for 15.18, and 9 for every 9.x release.
     pub fn major(self) -> u32 {
         self.0 / 10_000
+    }
+
+    /// Returns true for a version before [`MANAGED`], with which Surus cannot work.
+    pub fn is_too_old(self) -> bool {
+        self.major() < *MANAGED.start()
     }
 
     pub fn has(self, feature: Feature) -> bool {

@@ -74,13 +74,13 @@ pub async fn check_only(handle: &Handle, body: Body<'_>) -> Reply {
     checked.err().unwrap_or_else(|| Reply::text(200, "PostgreSQL accepts the change"))
 }
 
-/// Checks that every slot can be created and that the pg_hba.conf rules do not lock Surus out. If
+/// Checks that every new value is usable and that the pg_hba.conf rules do not lock Surus out. If
 /// the change ends a pause, `?demote=` must name every second primary that would be demoted.
 fn may_change(handle: &Handle, next: &Value, query: &[(String, String)]) -> Result<(), Answer> {
     let demote = query.iter().filter(|(key, _)| key == "demote").map(|(_, name)| name.as_str());
     let demote: Vec<&str> = demote.collect();
     snapshot(handle, |snapshot| {
-        config::check_slots(snapshot.view.cluster.config.as_ref(), next)?;
+        config::check_values(snapshot.view.cluster.config.as_ref(), next)?;
         hba_check::may_write(snapshot, next)?;
         pause::may_resume(snapshot, next, &demote)
     })

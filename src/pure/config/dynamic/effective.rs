@@ -36,6 +36,18 @@ pub fn effective(config: &Postgresql, dynamic: &Dynamic) -> PostgresSettings {
     }
 }
 
+/// Returns the settings of a node whose own file overrides nothing in the dynamic configuration.
+/// The other local parameters are kept, because dynamic values can depend on them.
+pub fn dynamic_first(config: &Postgresql, dynamic: &Dynamic) -> PostgresSettings {
+    let mut settings = dynamic.postgresql.clone();
+    for (name, value) in effective(config, &Dynamic::default()).parameters {
+        if settings.parameter(&name).is_none() {
+            settings.parameters.insert(name, value);
+        }
+    }
+    settings
+}
+
 impl Postgresql {
     /// Returns the account for pg_rewind's queries: the rewind user if set, else the superuser.
     pub fn rewind_user(&self) -> &PgUser {

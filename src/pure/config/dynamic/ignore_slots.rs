@@ -2,6 +2,7 @@
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+use super::unusable::Findings;
 use crate::config::parse::reader::Section;
 use crate::config::parse::tree::Node;
 
@@ -32,24 +33,35 @@ impl IgnoredSlot {
 }
 
 /// Returns true for an `ignore_slots` entry that cannot match any slot, for example because it has
-/// an unknown property or combines `physical` with a database or plugin.
+/// an unknown property or type, or combines `physical` with a database or plugin.
 pub fn covers_nothing(rule: &Value) -> bool {
     let Some(rule) = rule.as_object().filter(|rule| !rule.is_empty()) else { return true };
     let decodes = rule.contains_key("database") || rule.contains_key("plugin");
     let known = |key: &String| PROPERTIES.contains(&key.as_str());
-    !rule.keys().all(known) || decodes && rule.get("type").is_some_and(|kind| kind == "physical")
+    let can_match = match rule.get("type").and_then(Value::as_str) {
+        Some("physical") => !decodes,
+        Some("logical") | None => true,
+        Some(_) => false,
+    };
+    !rule.keys().all(known) || !can_match
 }
 
 /// Parses the dynamic configuration's rules. An entry that cannot match is skipped with a warning.
-pub(crate) fn read(top: &Section) -> Vec<IgnoredSlot> {
+pub(crate) fn read(top: &Section, findings: &Findings) -> Vec<IgnoredSlot> {
     let list = top.get("ignore_slots").map(Node::value).unwrap_or_default();
+    if !list.is_null() && !list.is_array() {
+        top.fault("ignore_slots", "must be a list of rules such as {name: SLOT}");
+    }
     if list.as_array().into_iter().flatten().any(covers_nothing) {
-        let message = "has invalid entries that match no slot; write {name: SLOT}, with type, database and \
-             plugin as needed";
-        top.warn("ignore_slots", message);
+        let remedy = "write {name: SLOT}, with type, database and plugin as needed";
+        findings.add(top, "ignore_slots", "has invalid entries that match no slot", remedy);
     }
     let rules = list.as_array().into_iter().flatten().filter(|rule| !covers_nothing(rule));
     let rules = rules.filter_map(Value::as_object);
+    if rules.clone().flat_map(Map::values).any(|value| !value.is_string() && !value.is_null()) {
+        let problem = "has a rule with a value that is not a string";
+        findings.add(top, "ignore_slots", problem, "that value matches every slot");
+    }
     let text = |rule: &Map<String, Value>, key: &str| {
         rule.get(key).and_then(Value::as_str).map(str::to_string)
     };

@@ -1,13 +1,17 @@
 //! Parses the dynamic configuration's permanent slots, which exist without a member claiming them.
 use serde_json::Value;
 
+use super::unusable::Findings;
 use crate::config::parse::reader::Section;
+use crate::config::parse::tree::Node;
 use crate::config::section::postgresql_parse;
 use crate::config::{Decoding, PermanentSlot};
 use crate::postgres::slot::slot_name;
 
 /// The aliases of the key in Patroni's order of precedence. The first non-empty one is used.
 pub const KEYS: [&str; 3] = ["permanent_replication_slots", "permanent_slots", "slots"];
+
+const NOT_CREATED: &str = "the slot is not created";
 
 /// Returns the reason why no node could create this slot, worded to follow the slot's name. As in
 /// Patroni, a slot without `type` is physical unless it has everything that a logical slot needs.
@@ -26,23 +30,36 @@ pub fn obstacle(slot: &Value) -> Option<&'static str> {
 }
 
 /// Parses the slots under the first non-empty alias of the key.
-pub(crate) fn read(top: &Section) -> Vec<PermanentSlot> {
+pub(crate) fn read(top: &Section, findings: &Findings) -> Vec<PermanentSlot> {
     let mut filled = KEYS.into_iter().filter(|key| !top.child(key).entries().is_empty());
     let Some(first) = filled.next() else { return Vec::new() };
     for other in filled {
         top.warn(other, format!("is ignored because `{first}` is set; list all slots there"));
     }
     let section = top.child(first);
-    section.entries().iter().filter_map(|(name, _)| permanent_slot(&section, name)).collect()
+    section
+        .entries()
+        .iter()
+        .filter_map(|(name, _)| permanent_slot(&section, name, findings))
+        .collect()
 }
 
-fn permanent_slot(section: &Section, name: &str) -> Option<PermanentSlot> {
+fn permanent_slot(section: &Section, name: &str, findings: &Findings) -> Option<PermanentSlot> {
     let slot = PermanentSlot { name: slot_name(name), ..PermanentSlot::default() };
     if slot.name != name {
-        let message = format!("is not a valid slot name; the slot is created as `{}`", slot.name);
-        section.warn(name, message);
+        let consequence = format!("the slot is created as `{}`", slot.name);
+        findings.add(section, name, "is not a valid slot name", &consequence);
     }
     if !postgresql_parse::is_map(section, name) {
+        let is_misread = match section.filled(name).map(Node::value) {
+            Some(Value::String(text)) => text != "physical",
+            Some(Value::Array(items)) => !items.is_empty(),
+            _ => false,
+        };
+        if is_misread {
+            let problem = "must be a map such as {type: physical}";
+            findings.add(section, name, problem, "a physical slot is created");
+        }
         return Some(slot);
     }
     let own = section.child(name);
@@ -58,15 +75,17 @@ fn permanent_slot(section: &Section, name: &str) -> Option<PermanentSlot> {
             Some(Decoding { database, plugin })
         }
         (Some("logical"), ..) => {
-            section.warn(
-                name,
-                "is a logical slot and needs `database` and `plugin`; the slot is not created",
-            );
+            let problem = "is a logical slot and needs `database` and `plugin`";
+            findings.add(section, name, problem, NOT_CREATED);
             return None;
+        }
+        (None, Some(_), None) | (None, None, Some(_)) => {
+            section.warn(name, "is a physical slot; a logical slot needs `database` and `plugin`");
+            None
         }
         (None | Some("physical"), ..) => None,
         (Some(_), ..) => {
-            own.warn("type", "must be physical or logical; the slot is not created");
+            findings.add(&own, "type", "must be physical or logical", NOT_CREATED);
             return None;
         }
     };
@@ -82,18 +101,17 @@ fn permanent_slot(section: &Section, name: &str) -> Option<PermanentSlot> {
     if own.get("keep_unready").is_some() {
         own.warn("keep_unready", "has no effect on a physical slot; remove it");
     }
-    Some(PermanentSlot { in_standby_cluster: in_standby_cluster(&own), ..slot })
+    Some(PermanentSlot { in_standby_cluster: in_standby_cluster(&own, findings), ..slot })
 }
 
-fn in_standby_cluster(slot: &Section) -> Option<bool> {
+fn in_standby_cluster(slot: &Section, findings: &Findings) -> Option<bool> {
     match slot.text("cluster_type").as_deref() {
         None => None,
         Some("primary") => Some(false),
         Some("standby") => Some(true),
         Some(other) => {
-            let message =
-                format!("must be primary or standby, but is `{other}`; the value is ignored");
-            slot.warn("cluster_type", message);
+            let problem = format!("must be primary or standby, but is `{other}`");
+            findings.add(slot, "cluster_type", &problem, "the value is ignored");
             None
         }
     }

@@ -8,6 +8,7 @@ use crate::cluster::state::config_patch::merge;
 use crate::config::dynamic::ignore_slots::covers_nothing;
 use crate::config::dynamic::permanent_slots;
 use crate::config::dynamic::slots_copy::restarts;
+use crate::config::dynamic::unusable::{Unusable, value_at};
 use crate::config::redact::{HIDDEN, redacted_text};
 use crate::config::section::by_role::{holds_parameters, without_role};
 use crate::config::value::scalar::{parse_bool, parse_int};
@@ -41,21 +42,27 @@ pub fn with_case_variants_deleted(current: &Value, mut patch: Value) -> Value {
 /// Returns the part of `change` that differs from the stored configuration, so that an existing
 /// validation error does not cause the change to be rejected.
 pub fn different(current: Option<&Value>, change: &Map<String, Value>) -> Map<String, Value> {
-    let mut left = change.clone();
-    let Some(current) = current else { return left };
-    left.retain(|key, value| current.get(key) != Some(value));
-    if let Some(Value::Object(postgresql)) = left.get_mut("postgresql") {
-        postgresql.retain(|key, value| current["postgresql"].get(key) != Some(value));
-    }
-    left
+    let changed = change.iter().filter_map(|(key, value)| {
+        let left = match (current.and_then(|current| current.get(key)), value) {
+            (Some(stored), _) if stored == value => return None,
+            (Some(stored), Value::Object(inner)) => different(Some(stored), inner).into(),
+            _ => value.clone(),
+        };
+        Some((key.clone(), left))
+    });
+    changed.collect()
 }
 
 /// Returns warnings about keys that have no effect because they are unknown or node-local. Warnings
-/// that already applied before the change are omitted.
+/// that already applied before the change are omitted, and so are the values for which
+/// [`check_values`] rejects the change.
 pub fn warnings(before: Option<&Value>, after: &Value) -> Vec<String> {
     let known = Dynamic::from_value(before).warnings;
     let now = Dynamic::from_value(Some(after)).warnings;
-    now.into_iter().filter(|warning| !known.contains(warning)).collect()
+    let rejected = before.map(|_| Dynamic::unusable(after)).unwrap_or_default();
+    let is_rejected =
+        |warning: &str| rejected.iter().any(|it| warning.starts_with(&it.fault.to_string()));
+    now.into_iter().filter(|warning| !known.contains(warning) && !is_rejected(warning)).collect()
 }
 
 /// Rejects values that no node could use. Null is accepted because it deletes a key in a patch.
@@ -75,6 +82,23 @@ pub fn check(change: &Map<String, Value>) -> Result<(), Answer> {
         return Ok(());
     };
     postgresql.iter().try_for_each(|(key, value)| check_postgresql(key, value))
+}
+
+/// Rejects a configuration with a value that the nodes would ignore or replace, unless that value
+/// is already stored. `after` is the complete configuration.
+pub fn check_values(before: Option<&Value>, after: &Value) -> Result<(), Answer> {
+    check_slots(before, after)?;
+    let stored = before.map(Dynamic::unusable).unwrap_or_default();
+    let is_new = |found: &Unusable| {
+        let key = &found.fault.key;
+        !stored.contains(found) || before.and_then(|it| value_at(it, key)) != value_at(after, key)
+    };
+    match Dynamic::unusable(after).into_iter().find(is_new) {
+        None => Ok(()),
+        Some(Unusable { fault, .. }) => {
+            Err(Answer::new(400, format!("{} {}; nothing was changed", fault.key, fault.message)))
+        }
+    }
 }
 
 /// Rejects slots that no node could create. `after` is the complete configuration, because a patch

@@ -16,11 +16,13 @@ enum Accepts {
     True,
 }
 
+const LOCKS: &str = "max_locks_per_transaction";
+
 const OWNED: [(&str, &str, Accepts); 10] = [
     ("max_connections", "100", Accepts::AtLeast(25)),
     ("max_worker_processes", "8", Accepts::AtLeast(2)),
     ("max_prepared_transactions", "0", Accepts::AtLeast(0)),
-    ("max_locks_per_transaction", "64", Accepts::AtLeast(32)),
+    (LOCKS, "64", Accepts::AtLeast(32)),
     ("max_wal_senders", "10", Accepts::AtLeast(3)),
     ("max_replication_slots", "10", Accepts::AtLeast(4)),
     ("wal_level", "replica", Accepts::WalLevel),
@@ -62,6 +64,8 @@ pub fn owned_values<'a>(
 ) -> Vec<(&'static str, String)> {
     let mut values = Vec::new();
     for (name, default, accepts) in OWNED {
+        let has_more_locks = version.has(Feature::MORE_LOCKS_BY_DEFAULT);
+        let default = if name == LOCKS && has_more_locks { "128" } else { default };
         let value = given(name).filter(|value| !value.is_null());
         let fitting = value.map(|value| validated(value, accepts));
         if fitting == Some(None) {
@@ -75,6 +79,47 @@ pub fn owned_values<'a>(
     values
 }
 
+/// The reason why [`owned_values`] replaces a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Defect {
+    Malformed,
+    /// PostgreSQL understands the value, but a cluster cannot work with it.
+    OutOfRange,
+}
+
+/// Returns what is wrong with the value of an owned parameter, worded to follow its name. Returns
+/// `None` if the value is valid or the parameter is not owned.
+pub(crate) fn defect(name: &str, value: &Value) -> Option<(Defect, String)> {
+    let name = name.to_lowercase();
+    let (is_understood, wanted) = if WAL_KEEP.contains(&name.as_str()) {
+        let (unit, min, wanted) = match name == "wal_keep_size" {
+            true => (Some("MB"), SEGMENT_MB, "a size of at least 16MB (units: kB, MB, GB, TB)"),
+            false => (None, 1, "an integer of at least 1"),
+        };
+        match parse_int(value, unit) {
+            Some(number) if number >= min => return None,
+            number => (number.is_some(), wanted.to_owned()),
+        }
+    } else {
+        let (.., accepts) = OWNED.into_iter().find(|(own, ..)| *own == name)?;
+        match accepts {
+            _ if validated(value, accepts).is_some() => return None,
+            Accepts::AtLeast(min) => {
+                (parse_int(value, None).is_some(), format!("an integer of at least {min}"))
+            }
+            Accepts::Boolean => (false, "on or off".into()),
+            Accepts::True => (parse_bool(value).is_some(), "on".into()),
+            Accepts::WalLevel => {
+                let is_minimal =
+                    value.as_str().is_some_and(|it| it.eq_ignore_ascii_case("minimal"));
+                (is_minimal, "replica or logical".into())
+            }
+        }
+    };
+    let defect = if is_understood { Defect::OutOfRange } else { Defect::Malformed };
+    Some((defect, format!("must be {wanted}, but is {value}")))
+}
+
 fn validated(value: &Value, accepts: Accepts) -> Option<String> {
     let on_off = |flag: bool| if flag { "on" } else { "off" }.to_string();
     match accepts {
@@ -84,7 +129,7 @@ fn validated(value: &Value, accepts: Accepts) -> Option<String> {
         Accepts::Boolean => parse_bool(value).map(on_off),
         Accepts::True => parse_bool(value).filter(|flag| *flag).map(on_off),
         Accepts::WalLevel => match value.as_str()?.to_lowercase().as_str() {
-            "hot_standby" | "replica" => Some("replica".into()),
+            "archive" | "hot_standby" | "replica" => Some("replica".into()),
             "logical" => Some("logical".into()),
             _ => None,
         },
@@ -98,6 +143,7 @@ fn wal_keep<'a>(
     version: Version,
     warnings: &mut Vec<String>,
 ) -> (&'static str, String) {
+    let given = |name: &str| given(name).filter(|value| !value.is_null());
     let size =
         given("wal_keep_size").map(|v| parse_int(v, Some("MB")).filter(|mb| *mb >= SEGMENT_MB));
     let segments = given("wal_keep_segments")
@@ -179,6 +225,12 @@ mod tests {
         }
         let old = value_of(json!({"wal_keep_size": "1GB"}), "wal_keep_segments", 120_000);
         assert_eq!(old, (Some("64".into()), 0));
+    }
+
+    #[test]
+    fn default_number_of_locks_follows_postgres() {
+        let default = |version| value_of(json!({}), LOCKS, version).0;
+        assert_eq!([180_000, 190_000].map(default), [Some("64".into()), Some("128".into())]);
     }
 
     #[test]

@@ -44,6 +44,11 @@ pub struct Server<'a> {
 /// Parameters that would start a different cluster from the managed one.
 const FORBIDDEN: [&str; 2] = ["data_directory", "config_file"];
 
+/// Returns true for a parameter that Surus ignores because it would select another cluster.
+pub fn is_forbidden(name: &str) -> bool {
+    FORBIDDEN.iter().any(|never| never.eq_ignore_ascii_case(name))
+}
+
 /// The computed parameters and the adjustments that were made to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rendered {
@@ -94,7 +99,7 @@ fn add_user_parameter(server: &Server, name: &str, value: &Value, rendered: &mut
         return;
     };
     let known = name.contains('.') || server.known.is_none_or(|known| has(known, name));
-    if FORBIDDEN.iter().any(|never| never.eq_ignore_ascii_case(name)) {
+    if is_forbidden(name) {
         let message = "would point PostgreSQL away from postgresql.data_dir and is ignored";
         rendered.warnings.push(format!("postgresql.parameters.{name}: {message}"));
         return;

@@ -194,3 +194,24 @@ fn valid_and_unknown_values_are_accepted() {
             "pg_hba": ["local all all peer", null]}, "pause": false});
     assert_eq!(check(good.as_object().expect("an object")), Ok(()));
 }
+
+#[test]
+fn value_that_nodes_would_replace_is_rejected_unless_stored() {
+    let with = |connections: u32, ttl: u32| json!({"ttl": ttl, "postgresql": {"parameters": {"max_connections": connections}}});
+    let text = check_values(Some(&with(200, 9)), &with(20, 9)).expect_err("refused").text;
+    let expected = "postgresql.parameters.max_connections must be an integer of at least 25, but \
+        is 20; nothing was changed";
+    assert_eq!(text, expected);
+    assert_eq!(check_values(Some(&with(20, 9)), &with(20, 10)), Ok(()));
+    let timeout = |value: &str| json!({"postgresql": {"pg_ctl_timeout": value}});
+    assert!(check_values(Some(&timeout("a")), &timeout("b")).is_err());
+}
+
+/// `edit-config` sends the whole configuration.
+#[test]
+fn stored_invalid_value_does_not_block_change_in_same_section() {
+    let stored = json!({"slots": {"a-b": {}}, "standby_cluster": {"host": "a", "port": "x"}});
+    let next = patched(&stored, &json!({"slots": {"c": {}}, "standby_cluster": {"host": "b"}}));
+    assert_eq!(check(&different(Some(&stored), next.as_object().expect("an object"))), Ok(()));
+    assert_eq!(check_values(Some(&stored), &next), Ok(()));
+}
