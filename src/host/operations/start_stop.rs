@@ -100,7 +100,9 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
     }
     let version = context.seen.borrow().versions.dynamic;
     let mut files = config_files::files(context, &server, standby).await?;
-    if std::mem::take(&mut context.seen.borrow_mut().local_copy.is_flushed) {
+    if std::mem::take(&mut context.seen.borrow_mut().local_copy.is_flushed)
+        && !config_files::may_be_set(context, &server, "recovery_init_sync_method").await
+    {
         files.arguments.extend(syncfs_argument(server.version().await?));
     }
     if let StartAs::Standby { source: Some(source) } = &start_as {

@@ -6,6 +6,7 @@ use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::conf::validate::{Refusal, Scope, Subject, Verdict};
 use surus_pure::cluster::state::config_patch::merge;
+use surus_pure::config::dynamic::effective::dynamic_first;
 use surus_pure::config::section::by_role::holds_parameters;
 use surus_pure::config::{Dynamic, Postgresql, effective};
 use surus_pure::postgres::guc::entries::{Effect, Entry, Kind, ROLES, as_configured, effect_of};
@@ -72,7 +73,10 @@ async fn first_new_refusal(
         for role in ROLES {
             let [before, after] = configs.map(|dynamic| match scope {
                 Scope::Host { .. } => on_this_node(server, own, dynamic, role, version),
-                _ => on_other_nodes(own, dynamic, role, version),
+                _ => {
+                    let remote = dynamic.standby_cluster.as_ref();
+                    as_configured(&dynamic_first(own, dynamic), role, version, remote)
+                }
             });
             let is_covered = |other: &Vec<Entry>| {
                 other.iter().filter(|it| !it.is_parameter("hba_file")).eq(&after) || *other == after
@@ -126,16 +130,4 @@ fn on_this_node(
         });
     }
     entries
-}
-
-/// Returns the entries of a node whose own file overrides nothing in the dynamic configuration.
-/// The other local parameters are kept, because dynamic values can depend on them.
-fn on_other_nodes(own: &Postgresql, dynamic: &Dynamic, role: Role, version: Version) -> Vec<Entry> {
-    let mut settings = dynamic.postgresql.clone();
-    for (name, value) in effective(own, &Dynamic::default()).parameters {
-        if settings.parameter(&name).is_none() {
-            settings.parameters.insert(name, value);
-        }
-    }
-    as_configured(&settings, role, version, dynamic.standby_cluster.as_ref())
 }

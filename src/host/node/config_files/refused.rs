@@ -1,11 +1,15 @@
-//! Omits stored settings and rules that PostgreSQL rejects, so that the node stays in service.
+//! Omits stored settings and rules that PostgreSQL rejects, so that the node stays in service. The
+//! earlier value of a rejected setting stays in effect.
+use super::{SETTING, operator_sets_names};
 use crate::log::redact;
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::validate::{Refusal, Subject, Verdict};
 use surus_pure::postgres::guc::entries::{Entry, Kind};
-use surus_pure::postgres::guc::settings::{Parameters, raise};
+use surus_pure::postgres::guc::fallback::generated_settings;
+use surus_pure::postgres::guc::managed::is_owned;
+use surus_pure::postgres::guc::settings::{Parameters, parameter_text, raise};
 use surus_pure::postgres::hba::{file_text, is_ours};
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
@@ -23,13 +27,40 @@ pub(super) async fn check(context: &NodeContext, server: &Server, subject: Subje
     if !context.seen.borrow().server.postmaster_alive {
         previous.expire_refusals();
     }
-    let verdict = server.check_entries(subject, &previous).await;
+    let mut verdict = server.check_entries(subject, &previous).await;
+    if verdict.refusals().next().is_some() {
+        let in_effect = values_in_effect(context, server);
+        server.keep_earlier_settings(subject, &in_effect, (&mut verdict, &previous)).await;
+    }
     verdict.refusals().for_each(|refusal| context.warn_once(&omission(refusal)));
     if let Some(problem) = verdict.failure() {
         context.warn_once(&format!("could not check PostgreSQL's configuration: {problem}"));
     }
     context.seen.borrow_mut().settings.verdict = verdict.clone();
     verdict
+}
+
+/// Returns the values that were last written, which also survive a restart of the daemon. For a
+/// parameter that was never written, returns the value of the dynamic configuration.
+fn values_in_effect(context: &NodeContext, server: &Server) -> Parameters {
+    let dynamic = context.dynamic();
+    let shared = dynamic.postgresql.parameters.iter().filter(|(name, _)| !is_owned(name));
+    let texts =
+        shared.filter_map(|(name, it)| Some((name.to_lowercase(), parameter_text(name, it)?)));
+    let mut values: Parameters = texts.collect();
+    let text = server.conf_text().unwrap_or_else(|problem| {
+        context.warn_once(&format!("could not read the earlier settings: {problem}"));
+        None
+    });
+    let written = generated_settings(&text.unwrap_or_default());
+    // A restored file belongs to another cluster, and may name that cluster's archive.
+    if !context.is_bootstrapping() && written.get("cluster_name") == Some(&context.config().scope) {
+        values.extend(written);
+    }
+    if !operator_sets_names(context) {
+        values.remove(SETTING);
+    }
+    values
 }
 
 /// Describes a rejected entry and its effect on the files.
@@ -41,15 +72,24 @@ pub(in crate::node) fn omission(refusal: &Refusal) -> String {
              are none, only the rules above this one"
         ),
         Kind::Ident => format!("{key}: {explanation}; this rule is ignored"),
-        _ => format!("{key} is ignored: {explanation}"),
+        _ => {
+            let kept = refusal.kept.as_ref();
+            let kept =
+                kept.map(|it| format!("; the previous value of {} remains in effect", it.name));
+            format!("{key} is ignored: {explanation}{}", kept.unwrap_or_default())
+        }
     }
 }
 
-/// Removes the rejected settings of the given kinds from `settings`.
+/// Removes the rejected settings of the given kinds from `settings`, or restores their earlier
+/// values.
 pub(super) fn omit_refused(settings: &mut Parameters, verdict: &Verdict, kinds: &[Kind]) {
-    for Refusal { entry, .. } in verdict.refusals().filter(|it| kinds.contains(&it.entry.kind)) {
+    for Refusal { entry, kept, .. } in
+        verdict.refusals().filter(|it| kinds.contains(&it.entry.kind))
+    {
         if settings.get(&entry.name) == Some(&entry.text) {
             settings.remove(&entry.name);
+            settings.extend(kept.clone().map(|kept| (kept.name, kept.text)));
         }
     }
 }

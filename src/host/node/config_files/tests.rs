@@ -11,9 +11,9 @@ fn wal_retrieve_retry_interval_default_can_be_overridden() {
             parameters: parameters.into_iter().collect(),
             ..PostgresSettings::default()
         };
-        with_defaults(settings).parameters["wal_retrieve_retry_interval"].clone()
+        take_defaults(&settings, &mut Parameters::new()).remove("wal_retrieve_retry_interval")
     };
-    assert_eq!((interval(None), interval(Some("5s"))), ("500ms".into(), "5s".into()));
+    assert_eq!((interval(None), interval(Some("5s"))), (Some("500ms".into()), None));
 }
 
 /// The replicated state relies on commits having waited for the standbys that Surus listed, even

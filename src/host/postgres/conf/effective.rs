@@ -75,6 +75,31 @@ impl Server {
         Ok(reader.settings)
     }
 
+    /// Returns the settings in the files that Surus does not generate, lowest precedence first:
+    /// `custom_conf` or the base file, their includes, and postgresql.auto.conf. This call blocks.
+    ///
+    /// # Errors
+    /// Returns an error if a file exists but cannot be read.
+    pub(crate) fn operator_settings(
+        &self,
+        custom_conf: Option<&Path>,
+    ) -> Result<Vec<Setting>, Problem> {
+        let base = self.config_dir().join(self.base_conf());
+        let first = match custom_conf {
+            Some(path) => self.config_dir().join(path),
+            None if self.files().exists(&base)? => base,
+            // This file becomes the base file.
+            None => self.conf_file(),
+        };
+        let (manifest, visited, spare, included_by, settings) = Default::default();
+        let data_dir = self.data_dir.clone();
+        let mut reader =
+            Reader { server: self, data_dir, manifest, visited, spare, included_by, settings };
+        reader.read(&first, Part::Included)?;
+        reader.read(&self.data_dir.join(AUTO_CONF), Part::Auto)?;
+        Ok(reader.settings)
+    }
+
     /// Disables the lines of `settings`, and makes postgresql.auto.conf contain the policy's
     /// recovery settings. That file is written first, so that a crash cannot lose a setting that
     /// moves there. This call blocks.

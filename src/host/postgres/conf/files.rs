@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::os::fs::Files;
 use crate::postgres::Server;
-use surus_pure::postgres::guc::recovery::{setting_in, without, without_recovery};
+use surus_pure::postgres::guc::recovery::{NAMES, setting_in, without, without_recovery};
 use surus_pure::postgres::guc::settings::quoted;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -233,6 +233,14 @@ impl Server {
         let path = self.data_dir.join("postgresql.auto.conf");
         let Some(text) = self.files().read(&path)? else { return Ok(()) };
         let mut wanted = without_recovery(&text);
+        let is_set = |name: &&str| setting_in(&text, name).is_some_and(|value| !value.is_empty());
+        let removed = NAMES.into_iter().filter(is_set).collect::<Vec<_>>().join(", ");
+        if !removed.is_empty() {
+            tracing::warn!(
+                "removing {removed} from postgresql.auto.conf, because Surus manages the recovery \
+                 settings; put those that standbys need in postgresql.recovery_conf"
+            );
+        }
         if owns_sync_names {
             let remaining = without(&wanted, |name| name.eq_ignore_ascii_case(SYNC_NAMES));
             if remaining != wanted {

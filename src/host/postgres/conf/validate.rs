@@ -14,6 +14,7 @@ use std::path::Path;
 use crate::log::redact;
 use crate::postgres::Server;
 use surus_pure::postgres::guc::entries::{Entry, Kind, of_settings};
+use surus_pure::postgres::guc::fallback::fallback;
 use surus_pure::postgres::guc::managed::is_on_command_line;
 use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::problem::{Problem, problem};
@@ -51,6 +52,8 @@ pub(crate) struct Subject<'a> {
 pub(crate) struct Refusal {
     pub entry: Entry,
     pub reason: String,
+    /// The earlier setting that stays in effect instead, if any.
+    pub kept: Option<Entry>,
 }
 
 impl Refusal {
@@ -75,6 +78,8 @@ pub struct Verdict {
     tried: Option<Vec<Entry>>,
     found: Vec<Refusal>,
     failure: Option<Problem>,
+    /// The check of the entries with the earlier settings in place of the rejected ones.
+    with_kept: Option<Box<Verdict>>,
 }
 
 impl Verdict {
@@ -141,6 +146,35 @@ impl Server {
             }
         }
         verdict
+    }
+
+    /// Chooses the earlier setting that stays in effect for each rejected one in `verdict`.
+    /// `in_effect` has the earlier values by their names in lower case. They are checked too,
+    /// because they may stem from another PostgreSQL version or conflict with the new settings.
+    pub(crate) async fn keep_earlier_settings(
+        &self,
+        subject: Subject<'_>,
+        in_effect: &Parameters,
+        (verdict, previous): (&mut Verdict, &Verdict),
+    ) {
+        let accepted = subject.entries.iter().filter(|entry| !verdict.refuses(entry));
+        let mut entries: Vec<Entry> = accepted.cloned().collect();
+        let accepted = entries.len();
+        for refusal in verdict.known.iter_mut().chain(&mut verdict.found) {
+            let setting = Some(&refusal.entry).filter(|entry| !entry.is_rule());
+            refusal.kept = setting.and_then(|entry| fallback(entry, subject.entries, in_effect));
+            entries.extend(refusal.kept.clone());
+        }
+        if entries.len() == accepted {
+            return;
+        }
+        let previous = previous.with_kept.as_deref().cloned().unwrap_or_default();
+        let second = self.check_entries(Subject { entries: &entries, ..subject }, &previous).await;
+        let has_conflict = entries[..accepted].iter().any(|entry| second.refuses(entry));
+        for refusal in verdict.known.iter_mut().chain(&mut verdict.found) {
+            refusal.kept.take_if(|kept| has_conflict || second.refuses(kept));
+        }
+        verdict.with_kept = Some(Box::new(second));
     }
 
     async fn try_entries(
@@ -223,7 +257,7 @@ async fn search(
     for entry in culprits {
         match trial.run(step, &accepted, std::slice::from_ref(&entry)).await? {
             None => accepted.push(entry),
-            Some(reason) => found.push(Refusal { entry, reason }),
+            Some(reason) => found.push(Refusal { entry, reason, kept: None }),
         }
     }
     Ok(Ok(accepted))

@@ -1,7 +1,9 @@
 //! Computes and checks PostgreSQL's configuration parameters (GUCs).
 pub mod entries;
+pub mod fallback;
 pub mod inherited;
 pub mod managed;
+pub mod overrides;
 pub mod recovery;
 pub mod recovery_target;
 pub mod session_options;

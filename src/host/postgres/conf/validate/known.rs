@@ -37,7 +37,8 @@ pub(super) fn refusals(
         _ if includes_itself(server, entry) => Some("postgresql.conf would include itself".into()),
         _ => unfit.iter().find(|(name, _)| entry.is_parameter(name)).map(|(_, why)| why.clone()),
     };
-    let refusal = |entry: &Entry| Some(Refusal { reason: reason(entry)?, entry: entry.clone() });
+    let refusal =
+        |entry: &Entry| Some(Refusal { reason: reason(entry)?, entry: entry.clone(), kept: None });
     entries.iter().filter_map(refusal).collect()
 }
 
