@@ -3,9 +3,11 @@ pub mod bin_dir;
 pub mod directories;
 mod host_check;
 pub mod local_member;
+mod overrides;
 pub mod permissions;
 mod preflight;
 mod prerequisites;
+mod refusals;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -26,8 +28,9 @@ use surus_pure::config::{
 };
 
 pub use bin_dir::find_bin_dir;
-pub use host_check::check_settings;
+pub(crate) use host_check::check_start;
 pub use host_check::{check_host, check_ports, raft_pki, raft_pki_at_start};
+pub use host_check::{check_overrides, check_settings};
 pub use preflight::check_bootstrap;
 pub use prerequisites::check_prerequisites;
 

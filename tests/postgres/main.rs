@@ -32,6 +32,7 @@ mod slow_start;
 mod sync;
 #[path = "../common/template.rs"]
 mod template;
+mod validate;
 
 use std::time::Duration;
 

@@ -7,9 +7,6 @@ use super::source::{Modules, is_within, modules, parse};
 
 /// Fields that only methods of the configuration read.
 const READ_BY_METHODS: &[&str] = &[
-    "for_primary",             // PostgresSettings::in_role
-    "for_replica",             // PostgresSettings::in_role
-    "for_standby_leader",      // PostgresSettings::in_role
     "namespace",               // Config::qualified_scope
     "primary_stop_timeout_ms", // Dynamic::fast_stop_ms
     "spare_methods",           // Postgresql::method

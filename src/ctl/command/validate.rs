@@ -3,8 +3,10 @@ use std::path::Path;
 
 use crate::ctl::render::table::{line, sorted, yaml};
 use surus_host::config::{
-    check_host, check_ports, check_prerequisites, check_settings, examine, exposures, whole,
+    check_host, check_overrides, check_ports, check_prerequisites, check_settings, examine,
+    exposures, whole,
 };
+use surus_pure::config::Fault;
 use surus_pure::config::redact::redacted;
 
 /// Prints every error and warning with its key and line. Returns exit code 1 on errors, else 0.
@@ -40,11 +42,21 @@ pub(crate) fn run_with_summary(path: &Path, ignore_listen_port: bool, print: boo
 fn report(path: &Path, ignore_listen_port: bool, print: bool) -> Option<usize> {
     let reading = examine(path);
     let mut errors = reading.faults;
-    let mut unchecked = None;
+    let (mut warnings, mut unchecked) = (reading.warnings, None);
     if let Some(config) = &reading.config {
         errors.extend(check_host(config));
         match check_settings(config) {
-            Ok(refused) => errors.extend(refused),
+            Ok(mut refused) => {
+                refused.retain(|fault| errors.iter().all(|known| known.key != fault.key));
+                errors.extend(refused);
+                match check_overrides(config) {
+                    Ok(overridden) => warnings.extend(overridden),
+                    Err(problem) => {
+                        unchecked =
+                            Some(format!("could not check for overridden settings: {problem}"));
+                    }
+                }
+            }
             Err(problem) => {
                 unchecked =
                     Some(format!("could not check the settings with PostgreSQL: {problem}"));
@@ -58,7 +70,12 @@ fn report(path: &Path, ignore_listen_port: bool, print: bool) -> Option<usize> {
         line(&fault.to_string());
     }
     let shown = whole(path).filter(|_| print && errors.is_empty());
-    let warnings = reading.warnings.iter().map(ToString::to_string).chain(unchecked);
+    // The parser only warns about a value of bootstrap.dcs that is an error on a new node.
+    let repeats = |warning: &Fault, error: &Fault| {
+        warning.key == error.key && warning.message.starts_with(&error.message)
+    };
+    warnings.retain(|warning| !errors.iter().any(|error| repeats(warning, error)));
+    let warnings = warnings.iter().map(ToString::to_string).chain(unchecked);
     let unmet = reading.config.iter().flat_map(check_prerequisites);
     let warnings =
         warnings.chain(unmet.map(|unmet| format!("{}; {}", unmet.sentence, unmet.remedy)));

@@ -39,6 +39,9 @@ pub fn find_bin_dir(postgresql: &Postgresql) -> Result<PathBuf, Problem> {
 
 /// Like [`find_bin_dir`], for the given major version, whatever the data directory contains.
 pub fn find_bin_dir_of(postgresql: &Postgresql, major: u32) -> Result<PathBuf, Problem> {
+    if Version::major_release(major).is_too_old() {
+        return Err(problem!("Surus does not support PostgreSQL {major}"));
+    }
     require_complete(postgresql, select(postgresql, Some(major))?)
 }
 

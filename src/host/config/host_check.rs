@@ -6,10 +6,10 @@ use std::sync::Arc;
 use rustix::fs::{Access, access};
 use rustls::pki_types::UnixTime;
 
-use super::{parts, settings};
+use super::refusals::{binaries_version, malformed_initial_values, unsupported_version};
+use super::{overrides, parts, settings};
 use crate::config::bin_dir::{
-    data_version, find_bin_dir, missing_programs, select_bin_dir, unknown_security_setting,
-    version_of,
+    data_version, find_bin_dir, missing_programs, unknown_security_setting,
 };
 use crate::config::directories::refuse_overlap;
 use crate::os::fs::is_not_data;
@@ -17,6 +17,7 @@ use crate::os::listen;
 use crate::peer::{Pki, PkiError};
 use surus_pure::config::parse::diagnostics::Place;
 use surus_pure::config::{Config, Fault, HostPort, Postgresql, find_place};
+use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
 /// Collects validation errors, each with the file and line of its configuration key.
@@ -55,7 +56,10 @@ pub fn check_host(config: &Config) -> Vec<Fault> {
     }
     host.faults.extend(raft_pki(config).err());
     if let Some(postgresql) = &config.postgresql {
-        check_programs(&mut host, postgresql);
+        // For data that is too old, the advice to install its binaries would be misleading.
+        if !data_version(&postgresql.data_dir).is_some_and(Version::is_too_old) {
+            check_programs(&mut host, postgresql);
+        }
         if let Ok(dir) = find_bin_dir(postgresql)
             && let Some((key, reason)) = unknown_security_setting(postgresql, &dir)
         {
@@ -73,7 +77,29 @@ pub fn check_host(config: &Config) -> Vec<Fault> {
             check_file(&mut host, "postgresql.custom_conf", file);
         }
     }
+    host.faults.extend(check_start(config));
     host.faults
+}
+
+/// Returns the errors for which the daemon refuses to start before it touches anything: an
+/// unsupported PostgreSQL version, or malformed values for a new cluster.
+pub(crate) fn check_start(config: &Config) -> Vec<Fault> {
+    let mut host = HostCheck::new(config);
+    let version = config.postgresql.as_ref().and_then(unsupported_version);
+    for (key, reason) in version.into_iter().chain(malformed_initial_values(config)) {
+        host.fault(&key, reason);
+    }
+    host.faults
+}
+
+/// Returns a warning for each setting or rule of the operator that Surus would override or ignore,
+/// including those in PostgreSQL's own files. `bootstrap.dcs` is the dynamic configuration.
+///
+/// # Errors
+/// Returns an error if the check could not be run.
+pub fn check_overrides(config: &Config) -> Result<Vec<Fault>, Problem> {
+    let host = HostCheck::new(config);
+    overrides::find(config, |key, message| Fault::new(&host.place(key), key, message))
 }
 
 /// Returns the settings and authentication rules that the installed PostgreSQL rejects.
@@ -220,8 +246,7 @@ fn check_data_dir(host: &mut HostCheck, postgresql: &Postgresql) {
     if !dir.join("pg_wal").is_dir() && !dir.join("pg_xlog").is_dir() {
         host.fault(key, format!("`{shown}` has no pg_wal; the data directory is incomplete"));
     }
-    let server = postgresql.bin_names.of("postgres");
-    let programs = select_bin_dir(postgresql).ok().and_then(|dir| version_of(&dir.join(server)));
+    let programs = binaries_version(postgresql).filter(|_| !major.is_too_old());
     if let Some(programs) = programs.filter(|version| version.major() != major.major()) {
         host.fault(
             key,

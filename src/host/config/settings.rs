@@ -2,17 +2,20 @@
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 
+use super::refusals::unsupported_version;
 use crate::config::local_member::server_of;
 use crate::os::account::Account;
 use crate::os::fs::Files;
 use crate::os::rng::random_id;
 use crate::postgres::Server;
 use crate::postgres::conf::validate::{Scope, Subject, Verdict};
-use surus_pure::config::{Config, CreateMethod, Dynamic, Postgresql, effective};
+use surus_pure::config::dynamic::effective::dynamic_first;
+use surus_pure::config::{Config, CreateMethod, Dynamic, PostgresSettings, Postgresql, effective};
 use surus_pure::postgres::guc::entries::{
     Entry, Kind, ROLES, as_configured, of_rules, of_settings,
 };
 use surus_pure::postgres::guc::recovery::target_parameters;
+use surus_pure::postgres::guc::settings::parameter_text;
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -30,6 +33,9 @@ pub(super) fn with_scratch_server<T>(
     own: &Postgresql,
     work: impl AsyncFnOnce(&Server) -> Result<T, Problem>,
 ) -> Result<T, Problem> {
+    if unsupported_version(own).is_some() {
+        return Err("the PostgreSQL version is not supported".into());
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("could not start a runtime")?;
     // The state directory may belong to a running daemon, or may not exist yet.
@@ -50,7 +56,7 @@ async fn check(
     own: &Postgresql,
 ) -> Result<Vec<(String, String)>, Problem> {
     let segment_bytes = server.control().await.unwrap_or_default().wal_segment_bytes;
-    let (mut found, mut verdict) = (Vec::new(), Verdict::default());
+    let (mut found, mut verdict) = (nested_values(&own.settings), Verdict::default());
     for entries in &entry_sets(config, own, server.version().await?) {
         let (scope, base) = (Scope::Portable, own.custom_conf.as_deref());
         let subject = Subject { entries, scope, segment_bytes, base };
@@ -68,19 +74,49 @@ async fn check(
     Ok(found)
 }
 
+/// Returns the key and the reason of each local setting that is a map or contains one. Such a value
+/// cannot be written to postgresql.conf.
+fn nested_values(local: &PostgresSettings) -> Vec<(String, String)> {
+    let sections = [
+        ("parameters", &local.parameters),
+        ("parameters_primary", &local.for_primary.parameters),
+        ("parameters_replica", &local.for_replica.parameters),
+        ("parameters_standby_leader", &local.for_standby_leader.parameters),
+        ("recovery_conf", &local.recovery_conf),
+    ];
+    let mut found = Vec::new();
+    for (section, values) in sections {
+        for (name, value) in values.iter().filter(|(_, value)| !value.is_null()) {
+            let is_list_of_recovery = section == "recovery_conf" && value.is_array();
+            if is_list_of_recovery || parameter_text(name, value).is_none() {
+                let reason = String::from("must be a single value");
+                found.push((format!("postgresql.{section}.{name}"), reason));
+            }
+        }
+    }
+    found
+}
+
 /// Returns the sets of entries that PostgreSQL would read together.
 fn entry_sets(config: &Config, own: &Postgresql, version: Version) -> Vec<Vec<Entry>> {
     let bootstrap = config.bootstrap.as_ref();
     let dynamic = Dynamic::from_value(bootstrap.map(|section| &section.dcs));
     let (local, settings) = (effective(own, &Dynamic::default()), effective(own, &dynamic));
-    let mut sets = Vec::new();
-    for role in ROLES {
-        let in_file = as_configured(&local, role, version, None);
-        let mut entries = as_configured(&settings, role, version, dynamic.standby_cluster.as_ref());
-        for entry in entries.iter_mut().filter(|entry| !in_file.contains(entry)) {
-            entry.section.insert_str(0, "bootstrap.dcs.");
+    let mut sets: Vec<Vec<Entry>> = Vec::new();
+    // Other nodes use the values of bootstrap.dcs that this node's file overrides.
+    for settings in [settings, dynamic_first(own, &dynamic)] {
+        for role in ROLES {
+            let in_file = as_configured(&local, role, version, None);
+            let remote = dynamic.standby_cluster.as_ref();
+            let mut entries = as_configured(&settings, role, version, remote);
+            for entry in entries.iter_mut().filter(|entry| !in_file.contains(entry)) {
+                entry.section.insert_str(0, "bootstrap.dcs.");
+            }
+            let is_new = |entry: &Entry| !sets.iter().flatten().any(|other| other == entry);
+            if sets.len() < ROLES.len() || entries.iter().any(is_new) {
+                sets.push(entries);
+            }
         }
-        sets.push(entries);
     }
     let Some(bootstrap) = bootstrap else { return sets };
     // These rules are appended to an existing file, so they may all be comments.

@@ -71,6 +71,10 @@ pub fn run(path: &Path) -> i32 {
 /// Reads the configuration file and sets up logging, the descriptor limit and secret redaction.
 fn initialize(path: &Path) -> Result<Config, Problem> {
     let config = config::load_file(path)
+        .and_then(|config| match config::check_start(&config) {
+            faults if faults.is_empty() => Ok(config),
+            faults => Err(faults),
+        })
         .map_err(|faults| faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))?;
     log::init(&config.log)?;
     tracing::info!(

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::{Finding, Severity, warning};
 use crate::config::Watchdog;
+use crate::postgres::version::{MANAGED, Version};
 use crate::watchdog::Mode;
 
 /// PostgreSQL programs that the daemon can start without, and the purpose of each.
@@ -22,6 +23,16 @@ pub fn missing_programs(dir: &Path, missing: &[(&str, &str)]) -> Option<Finding>
     let remedy = "install the missing programs; some distributions ship them in the PostgreSQL \
                   contrib or client package";
     (!list.is_empty()).then(|| warning("missing_programs", text, remedy))
+}
+
+/// Returns the finding for binaries that are newer than the supported versions.
+pub fn untested_version(version: Version) -> Option<Finding> {
+    let (major, first, last) = (version.major(), MANAGED.start(), MANAGED.end());
+    let text = format!(
+        "the binaries are PostgreSQL {major}, but this release of Surus supports {first} to {last}"
+    );
+    let remedy = "upgrade Surus, or test failover and rebuilding a replica before you rely on them";
+    (major > *last).then(|| warning("untested_version", text, remedy))
 }
 
 /// Returns the finding for a watchdog device's `nowayout` flag, which is `None` if unreadable.

@@ -1,4 +1,4 @@
-//! Tests that the operator's settings stay in effect, or that the log says why they do not.
+//! Tests that the operator's settings stay in effect, or that the log reports the override.
 use serde_json::json;
 
 use super::*;

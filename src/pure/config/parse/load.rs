@@ -123,8 +123,11 @@ pub fn find_place(parts: &[(String, String)], key: &str) -> Option<Place> {
             continue;
         };
         let mut node = &tree;
-        for (depth, part) in key.split('.').enumerate() {
-            let Some(next) = node.get(part) else { break };
+        let parts: Vec<&str> = key.split('.').collect();
+        for depth in 0..parts.len() {
+            // The name of an extension's parameter contains dots.
+            let whole = node.get(&parts[depth..].join("."));
+            let Some(next) = whole.or_else(|| node.get(parts[depth])) else { break };
             node = next;
             if best.as_ref().is_none_or(|(deepest, _)| depth >= *deepest) {
                 best = Some((depth, node.place.clone()));
