@@ -2,6 +2,7 @@
 pub mod archive_bypass;
 pub mod assess;
 pub mod catch_up;
+pub mod lease_in_pause;
 pub mod paused_replay;
 pub mod promotion_restarts;
 pub mod recovery_timeline;

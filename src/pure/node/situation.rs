@@ -31,6 +31,7 @@ pub struct Situation {
     /// PostgreSQL and the guard on this node.
     pub local: LocalServer,
     /// The server to stream from. `None` without a leader or a cluster, or with the tag `nostream`.
+    /// Also `None` while a standby must keep its upstream ([`super::lease_in_pause`]).
     pub upstream: Option<Source>,
     /// The servers from which a base backup can be taken, best first.
     pub clone_offers: Vec<Offer>,

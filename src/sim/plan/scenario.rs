@@ -14,6 +14,8 @@
 //! Every key under `cluster` has a default ([`Plan::quiet`]), and `config` is the initial dynamic
 //! configuration. All seven promises are checked in addition to the expectations, and the cluster
 //! must become healthy after `heal_at`.
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_saphyr::Spanned;
 
@@ -79,6 +81,9 @@ pub struct Expect {
     /// Whether the cluster has a system identifier.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub initialized: Option<bool>,
+    /// The upstream of each listed standby, such as `{n0: n1}`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub upstreams: BTreeMap<String, String>,
 }
 
 /// A parsed scenario that is ready to run.
@@ -212,6 +217,12 @@ impl Expect {
         let begins = world.client.consumers.values().map(|consumer| consumer.begins).sum::<u64>();
         same("consumer starts", self.consumer_begins, Some(begins))?;
         same("initialized", self.initialized, Some(world.checks.identity.is_some()))?;
+        for (standby, wanted) in &self.upstreams {
+            let host = world.hosts.iter().find(|host| host.name == *standby);
+            let from = host.and_then(|host| host.postgres.server.as_ref()?.upstream);
+            let found = from.map(|node| format!("n{node}"));
+            same(&format!("upstream of {standby}"), Some(wanted), found.as_ref())?;
+        }
         match (self.well, world.missing()) {
             (Some(true), Some(missing)) => Err(missing.into()),
             (Some(false), None) => Err("the cluster is unexpectedly healthy".into()),

@@ -6,6 +6,7 @@ use super::{LeaseStatus, Sources};
 use crate::cluster::facts::Facts;
 use crate::cluster::standby::remote::remote_lacks_timeline;
 use crate::cluster::state::Initialize;
+use crate::node::lease_in_pause::Leadership;
 use crate::operation::{Offer, OfferKind, Remote, Source};
 use crate::postgres::slot::slot_name;
 use crate::postgres::state::PgState;
@@ -41,6 +42,15 @@ fn streams_from_us(s: &Sources, member: &str, leader: &str) -> bool {
     upstreams.take_while(|name| name != leader).any(|name| own == Some(name.as_str()))
 }
 
+/// Returns the primary without a lease from which this node streams during a pause. Surus creates
+/// no slots on that server, so the slot is used only if it exists.
+fn current_primary(s: &Sources, leadership: &Leadership) -> Option<Source> {
+    let primary = leadership.primary_of(s.cluster.name_of(s.own)?)?;
+    let (source, slots) = (source_of(s, &primary.name)?, &primary.sql.as_ref()?.slots);
+    let slot = source.slot.clone().filter(|name| slots.iter().any(|slot| slot.name == *name));
+    Some(Source { slot, ..source })
+}
+
 pub(super) fn upstream(
     s: &Sources,
     lease: &LeaseStatus,
@@ -50,6 +60,15 @@ pub(super) fn upstream(
         return None;
     }
     if s.heard.get(&s.own).is_some_and(|f| f.tags.nostream()) {
+        return None;
+    }
+    let leadership = Leadership::of(s.cluster, s.dynamic, |id| s.fresh(id));
+    if s.requests.restart {
+        // A restart rewrites the upstream, so it needs one even while the lease is in doubt.
+        if let Some(source) = current_primary(s, &leadership) {
+            return Some(source);
+        }
+    } else if leadership.keeps_upstream(s.fresh(s.own)) {
         return None;
     }
     match lease {

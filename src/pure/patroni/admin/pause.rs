@@ -126,11 +126,21 @@ pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<
     let cluster = &snapshot.view.cluster;
     let lease = cluster.lease.as_ref();
     let is_lost = lease.is_some_and(|lease| !snapshot.is_connected(lease.holder));
+    let holder = lease.and_then(|lease| snapshot.heard(lease.holder));
+    let is_writable = holder.is_some_and(|heard| heard.facts.is_writable());
     let (beside, instead) = match cluster.leader() {
         Some(leader) if is_lost => (
             format!("although the leader is {leader}, which is unreachable"),
             format!(
                 "make it the leader first: failover --candidate {} --leader-is-down {leader}",
+                one.name
+            ),
+        ),
+        Some(leader) if !is_writable => (
+            format!("although the leader is {leader}, which is not running as a primary"),
+            format!(
+                "make it the leader first: stop PostgreSQL and then the daemon on {leader}, and \
+                 run failover --candidate {}",
                 one.name
             ),
         ),

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::super::tests::{cluster, facts, seen_by_a, sources};
 use crate::cluster::RaftId;
-use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::facts::{BuildProgress, Facts, RemoteFacts};
 use crate::cluster::state::ClusterState;
 use crate::config::PostgresSettings;
@@ -207,4 +207,40 @@ fn standby_leader_uses_slot_unless_slots_are_disabled() {
         seen.standby.remote.and_then(|remote| remote.source).expect("the remote is followed").slot
     };
     assert_eq!((slot(None).as_deref(), slot(Some(false))), (Some("site"), None));
+}
+
+/// Returns the upstream of standby a, and its slot, in a paused cluster whose lease b holds.
+fn upstream_in_pause(servers: [Option<SqlFacts>; 3], restart: bool) -> Option<(String, bool)> {
+    let paused = cluster(json!({"pause": true}), Some(2));
+    let (dynamic, settings) = (paused.dynamic(), PostgresSettings::default());
+    let members = [(1, "a"), (2, "b"), (3, "c")].into_iter().zip(servers);
+    let reports: Vec<Facts> =
+        members.map(|((id, name), sql)| Facts { sql, ..facts(id, name, json!({})) }).collect();
+    let heard = reports.iter().map(|facts| (facts.raft_id, facts)).collect();
+    let mut sources = sources(&paused, (&dynamic, &settings), &heard);
+    sources.requests.restart = restart;
+    Situation::compute(sources).upstream.map(|source| (source.member, source.slot.is_some()))
+}
+
+/// The synchronous commits of the real primary would otherwise wait indefinitely.
+#[test]
+fn paused_standby_follows_lease_holder_only_if_no_primary_needs_it() {
+    let standby = |state: Option<&str>| {
+        let replication_state = state.map(str::to_owned);
+        Some(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() })
+    };
+    let (streaming, idle) = (|| standby(Some("streaming")), || standby(None));
+    let primary = || {
+        let replication = vec![Walsender { application_name: "a".into(), ..Walsender::default() }];
+        Some(SqlFacts { system_identifier: "771".into(), replication, ..SqlFacts::default() })
+    };
+    let holder = Some((String::from("b"), true));
+    assert_eq!(upstream_in_pause([streaming(), streaming(), primary()], false), None);
+    assert_eq!(upstream_in_pause([idle(), None, primary()], false), None);
+    assert_eq!(upstream_in_pause([streaming(), None, None], false), None, "c may be a primary");
+    assert_eq!(upstream_in_pause([idle(), idle(), idle()], false), holder);
+    assert_eq!(upstream_in_pause([streaming(), primary(), primary()], false), holder);
+    assert_eq!(upstream_in_pause([streaming(), None, None], true), holder);
+    let restarted = upstream_in_pause([streaming(), streaming(), primary()], true);
+    assert_eq!(restarted, Some((String::from("c"), false)), "c has no slot for a");
 }

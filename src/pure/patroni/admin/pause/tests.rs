@@ -113,3 +113,13 @@ fn resume_is_refused_for_two_primaries_on_one_timeline() {
         "{message}"
     );
 }
+
+/// Making the only primary a standby would leave the cluster without one.
+#[test]
+fn resume_suggests_failover_if_leader_is_not_a_primary() {
+    for leader in [None, server(true, 2, "73")] {
+        let view = paused([leader, server(false, 2, "73")]);
+        let refusal = look(&view, |look| may_resume(look, &json!({}), &[])).expect_err("refused");
+        assert!(refusal.text.ends_with("run failover --candidate n2"), "{}", refusal.text);
+    }
+}
