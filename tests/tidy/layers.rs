@@ -63,7 +63,7 @@ const HOST: Rows = &[
     ("node/flow_actor", "fatal operations"),
     ("node/ha_loop", "operations"),
     ("operations", "postgres guard config consensus node"),
-    ("daemon", "fatal postgres storage guard config rest consensus node operations"),
+    ("daemon", "fatal postgres storage guard config rest rest_client consensus node operations"),
 ];
 
 const POSTGRES: Rows = &[
@@ -103,7 +103,7 @@ const COMMANDS: Rows = &[
          host/postgres/client/libpq_defaults host/postgres/client/session \
          host/postgres/datadir/bootstrap_marker host/postgres/provision/initdb host/rest_client \
          host/postgres/provision/custom_method \
-         host/storage/decommission host/storage/offline_dump",
+         host/guard/orphans host/storage/decommission host/storage/offline_dump",
     ),
     ("demo", "pure host/config/bin_dir host/os/account host/os/private_file"),
     (

@@ -2,15 +2,16 @@
 //!
 //! Patroni deletes the DCS keys of a running cluster, and its members then recreate them. In Surus,
 //! all daemons must be stopped first, and the command then operates on the state directory of the
-//! local node.
+//! local node. Patroni may be running, because this command is the last step of a return to it.
 use serde_json::{Value, json};
 
 use super::list;
 use crate::ctl::args::Remove;
-use crate::ctl::client::{Client, configured_endpoints};
+use crate::ctl::client::{Client, configured_endpoints, parse};
 use crate::ctl::render::row::Layout;
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop, prompt};
+use surus_host::guard::orphans::kill_suspended_guards;
 use surus_host::storage::{decommission, offline_dump};
 use surus_pure::config::Config;
 
@@ -43,9 +44,9 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
         .into());
     }
     let layout = Layout { format: task.format, ..Layout::default() };
-    let running = client.cluster().ok();
+    let running = client.cluster().ok().filter(|body| body.get("surus").is_some());
     line(&list::text(scope, &running.unwrap_or_else(|| stored_members(config)), layout));
-    if let Some(endpoint) = client.listening().next() {
+    if let Some(endpoint) = client.listening().find(|endpoint| !is_patroni(client, endpoint)) {
         let text = format!(
             "Cluster {scope} is running: {endpoint} is responding. Stop Surus on every node first; to \
              keep PostgreSQL running, run `pause` before that"
@@ -62,12 +63,22 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
     }
     let data_dir = config.postgresql.as_ref().map(|own| own.data_dir.as_path());
     let aside = decommission::move_aside(&config.raft.data_dir, data_dir)?;
+    if let Some(data_dir) = data_dir {
+        kill_suspended_guards(data_dir);
+    }
     line(&format!(
         "This node's state for cluster {scope} was moved to {}. Repeat this command on every \
          other node.",
         aside.display()
     ));
     Ok(())
+}
+
+/// Returns true if Patroni responds at this address. A listener that cannot be identified may be a
+/// Surus daemon.
+fn is_patroni(client: &Client, endpoint: &str) -> bool {
+    let status = client.get(endpoint, "/patroni").and_then(parse);
+    status.is_ok_and(|status| status.get("patroni").is_some() && status.get("surus").is_none())
 }
 
 /// Asks Patroni's confirmation questions. The third question, for the leader's name, is omitted
@@ -101,6 +112,17 @@ fn stored_members(config: &Config) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_identified_patroni_permits_removal() {
+        let permits = |status: Option<Value>| {
+            let client = crate::ctl::testing::client(move |_| status.clone());
+            is_patroni(&client, &client.endpoints()[0])
+        };
+        assert!(permits(Some(json!({"patroni": {"scope": "main"}}))));
+        assert!(!permits(Some(json!({"patroni": {"scope": "main"}, "surus": {}}))));
+        assert!(!permits(Some(json!({}))) && !permits(None));
+    }
 
     /// Spec: CL-4.
     #[test]

@@ -27,12 +27,29 @@ pub fn kill_orphaned_guards(data_dir: &Path, known: Option<u32>, binary: Option<
     let Ok(exe) = binary.map_or_else(own_exe, |path| Ok(path.display().to_string())) else {
         return 0;
     };
-    let Ok(processes) = fs::read_dir("/proc") else { return 0 };
-    let strays = processes
-        .flatten()
-        .filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok())
-        .filter(|pid| Some(pid.unsigned_abs()) != known);
+    let strays = processes().filter(|pid| Some(pid.unsigned_abs()) != known);
     strays.filter(|pid| kill_if_orphaned(*pid, &data_dir, &exe)).count()
+}
+
+/// Kills the guards of this data directory that a pause left without a deadline, and returns their
+/// number. Call this after the node's state was moved aside. Such a guard never stops PostgreSQL,
+/// not even by exiting, and no daemon can give it a deadline again.
+pub fn kill_suspended_guards(data_dir: &Path) -> usize {
+    let Some(data_dir) = real_path(data_dir) else { return 0 };
+    let kill = |pid: i32| {
+        // Open the pidfd first, so that a reused PID is never signaled.
+        let pidfd = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;
+        let page = page_of(pid).ok()??;
+        let is_suspended = page.grant().is_armed() && !page.grant().can_expire();
+        let is_here = page.path() == data_dir.as_os_str().as_encoded_bytes();
+        (is_here && is_suspended).then(|| pidfd_send_signal(pidfd, Signal::KILL).ok())?
+    };
+    processes().filter(|pid| is_called_guard(*pid)).filter_map(kill).count()
+}
+
+fn processes() -> impl Iterator<Item = i32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
 fn own_exe() -> io::Result<String> {
