@@ -27,6 +27,9 @@ use surus_pure::config::Config;
 use surus_pure::operation::VOTE_MS_MAX;
 use surus_pure::problem::Problem;
 
+/// Timeout for the last write of `patroni.dynamic.json`, so that a hung disk cannot block the exit.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Runs the daemon in the foreground and returns its exit code.
 pub fn run(path: &Path) -> i32 {
     if let Err(problem) = drop_root_privileges(path) {
@@ -146,6 +149,8 @@ async fn run_node(built: Built) {
         });
         spawn_tasks(&context, FlowActor::node(context.clone(), on_end).start());
         end.await.ok();
+        // A return to Patroni stops the daemon right after the pause, a configuration change.
+        tokio::time::timeout(SAVE_TIMEOUT, ha_loop::save_for_patroni(&context)).await.ok();
     }
     context.is_over.set(true);
     send_leaving(&context).await;

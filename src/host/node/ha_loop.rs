@@ -29,6 +29,7 @@ use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::schedule::is_stale;
 use surus_pure::doctor::preflight::Action;
+use surus_pure::node::lease_in_pause::Leadership;
 use surus_pure::node::situation::{Situation, Sources};
 use surus_pure::operation::Method;
 use surus_pure::patroni::admin::pause::second_primaries;
@@ -105,6 +106,7 @@ fn next_wake(context: &NodeContext, housekeeping_at: u64) -> u64 {
 
 async fn run_housekeeping(context: &Rc<NodeContext>) {
     monitor::watch_data(context).await;
+    save_for_patroni(context).await;
     follow_configuration(context).await;
     monitor::refresh_pending_restart(context).await;
     // This must run first. Dropping a slot that is still listed in synchronized_standby_slots would
@@ -178,24 +180,41 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
     let is_applied = is_applied && !logical::synchronization::is_worker_missing(context);
     if is_applied && !config_files::former_archive_is_obsolete(context)
         || context.is_bootstrapping()
+        || keeps_files(context)
     {
         return;
     }
     match config_files::apply_configuration(context, false).await {
-        Ok(()) => {
-            context.seen.borrow_mut().versions.applied = version;
-            if let Err(problem) = patroni_dynamic_json::write_patroni_cache(context).await {
-                context.warn_once(&format!(
-                    "could not save the dynamic configuration for Patroni: {problem}"
-                ));
-            }
-        }
+        Ok(()) => context.seen.borrow_mut().versions.applied = version,
         // The next housekeeping pass retries.
         Err(problem) => {
             context.warn_once(&format!("could not apply the configuration: {problem}"));
         }
     }
     context.wake.cycle.notify_one();
+}
+
+/// Returns true while a pause forbids rewriting the configuration files.
+fn keeps_files(context: &NodeContext) -> bool {
+    let (view, own) = (context.view(), context.facts(0));
+    let facts = |id| if id == context.id { Some(&own) } else { context.reports(&view).get(id) };
+    let has_applied = context.seen.borrow().versions.applied.is_some();
+    Leadership::of(&view.cluster, &context.dynamic(), facts).keeps_files(has_applied)
+}
+
+/// Writes `patroni.dynamic.json` if the configuration has changed or the data is a new copy. This
+/// does not depend on PostgreSQL having applied the configuration. A failed write is retried.
+pub(crate) async fn save_for_patroni(context: &NodeContext) {
+    let copy = context.seen.borrow().local_copy.id;
+    let current = config_version(&context.view()).map(|version| (version, copy));
+    if context.seen.borrow().versions.saved == current || context.is_bootstrapping() {
+        return;
+    }
+    match patroni_dynamic_json::write_patroni_cache(context).await {
+        Ok(()) => context.seen.borrow_mut().versions.saved = current,
+        Err(problem) => context
+            .warn_once(&format!("could not save the dynamic configuration for Patroni: {problem}")),
+    }
 }
 
 /// Runs the scheduled restart when it is due. A restart that became due during a pause or is long

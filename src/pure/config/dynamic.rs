@@ -5,6 +5,7 @@
 //! stored.
 pub(crate) mod command_settings;
 pub mod effective;
+pub mod for_patroni;
 pub mod ignore_slots;
 pub(crate) mod model;
 pub mod overridden;

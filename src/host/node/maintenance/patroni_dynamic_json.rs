@@ -2,6 +2,7 @@
 //! back to Patroni finds the current values. Surus never takes any settings from this file.
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
+use surus_pure::config::dynamic::for_patroni::for_patroni;
 use surus_pure::problem::Problem;
 
 pub const CACHE: &str = "patroni.dynamic.json";
@@ -17,7 +18,7 @@ pub async fn write_patroni_cache(context: &NodeContext) -> Result<(), Problem> {
         if !server.files().exists(&server.data_dir.join("PG_VERSION"))? {
             return Ok(());
         }
-        server.files().write_secret(&server.data_dir.join(CACHE), &config.to_string())
+        server.files().write_secret(&server.data_dir.join(CACHE), &for_patroni(&config).to_string())
     })
     .await?
 }

@@ -294,6 +294,8 @@ pub struct Versions {
     pub dynamic: Option<u64>,
     /// The version that was last applied to PostgreSQL, or attempted; `None` if there is none.
     pub applied: Option<u64>,
+    /// The version in `patroni.dynamic.json`, and the ID of the copy to which it was written.
+    pub saved: Option<(u64, u64)>,
 }
 
 impl LocalState {
