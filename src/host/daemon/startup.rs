@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, RwLock};
 use actix::Addr;
 use tokio::sync::{mpsc, watch};
 
+use super::outdated_state;
 use crate::config::directories;
 use crate::config::local_member::server_of;
 use crate::consensus::{AskOverRest, Consensus, NodeRequest};
@@ -51,6 +52,7 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
     let server = config.postgresql.as_ref().map(|p| server_of(p, &state_dir)).transpose()?;
     if let Some(server) = &server {
         server.lock_data_dir().await?;
+        outdated_state::resolve(&config, &state_dir, server).await?;
     }
     let first = directories::make(server.as_ref(), &config).await?;
     let (log, loaded) = open_log(&state_dir, &config)?;

@@ -55,11 +55,16 @@ impl Notifier {
         }
     }
 
+    /// Pings the watchdog once.
+    pub(crate) fn alive(&self) {
+        self.send("WATCHDOG=1");
+    }
+
     /// Pings the watchdog four times per `limit` whenever `is_healthy` returns true. Never returns.
     pub async fn keep_alive(&self, limit: Duration, is_healthy: impl Fn() -> bool) {
         loop {
             if is_healthy() {
-                self.send("WATCHDOG=1");
+                self.alive();
             }
             tokio::time::sleep(limit / 4).await;
         }

@@ -3,6 +3,7 @@ pub mod archive_bypass;
 pub mod assess;
 pub mod catch_up;
 pub mod lease_in_pause;
+pub mod outdated_state;
 pub mod paused_replay;
 pub mod promotion_restarts;
 pub mod recovery_timeline;

@@ -136,6 +136,9 @@ fn own(snapshot: &Snapshot) -> Value {
     if facts.is_some_and(|facts| facts.has_postgres) {
         put(&mut own, "watchdog", watchdog(snapshot));
     }
+    if !snapshot.view.raft.cluster_id.is_empty() {
+        put(&mut own, "cluster_id", snapshot.view.raft.cluster_id.as_str());
+    }
     if let Some(waiting) = &snapshot.view.joining {
         put(&mut own, "joining", waiting.as_str());
     }

@@ -1,0 +1,166 @@
+//! Decides what becomes of a node's Raft state if Patroni has managed its data in the meantime.
+//!
+//! If the whole cluster returned to Patroni, the stored leader, synchronous set and configuration
+//! are outdated. The nodes then move their state aside, and the cluster is adopted again. Patroni's
+//! files on one node do not prove this, because they may come from an old backup or from a Patroni
+//! that was started by mistake. Such a node therefore asks the other members before it starts Raft.
+//!
+//! Invariant: a node gives up its state only after every other member has responded that it does
+//! not use that state either. No member is then left to grant a lease (P1) or to continue the old
+//! cluster alongside the new one (P3). The new cluster adopts the running primary, as in a first
+//! adoption (P2), and no data directory is changed (P4).
+use serde_json::Value;
+
+/// The comment that Patroni writes at the top of postgresql.conf.
+pub const PATRONI_HEADER: &str = "# It will be overwritten by Patroni!";
+
+/// Returns true if Patroni wrote this postgresql.conf. Surus replaces the entire file.
+pub fn is_patroni_conf(text: &str) -> bool {
+    text.lines().take(2).any(|line| line == PATRONI_HEADER)
+}
+
+/// Returns true if Patroni wrote this `patroni.dynamic.json`. Patroni puts a space after each
+/// colon, and Surus does not.
+pub fn is_patroni_cache(text: &str) -> bool {
+    text.split_once("\":").is_some_and(|(_, value)| value.starts_with(' '))
+}
+
+/// What another member of the stored cluster is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It runs Surus with the state of the stored cluster. `leads` is true if it is the primary.
+    Inside { leads: bool },
+    /// It runs Patroni, or Surus without that state. This includes a node that is still deciding.
+    Outside,
+    /// It has not responded, or the response is not conclusive.
+    Unknown,
+}
+
+impl Standing {
+    /// Interprets a member's response to `GET /patroni`. `scope` and `cluster_id` identify the
+    /// stored cluster.
+    pub fn of(status: &Value, scope: &str, cluster_id: &str) -> Standing {
+        if status["patroni"]["scope"] != scope {
+            return Standing::Unknown;
+        }
+        let Some(surus) = status.get("surus") else { return Standing::Outside };
+        let is_primary = status["role"] == "primary" || status["role"] == "standby_leader";
+        let leads = is_primary && surus.get("lease_deadline_ms").is_some();
+        match surus["cluster_id"].as_str() {
+            Some(id) if id == cluster_id => Standing::Inside { leads },
+            Some(_) => Standing::Outside,
+            None if surus.get("joining").is_some() => Standing::Outside,
+            // Earlier versions do not report the cluster ID.
+            None if status.get("database_system_identifier").is_some() => {
+                Standing::Inside { leads }
+            }
+            None => Standing::Unknown,
+        }
+    }
+}
+
+/// Another member of the stored cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OtherMember {
+    pub name: String,
+    pub witness: bool,
+    pub standing: Standing,
+}
+
+/// What a node with Patroni's files does with its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decision {
+    /// The stored cluster is still in use, and this node starts as its member.
+    Keep,
+    /// No member uses the stored cluster, and this node starts without a state.
+    MoveAside,
+    /// The responses are not conclusive, and nothing is changed.
+    Wait,
+}
+
+/// Decides from the standing of all other members.
+///
+/// The stored cluster is in use if at least half of the members with data run it, or if it has a
+/// primary and no member has left it. A single member that was down while Patroni ran is not
+/// sufficient, and neither is a witness, which cannot detect Patroni.
+pub fn decide(others: &[OtherMember]) -> Decision {
+    let is_outside = |member: &OtherMember| member.standing == Standing::Outside;
+    if others.iter().all(is_outside) {
+        return Decision::MoveAside;
+    }
+    let with_data = || others.iter().filter(|member| !member.witness);
+    let inside = with_data().filter(|it| matches!(it.standing, Standing::Inside { .. })).count();
+    let has_primary = with_data().any(|it| it.standing == Standing::Inside { leads: true });
+    if 2 * inside > with_data().count() || has_primary && !others.iter().any(is_outside) {
+        Decision::Keep
+    } else {
+        Decision::Wait
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Decision::{Keep, MoveAside, Wait};
+    use super::Standing::{Inside, Outside, Unknown};
+    use super::*;
+
+    const REPLICA: Standing = Inside { leads: false };
+    const PRIMARY: Standing = Inside { leads: true };
+
+    #[test]
+    fn only_files_written_by_patroni_are_evidence() {
+        let conf = format!("# Do not edit this file manually!\n{PATRONI_HEADER}\nport = '1'\n");
+        assert!(is_patroni_conf(&conf));
+        assert!(!is_patroni_conf(&format!("# Written by Surus\n#\n{conf}")));
+        assert!(is_patroni_cache("{\"ttl\": 30}"));
+        assert!(!is_patroni_cache(&json!({"a": "\": b", "ttl": 30}).to_string()));
+        assert!(!is_patroni_cache("{}"));
+    }
+
+    /// Promises P1 and P3.
+    #[test]
+    fn state_is_moved_aside_only_if_no_member_uses_it() {
+        for (with_data, witnesses, expected) in [
+            (&[][..], &[][..], MoveAside),
+            (&[Outside, Outside], &[], MoveAside),
+            (&[Outside], &[Outside], MoveAside),
+            (&[Outside, Unknown], &[], Wait),
+            (&[Unknown, Unknown], &[], Wait),
+            (&[Outside], &[Unknown], Wait),
+            (&[Outside], &[REPLICA], Wait),
+            (&[], &[REPLICA], Wait),
+            (&[Outside, PRIMARY], &[], Wait),
+            (&[REPLICA, Unknown], &[], Wait),
+            (&[PRIMARY, Unknown], &[], Keep),
+            (&[REPLICA, REPLICA], &[], Keep),
+            (&[REPLICA], &[Unknown], Keep),
+            (&[REPLICA, REPLICA, PRIMARY, Outside], &[], Keep),
+        ] {
+            let member = |witness: bool| {
+                move |it: &Standing| OtherMember { name: String::new(), witness, standing: *it }
+            };
+            let others = with_data.iter().map(member(false));
+            let others: Vec<_> = others.chain(witnesses.iter().map(member(true))).collect();
+            assert_eq!(decide(&others), expected, "{with_data:?} {witnesses:?}");
+        }
+    }
+
+    #[test]
+    fn standing_is_read_from_member_status() {
+        let of = |mut status: Value| {
+            status["patroni"] = json!({"scope": "main"});
+            Standing::of(&status, "main", "c1")
+        };
+        assert_eq!(of(json!({"role": "primary"})), Outside);
+        assert_eq!(of(json!({"surus": {"joining": "partners"}})), Outside);
+        assert_eq!(of(json!({"surus": {"cluster_id": "c2"}})), Outside);
+        assert_eq!(of(json!({"role": "primary", "surus": {"cluster_id": "c1"}})), REPLICA);
+        let leader = json!({"cluster_id": "c1", "lease_deadline_ms": 1});
+        assert_eq!(of(json!({"role": "primary", "surus": leader})), PRIMARY);
+        assert_eq!(of(json!({"database_system_identifier": "7", "surus": {}})), REPLICA);
+        assert_eq!(of(json!({"surus": {}})), Unknown);
+        assert_eq!(Standing::of(&json!({"patroni": {"scope": "b"}}), "main", "c1"), Unknown);
+    }
+}
