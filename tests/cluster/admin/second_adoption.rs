@@ -120,14 +120,21 @@ fn paused_standby_stays_with_primary_that_has_no_lease() {
     for k in [standby, leader, primary] {
         cluster.start(k);
     }
+    let is_inspected = || {
+        let status = http::get_json(&cluster.nodes[leader].rest(), "/cluster").unwrap_or_default();
+        let mut members = status["members"].as_array().into_iter().flatten();
+        members.any(|it| it["name"] == *cluster.nodes[leader].name && it["state"] == "stopped")
+    };
+    wait_until("the former leader to report its stopped server", 30, is_inspected);
     let has_seen_both = || cluster.nodes[standby].log_count("other than the leader") > 0;
     wait_until("the standby's daemon to report the primary", 30, has_seen_both);
     assert_eq!(fs::read_to_string(&conf).ok(), Some(before));
     assert!(cluster.streaming_from(primary).contains(&standby));
 
     assert_eq!(cluster.nodes[leader].stop(20), Some(0));
-    let name = cluster.nodes[primary].name.clone();
-    let failover = ["failover", "--candidate", &name, "--force", "--strict"];
+    let [new, old] = [primary, leader].map(|k| cluster.nodes[k].name.clone());
+    let failover =
+        ["failover", "--candidate", &new, "--leader-is-down", &old, "--force", "--strict"];
     let (code, output) = cluster.ctl(primary, &failover);
     assert_eq!(code, 0, "{output}");
     let (code, output) = cluster.ctl(primary, &["resume", "--wait"]);

@@ -140,7 +140,7 @@ pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<
             format!("although the leader is {leader}, which is not running as a primary"),
             format!(
                 "make it the leader first: stop PostgreSQL and then the daemon on {leader}, and \
-                 run failover --candidate {}",
+                 run failover --candidate {} --leader-is-down {leader}",
                 one.name
             ),
         ),
