@@ -79,7 +79,8 @@ fn dropped_and_overridden_settings_are_reported_with_line() {
         postgresql: {parameters: {wal_level: replica, work_mem: 8mb}}}";
     let more = format!(
         "  custom_conf: {}\n  parameters:\n    work_mem: 1MB\n    hot_standby_feedback: 'off'\n    \
-         synchronous_standby_names: a\n    auto_explain: {{log_analyze: on}}\n    app.a.b: 1\n",
+         synchronous_standby_names: a\n    auto_explain: {{log_analyze: on}}\n    app.a.b: 1\n  \
+         pg_ident:\n  - a b c\n  - a b\n",
         own.display()
     );
     let (_, printed) = surus(VALIDATE, dir, dcs, &more);
@@ -91,6 +92,7 @@ fn dropped_and_overridden_settings_are_reported_with_line() {
         "surus.yml:15: postgresql.parameters.synchronous_standby_names: is overridden",
         "surus.yml:16: postgresql.parameters.auto_explain: must be a single value",
         "surus.yml:17: postgresql.parameters.app.a.b: ",
+        "surus.yml:20: postgresql.pg_ident: PostgreSQL could not load `a b`",
     ] {
         assert_eq!(printed.matches(expected).count(), 1, "{expected}: {printed}");
     }

@@ -41,6 +41,15 @@ impl HostCheck {
         find_place(&self.parts, key).unwrap_or(unknown_location)
     }
 
+    /// Returns the line of a rule in the list that starts at `list`, if it is written literally.
+    fn line_of_rule(&self, list: &Place, rule: &str) -> Option<usize> {
+        let (_, text) = self.parts.iter().find(|(name, _)| **name == *list.source)?;
+        let (start, rule) = (list.line?, rule.lines().next()?);
+        let is_rule = |line: &str| line.trim_matches([' ', '-', '"', '\'']) == rule.trim();
+        let mut lines = text.lines().zip(1..).skip(start.saturating_sub(1));
+        lines.find_map(|(line, number)| is_rule(line).then_some(number))
+    }
+
     fn fault(&mut self, key: &str, message: String) {
         self.faults.push(Fault::new(&self.place(key), key, message));
     }
@@ -108,8 +117,10 @@ pub fn check_overrides(config: &Config) -> Result<Vec<Fault>, Problem> {
 /// Returns an error if the check could not be run.
 pub fn check_settings(config: &Config) -> Result<Vec<Fault>, Problem> {
     let mut host = HostCheck::new(config);
-    for (key, reason) in settings::refused(config)? {
-        host.fault(&key, reason);
+    for settings::Refused { key, reason, rule } in settings::refused(config)? {
+        let mut place = host.place(&key);
+        place.line = rule.and_then(|rule| host.line_of_rule(&place, &rule)).or(place.line);
+        host.faults.push(Fault::new(&place, &key, reason));
     }
     Ok(host.faults)
 }

@@ -19,11 +19,20 @@ use surus_pure::postgres::guc::settings::parameter_text;
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Returns the key and the reason of each setting or rule that PostgreSQL refuses.
+/// A setting or rule that cannot be used.
+#[derive(PartialEq)]
+pub(super) struct Refused {
+    pub key: String,
+    pub reason: String,
+    /// The text of the rule, which identifies it among the rules under `key`.
+    pub rule: Option<String>,
+}
+
+/// Returns each setting or rule that PostgreSQL refuses.
 ///
 /// # Errors
 /// The check could not be run.
-pub(super) fn refused(config: &Config) -> Result<Vec<(String, String)>, Problem> {
+pub(super) fn refused(config: &Config) -> Result<Vec<Refused>, Problem> {
     let Some(own) = &config.postgresql else { return Ok(Vec::new()) };
     with_scratch_server(own, async |server: &Server| check(server, config, own).await)
 }
@@ -54,7 +63,7 @@ async fn check(
     server: &Server,
     config: &Config,
     own: &Postgresql,
-) -> Result<Vec<(String, String)>, Problem> {
+) -> Result<Vec<Refused>, Problem> {
     let segment_bytes = server.control().await.unwrap_or_default().wal_segment_bytes;
     let (mut found, mut verdict) = (nested_values(&own.settings), Verdict::default());
     for entries in &entry_sets(config, own, server.version().await?) {
@@ -65,7 +74,9 @@ async fn check(
             return Err(problem.clone());
         }
         for refusal in verdict.refusals() {
-            let fault = (refusal.entry.key(), refusal.explanation());
+            let entry = &refusal.entry;
+            let rule = (entry.is_rule() && !entry.is_blank()).then(|| entry.text.clone());
+            let fault = Refused { key: entry.key(), reason: refusal.explanation(), rule };
             if !found.contains(&fault) {
                 found.push(fault);
             }
@@ -74,9 +85,9 @@ async fn check(
     Ok(found)
 }
 
-/// Returns the key and the reason of each local setting that is a map or contains one. Such a value
-/// cannot be written to postgresql.conf.
-fn nested_values(local: &PostgresSettings) -> Vec<(String, String)> {
+/// Returns each local setting that is a map or contains one. Such a value cannot be written to
+/// postgresql.conf.
+fn nested_values(local: &PostgresSettings) -> Vec<Refused> {
     let sections = [
         ("parameters", &local.parameters),
         ("parameters_primary", &local.for_primary.parameters),
@@ -90,7 +101,11 @@ fn nested_values(local: &PostgresSettings) -> Vec<(String, String)> {
             let is_list_of_recovery = section == "recovery_conf" && value.is_array();
             if is_list_of_recovery || parameter_text(name, value).is_none() {
                 let reason = String::from("must be a single value");
-                found.push((format!("postgresql.{section}.{name}"), reason));
+                found.push(Refused {
+                    key: format!("postgresql.{section}.{name}"),
+                    reason,
+                    rule: None,
+                });
             }
         }
     }
