@@ -55,10 +55,15 @@ impl Segment {
         is_written.then_some(Segment { timeline, begin, end })
     }
 
+    /// Returns the size of the segment.
+    pub fn bytes(&self) -> u64 {
+        self.end.0.saturating_sub(self.begin.0)
+    }
+
     /// Returns the names of the first and last files that contain the WAL from `begin` to the end
     /// of this segment. `begin` may be in an earlier segment.
     pub fn files_from(&self, begin: Lsn) -> [String; 2] {
-        let name = |at| file_name(self.timeline, at, self.end.0.saturating_sub(self.begin.0));
+        let name = |at| file_name(self.timeline, at, self.bytes());
         [name(begin), name(self.begin)]
     }
 }
@@ -77,15 +82,23 @@ pub fn record_offset(end: Lsn, segment_bytes: u64) -> u64 {
     }
 }
 
+/// The size of a WAL segment unless initdb was given another.
+pub const DEFAULT_SEGMENT_BYTES: u64 = 16 << 20;
+
+/// Like [`parse_record`], for segments of the default size.
+pub fn record(line: &str) -> Option<(Lsn, bool)> {
+    parse_record(line, DEFAULT_SEGMENT_BYTES)
+}
+
 /// Parses a line of pg_waldump output. Returns the end LSN of the record and whether it is a
 /// commit, or `None` if the line shows no record.
-pub fn record(line: &str) -> Option<(Lsn, bool)> {
+pub fn parse_record(line: &str, segment_bytes: u64) -> Option<(Lsn, bool)> {
     let field = |name: &str| line.split_once(name).and_then(|(_, rest)| rest.split_once(','));
     let (length, _) = field("len (rec/tot):")?;
-    let length: u64 = length.split_once('/')?.1.trim().parse().ok()?;
+    let length: u32 = length.split_once('/')?.1.trim().parse().ok()?;
     let begin: Lsn = field(", lsn: ")?.0.parse().ok()?;
     let is_commit = line.starts_with("rmgr: Transaction") && line.contains("desc: COMMIT");
-    Some((end(begin, length), is_commit))
+    Some((end(begin, length, segment_bytes), is_commit))
 }
 
 /// Returns the start LSN of the last record that pg_waldump could read, taken from its final error
@@ -95,12 +108,18 @@ pub fn last_read(stderr: &str) -> Option<Lsn> {
 }
 
 /// Returns the end LSN of a record of `length` bytes. The record continues after the header of each
-/// further page, and the next record is aligned to eight bytes.
-fn end(begin: Lsn, length: u64) -> Lsn {
-    let on_first_page = PAGE_BYTES - begin.0 % PAGE_BYTES;
-    let on_others = length.saturating_sub(on_first_page);
-    let headers = on_others.div_ceil(PAGE_BYTES - PAGE_HEADER_BYTES) * PAGE_HEADER_BYTES;
-    Lsn(begin.0.saturating_add(length).saturating_add(headers).saturating_add(7) & !7)
+/// further page, which is longer on the first page of a segment. The next record is aligned to
+/// eight bytes.
+fn end(begin: Lsn, length: u32, segment_bytes: u64) -> Lsn {
+    let (mut at, mut left) = (begin.0, u64::from(length));
+    loop {
+        let on_page = left.min(PAGE_BYTES - at % PAGE_BYTES);
+        (at, left) = (at.saturating_add(on_page), left - on_page);
+        if left == 0 || at == u64::MAX {
+            return Lsn(at.saturating_add(7) & !7);
+        }
+        at += if at.is_multiple_of(segment_bytes) { HEAD_BYTES as u64 } else { PAGE_HEADER_BYTES };
+    }
 }
 
 /// Expands PostgreSQL's placeholders in `archive_command` for the file at `path`.
@@ -171,10 +190,19 @@ mod tests {
     /// last bytes.
     #[test]
     fn record_end_accounts_for_page_headers() {
-        let ends = |length| end(Lsn(0x151_7FF0), length).0;
+        let ends = |length| end(Lsn(0x151_7FF0), length, DEFAULT_SEGMENT_BYTES).0;
         assert_eq!(ends(16), 0x151_8000, "the record ends at the page boundary");
         assert_eq!(ends(34), 0x151_8030);
         assert_eq!(ends(16 + 8168 + 1), 0x151_A020);
+    }
+
+    #[test]
+    fn record_end_accounts_for_long_header_of_segment() {
+        let ends = |length, segment_bytes| end(Lsn(0x1F_FFF0), length, segment_bytes).0;
+        assert_eq!(ends(16, 1 << 20), 0x20_0000, "the record ends at the segment boundary");
+        assert_eq!(ends(34, 1 << 20), 0x20_0040);
+        assert_eq!(ends(34, 16 << 20), 0x20_0030, "an ordinary page of a larger segment");
+        assert_eq!(ends(16 + 8152 + 1, 1 << 20), 0x20_2020, "the header adds a page");
     }
 
     /// Preallocated and recycled files have names beyond the end of the WAL.

@@ -39,8 +39,9 @@ impl Server {
         if last.is_some_and(|(_, last)| (last.timeline, last.end) == (timeline, begin)) {
             return Ok((begin, 0));
         }
-        scan_records(self.waldump(timeline, begin).timeout(SEGMENT_READ_TIMEOUT), (timeline, begin))
-            .await
+        let segment_bytes = last.map_or(wal::DEFAULT_SEGMENT_BYTES, |(_, last)| last.bytes());
+        let program = self.waldump(timeline, begin).timeout(SEGMENT_READ_TIMEOUT);
+        scan_records(program, (timeline, begin), segment_bytes).await
     }
 
     /// Returns the end of the WAL on a standby that has replayed up to `replayed`. Does not modify
@@ -84,7 +85,7 @@ impl Server {
         match wal::last_read(&details) {
             Some(record) => {
                 let program = self.waldump(last.timeline, record).args(last.files_from(record));
-                Ok(Some(scan_records(program, (last.timeline, record)).await?.0))
+                Ok(Some(scan_records(program, (last.timeline, record), last.bytes()).await?.0))
             }
             None if output.code == 0 => Ok(Some(last.end)),
             None if details.contains(NOTHING_FOLLOWS) => Ok(None),
@@ -132,10 +133,13 @@ impl Server {
 async fn scan_records(
     program: Program,
     (timeline, begin): (u32, Lsn),
+    segment_bytes: u64,
 ) -> Result<(Lsn, u64), Problem> {
     let (mut end, mut commits) = (begin, 0);
     let mut on_line = |_, line: &str| {
-        let Some((record_end, is_commit)) = wal::record(line) else { return true };
+        let Some((record_end, is_commit)) = wal::parse_record(line, segment_bytes) else {
+            return true;
+        };
         end = record_end;
         commits += u64::from(is_commit);
         false
