@@ -148,11 +148,11 @@ impl Receiver {
     }
 
     /// Returns true if the title shows that the walsender has sent nothing for
-    /// [`RECEIVER_TIMEOUT`].
+    /// [`RECEIVER_TIMEOUT`]. With `update_process_title` off, the title shows nothing.
     fn is_stalled(&mut self, now: Instant) -> bool {
         let title = read(self.handle.pid, "cmdline").ok().flatten().unwrap_or_default();
         let title = String::from_utf8_lossy(&title).into_owned();
-        self.stall.unchanged_for(&[title], now) >= RECEIVER_TIMEOUT
+        shows_progress(&title) && self.stall.unchanged_for(&[title], now) >= RECEIVER_TIMEOUT
     }
 }
 
@@ -225,7 +225,12 @@ fn stall_timeout(walsenders: &[String]) -> Option<Duration> {
     if walsenders.is_empty() {
         return Some(ARCHIVER_TIMEOUT);
     }
-    walsenders.iter().all(|title| title.contains(" streaming ")).then_some(REPLICA_TIMEOUT)
+    walsenders.iter().all(|title| shows_progress(title)).then_some(REPLICA_TIMEOUT)
+}
+
+/// Returns true if a walsender's title contains the LSN that it has sent.
+fn shows_progress(title: &str) -> bool {
+    title.contains(" streaming ")
 }
 
 #[cfg(test)]

@@ -35,6 +35,17 @@ fn stall_is_detected_only_from_unchanged_progress() {
     assert!(!unknown_progress.has_timed_out(&both, at(1300)), "one walsender may still catch up");
 }
 
+/// With `update_process_title` off, the title of a walsender that works never changes.
+#[tokio::test]
+async fn receiver_without_progress_in_title_is_not_stalled() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let title = "postgres: demo: walsender boss 127.0.0.1(1)";
+    let walsender = Process::start(&Server::example(dir.path()), title, "");
+    let (mut receiver, started) = (Receiver::new(handle(&walsender)), Instant::now());
+    assert!(!receiver.is_stalled(started));
+    assert!(!receiver.is_stalled(started + RECEIVER_TIMEOUT * 2));
+}
+
 #[tokio::test]
 async fn walsenders_of_stalled_clients_are_terminated() {
     let dir = tempfile::tempdir().expect("a directory");
