@@ -89,6 +89,47 @@ async fn sslmode_applies_to_surus_sessions() {
     assert!(refused(missing).says("sslrootcert"));
 }
 
+/// Starts a server that has a P-521 key, a certificate without extensions and the given settings.
+/// Returns it with `verify-full`.
+async fn encrypted_on_p521(fixture: &mut Fixture, settings: &str) -> Server {
+    let server = fixture.primary("one").await;
+    let key = "-newkey ec -pkeyopt ec_paramgen_curve:secp521r1 -nodes";
+    for arguments in [
+        format!("req -x509 {key} -subj /CN=root -keyout root.key -out root"),
+        format!("req -new {key} -subj /CN=127.0.0.1 -keyout key -out request"),
+        "x509 -req -in request -CA root -CAkey root.key -set_serial 7 -out cert".into(),
+    ] {
+        let mut command = Command::new("openssl");
+        let made = command.args(arguments.split(' ')).current_dir(&server.state_dir).output();
+        assert!(made.is_ok_and(|made| made.status.success()), "{arguments}");
+    }
+    let [root, cert, key] = ["root", "cert", "key"].map(|name| server.state_dir.join(name));
+    if let Some(account) = &server.run_as {
+        account.own(&cert).expect("chown");
+        account.own(&key).expect("chown");
+    }
+    let mut wanted = files(&server, None);
+    let (cert, key) = (cert.display(), key.display());
+    let conf = format!("ssl = on\nssl_cert_file = '{cert}'\nssl_key_file = '{key}'\n{settings}\n");
+    wanted.postgresql_conf.get_or_insert_default().push_str(&conf);
+    server.reload_with(&wanted).await.expect("reload");
+    with_sslmode(&server, "verify-full", Some(&root))
+}
+
+#[tokio::test]
+async fn p521_and_version_1_certificate_work_with_openssl() {
+    for version in ["TLSv1.2", "TLSv1.3"] {
+        let Some(mut fixture) = Fixture::new() else { return };
+        let settings =
+            format!("ssl_ecdh_curve = secp521r1\nssl_max_protocol_version = '{version}'");
+        let server = encrypted_on_p521(&mut fixture, &settings).await;
+        wait_until_encrypted(&server).await;
+        let session = server.session("test").await.expect("the certificate is accepted");
+        let used = session.value("SELECT version FROM pg_stat_ssl WHERE pid = pg_backend_pid()");
+        assert_eq!(used.await.expect("answered").as_deref(), Some(version));
+    }
+}
+
 #[tokio::test]
 async fn required_channel_binding_accepts_only_scram_over_tls() {
     let Some(mut fixture) = Fixture::new() else { return };

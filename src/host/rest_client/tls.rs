@@ -18,6 +18,7 @@ use ureq::unversioned::transport::{
 use super::pinning::Pins;
 use crate::tls::key_pair::Files;
 use crate::tls::libpq::{self, SslMode};
+use crate::tls::limits;
 use surus_pure::config::ClientTls;
 use surus_pure::problem::Problem;
 
@@ -73,6 +74,9 @@ impl Encrypting {
 fn with_remedy(error: io::Error, is_given: bool) -> io::Error {
     use rustls::Error::{InvalidCertificate, InvalidMessage};
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    if let Some(limit) = cause.and_then(limits::explain) {
+        return io::Error::other(limit);
+    }
     io::Error::other(match cause {
         Some(InvalidCertificate(CertificateError::ApplicationVerificationFailure)) if is_given => {
             String::from(

@@ -11,7 +11,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
 use rustls::sign::CertifiedKey;
 
-use super::libpq::certificates;
+use super::libpq::{certificates, certified_key};
 use surus_pure::config::Secret;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -40,8 +40,8 @@ impl Files<'_> {
         // Read the key first. A legacy-format key would break parsing the certificates in its file.
         let key = self.private_key()?;
         let chain = certificates(&format!("{section}.certfile"), &self.certfile.to_string_lossy())?;
-        CertifiedKey::from_der(chain, key, provider)
-            .context(format_args!("{section}.certfile and {section}.keyfile do not match"))
+        let names = (format!("{section}.certfile"), format!("{section}.keyfile"));
+        certified_key(chain, key, provider, names)
     }
 
     /// Reads the private key.

@@ -7,30 +7,30 @@
 //!   server's name in it.
 //! - A certificate that is itself among the roots is trusted, even if it is not marked as a CA.
 //! - A name that appears only in the certificate's subject is accepted.
+//! - A server's certificate may be of version 1, or be marked as a CA.
 //! - Certificate revocation lists (CRLs) apply if the root certificates come from a file. Every CA
 //!   in the chain then needs a CRL that has not expired.
-mod certificate;
 mod crl;
 
 use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature_with_raw_key};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName,
-    SubjectPublicKeyInfoDer, UnixTime,
-};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use surus_pure::postgres::connection_security;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-pub(crate) use certificate::{check_validity, expires_at, fingerprint};
-use certificate::{has_name, parsed};
+use super::certificate::has_name;
+pub(crate) use super::certificate::{check_validity, expires_at, fingerprint};
+use super::chain::{Peer, Roots};
+use super::limits;
+use super::provider::{
+    ALGORITHMS, provider, public_key, verify_tls12_signature, verify_tls13_signature,
+};
 
 /// libpq's `sslmode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,10 +83,21 @@ pub fn client(
     mode: SslMode,
     public: Option<&str>,
 ) -> Result<ClientConfig, Problem> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let public = public.and_then(|name| ServerName::try_from(name.to_owned()).ok());
-    let verifier = Verifier { public, ..Verifier::new(Vec::new(), options, mode, &provider)? };
-    client_with(verifier, options, provider)
+    client_with(Verifier::new(Vec::new(), options, mode)?.with_public(public), options)
+}
+
+/// Returns the reason for which a [`client`] would reject a server with this certificate chain, or
+/// `None` if it would not, or if `client` fails. This call blocks.
+pub(crate) fn rejection(
+    chain: &[CertificateDer<'_>],
+    options: &[(String, String)],
+    mode: SslMode,
+    (host, public): (&str, Option<&str>),
+) -> Option<Error> {
+    let verifier = Verifier::new(Vec::new(), options, mode).ok()?.with_public(public);
+    let name = ServerName::try_from(host).or(ServerName::try_from("localhost")).ok()?;
+    let (own, intermediates) = chain.split_first()?;
+    verifier.verify_server_cert(own, intermediates, &name, &[], UnixTime::now()).err()
 }
 
 /// Like [`client`], but a server that presents the first certificate of `own` is trusted under any
@@ -100,9 +111,8 @@ pub fn client_trusting(
     options: &[(String, String)],
     mode: SslMode,
 ) -> Result<ClientConfig, Problem> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = Verifier::new(own, options, mode, &provider)?;
-    client_with(verifier, options, provider)
+    let verifier = Verifier::new(own, options, mode)?;
+    client_with(verifier, options)
 }
 
 /// Returns a client TLS configuration that accepts only the certificate with the fingerprint `pin`.
@@ -111,17 +121,13 @@ pub fn client_trusting(
 /// # Errors
 /// Returns an error if TLS cannot be initialized.
 pub fn client_pinned(pin: String) -> Result<ClientConfig, Problem> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = Verifier::new(Vec::new(), &[], SslMode::Prefer, &provider)?;
-    client_with(Verifier { pin: Some(pin), ..verifier }, &[], provider)
+    let verifier = Verifier::new(Vec::new(), &[], SslMode::Prefer)?;
+    client_with(Verifier { pin: Some(pin), ..verifier }, &[])
 }
 
-fn client_with(
-    verifier: Verifier,
-    options: &[(String, String)],
-    provider: Arc<CryptoProvider>,
-) -> Result<ClientConfig, Problem> {
-    let builder = ClientConfig::builder_with_provider(provider)
+fn client_with(verifier: Verifier, options: &[(String, String)]) -> Result<ClientConfig, Problem> {
+    let provider = Arc::new(provider());
+    let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .context("TLS")?
         .dangerous()
@@ -129,14 +135,39 @@ fn client_with(
     let Some(path) = keyword(options, "sslcert") else { return Ok(builder.with_no_client_auth()) };
     let chain = certificates("sslcert", path)?;
     let at = keyword(options, "sslkey").unwrap_or(path);
-    let key = PrivateKeyDer::from_pem_file(at).map_err(|error| {
-        format!(
-            "sslkey: {at}: {error}; the file must contain an unencrypted private key in PEM format"
+    let names = (format!("sslcert {path}"), format!("sslkey {at}"));
+    let pair = certified_key(chain, client_key(at)?, &provider, names)?;
+    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(pair))))
+}
+
+/// Reads a private key in PEM or DER format.
+fn client_key(path: &str) -> Result<PrivateKeyDer<'static>, Problem> {
+    let bytes = std::fs::read(path).context(format_args!("sslkey: {path}"))?;
+    let key = PrivateKeyDer::from_pem_slice(&bytes).ok();
+    key.or_else(|| PrivateKeyDer::try_from(bytes).ok()).ok_or_else(|| {
+        problem!(
+            "sslkey: {path}: the file must contain an unencrypted private key in PEM or DER format"
         )
-    })?;
-    builder
-        .with_client_auth_cert(chain, key)
-        .context(format_args!("sslcert {path} and sslkey {at} do not match"))
+    })
+}
+
+/// Pairs a certificate chain with its private key. Unlike `CertifiedKey::from_der`, this accepts a
+/// version 1 certificate. The two names identify the files in error messages.
+pub(super) fn certified_key(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    provider: &CryptoProvider,
+    (certfile, keyfile): (String, String),
+) -> Result<CertifiedKey, Problem> {
+    let key = provider.key_provider.load_private_key(key);
+    let key = key.map_err(|_| problem!("{keyfile}: {}", limits::OWN_KEY))?;
+    let certified = chain.first().map(public_key).transpose().context(&certfile)?;
+    if key.public_key() != certified {
+        return Err(problem!(
+            "{certfile} and {keyfile} do not match; the key must belong to the first certificate"
+        ));
+    }
+    Ok(CertifiedKey::new(chain, key))
 }
 
 /// Reads the certificates in a file. `keyword` is the option name used in error messages.
@@ -164,13 +195,6 @@ struct Verifier {
     checks_name: bool,
     /// An alternative server name that is accepted in place of the name that was connected to.
     public: Option<ServerName<'static>>,
-    provider: Arc<CryptoProvider>,
-}
-
-#[derive(Debug)]
-struct Roots {
-    certificates: Vec<CertificateDer<'static>>,
-    chains: Arc<WebPkiServerVerifier>,
 }
 
 impl Verifier {
@@ -178,7 +202,6 @@ impl Verifier {
         own: Vec<CertificateDer<'static>>,
         options: &[(String, String)],
         mode: SslMode,
-        provider: &Arc<CryptoProvider>,
     ) -> Result<Verifier, Problem> {
         let given = keyword(options, "sslrootcert");
         let must_verify = matches!(mode, SslMode::VerifyCa | SslMode::VerifyFull);
@@ -190,85 +213,33 @@ impl Verifier {
                         .into(),
                 );
             }
-            Some("system") => Some(Roots::of_system(&own, provider)?),
+            Some("system") => Some(system_roots(&own)?),
             Some(path) if must_verify || mode == SslMode::Require => {
-                let lists = [keyword(options, "sslcrl"), keyword(options, "sslcrldir")];
-                Some(Roots::of(path, crl::lists(lists[0], lists[1])?, provider)?)
+                let crls = crl::lists(keyword(options, "sslcrl"), keyword(options, "sslcrldir"))?;
+                let roots = Roots::new(certificates("sslrootcert", path)?, &crls);
+                Some(roots.context(format_args!("sslrootcert: {path}"))?)
             }
             _ => None,
         };
         let checks_name = mode == SslMode::VerifyFull || given == Some("system");
         let own = own.into_iter().next();
-        let provider = provider.clone();
-        Ok(Verifier { pin: None, own, roots, checks_name, public: None, provider })
+        Ok(Verifier { pin: None, own, roots, checks_name, public: None })
+    }
+
+    fn with_public(self, public: Option<&str>) -> Verifier {
+        let public = public.and_then(|name| ServerName::try_from(name.to_owned()).ok());
+        Verifier { public, ..self }
     }
 }
 
-impl Roots {
-    fn of(
-        path: &str,
-        revoked: Vec<CertificateRevocationListDer<'static>>,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<Roots, Problem> {
-        Roots::new(certificates("sslrootcert", path)?, revoked, provider)
-            .context(format_args!("sslrootcert: {path}"))
+/// Returns the system's root certificates together with `own`.
+fn system_roots(own: &[CertificateDer<'static>]) -> Result<Roots, Problem> {
+    let mut found = rustls_native_certs::load_native_certs().certs;
+    found.extend(own.iter().cloned());
+    if found.is_empty() {
+        return Err("sslrootcert: the system has no root certificates; install them".into());
     }
-
-    fn of_system(
-        own: &[CertificateDer<'static>],
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<Roots, Problem> {
-        let mut found = rustls_native_certs::load_native_certs().certs;
-        found.extend(own.iter().cloned());
-        if found.is_empty() {
-            return Err("sslrootcert: the system has no root certificates; install them".into());
-        }
-        Roots::new(found, Vec::new(), provider).context("sslrootcert")
-    }
-
-    fn new(
-        certificates: Vec<CertificateDer<'static>>,
-        revoked: Vec<CertificateRevocationListDer<'static>>,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<Roots, Problem> {
-        let mut store = RootCertStore::empty();
-        store.add_parsable_certificates(certificates.iter().cloned());
-        let chains = WebPkiServerVerifier::builder_with_provider(store.into(), provider.clone())
-            .with_crls(revoked)
-            .enforce_revocation_expiration()
-            .build();
-        let chains = chains.map_err(|error| match error {
-            VerifierBuilderError::InvalidCrl(reason) => problem!(
-                "could not use a certificate revocation list from sslcrl or sslcrldir ({reason:?}); \
-                 generate it as a version 2 CRL by setting `crlnumber` in the configuration of \
-                 `openssl ca`"
-            ),
-            other => other.to_string().into(),
-        })?;
-        Ok(Roots { certificates, chains })
-    }
-
-    /// Accepts a certificate that is a root, or is signed by one directly or through intermediates.
-    fn verify_chain(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        if self.certificates.iter().any(|root| root.as_ref() == certificate.as_ref()) {
-            return check_validity(certificate, now);
-        }
-        let chain = self.chains.verify_server_cert(certificate, intermediates, name, &[], now);
-        match chain {
-            Ok(_) => Ok(()),
-            // The chain is valid; `has_name` checks the name.
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
+    Roots::new(found, &[]).context("sslrootcert")
 }
 
 impl ServerCertVerifier for Verifier {
@@ -287,7 +258,7 @@ impl ServerCertVerifier for Verifier {
             return check_validity(certificate, now).map(|()| ServerCertVerified::assertion());
         }
         if let Some(roots) = &self.roots {
-            roots.verify_chain(certificate, intermediates, name, now)?;
+            roots.verify(Peer::Server, certificate, intermediates, now)?;
         }
         if self.checks_name {
             let public = self.public.as_ref();
@@ -304,8 +275,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
+        verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -314,17 +284,15 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        // Verify with the raw public key, because older openssl tools generate v1 certificates.
-        let parsed = parsed(certificate)?;
-        let key = SubjectPublicKeyInfoDer::from(parsed.public_key().raw);
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature_with_raw_key(message, &key, signature, algorithms)
+        verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        ALGORITHMS.supported_schemes()
     }
 }
 
+#[cfg(test)]
+mod openssl_tests;
 #[cfg(test)]
 mod tests;

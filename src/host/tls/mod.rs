@@ -1,3 +1,9 @@
 //! Loads and verifies TLS certificates and keys.
+mod certificate;
+pub(crate) mod chain;
 pub(crate) mod key_pair;
 pub mod libpq;
+pub(crate) mod limits;
+pub(crate) mod provider;
+#[cfg(test)]
+pub(crate) mod testing;

@@ -2,6 +2,8 @@
 use surus_pure::problem::{Problem, problem};
 use tokio_postgres::error::SqlState;
 
+use crate::tls::limits;
+
 /// The text that precedes the SQLSTATE in an error message.
 const SQLSTATE_PREFIX: &str = "(SQLSTATE ";
 
@@ -90,6 +92,9 @@ pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
         );
     }
     let mut text = error.to_string();
+    if let Some(cause) = limits::tls_error_in(error) {
+        return format!("{text}: {}", limits::describe(cause));
+    }
     let mut cause = std::error::Error::source(error);
     while let Some(inner) = cause {
         let more = inner.to_string();

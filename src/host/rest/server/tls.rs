@@ -27,6 +27,7 @@ use self::clients::ClientVerifier;
 use super::self_signed::OwnCertificate;
 use crate::tls::key_pair::Files;
 use crate::tls::libpq::{certificates, expires_at};
+use crate::tls::provider::provider;
 use surus_pure::config::{Config, ServerTls, VerifyClient};
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -152,13 +153,13 @@ fn server_with(own: Arc<OwnCertificate>) -> Result<ServerConfig, Problem> {
 
 /// Builds the TLS configuration for `restapi.certfile`, and also returns that certificate.
 fn server(config: &ServerTls) -> Result<(ServerConfig, Arc<Certificate>), Problem> {
-    let mut provider = rustls::crypto::ring::default_provider();
+    let mut provider = provider();
     if let Some(ciphers) = &config.ciphers {
         provider.cipher_suites.retain(|suite| ciphers.contains(&u16::from(suite.suite())));
     }
     let provider = Arc::new(provider);
     let own = Arc::new(Certificate::of(config, &provider)?);
-    let builder = ServerConfig::builder_with_provider(provider.clone())
+    let builder = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .context("TLS")?;
     let cafile = config.cafile.as_ref().filter(|_| config.verify_client != VerifyClient::None);
@@ -167,7 +168,7 @@ fn server(config: &ServerTls) -> Result<(ServerConfig, Arc<Certificate>), Proble
         Some(cafile) => {
             let known = certificates("restapi.cafile", &cafile.to_string_lossy())?;
             let is_optional = config.verify_client == VerifyClient::Optional;
-            let clients = ClientVerifier::new(known, is_optional, provider)?;
+            let clients = ClientVerifier::new(known, is_optional)?;
             builder.with_client_cert_verifier(Arc::new(clients))
         }
     };

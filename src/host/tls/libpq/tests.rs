@@ -1,9 +1,8 @@
 use std::time::Duration;
 
-use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
+use rustls::{RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::*;
@@ -71,11 +70,10 @@ fn revoked_server_certificate_is_rejected() {
     create_ca(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
     let server = certificates("sslcert", &at("cert")).expect("the certificate was generated");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let name = ServerName::try_from("pg").expect("a name");
     let is_trusted = |keyword: &str, value: String| {
         let options = [("sslrootcert".into(), at("root")), (keyword.to_owned(), value)];
-        let verifier = Verifier::new(Vec::new(), &options, SslMode::VerifyFull, &provider)?;
+        let verifier = Verifier::new(Vec::new(), &options, SslMode::VerifyFull)?;
         let verified = verifier.verify_server_cert(&server[0], &[], &name, &[], UnixTime::now());
         Ok::<bool, Problem>(verified.is_ok())
     };
@@ -107,10 +105,9 @@ fn expired_crl_fails_verification() {
     create_ca(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
     let server = certificates("sslcert", &at("cert")).expect("the certificate was generated");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let options = [("sslrootcert", "root"), ("sslcrl", "before")];
     let options = options.map(|(keyword, file)| (keyword.to_owned(), at(file)));
-    let verifier = Verifier::new(Vec::new(), &options, SslMode::VerifyFull, &provider);
+    let verifier = Verifier::new(Vec::new(), &options, SslMode::VerifyFull);
     let verifier = verifier.expect("the files are valid");
     let name = ServerName::try_from("pg").expect("a name");
     let is_trusted = |after_days: u64| {
@@ -146,9 +143,8 @@ fn root_certificate_is_trusted_until_it_expires() {
     create_ca(dir.path());
     let root = dir.path().join("root").display().to_string();
     let shown = certificates("sslcert", &root).expect("the certificate was generated");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let options = [("sslrootcert".to_owned(), root)];
-    let verifier = Verifier::new(Vec::new(), &options, SslMode::VerifyCa, &provider);
+    let verifier = Verifier::new(Vec::new(), &options, SslMode::VerifyCa);
     let verifier = verifier.expect("the file is valid");
     let name = ServerName::try_from("pg").expect("a name");
     let is_trusted = |after_s: u64| {
@@ -159,7 +155,7 @@ fn root_certificate_is_trusted_until_it_expires() {
     assert_eq!([0, 1 << 30].map(is_trusted), [true, false]);
 
     let system = [("sslrootcert".to_owned(), "system".to_owned())];
-    let verifier = Verifier::new(shown.clone(), &system, SslMode::Require, &provider);
+    let verifier = Verifier::new(shown.clone(), &system, SslMode::Require);
     let verifier = verifier.expect("there is at least one root");
     assert!(verifier.checks_name, "system CAs sign certificates for any server");
 }

@@ -12,6 +12,7 @@ use tokio_rustls::TlsConnector;
 
 use super::*;
 use crate::tls::libpq::{SslMode, client};
+use crate::tls::testing::{P256, P521, Pki};
 use surus_pure::config::load;
 
 fn pair(at: &Path, name: &str) -> ServerTls {
@@ -108,9 +109,7 @@ fn directly_trusted_client_certificate_still_expires() {
     let at = tempfile::tempdir().expect("a directory");
     let own = pair(at.path(), "client").certfile;
     let own = certificates("cafile", &own.display().to_string()).expect("a certificate");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let clients =
-        ClientVerifier::new(own.clone(), false, provider).expect("the verifier is created");
+    let clients = ClientVerifier::new(own.clone(), false).expect("the verifier is created");
     let is_accepted = |at| clients.verify_client_cert(&own[0], &[], at).is_ok();
     let now = UnixTime::now();
     assert!(is_accepted(now));
@@ -137,8 +136,8 @@ async fn client_needs_private_key_and_trusted_issuer() {
     let cases = [(&known, &known, true), (&known, &other, false), (&other, &other, false)];
     for version in [&TLS12, &TLS13] {
         for (of, with, is_accepted) in cases {
-            let clients = ClientVerifier::new(chain(&known), false, provider.clone())
-                .expect("the verifier is created");
+            let clients =
+                ClientVerifier::new(chain(&known), false).expect("the verifier is created");
             let ours = ServerConfig::builder_with_provider(provider.clone())
                 .with_protocol_versions(&[version])
                 .expect("the TLS version is supported")
@@ -154,6 +153,29 @@ async fn client_needs_private_key_and_trusted_issuer() {
                 tokio::join!(ours.accept(server_stream), theirs.connect(name, client_stream));
             assert_eq!(opened.is_ok(), is_accepted, "{version:?}");
         }
+    }
+}
+
+/// `openssl x509 -req` before 3.2 writes such certificates by default.
+#[tokio::test]
+async fn version_1_certificates_work_on_both_sides() {
+    let pki = Pki::new();
+    pki.root("root", P256);
+    pki.root("other", P256);
+    pki.issue("node", P521, "node", "root", "");
+    let [certfile, keyfile, cafile] = ["node", "node.key", "root"].map(|it| pki.path(it).into());
+    let (cafile, verify_client) = (Some(cafile), VerifyClient::Required);
+    let config = ServerTls { certfile, keyfile, cafile, verify_client, ..ServerTls::default() };
+    let ours = TlsAcceptor::from(Arc::new(server(&config).expect("the files are valid").0));
+    for (issuer, is_accepted) in [("root", true), ("other", false), ("root -days -1", false)] {
+        pki.issue("user", P256, "user", issuer, "");
+        let files = [("sslrootcert", "root"), ("sslcert", "user"), ("sslkey", "user.key")];
+        let theirs = client(&pki.options(&files), SslMode::VerifyFull, None);
+        let theirs = TlsConnector::from(Arc::new(theirs.expect("the files are valid")));
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let name = ServerName::try_from("node").expect("a name");
+        let (opened, _) = tokio::join!(ours.accept(far), theirs.connect(name, near));
+        assert_eq!(opened.is_ok(), is_accepted, "{issuer}");
     }
 }
 

@@ -1,8 +1,10 @@
 //! Reads the validity period, the names and the fingerprint of a certificate.
+use std::net::IpAddr;
+
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, Error};
 use sha2::{Digest, Sha256};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use surus_pure::config::is_loopback;
 
@@ -37,8 +39,8 @@ pub(crate) fn fingerprint(certificate: &CertificateDer<'_>) -> String {
     Sha256::digest(certificate).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Checks the server name as libpq does: against the subject alternative names or, if there are
-/// none, against the common name.
+/// Checks the server name as libpq does: against the subject alternative names or, if none has
+/// the type of `name` (DNS name or IP address), against the common name.
 pub(super) fn has_name(
     certificate: &CertificateDer<'_>,
     name: &ServerName<'_>,
@@ -57,14 +59,44 @@ pub(super) fn has_name(
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 fn has_one_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
-    let by_alternatives = rustls::server::ParsedCertificate::try_from(certificate)
-        .and_then(|own| rustls::client::verify_server_name(&own, name));
-    if by_alternatives.is_ok() {
+    let parsed = parsed(certificate)?;
+    let host = name.to_str();
+    let host = host.strip_suffix('.').unwrap_or(&host);
+    let address = host.parse::<IpAddr>().ok();
+    let extension = parsed.subject_alternative_name().map_err(|_| CertificateError::BadEncoding)?;
+    let mut presented = Vec::new();
+    let mut uses_common_name = true;
+    for alternative in extension.iter().flat_map(|it| &it.value.general_names) {
+        match alternative {
+            GeneralName::DNSName(name) => {
+                uses_common_name &= address.is_some();
+                presented.push((*name).to_owned());
+            }
+            GeneralName::IPAddress(bytes) => {
+                uses_common_name &= address.is_none();
+                presented.extend(ip_address(bytes).map(|it| it.to_string()));
+            }
+            _ => {}
+        }
+    }
+    presented.extend(common_name(&parsed).filter(|_| uses_common_name).map(str::to_owned));
+    // A wildcard stands for exactly one label, and never for part of an address.
+    let domain = host.split_once('.').filter(|_| address.is_none()).map(|(_, domain)| domain);
+    let matches = |pattern: &String| match pattern.strip_prefix("*.").zip(domain) {
+        Some((wanted, domain)) => wanted.eq_ignore_ascii_case(domain),
+        None => pattern.eq_ignore_ascii_case(host),
+    };
+    if presented.iter().any(matches) {
         return Ok(());
     }
-    let parsed = parsed(certificate)?;
-    let alternatives = parsed.subject_alternative_name().ok().flatten();
-    let common = parsed.subject().iter_common_name().find_map(|name| name.as_str().ok());
-    let same = common.is_some_and(|common| common.eq_ignore_ascii_case(&name.to_str()));
-    if alternatives.is_none() && same { Ok(()) } else { by_alternatives }
+    Err(CertificateError::NotValidForNameContext { expected: name.to_owned(), presented }.into())
+}
+
+fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+}
+
+pub(super) fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a str> {
+    certificate.subject().iter_common_name().find_map(|name| name.as_str().ok())
 }
