@@ -4,5 +4,6 @@ pub(crate) mod logical_slots;
 pub mod physical_slots;
 pub(crate) mod removed_wal;
 pub mod roles;
+pub(crate) mod scram;
 pub mod status;
 pub mod sync_standby;

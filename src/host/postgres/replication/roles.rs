@@ -1,6 +1,9 @@
 //! Creates or alters the roles for replication and pg_rewind, without logging their passwords.
+use std::num::NonZeroU32;
+
 use postgres_protocol::password;
 
+use super::scram;
 use crate::postgres::Server;
 use crate::postgres::client::session::{Session, identifier, literal};
 use surus_pure::config::Secret;
@@ -26,6 +29,16 @@ pub enum RoleKind {
     Rewind,
 }
 
+/// The form in which the server stores passwords.
+#[derive(Clone, Copy)]
+enum Hashing {
+    Md5,
+    Scram { iterations: NonZeroU32 },
+}
+
+/// Returns NULL before PostgreSQL 16.
+const ITERATIONS_QUERY: &str = "SELECT pg_catalog.current_setting('scram_iterations', true)";
+
 /// Settings that keep this session's statements out of logs and statistics views, and prevent it
 /// from waiting for standbys.
 const DISABLE_LOGGING: &str = "SET log_statement TO none; SET log_min_duration_statement TO -1; \
@@ -49,8 +62,10 @@ impl Server {
         let session = Session::open_with_retries(&self.connection, "Surus roles").await?;
         session.run(DISABLE_LOGGING).await?;
         let md5 = session.value("SHOW password_encryption").await?.as_deref() == Some("md5");
+        let iterations = scram::iterations(session.value(ITERATIONS_QUERY).await?.as_deref());
+        let hashing = if md5 { Hashing::Md5 } else { Hashing::Scram { iterations } };
         for role in roles {
-            create_or_alter(&session, role, md5)
+            create_or_alter(&session, role, hashing)
                 .await
                 .context(format_args!("role `{}`", role.name))?;
         }
@@ -58,13 +73,13 @@ impl Server {
     }
 }
 
-async fn create_or_alter(session: &Session, role: &Role, md5: bool) -> Result<(), Problem> {
+async fn create_or_alter(session: &Session, role: &Role, hashing: Hashing) -> Result<(), Problem> {
     if role.name.is_empty() {
         return Err("the role name is empty; set `username` in postgresql.authentication".into());
     }
     let find = format!("SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = {}", literal(&role.name));
     let verb = if session.value(&find).await?.is_some() { "ALTER" } else { "CREATE" };
-    session.run(&statement(verb, role, md5)).await?;
+    session.run(&statement(verb, role, hashing)?).await?;
     if role.kind == RoleKind::Rewind {
         for function in REWIND_FUNCTIONS {
             let to = identifier(&role.name);
@@ -76,20 +91,19 @@ async fn create_or_alter(session: &Session, role: &Role, md5: bool) -> Result<()
     Ok(())
 }
 
-fn statement(verb: &str, role: &Role, md5: bool) -> String {
+fn statement(verb: &str, role: &Role, hashing: Hashing) -> Result<String, Problem> {
     let attributes = match role.kind {
         RoleKind::Superuser => "SUPERUSER LOGIN",
         RoleKind::Replication => "REPLICATION LOGIN",
         RoleKind::Rewind => "LOGIN",
     };
-    let secret = role.password.as_ref().map(|secret| {
-        let bytes = secret.0.as_bytes();
-        let verifier =
-            if md5 { password::md5(bytes, &role.name) } else { password::scram_sha_256(bytes) };
-        format!(" PASSWORD {}", literal(&verifier))
+    let verifier = role.password.as_ref().map(|secret| match hashing {
+        Hashing::Md5 => Ok(password::md5(secret.0.as_bytes(), &role.name)),
+        Hashing::Scram { iterations } => scram::verifier(&secret.0, iterations),
     });
+    let secret = verifier.transpose()?.map(|verifier| format!(" PASSWORD {}", literal(&verifier)));
     let name = identifier(&role.name);
-    format!("{verb} ROLE {name} WITH {attributes}{}", secret.unwrap_or_default())
+    Ok(format!("{verb} ROLE {name} WITH {attributes}{}", secret.unwrap_or_default()))
 }
 
 #[cfg(test)]
@@ -122,6 +136,21 @@ mod tests {
         assert!(first("PASSWORD").is_some_and(|sends| quiet < sends), "{queries:?}");
     }
 
+    #[tokio::test]
+    async fn verifier_has_the_iteration_count_of_the_server() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (sender, queries) = std::sync::mpsc::channel();
+        let connection = server_with_row(move |query| {
+            sender.send(query.to_owned()).ok();
+            vec![if query.contains("scram_iterations") { "5000" } else { "" }.to_owned()]
+        });
+        let server = Server { connection: connection.await, ..Server::example(dir.path()) };
+        let (name, password) = (String::from("rep"), Some(Secret("hunter2".into())));
+        let role = Role { name, password, kind: RoleKind::Replication };
+        server.create_roles(&[role]).await.expect("the server responds");
+        assert!(queries.try_iter().any(|query| query.contains("SCRAM-SHA-256$5000:")));
+    }
+
     /// Spec: P-2.
     #[test]
     fn passwords_are_not_in_the_statement() {
@@ -130,10 +159,11 @@ mod tests {
             password: Some(Secret("hunter2".into())),
             kind: RoleKind::Replication,
         };
-        let text = statement("CREATE", &role, false);
+        let hashing = Hashing::Scram { iterations: scram::iterations(None) };
+        let text = statement("CREATE", &role, hashing).expect("a statement");
         assert!(text.starts_with("CREATE ROLE \"rep\"\"l\" WITH REPLICATION LOGIN PASSWORD"));
         assert!(text.contains("SCRAM-SHA-256$") && !text.contains("hunter2"));
         let hash = "'md5b22df6b22021bb8a6746804cb4c055bf'"; // MD5 of `hunter2` and the role name
-        assert!(statement("ALTER", &role, true).contains(hash));
+        assert!(statement("ALTER", &role, Hashing::Md5).is_ok_and(|text| text.contains(hash)));
     }
 }
