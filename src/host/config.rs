@@ -1,5 +1,6 @@
 //! Loads the configuration from files and the environment.
 pub mod bin_dir;
+mod compatibility;
 pub mod directories;
 mod host_check;
 pub mod local_member;
@@ -28,6 +29,7 @@ use surus_pure::config::{
 };
 
 pub use bin_dir::find_bin_dir;
+pub use compatibility::check_compatibility;
 pub(crate) use host_check::check_start;
 pub use host_check::{check_host, check_ports, raft_pki, raft_pki_at_start};
 pub use host_check::{check_overrides, check_settings};

@@ -3,8 +3,8 @@ use std::path::Path;
 
 use crate::ctl::render::table::{line, sorted, yaml};
 use surus_host::config::{
-    check_host, check_overrides, check_ports, check_prerequisites, check_settings, examine,
-    exposures, whole,
+    check_compatibility, check_host, check_overrides, check_ports, check_prerequisites,
+    check_settings, examine, exposures, whole,
 };
 use surus_pure::config::Fault;
 use surus_pure::config::redact::redacted;
@@ -79,6 +79,7 @@ fn report(path: &Path, ignore_listen_port: bool, print: bool) -> Option<usize> {
     let unmet = reading.config.iter().flat_map(check_prerequisites);
     let warnings =
         warnings.chain(unmet.map(|unmet| format!("{}; {}", unmet.sentence, unmet.remedy)));
+    let warnings = warnings.chain(reading.config.iter().flat_map(check_compatibility));
     let warnings: Vec<String> = warnings.chain(exposures(path, reading.config.as_ref())).collect();
     for warning in &warnings {
         match &shown {
