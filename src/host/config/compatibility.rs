@@ -71,7 +71,7 @@ fn check_parameters(settings: &Parameters) -> Vec<String> {
     if flag(settings, "update_process_title") == Some(false) {
         warnings.push(String::from(
             "update_process_title: while it is off, Surus cannot detect a replica or WAL receiver \
-             that blocks a shutdown, or a WAL segment that recovery waits for in vain; set it to on",
+             that blocks a shutdown, or a missing WAL segment during recovery; set it to on",
         ));
     }
     let iterations = settings.get("scram_iterations").and_then(|it| it.parse::<u32>().ok());

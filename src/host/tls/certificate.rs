@@ -80,7 +80,7 @@ fn has_one_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Resu
         }
     }
     presented.extend(common_name(&parsed).filter(|_| uses_common_name).map(str::to_owned));
-    // A wildcard stands for exactly one label, and never for part of an address.
+    // A wildcard matches exactly one label of a host name, and never matches an IP address.
     let domain = host.split_once('.').filter(|_| address.is_none()).map(|(_, domain)| domain);
     let matches = |pattern: &String| match pattern.strip_prefix("*.").zip(domain) {
         Some((wanted, domain)) => wanted.eq_ignore_ascii_case(domain),
