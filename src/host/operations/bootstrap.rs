@@ -290,7 +290,7 @@ pub async fn create_superuser(context: &Rc<NodeContext>) -> Result<Report, Probl
 }
 
 /// Creates or alters the replication and rewind roles. Precondition: PostgreSQL accepts writes. A
-/// role with the superuser's name is left unchanged.
+/// role with the superuser's name gets only its own password, with `scram_iterations`.
 pub async fn create_roles(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let Some(own) = &context.config().postgresql else { return Ok(Report::Done) };
     let mut roles = Vec::new();
@@ -300,7 +300,9 @@ pub async fn create_roles(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     if let Some(rewind) = own.rewind.as_ref().filter(|r| r.username != own.superuser.username) {
         roles.push(role(rewind, RoleKind::Rewind));
     }
-    context.server()?.create_roles(&roles).await?;
+    let superuser = role(&own.superuser, RoleKind::Superuser);
+    let superuser = Some(&superuser).filter(|role| !role.name.is_empty());
+    context.server()?.create_roles_and_rehash(&roles, superuser).await?;
     Ok(Report::Done)
 }
 

@@ -58,13 +58,25 @@ const REWIND_FUNCTIONS: [&str; 4] = [
 impl Server {
     /// Creates or alters each role in order. Only password verifiers are sent to the server.
     pub async fn create_roles(&self, roles: &[Role]) -> Result<(), Problem> {
+        self.create_roles_and_rehash(roles, None).await
+    }
+
+    /// Like [`Server::create_roles`]. Also sets the password of `superuser` again if the server has
+    /// its own `scram_iterations`, which initdb did not know when it stored the password.
+    pub(crate) async fn create_roles_and_rehash(
+        &self,
+        roles: &[Role],
+        superuser: Option<&Role>,
+    ) -> Result<(), Problem> {
         // Retry, so that one slow login does not abandon a restore that may have taken hours.
         let session = Session::open_with_retries(&self.connection, "Surus roles").await?;
         session.run(DISABLE_LOGGING).await?;
         let md5 = session.value("SHOW password_encryption").await?.as_deref() == Some("md5");
         let iterations = scram::iterations(session.value(ITERATIONS_QUERY).await?.as_deref());
         let hashing = if md5 { Hashing::Md5 } else { Hashing::Scram { iterations } };
-        for role in roles {
+        let is_custom = !md5 && iterations != scram::ITERATIONS_DEFAULT;
+        let superuser = superuser.filter(|role| is_custom && role.password.is_some());
+        for role in roles.iter().chain(superuser) {
             create_or_alter(&session, role, hashing)
                 .await
                 .context(format_args!("role `{}`", role.name))?;
@@ -147,8 +159,11 @@ mod tests {
         let server = Server { connection: connection.await, ..Server::example(dir.path()) };
         let (name, password) = (String::from("rep"), Some(Secret("hunter2".into())));
         let role = Role { name, password, kind: RoleKind::Replication };
-        server.create_roles(&[role]).await.expect("the server responds");
-        assert!(queries.try_iter().any(|query| query.contains("SCRAM-SHA-256$5000:")));
+        let superuser = Role { kind: RoleKind::Superuser, ..role.clone() };
+        let created = server.create_roles_and_rehash(&[role], Some(&superuser)).await;
+        created.expect("the server responds");
+        let verifiers = queries.try_iter().filter(|query| query.contains("SCRAM-SHA-256$5000:"));
+        assert_eq!(verifiers.count(), 2);
     }
 
     /// Spec: P-2.

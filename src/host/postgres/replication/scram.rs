@@ -9,7 +9,7 @@ use ring::{digest, hmac, pbkdf2};
 use surus_pure::problem::Problem;
 
 /// PostgreSQL's default for `scram_iterations`, and the fixed count before version 16.
-const ITERATIONS_DEFAULT: NonZeroU32 = NonZeroU32::new(4096).expect("not zero");
+pub(super) const ITERATIONS_DEFAULT: NonZeroU32 = NonZeroU32::new(4096).expect("not zero");
 /// tokio-postgres refuses to log in with a higher count.
 pub(crate) const ITERATIONS_MAX: NonZeroU32 = NonZeroU32::new(100_000).expect("not zero");
 
