@@ -237,6 +237,17 @@ pub fn option_name(option: &str) -> &str {
     name.split('=').next().unwrap_or(name)
 }
 
+/// Expands an abbreviated long option as getopt_long(3) does, if exactly one of the `known` names
+/// starts with it. Returns any other option unchanged.
+pub(crate) fn expand_option(option: &str, known: &std::collections::BTreeSet<String>) -> String {
+    let name = option_name(option);
+    let mut candidates = known.iter().filter(|full| !name.is_empty() && full.starts_with(name));
+    match (candidates.next(), candidates.next()) {
+        (Some(full), None) => option.replacen(name, full, 1),
+        _ => option.to_owned(),
+    }
+}
+
 /// Puts a secret into a memory file; any account that inherits the descriptor can read it.
 fn in_memory(secret: &str) -> std::io::Result<OwnedFd> {
     let fd = rustix::fs::memfd_create("surus-secret", rustix::fs::MemfdFlags::CLOEXEC)?;

@@ -9,7 +9,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::datadir::inspect::{COPIED, Presence};
 use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::process::backends::real_path;
-use crate::postgres::process::command::{Output, Stream, option_name};
+use crate::postgres::process::command::{Output, Stream, expand_option, option_name};
 use crate::postgres::{Server, TOOL_TIMEOUT};
 use surus_pure::config::value::tool_options::BASEBACKUP_FORBIDDEN;
 use surus_pure::postgres::format::basebackup_progress;
@@ -161,6 +161,7 @@ impl Server {
         let unpacks = self.version().await?.has(Feature::SERVER_COMPRESSION);
         let mut wanted = Vec::new();
         for option in options {
+            let option = &expand_option(option, &known);
             let name = option_name(option);
             if BASEBACKUP_FORBIDDEN.contains(&name) {
                 tracing::warn!(

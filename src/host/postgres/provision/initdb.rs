@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::os::procfs::{self, blocking, kill_all};
 use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase};
-use crate::postgres::process::command::{Output, Program, option_name};
+use crate::postgres::process::command::{Output, Program, expand_option, option_name};
 use crate::postgres::{Connection, Server, TOOL_TIMEOUT};
 use crate::tls::libpq::keyword;
 use surus_pure::config::value::tool_options::INITDB_FORBIDDEN;
@@ -30,7 +30,8 @@ impl Server {
         password: Option<&Secret>,
     ) -> Result<Output, Problem> {
         let known = self.options_of("initdb").await?;
-        for option in options {
+        let options: Vec<String> = options.iter().map(|it| expand_option(it, &known)).collect();
+        for option in &options {
             let name = option_name(option);
             if INITDB_FORBIDDEN.contains(&name) || !known.contains(name) {
                 return Err(problem!(
@@ -40,7 +41,7 @@ impl Server {
         }
         let bootstrap_marker = BootstrapMarker::of_initdb();
         let target = self.begin_populate(&bootstrap_marker.text()).await?;
-        let options = self.with_usable_waldir(options.to_vec()).await?;
+        let options = self.with_usable_waldir(options).await?;
         let mut program = self.initdb_program().args(initdb_arguments(&options, superuser));
         if let Some(password) = password {
             program = program.secret_arg("pwfile", &format!("{}\n", password.0))?;

@@ -5,7 +5,7 @@ use super::basebackup::Remote;
 use crate::os::procfs::{parent, pids, read, start_ticks};
 use crate::postgres::conf::files::Signal;
 use crate::postgres::datadir::staging::syncfs_reports_errors;
-use crate::postgres::process::command::{Program, option_name};
+use crate::postgres::process::command::{Program, expand_option, option_name};
 use crate::postgres::recovery::restore_command::Run;
 use crate::postgres::{Server, TOOL_TIMEOUT};
 use surus_pure::config::value::tool_options::REWIND_FORBIDDEN;
@@ -109,7 +109,8 @@ impl Server {
     async fn check_rewind_options(&self, options: &[String]) -> Result<(), Problem> {
         let known = self.options_of("pg_rewind").await?;
         for option in options {
-            let name = option_name(option);
+            let option = expand_option(option, &known);
+            let name = option_name(&option);
             if REWIND_FORBIDDEN.contains(&name) || !known.contains(name) {
                 return Err(problem!(
                     "postgresql.rewind: option `--{name}` cannot be given to pg_rewind"

@@ -12,6 +12,16 @@ fn long_options_are_parsed_from_help() {
     assert!(options.contains("no-password") && !options.contains("slot"));
 }
 
+/// Patroni passes options on unchecked, so files contain abbreviations such as `data-checksum`.
+#[test]
+fn unambiguous_abbreviation_is_expanded() {
+    let known = long_options("--checkpoint=X --no-sync --no-slot --waldir --waldir-mode");
+    assert_eq!(expand_option("--check=check", &known), "--checkpoint=check");
+    for unchanged in ["--no-s", "--waldir=/w", "--other"] {
+        assert_eq!(expand_option(unchanged, &known), unchanged);
+    }
+}
+
 /// Such a copy would start but be corrupt. Data on which a server has run recovers without a label.
 #[tokio::test]
 async fn only_fresh_copy_of_running_server_needs_backup_label() {
