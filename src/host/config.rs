@@ -12,20 +12,22 @@ mod refusals;
 mod settings;
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind};
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use serde_json::Value;
 
 use super::os::account::Account;
 use super::os::environment::is_private_variable;
+use super::os::input_file::read_limited;
 use permissions::{exposed_secret, exposure};
+use surus_pure::config::parse::characters::decode;
 use surus_pure::config::parse::diagnostics::Place;
 use surus_pure::config::value::password_file;
 use surus_pure::config::{
-    self, Config, Fault, Reading, named_password_files, read_for_client, read_parts,
+    self, Config, DEFAULT_SUPERUSER, Fault, Reading, named_password_files, read_for_client,
+    read_parts,
 };
 
 pub use bin_dir::find_bin_dir;
@@ -38,6 +40,10 @@ pub use prerequisites::check_prerequisites;
 
 /// The environment variable that holds the complete configuration if there is no file.
 const CONFIGURATION_VARIABLE: &str = "PATRONI_CONFIGURATION";
+/// The name of a configuration that consists only of the individual variables.
+const VARIABLES_SOURCE: &str = "environment variables";
+/// Maximum size of a configuration file, or of all files of a directory together, in bytes.
+const CONFIGURATION_BYTES_MAX: u64 = 16 << 20;
 /// Maximum length of a password in a password file, in bytes.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
@@ -61,6 +67,20 @@ pub fn load_environment() -> Option<Result<Config, Vec<Fault>>> {
     has_variables.then(load_without_file)
 }
 
+/// Returns true if the environment describes a node, so that no file is required.
+pub fn environment_describes_node() -> bool {
+    let env = environment();
+    whole_configuration(&env).is_some() || has_any(&env, &["PATRONI_SCOPE", "PATRONI_NAME"])
+}
+
+fn has_any(env: &BTreeMap<String, String>, names: &[&str]) -> bool {
+    names.iter().any(|name| env.get(*name).is_some_and(|value| !value.is_empty()))
+}
+
+fn whole_configuration(env: &BTreeMap<String, String>) -> Option<String> {
+    env.get(CONFIGURATION_VARIABLE).filter(|text| !["", "{}"].contains(&text.trim())).cloned()
+}
+
 /// Like [`load_environment`], but also returns a configuration if no variable is set.
 pub fn load_without_file() -> Result<Config, Vec<Fault>> {
     let reading = read_without_file(environment());
@@ -70,11 +90,10 @@ pub fn load_without_file() -> Result<Config, Vec<Fault>> {
 /// Reads the complete configuration from a single variable if that is set, as the daemon does, and
 /// otherwise from the individual variables.
 fn read_without_file(env: BTreeMap<String, String>) -> Reading {
-    let name = "environment";
-    let (path, parts, env) = sources(Path::new(""), env.clone()).unwrap_or_else(|_| {
-        (PathBuf::from(name), vec![(String::from(name), String::from("{}"))], env)
-    });
-    read_for_client(&path, &parts, &env)
+    match sources(Path::new(""), env) {
+        Ok((path, parts, env)) => read_for_client(&path, &parts, &env),
+        Err(fault) => Reading { faults: vec![fault], ..Reading::default() },
+    }
 }
 
 /// Like [`load_file`], but returns the warnings even if there are validation errors.
@@ -85,15 +104,36 @@ pub fn examine(path: &Path) -> Reading {
 type Reader = fn(&Path, &[(String, String)], &BTreeMap<String, String>) -> Reading;
 
 fn examine_as(path: &Path, read: Reader) -> Reading {
-    let env = environment();
-    let home = env.get("HOME").map(PathBuf::from);
-    let mut reading = match sources(path, env) {
-        Ok((path, parts, env)) => read(&path, &parts, &env),
-        Err(fault) => Reading { faults: vec![fault], ..Reading::default() },
+    let (source, parts, mut env) = match sources(path, environment()) {
+        Ok(sources) => sources,
+        Err(fault) => return Reading { faults: vec![fault], ..Reading::default() },
     };
-    set_default_passfile(&mut reading, &home.unwrap_or_default());
+    let mut reading = read(&source, &parts, &env);
+    // The default depends on the data directory, which is known only now.
+    if let Some(name) = reading.config.as_ref().and_then(other_default_superuser) {
+        env.insert(DEFAULT_SUPERUSER.into(), name);
+        reading = read(&source, &parts, &env);
+    }
+    set_default_passfile(&mut reading, &env.get("HOME").map(PathBuf::from).unwrap_or_default());
     reading.config.iter_mut().for_each(make_paths_absolute);
+    if source == Path::new(VARIABLES_SOURCE) && source != path && path != Path::new("") {
+        let warning = file_fault(path, "does not exist, so only the PATRONI_* variables are used");
+        reading.config.iter_mut().for_each(|config| config.warnings.push(warning.to_string()));
+        reading.warnings.push(warning);
+    }
     reading
+}
+
+/// Returns the user name that libpq would default to under Patroni, if it is not `postgres` and the
+/// configuration may lack a name: `PGUSER`, or else the OS user that runs PostgreSQL.
+fn other_default_superuser(config: &Config) -> Option<String> {
+    let postgresql = config.postgresql.as_ref().filter(|it| it.superuser.username == "postgres")?;
+    let os_user = || match Account::for_data_dir(&postgresql.data_dir).ok()? {
+        Some(account) => Some(account.name),
+        None => Account::by_uid(rustix::process::geteuid().as_raw()).ok().map(|it| it.name),
+    };
+    let name = std::env::var("PGUSER").ok().filter(|name| !name.is_empty()).or_else(os_user);
+    name.filter(|name| name != "postgres")
 }
 
 /// Defaults `postgresql.pgpass` to the home directory of the OS user that runs PostgreSQL, because
@@ -117,6 +157,24 @@ fn make_paths_absolute(config: &mut Config) {
             *path = complete;
         }
     }
+    let (Some(own), Ok(here)) = (&mut config.postgresql, std::env::current_dir()) else { return };
+    for dir in [&mut own.data_dir].into_iter().chain(&mut own.bin_dir).chain(&mut own.config_dir) {
+        if dir.is_relative() && !dir.as_os_str().is_empty() {
+            *dir = resolve(&here, dir);
+        }
+    }
+}
+
+/// Appends a relative path to the working directory. Leading `..` components are applied, which is
+/// exact because the working directory contains no symbolic links.
+fn resolve(working_dir: &Path, relative: &Path) -> PathBuf {
+    let mut path = working_dir.to_owned();
+    let mut rest = relative.components().filter(|part| *part != Component::CurDir).peekable();
+    while rest.next_if_eq(&Component::ParentDir).is_some() {
+        path.pop();
+    }
+    path.extend(rest);
+    path
 }
 
 /// Returns the configuration at `path` as a single value, including environment overrides and
@@ -132,8 +190,13 @@ type Sources = (PathBuf, Vec<(String, String)>, BTreeMap<String, String>);
 fn sources(path: &Path, env: BTreeMap<String, String>) -> Result<Sources, Fault> {
     let (path, parts, mut env) = texts(path, env)?;
     for file in named_password_files(&parts) {
-        if let Some(Ok(text)) = password_path(&file).map(read_password) {
-            env.insert(password_file::variable(&file), text);
+        match password_path(&file).map(read_password) {
+            Some(Ok(text)) => drop(env.insert(password_file::variable(&file), text)),
+            Some(Err(error)) if error.kind() == ErrorKind::FileTooLarge => {
+                return Err(file_fault(Path::new(&file), format!("the password file is {error}")));
+            }
+            // The parser reports the missing password with its key and line.
+            _ => {}
         }
     }
     Ok((path, parts, env))
@@ -148,11 +211,8 @@ fn password_path(file: &str) -> Option<PathBuf> {
     std::env::var_os("CREDENTIALS_DIRECTORY").map(|dir| Path::new(&dir).join(file))
 }
 
-/// Reads only the start of the file, because the path may refer to an endless device.
 fn read_password(file: PathBuf) -> io::Result<String> {
-    let mut text = String::new();
-    File::open(file)?.take(PASSWORD_BYTES_MAX).read_to_string(&mut text)?;
-    Ok(text)
+    String::from_utf8(read_limited(file, PASSWORD_BYTES_MAX)?).map_err(io::Error::other)
 }
 
 /// Returns the password files that the configuration refers to.
@@ -162,22 +222,31 @@ fn password_files(path: &Path) -> Vec<PathBuf> {
 }
 
 fn texts(path: &Path, mut env: BTreeMap<String, String>) -> Result<Sources, Fault> {
-    let whole = env.remove(CONFIGURATION_VARIABLE).filter(|text| !text.is_empty());
-    match (parts(path), whole) {
-        (Ok(parts), _) => Ok((path.to_owned(), parts, env)),
-        (Err(error), Some(text)) if error.kind() == io::ErrorKind::NotFound => {
-            // As in Patroni, the other variables are then ignored.
-            env.retain(|name, _| name == "HOME");
-            let name = format!("environment variable {CONFIGURATION_VARIABLE}");
-            Ok((PathBuf::from(&name), vec![(name, text)], env))
-        }
-        (Err(error), _) => {
-            let place = Place { source: Arc::from(path.display().to_string()), line: None };
-            let message =
-                format!("could not be read ({error}); check the path and its permissions");
-            Err(Fault::new(&place, "", message))
-        }
+    let whole = whole_configuration(&env);
+    env.remove(CONFIGURATION_VARIABLE);
+    let fault = match parts(path) {
+        Ok(parts) => return Ok((path.to_owned(), parts, env)),
+        Err(Unreadable { fault, is_absent: false }) => return Err(fault),
+        Err(Unreadable { fault, is_absent: true }) => fault,
+    };
+    if let Some(text) = whole {
+        // As in Patroni, the other variables are then ignored.
+        env.retain(|name, _| name == "HOME");
+        let name = format!("environment variable {CONFIGURATION_VARIABLE}");
+        return Ok((PathBuf::from(&name), vec![(name, text)], env));
     }
+    // Patroni also ignores a missing file. Here the variables must describe a complete database
+    // node, so that a mistyped path is still reported and cannot turn a node into a witness.
+    let required = ["PATRONI_SCOPE", "PATRONI_RAFT_SELF_ADDR", "PATRONI_POSTGRESQL_DATA_DIR"];
+    let is_unnamed = path == Path::new("") || path == Path::new(VARIABLES_SOURCE);
+    if is_unnamed || required.iter().all(|name| has_any(&env, &[name])) {
+        return Ok((PathBuf::from(VARIABLES_SOURCE), Vec::new(), env));
+    }
+    Err(fault)
+}
+
+fn file_fault(file: &Path, message: impl Into<String>) -> Fault {
+    Fault::new(&Place::new(&Arc::from(file.display().to_string()), None), "", message)
 }
 
 /// Returns the configuration variables and HOME, which is looked up if a service lacks it. Invalid
@@ -201,7 +270,9 @@ fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     if path.is_dir() {
         let entries = std::fs::read_dir(path)?.collect::<io::Result<Vec<_>>>()?;
         let yaml = |path: &PathBuf| {
-            path.extension().is_some_and(|extension| extension == "yml" || extension == "yaml")
+            let name = path.as_os_str().as_encoded_bytes();
+            let is_other_type = path.metadata().is_ok_and(|metadata| !metadata.is_file());
+            (name.ends_with(b".yml") || name.ends_with(b".yaml")) && !is_other_type
         };
         files = entries.into_iter().map(|entry| entry.path()).filter(yaml).collect();
         files.sort();
@@ -213,7 +284,11 @@ fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
 /// that other OS users can access. `config` is the parsed configuration, if it is valid.
 pub fn exposures(path: &Path, config: Option<&Config>) -> Vec<String> {
     let (files, passwords) = (files(path).unwrap_or_default(), password_files(path));
-    let exposed = files.iter().filter_map(|file| exposure(file));
+    // `exposure` reads the whole file.
+    let is_readable = |file: &&PathBuf| {
+        file.metadata().is_ok_and(|it| it.is_file() && it.len() <= CONFIGURATION_BYTES_MAX)
+    };
+    let exposed = files.iter().filter(is_readable).filter_map(|file| exposure(file));
     let passwords = passwords.iter().filter_map(|file| exposed_secret(file, "password"));
     let keys = config.into_iter().flat_map(key_files);
     exposed.chain(passwords).chain(keys.filter_map(|file| exposed_secret(file, "key"))).collect()
@@ -226,13 +301,47 @@ fn key_files(config: &Config) -> impl Iterator<Item = &PathBuf> {
     rest.chain(raft).filter(|(_, password)| password.is_none()).map(|(file, _)| file)
 }
 
+/// The reason why the configuration files could not be read.
+struct Unreadable {
+    fault: Fault,
+    /// Whether the path certainly does not exist.
+    is_absent: bool,
+}
+
+impl Unreadable {
+    fn new(file: &Path, error: &io::Error) -> Unreadable {
+        let message = match error.kind() {
+            ErrorKind::FileTooLarge => format!("the configuration is {error}"),
+            _ => format!("could not be read ({error}); check the path and its permissions"),
+        };
+        Unreadable {
+            fault: file_fault(file, message),
+            is_absent: error.kind() == ErrorKind::NotFound,
+        }
+    }
+}
+
 /// Returns the names and contents of the configuration files.
-fn parts(path: &Path) -> io::Result<Vec<(String, String)>> {
-    let read = |file: PathBuf| {
-        let text = std::fs::read(&file)?;
-        Ok((file.display().to_string(), String::from_utf8_lossy(&text).into_owned()))
-    };
-    files(path)?.into_iter().map(read).collect()
+fn parts(path: &Path) -> Result<Vec<(String, String)>, Unreadable> {
+    let (mut parts, mut total) = (Vec::new(), 0);
+    for file in files(path).map_err(|error| Unreadable::new(path, &error))? {
+        let bytes = match read_limited(&file, CONFIGURATION_BYTES_MAX) {
+            // Patroni skips a dangling link in a directory, such as an editor's lock file.
+            Err(error) if error.kind() == ErrorKind::NotFound && file != path => Vec::new(),
+            read => read.map_err(|error| Unreadable::new(&file, &error))?,
+        };
+        total += bytes.len() as u64;
+        if total > CONFIGURATION_BYTES_MAX {
+            let message = format!(
+                "the configuration is too large: the limit is {} MiB for all files together; \
+                 check that this is the intended directory",
+                CONFIGURATION_BYTES_MAX >> 20
+            );
+            return Err(Unreadable { fault: file_fault(path, message), is_absent: false });
+        }
+        parts.push((file.display().to_string(), decode(&bytes)));
+    }
+    Ok(parts)
 }
 
 #[cfg(test)]
@@ -336,7 +445,14 @@ mod tests {
     fn password_file_read_is_length_limited() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "x".repeat(10_000)).expect("written");
-        let read = read_password(file.path().to_owned()).expect("the file is readable");
-        assert_eq!(read.len() as u64, PASSWORD_BYTES_MAX);
+        let error = read_password(file.path().to_owned()).expect_err("the file is too large");
+        assert_eq!(error.kind(), ErrorKind::FileTooLarge);
+    }
+
+    #[test]
+    fn leading_parent_components_are_resolved() {
+        let resolved = |relative: &str| resolve(Path::new("/a/b"), Path::new(relative));
+        assert_eq!(resolved("./data").as_os_str(), "/a/b/data");
+        assert_eq!(resolved("../x/../data").as_os_str(), "/a/x/../data");
     }
 }

@@ -1,9 +1,12 @@
 //! End-to-end tests of configuration loading: Patroni files are accepted, every error is reported,
 //! and nothing panics.
+mod characters;
 mod damaged;
 mod delta;
 mod methods;
 mod patroni_files;
+mod patroni_forms;
+mod sources;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -137,14 +140,13 @@ fn node_without_postgresql_section_is_witness() {
 #[test]
 fn all_errors_are_reported_with_line_numbers() {
     let text = "scope: [x]\nname: n\nrestapi:\n  listen: a:b\nraft:\n  data_dir: /r\n\
-                postgresql:\n  listen: 0.0.0.0:5432\n  data_dir: pgdata\n  use_pg_rewind: maybe\n";
+                postgresql:\n  listen: 0.0.0.0:5432\n  data_dir: [pgdata]\n  use_pg_rewind: maybe\n";
     let found = faults(text);
     let keys = [
         "surus.yml:1: scope: ",
         "surus.yml:4: restapi.listen: ",
         "surus.yml:5: raft.self_addr: ",
         "surus.yml:7: postgresql.authentication.replication.username: ",
-        "surus.yml:7: postgresql.authentication.superuser.username: ",
         "surus.yml:7: postgresql.connect_address: ",
         "surus.yml:9: postgresql.data_dir: ",
         "surus.yml:10: postgresql.use_pg_rewind: ",

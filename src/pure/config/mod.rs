@@ -37,6 +37,7 @@ pub use section::postgresql::{
     BinNames, Callbacks, DELTA, PgUser, PostgresSettings, Postgresql, ReplicaMethod, SERVER_NAMES,
     is_server_name,
 };
+pub use section::postgresql_parse::DEFAULT_SUPERUSER;
 pub use section::raft_access::PeerAccess;
 pub use section::raft_tls::RaftTls;
 pub use section::rest_tls::{ClientTls, ServerTls, VerifyClient, fingerprint};

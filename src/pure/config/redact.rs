@@ -140,7 +140,7 @@ fn may_contain_secret(text: &str) -> bool {
     HINTS.iter().any(|hint| lower.contains(hint))
 }
 
-fn is_secret_name(name: &str) -> bool {
+pub(crate) fn is_secret_name(name: &str) -> bool {
     may_contain_secret(name) && !is_setting(name) && NAME.is_match(name)
 }
 

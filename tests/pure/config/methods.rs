@@ -96,13 +96,12 @@ fn bootstrap_methods_keep_configured_order() {
 /// Spec: B-4, EX-2.
 #[test]
 fn forbidden_option_error_names_key_and_option() {
-    let cases = [
-        ("- data-checksums", "    - pgdata=/x", "bootstrap.initdb", "`pgdata`"),
-        ("progress: true", "    format: tar", "postgresql.basebackup", "`format`"),
-    ];
-    for (needle, line, key, option) in cases {
-        let found = faults(&changed(needle, line));
-        assert_eq!(found.len(), 1, "{found:#?}");
-        assert!(found[0].contains(key) && found[0].contains(option), "{found:?}");
-    }
+    let found = faults(&changed("- data-checksums", "    - pgdata=/x"));
+    assert_eq!(found.len(), 1, "{found:#?}");
+    assert!(found[0].contains("bootstrap.initdb") && found[0].contains("`pgdata`"), "{found:?}");
+    // Patroni passes over such an option of pg_basebackup.
+    let config = read(&changed("progress: true", "    format: tar")).expect("valid");
+    let names = |it: &String| it.contains("postgresql.basebackup") && it.contains("`format`");
+    assert!(config.warnings.iter().any(names), "{:?}", config.warnings);
+    assert_eq!(config.postgresql.expect("a section").basebackup.len(), 1);
 }

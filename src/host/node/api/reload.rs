@@ -26,6 +26,11 @@ pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
         let faults: Vec<String> = reading.faults.iter().map(Fault::to_string).collect();
         return Err(faults.join("; ").into());
     };
+    // If the file has disappeared, the environment alone must not replace it.
+    if new.path != old.path {
+        let path = old.path.display();
+        return Err(format!("{path} no longer exists; restore it and reload again").into());
+    }
     let (mut new, mut changed) = change(&old, new);
     redact::register(&new);
     apply_rejectable_changes(context, &old, &mut new, &mut changed);

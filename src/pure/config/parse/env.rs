@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::diagnostics::{Fault, Place, Report};
 use super::tree::{Kind, Node};
-use super::{ignored_keys, yaml};
+use super::{characters, ignored_keys, yaml};
 use crate::config::value::scalar::parse_bool;
 
 /// The syntax of a variable's value.
@@ -167,6 +167,7 @@ fn set(
     let Some(text) = env.get(&variable).filter(|text| !text.is_empty()) else { return };
     let source: Arc<str> = Arc::from(format!("environment variable {variable}"));
     let keys: Vec<&str> = path.split('.').collect();
+    characters::check_value(text, &Place::new(&source, None), path, report);
     match node_of(text, shape, &source) {
         Some(node) => tree.set(&keys, node),
         None => report.fault(Fault::new(
@@ -219,7 +220,7 @@ fn list(text: &str, source: &Arc<str>) -> Node {
 /// Parses a variable as YAML. Line numbers are dropped, because they are meaningless here.
 fn yaml(text: &str, source: &Arc<str>) -> Option<Node> {
     let node = yaml::parse(source, text, &Report::default()).ok()?;
-    Some(Node::from_value(&node.value(), source))
+    Some(Node::from_value(&node.value(), source)).filter(|node| !node.is_null())
 }
 
 #[cfg(test)]

@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::diagnostics::{Fault, Place, Report};
 use super::reader::Section;
-use super::tree::{self, Node};
+use super::tree::{Kind, Node};
 use super::yaml;
-use super::{env, unknown_keys};
+use super::{env, patroni_forms, unknown_keys};
 use crate::config::section::{bootstrap_parse, daemon, log, postgresql_parse, tags};
 use crate::config::value::password_file;
 use crate::config::{Config, hba_check};
@@ -40,9 +40,15 @@ pub fn read_parts(
     env: &BTreeMap<String, String>,
 ) -> Reading {
     let report = Report::default();
-    let config = merged(path, parts, &report).map(|mut tree| {
-        password_file::apply(&mut tree, env, &report);
-        env::apply(&mut tree, env, &report);
+    let tree = complete(path, parts, env, &report).filter(|tree| {
+        if tree.is_empty() {
+            let message = "the configuration is empty; specify at least scope, name, restapi and \
+                           raft in a *.yml file or in PATRONI_* variables";
+            report.fault(Fault::new(&Place::new(&tree.place.source, None), "", message));
+        }
+        !tree.is_empty()
+    });
+    let config = tree.map(|tree| {
         unknown_keys::check(&tree, &report);
         read(path, &Section::top(&tree, &report), env)
     });
@@ -60,11 +66,21 @@ pub fn whole(
     parts: &[(String, String)],
     env: &BTreeMap<String, String>,
 ) -> Option<Value> {
-    let report = Report::default();
-    let mut tree = merged(path, parts, &report)?;
-    password_file::apply(&mut tree, env, &report);
-    env::apply(&mut tree, env, &report);
-    Some(tree.value())
+    complete(path, parts, env, &Report::default()).map(|tree| tree.value())
+}
+
+/// Merges the texts, applies the password files and the environment, and rewrites older forms.
+fn complete(
+    path: &Path,
+    parts: &[(String, String)],
+    env: &BTreeMap<String, String>,
+    report: &Report,
+) -> Option<Node> {
+    let mut tree = merged(path, parts, report)?;
+    password_file::apply(&mut tree, env, report);
+    env::apply(&mut tree, env, report);
+    patroni_forms::normalize(&mut tree, report);
+    Some(tree)
 }
 
 /// The keys and sections that a client of the cluster reads.
@@ -87,11 +103,7 @@ pub fn read_for_client(
     env: &BTreeMap<String, String>,
 ) -> Reading {
     let report = Report::default();
-    let tree = merged(path, parts, &report).map(|mut tree| {
-        password_file::apply(&mut tree, env, &report);
-        env::apply(&mut tree, env, &report);
-        tree
-    });
+    let tree = complete(path, parts, env, &report);
     let config = tree.as_ref().map(|tree| read(path, &Section::top(tree, &report), env));
     let (mut faults, _) = report.finish();
     faults.retain(|fault| tree.as_ref().is_none_or(|tree| affects_client(tree, &fault.key)));
@@ -143,36 +155,44 @@ pub fn named_password_files(parts: &[(String, String)]) -> Vec<String> {
     tree.map(password_file::named).unwrap_or_default()
 }
 
-/// Merges all parts into one tree. Returns `None` if a part cannot be parsed.
+/// Merges all parts into one map. Returns `None` if a part cannot be parsed.
 fn merged(path: &Path, parts: &[(String, String)], report: &Report) -> Option<Node> {
-    let whole: Arc<str> = Arc::from(path.display().to_string());
     let mut tree: Option<Node> = None;
     for (name, text) in parts {
-        let part = yaml::parse(&Arc::from(name.as_str()), text, report).and_then(|node| {
-            let map = matches!(node.kind, tree::Kind::Map(_));
-            let message = "the configuration must be a map of keys such as `scope: NAME`";
-            if map { Ok(node) } else { Err(Fault::new(&node.place, "", message)) }
-        });
-        match (part, &mut tree) {
-            (Err(fault), _) => {
-                report.fault(fault);
+        let source = Arc::from(name.as_str());
+        let part = yaml::parse(&source, text, report).map_err(|fault| report.fault(fault)).ok()?;
+        match (&part.kind, &mut tree) {
+            (Kind::Map(_), None) => tree = Some(part),
+            (Kind::Map(entries), Some(tree)) => {
+                let removed =
+                    entries.iter().filter(|(key, it)| it.is_null() && tree.get(key).is_some());
+                for (key, node) in removed {
+                    let message = "is empty, which removes the value of an earlier file; remove \
+                                   the key unless that is intended";
+                    report.warn(Fault::new(&node.place, key, message));
+                }
+                tree.merge(part);
+            }
+            (Kind::Scalar(Value::Null), _) if parts.len() == 1 => {}
+            (Kind::Scalar(Value::Null), _) => {
+                let message = "contains no configuration and is skipped";
+                report.warn(Fault::new(&Place::new(&source, None), "", message));
+            }
+            _ => {
+                let message = "the configuration must be a map of keys such as `scope: NAME`";
+                report.fault(Fault::new(&part.place, "", message));
                 return None;
             }
-            (Ok(node), Some(tree)) => tree.merge(node),
-            (Ok(node), None) => tree = Some(node),
         }
     }
-    if tree.is_none() {
-        let message = "no configuration found; a configuration directory must contain *.yml files";
-        report.fault(Fault::new(&Place::new(&whole, None), "", message));
-    }
-    tree
+    let place = Place::new(&Arc::from(path.display().to_string()), None);
+    Some(tree.unwrap_or(Node { place, kind: Kind::Map(Vec::new()) }))
 }
 
 fn read(path: &Path, top: &Section, env: &BTreeMap<String, String>) -> Config {
     let raft = raft(top);
     let restapi_section = top.child("restapi");
-    let restapi = daemon::restapi(&restapi_section);
+    let restapi = daemon::restapi(&restapi_section, &raft);
     daemon::check_loopback(
         &restapi_section,
         "connect_address",
@@ -180,8 +200,9 @@ fn read(path: &Path, top: &Section, env: &BTreeMap<String, String>) -> Config {
         &raft,
     );
     let postgresql_section = top.child("postgresql");
-    let postgresql =
-        postgresql_section.present().then(|| postgresql_parse::read(&postgresql_section, env));
+    let postgresql = postgresql_section
+        .present()
+        .then(|| postgresql_parse::read(&postgresql_section, &raft, env));
     if let Some(postgresql) = &postgresql {
         let host = &postgresql.connect_address.host;
         daemon::check_loopback(&postgresql_section, "connect_address", host, &raft);

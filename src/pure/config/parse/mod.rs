@@ -1,9 +1,12 @@
 //! Parses YAML files and environment variables, and reports errors with their file and line.
+pub mod characters;
 pub mod diagnostics;
 pub(crate) mod env;
 pub(crate) mod ignored_keys;
 pub(crate) mod load;
+mod patroni_forms;
 pub mod reader;
 pub mod tree;
 pub(crate) mod unknown_keys;
 pub(crate) mod yaml;
+mod yaml_errors;

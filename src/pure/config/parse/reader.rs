@@ -216,6 +216,31 @@ impl<'a> Section<'a> {
         Some(lines)
     }
 
+    /// Returns a list of method names. Like Patroni, takes the keys of a map as the names. Such a
+    /// map results from indenting the options of a method below its name.
+    pub(crate) fn method_names(&self, key: &str) -> Option<Vec<String>> {
+        let node = self.get(key)?;
+        let items = match &node.kind {
+            Kind::List(items) => items.as_slice(),
+            _ => std::slice::from_ref(node),
+        };
+        if !items.iter().any(|item| matches!(item.kind, Kind::Map(_))) {
+            return self.texts(key);
+        }
+        let mut names = Vec::new();
+        for item in items.iter().filter(|item| !item.is_null()) {
+            match &item.kind {
+                Kind::Map(entries) => names.extend(entries.iter().map(|(name, _)| name.clone())),
+                Kind::Scalar(Value::String(name)) => names.push(name.clone()),
+                _ => return self.type_error(key, item, "a list of method names"),
+            }
+        }
+        let message = "should list only names, and the options below a name have no effect; put \
+                       them in the method's own section, `postgresql.NAME`";
+        self.warn(key, message);
+        Some(names)
+    }
+
     /// Returns the maps in a list, each as a section.
     pub fn items(&self, key: &str) -> Vec<Section<'a>> {
         let Some(node) = self.get(key) else { return Vec::new() };

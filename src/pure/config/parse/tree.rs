@@ -58,6 +58,15 @@ impl Node {
         self.kind == Kind::Scalar(Value::Null)
     }
 
+    /// Returns true for an empty string, list or map.
+    pub(crate) fn is_empty(&self) -> bool {
+        match &self.kind {
+            Kind::Scalar(value) => value.as_str() == Some(""),
+            Kind::List(items) => items.is_empty(),
+            Kind::Map(entries) => entries.is_empty(),
+        }
+    }
+
     /// Returns the entry `key` of a map, or `None` if the entry is null or this node is not a map.
     pub fn get(&self, key: &str) -> Option<&Node> {
         let Kind::Map(entries) = &self.kind else { return None };
@@ -68,6 +77,13 @@ impl Node {
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
         let Kind::Map(entries) = &mut self.kind else { return None };
         entries.iter_mut().find(|(k, _)| k == key).map(|(_, node)| node).filter(|n| !n.is_null())
+    }
+
+    /// Removes the entry `key` of a map, and returns it unless it is null.
+    pub(crate) fn take(&mut self, key: &str) -> Option<Node> {
+        let Kind::Map(entries) = &mut self.kind else { return None };
+        let at = entries.iter().position(|(k, _)| k == key)?;
+        Some(entries.remove(at).1).filter(|node| !node.is_null())
     }
 
     /// Stores `node` at a path of keys, creating intermediate maps as needed.
@@ -89,12 +105,14 @@ impl Node {
     }
 
     /// Merges `other` into this tree. Maps are merged recursively, and any other value is replaced.
+    /// As in Patroni, null removes an existing key.
     pub fn merge(&mut self, other: Node) {
         match (&mut self.kind, other.kind) {
             (Kind::Map(mine), Kind::Map(theirs)) => {
                 for (key, node) in theirs {
-                    match mine.iter_mut().find(|(k, _)| *k == key) {
-                        Some((_, old)) => old.merge(node),
+                    match mine.iter().position(|(k, _)| *k == key) {
+                        Some(at) if node.is_null() => drop(mine.remove(at)),
+                        Some(at) => mine[at].1.merge(node),
                         None => mine.push((key, node)),
                     }
                 }

@@ -21,7 +21,7 @@ enum Use {
 }
 
 /// Patroni's DCS types and extensions, which Surus does not use.
-const STORES: [&str; 7] =
+pub(super) const STORES: [&str; 7] =
     ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "mpp"];
 
 const ROWS: &[(&str, Use, &str)] = &[
@@ -203,6 +203,9 @@ fn unknown(path: &str, key: &str, known: &[(String, Use)]) -> String {
     let known = known.iter().map(|(name, _)| name.as_str());
     match path {
         "" => top_level_key_message(key, known),
+        "postgresql" | "bootstrap" if ["watchdog", "tags", "restapi", "log"].contains(&key) => {
+            "has no effect here; remove its indentation, because it is a top-level key".to_string()
+        }
         "postgresql" => {
             nearest(key, known, "put it below `parameters` if it is a PostgreSQL parameter")
         }

@@ -2,64 +2,78 @@
 //!
 //! Like Patroni's parser, this follows YAML 1.1: `on` is true, `0755` is octal where a number is
 //! expected, and the last of two duplicate keys wins.
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use serde::Deserialize;
-use serde::de::{Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 use serde_saphyr::{Location, Spanned};
 
 use super::diagnostics::{Fault, Place, Report};
 use super::tree::{Kind, Node, join};
+use super::{characters, yaml_errors};
 use crate::problem::Problem;
 
-/// Parses one YAML text. Returns an error for invalid YAML. Duplicate keys cause warnings.
+/// Maximum number of comments without a preceding space. Each requires parsing the text again.
+const UNSEPARATED_COMMENTS_MAX: usize = 100;
+
+/// Parses one YAML text. A text without a value yields null. Returns an error for invalid YAML.
+/// Duplicate keys and misleading characters are added to `report`.
 pub fn parse(source: &Arc<str>, text: &str, report: &Report) -> Result<Node, Fault> {
-    let whole = Place::new(source, None);
-    if text.trim().is_empty() {
-        return Err(Fault::new(
-            &whole,
-            "",
-            "the configuration is empty; specify at least scope, name, restapi and raft",
-        ));
+    let mut text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    let mut repairs = 0..UNSEPARATED_COMMENTS_MAX;
+    let raw = loop {
+        let error = match parse_raw(&text) {
+            Ok(raw) => break raw,
+            Err(error) => error,
+        };
+        match yaml_errors::unseparated_comment(&error, &text).zip(repairs.next()) {
+            Some((at, _)) => text.insert(at, ' '),
+            None => return Err(yaml_errors::fault(source, &text, &error)),
+        }
+    };
+    // If every colon is followed by a no-break space, the whole text is a single string.
+    if matches!(raw.value, Raw::Scalar(_))
+        && text.contains([':', '\u{ff1a}'])
+        && !text.trim_start().starts_with(['\'', '"'])
+        && let Some(found) = characters::cause_of_syntax_error(&text, 0)
+    {
+        let place = Place::new(source, Some(found.line()));
+        return Err(Fault::new(&place, "", format!("this line {}", found.message())));
     }
+    Ok(TreeBuilder { source, text: &text, report }.node(raw, ""))
+}
+
+fn parse_raw(text: &str) -> Result<Spanned<Raw>, Box<serde_saphyr::Error>> {
     let options = serde_saphyr::options! {
-        budget: serde_saphyr::budget! { max_depth: 64 },
+        budget: yaml_errors::budget(),
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::PassThrough,
+        emit_comments: false,
         legacy_octal_numbers: true,
         non_finite_float_policy: serde_saphyr::NonFiniteFloatPolicy::PassThrough,
         with_snippet: false,
     };
-    match serde_saphyr::from_str_with_options::<Spanned<Raw>>(text, options) {
-        Ok(raw) => Ok(TreeBuilder { source, text, report }.node(raw, "")),
-        Err(error) => {
-            let line = error.location().and_then(|at| usize::try_from(at.line()).ok());
-            let text = error.to_string();
-            let first = text.lines().next().unwrap_or_default();
-            // The rest of the parser's message is addressed to programmers.
-            let detail = first.split("; use ").next().unwrap_or_default();
-            Err(Fault::new(
-                &Place::new(source, line.filter(|n| *n > 0)),
-                "",
-                format!("invalid YAML: {detail}; check this line and the one before it"),
-            ))
-        }
-    }
+    serde_saphyr::from_str_with_options(text, options).map_err(Box::new)
 }
 
 /// Parses one YAML text into a value by the same rules as the configuration file, so numbers with a
 /// leading zero stay as written. An empty text yields null.
 ///
 /// # Errors
-/// Returns an error if the text is not valid YAML.
+/// Returns an error if the text is not valid YAML, or has a key or value that the configuration
+/// file must not have either, such as one with an invisible character.
 pub fn value(text: &str) -> Result<Value, Problem> {
     if text.trim().is_empty() {
         return Ok(Value::Null);
     }
     let report = Report::default();
     let node = parse(&Arc::from("YAML"), text, &report).map_err(|fault| fault.to_string())?;
-    Ok(node.value())
+    match report.finish().0.first() {
+        Some(fault) => Err(fault.to_string().into()),
+        None => Ok(node.value()),
+    }
 }
 
 type RawPair = (Spanned<String>, Spanned<Raw>);
@@ -73,6 +87,13 @@ struct TreeBuilder<'a> {
 
 impl TreeBuilder<'_> {
     fn node(&self, raw: Spanned<Raw>, path: &str) -> Node {
+        if let (Raw::Scalar(Value::String(_)), Some(written)) =
+            (&raw.value, self.spelling(&raw.defined))
+            && !path.is_empty()
+        {
+            let place = Place::new(self.source, line_of(&raw.defined));
+            characters::check_value(written.trim_ascii(), &place, path, self.report);
+        }
         let kind = match raw.value {
             Raw::Scalar(value) => Kind::Scalar(as_yaml_1_1(value, self.spelling(&raw.defined))),
             Raw::Infinite => {
@@ -89,7 +110,11 @@ impl TreeBuilder<'_> {
     /// Returns a map's entries, each located at its key's line. The last duplicate key wins.
     fn entries(&self, pairs: Vec<RawPair>, path: &str) -> Vec<(String, Node)> {
         let mut entries: Vec<(String, Node)> = Vec::new();
+        let mut positions: BTreeMap<String, usize> = BTreeMap::new();
         for (key, value) in pairs {
+            let place = Place::new(self.source, line_of(&key.defined));
+            let written = self.spelling(&key.defined).unwrap_or(&key.value);
+            characters::check_key(written, &place, path, self.report);
             let here = join(path, &key.value);
             let written = self.spelling(&value.defined).unwrap_or_default().trim();
             let mut node = self.node(value, &here);
@@ -97,14 +122,17 @@ impl TreeBuilder<'_> {
             self.check(&key.defined, &node, &here);
             self.check_truncated_password(&key.defined, &node, &here);
             self.check_number(written, &node, &here);
-            match entries.iter_mut().find(|(k, _)| *k == key.value) {
-                Some((_, old)) => {
+            match positions.get(&key.value) {
+                Some(at) => {
                     let message =
                         "is a duplicate key, and the last value is used; remove one of them";
                     self.report.warn(Fault::new(&node.place, &here, message));
-                    *old = node;
+                    entries[*at].1 = node;
                 }
-                None => entries.push((key.value, node)),
+                None => {
+                    positions.insert(key.value.clone(), entries.len());
+                    entries.push((key.value, node));
+                }
             }
         }
         entries
@@ -265,9 +293,6 @@ impl<'de> Visitor<'de> for RawVisitor {
         let mut pairs = Vec::new();
         while let Some(pair) = map.next_entry()? {
             pairs.push(pair);
-            if pairs.len() > 100_000 {
-                return Err(A::Error::custom("a map of more than 100000 keys"));
-            }
         }
         Ok(Raw::Map(pairs))
     }

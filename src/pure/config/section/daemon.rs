@@ -16,7 +16,7 @@ pub const REST_PORT: u16 = 8008;
 pub const RAFT_PORT: u16 = 2380;
 const VOTERS_MAX: i64 = 5;
 
-pub(crate) fn restapi(section: &Section) -> RestApi {
+pub(crate) fn restapi(section: &Section, raft: &Raft) -> RestApi {
     let example = "10.0.0.1:8008";
     section.required_text("listen", example);
     let listen = section.listening_address("listen", REST_PORT).unwrap_or_default();
@@ -31,7 +31,7 @@ pub(crate) fn restapi(section: &Section) -> RestApi {
         None => {}
     }
     RestApi {
-        connect_address: reachable(section, connect, &listen, example),
+        connect_address: reachable(section, connect, &listen, raft, example),
         listen,
         plain_changes: rest_tls::plain_changes(section, tls.as_ref()),
         users: rest_users::users(section, tls.as_ref()),
@@ -62,17 +62,28 @@ fn allowlist(section: &Section) -> Vec<String> {
     entries
 }
 
-/// Returns the address that other hosts connect to: `connect` if set, otherwise `listen`. A
-/// wildcard address is an error.
+/// Returns the address that other hosts connect to: `connect` if set, otherwise `listen`, with the
+/// host of `raft.self_addr` in place of a wildcard. A wildcard in `connect` is an error.
 pub(crate) fn reachable(
     section: &Section,
     connect: Option<HostPort>,
     listen: &HostPort,
+    raft: &Raft,
     example: &str,
 ) -> HostPort {
-    let address = connect.unwrap_or_else(|| HostPort {
-        host: listen.host.split(',').next().unwrap_or_default().trim().to_string(),
-        port: listen.port,
+    let address = connect.unwrap_or_else(|| {
+        let mut host = listen.host.split(',').next().unwrap_or_default().trim();
+        if is_wildcard(host) && !raft.self_addr.host.is_empty() {
+            host = &raft.self_addr.host;
+            if section.filled("connect_address").is_none() {
+                let message = format!(
+                    "is not set and `listen` is a wildcard, so other hosts connect to `{host}`, \
+                     the host of raft.self_addr; set it if they should use another address"
+                );
+                section.warn("connect_address", message);
+            }
+        }
+        HostPort { host: host.to_string(), port: listen.port }
     });
     if is_wildcard(&address.host) {
         section.fault(

@@ -19,14 +19,21 @@ pub(crate) fn read(section: &Section) -> Log {
         level: level(section).unwrap_or_else(|| "INFO".into()),
         kind,
         dir: section.filled_path("dir"),
-        file_size_bytes: section.integer("file_size", Some("B"), 1).unwrap_or(LOG_FILE_SIZE_BYTES)
-            as usize,
+        file_size_bytes: file_size(section),
         file_num: section.integer("file_num", None, 0).unwrap_or(LOG_FILE_NUM) as usize,
         mode: log_mode::read(section),
         format: log_format(section, !is_json),
         json: json_fields(section, is_json),
         static_fields: section.map("static_fields").unwrap_or_default(),
         dateformat: dateformat(section),
+    }
+}
+
+/// Parses `file_size`. As in Patroni, 0 means that the file is never rotated.
+fn file_size(section: &Section) -> usize {
+    match section.integer("file_size", Some("B"), 0).unwrap_or(LOG_FILE_SIZE_BYTES) {
+        0 => usize::MAX,
+        bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
     }
 }
 
@@ -72,8 +79,13 @@ fn dateformat(section: &Section) -> Option<String> {
     usable.is_ok().then_some(text)
 }
 
-/// Parses the log level, accepting Python's level names and their aliases.
+/// Parses the log level, accepting Python's level names, their aliases and their numbers.
 fn level(section: &Section) -> Option<String> {
+    if let Some(number) = section.get("level").and_then(|node| node.value().as_u64()) {
+        let levels = [(10, "DEBUG"), (20, "INFO"), (30, "WARNING"), (40, "ERROR")];
+        let level = levels.into_iter().find(|(severity, _)| number <= *severity);
+        return Some(level.map_or("CRITICAL", |(_, name)| name).into());
+    }
     let words = ["DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL", "NOTSET", "WARN", "FATAL"];
     let word = section.word("level", &words)?;
     Some(match word.as_str() {

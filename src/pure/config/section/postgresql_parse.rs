@@ -11,13 +11,17 @@ use super::delta;
 use crate::config::parse::reader::Section;
 use crate::config::parse::tree::{Kind, Node};
 use crate::config::value::scalar::python_text;
-use crate::config::value::tool_options::{BASEBACKUP_FORBIDDEN, REWIND_FORBIDDEN, command_options};
+use crate::config::value::tool_options::{BASEBACKUP_FORBIDDEN, REWIND_FORBIDDEN, copy_options};
 use crate::config::{
-    BinNames, Callbacks, DELTA, HostPort, PgUser, PostgresSettings, Postgresql, ReplicaMethod,
-    SERVER_NAMES,
+    BinNames, Callbacks, DELTA, HostPort, PgUser, PostgresSettings, Postgresql, Raft,
+    ReplicaMethod, SERVER_NAMES,
 };
 use crate::postgres::guc::managed::{is_from_local, is_owned};
 use crate::postgres::guc::recovery::without_effect;
+
+/// The name under which the host passes the default name of the superuser along with the
+/// environment. It contains a space, so it cannot collide with a real variable.
+pub const DEFAULT_SUPERUSER: &str = "default superuser";
 
 /// The error for `sslpassword`. The commands that copy data would need it on their command line.
 const KEY_PASSWORD_ERROR: &str = "a password-protected key is not supported; store the key without a password (openssl pkey \
@@ -28,9 +32,12 @@ const KEY_PASSWORD_ERROR: &str = "a password-protected key is not supported; sto
 pub(crate) const FROM_LOCAL: &str = "has no effect because PostgreSQL gets this value from `postgresql.listen` or `scope` in each \
      node's configuration file";
 
-pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgresql {
+pub(crate) fn read(section: &Section, raft: &Raft, env: &BTreeMap<String, String>) -> Postgresql {
     let example = "10.0.0.1:5432";
     section.required_text("listen", example);
+    if section.required_text("data_dir", "/var/lib/postgresql/data").starts_with(' ') {
+        section.fault("data_dir", "starts with a space; remove it");
+    }
     let (listen_addresses, port) = listen(section, "listen");
     let listening = HostPort { host: listen_addresses.clone(), port };
     let connect = section.address("connect_address", 5432);
@@ -39,7 +46,13 @@ pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgre
     let use_unix_socket = section.flag("use_unix_socket").unwrap_or(false);
     let user = |role: &str, example: &str| {
         let account = users.child(role);
-        let mut user = user(&account, example);
+        let username = match role {
+            "superuser" => account.filled_text("username").unwrap_or_else(|| {
+                env.get(DEFAULT_SUPERUSER).map_or(example, String::as_str).to_owned()
+            }),
+            _ => account.required_text("username", example),
+        };
+        let mut user = user(&account, username);
         match role {
             "superuser" => account_security::check_superuser(&account, &user, use_unix_socket),
             _ => account_security::check_libpq_account(&account, &user),
@@ -54,14 +67,14 @@ pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgre
     }
     let listed = methods(section);
     Postgresql {
-        connect_address: reachable(section, connect, &listening, example),
+        connect_address: reachable(section, connect, &listening, raft, example),
         proxy_address: section.address("proxy_address", 5432),
         listen_addresses,
         port,
-        data_dir: absolute(section, "data_dir", true).unwrap_or_default(),
-        bin_dir: absolute(section, "bin_dir", false),
+        data_dir: directory(section, "data_dir").unwrap_or_default(),
+        bin_dir: directory(section, "bin_dir"),
         bin_names: bin_names(&section.child("bin_name")),
-        config_dir: absolute(section, "config_dir", false),
+        config_dir: directory(section, "config_dir"),
         config_base_name: base_name(section),
         database: section.text("database").unwrap_or_else(|| "postgres".into()),
         pgpass: section.filled_path("pgpass").unwrap_or_else(|| home(env).join("pgpass")),
@@ -71,8 +84,8 @@ pub(crate) fn read(section: &Section, env: &BTreeMap<String, String>) -> Postgre
         settings: settings(section),
         use_unix_socket,
         custom_conf: section.filled_path("custom_conf"),
-        basebackup: command_options(section, "basebackup", &BASEBACKUP_FORBIDDEN),
-        rewind_options: command_options(section, "rewind", &REWIND_FORBIDDEN),
+        basebackup: copy_options(section, "basebackup", &BASEBACKUP_FORBIDDEN),
+        rewind_options: copy_options(section, "rewind", &REWIND_FORBIDDEN),
         spare_methods: spare_methods(section, &listed),
         create_replica_methods: listed,
     }
@@ -116,20 +129,22 @@ fn home(env: &BTreeMap<String, String>) -> PathBuf {
     PathBuf::from(env.get("HOME").filter(|home| !home.is_empty()).map_or("/", String::as_str))
 }
 
-fn absolute(section: &Section, key: &str, required: bool) -> Option<PathBuf> {
-    if required {
-        section.required_text(key, "/var/lib/postgresql/data");
-    }
+/// Returns the path of a directory. The host resolves a relative path.
+fn directory(section: &Section, key: &str) -> Option<PathBuf> {
     let path = section.filled_path(key)?;
     if !path.is_absolute() {
-        let shown = path.display();
-        section.fault(key, format!("`{shown}` is a relative path; specify an absolute path"));
+        let message = format!(
+            "`{}` is a relative path, so it depends on the working directory of the daemon and \
+             of each command; an absolute path avoids that",
+            path.display()
+        );
+        section.warn(key, message);
     }
     // Strips a trailing slash, with which a symlink would be mistaken for its target directory.
     Some(path.components().collect())
 }
 
-fn user(section: &Section, example: &str) -> PgUser {
+fn user(section: &Section, username: String) -> PgUser {
     let keywords = crate::config::LIBPQ_KEYWORDS.into_iter();
     if section.text("password").is_some_and(|text| text.contains(['\n', '\r', '\0'])) {
         section.fault(
@@ -141,10 +156,10 @@ fn user(section: &Section, example: &str) -> PgUser {
         section.fault("sslpassword", KEY_PASSWORD_ERROR);
     }
     let options: Vec<(String, String)> =
-        keywords.filter_map(|k| Some((k.to_string(), section.text(k)?))).collect();
+        keywords.filter_map(|k| Some((k.to_string(), section.filled_text(k)?))).collect();
     account_security::check_restrictions(section);
     PgUser {
-        username: section.required_text("username", example),
+        username,
         // An empty password is treated as absent, because initdb rejects it.
         password: section.secret("password"),
         options,
@@ -200,16 +215,17 @@ fn recovery_conf(section: &Section) -> Map<String, Value> {
 /// last spelling wins.
 fn parameters(section: &Section) -> Map<String, Value> {
     let mut all = section.map("parameters").unwrap_or_default();
-    let names: Vec<String> = all.keys().cloned().collect();
-    for (at, name) in names.iter().enumerate() {
-        let later = names[at + 1..].iter().find(|later| later.eq_ignore_ascii_case(name));
+    let last: BTreeMap<String, String> =
+        all.keys().map(|name| (name.to_ascii_lowercase(), name.clone())).collect();
+    all.retain(|name, _| {
+        let later = last.get(&name.to_ascii_lowercase()).filter(|later| *later != name);
         if let Some(later) = later {
             let text =
                 format!("is overridden by `{later}`, because parameter names are case-insensitive");
             section.child("parameters").warn(name, text);
-            all.shift_remove(name);
         }
-    }
+        later.is_none()
+    });
     all
 }
 
@@ -225,8 +241,8 @@ pub(crate) fn command(section: &Section, key: &str) -> Option<String> {
 /// Returns the replica creation methods in order. The default is `basebackup`.
 fn methods(section: &Section) -> Vec<ReplicaMethod> {
     let names = section
-        .texts("create_replica_methods")
-        .or_else(|| section.texts("create_replica_method"))
+        .method_names("create_replica_methods")
+        .or_else(|| section.method_names("create_replica_method"))
         .filter(|names| !names.is_empty())
         .unwrap_or_else(|| vec!["basebackup".into()]);
     names.into_iter().map(|name| method(section, name)).collect()
@@ -248,6 +264,9 @@ fn method(section: &Section, name: String) -> ReplicaMethod {
     }
     if name == DELTA && section.get(DELTA).is_none_or(|node| node.get("command").is_none()) {
         return delta::read(section);
+    }
+    if section.get(&name).is_some_and(Node::is_empty) {
+        return ReplicaMethod { command: name.clone(), name, ..ReplicaMethod::default() };
     }
     if section.get(&name).is_some() && !is_map(section, &name) {
         section.fault(&name, "must be a map with `command` and the method's other keys");

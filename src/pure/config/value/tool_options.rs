@@ -1,7 +1,7 @@
 //! Parses the options of initdb, pg_basebackup and pg_rewind from Patroni's list and map forms.
 //!
 //! A list contains names and single-key maps, and a map contains pairs. Any scalar can be a value.
-//! A forbidden option is an error in every form, including the single token `name=value`.
+//! A forbidden option is recognized in every form, including the single token `name=value`.
 use serde_json::Value;
 
 use super::scalar::setting_text;
@@ -43,16 +43,34 @@ pub const REWIND_FORBIDDEN: [&str; 10] = [
     "help",
 ];
 
-/// Returns the options under `key` in `section`, in file order.
+/// Returns the options under `key` in `section`, in file order. A malformed or forbidden option is
+/// an error.
 pub fn command_options(section: &Section, key: &str, forbidden: &[&str]) -> Vec<CommandOption> {
+    options(section, key, forbidden, &|message| section.fault(key, message))
+}
+
+/// Like [`command_options`], for pg_basebackup and pg_rewind. As in Patroni, a malformed or
+/// forbidden option is skipped with a warning.
+pub(crate) fn copy_options(section: &Section, key: &str, forbidden: &[&str]) -> Vec<CommandOption> {
+    options(section, key, forbidden, &|message| {
+        section.warn(key, format!("an entry is ignored: {message}"));
+    })
+}
+
+fn options(
+    section: &Section,
+    key: &str,
+    forbidden: &[&str],
+    skip: &dyn Fn(Problem),
+) -> Vec<CommandOption> {
     let Some(node) = section.filled(key) else { return Vec::new() };
     let mut options = Vec::new();
     match &node.kind {
         Kind::List(items) => {
             for item in items {
                 match of_item(item) {
-                    Ok(option) => options.push(option),
-                    Err(message) => section.fault(key, message),
+                    Ok(option) => options.extend(option),
+                    Err(message) => skip(message),
                 }
             }
         }
@@ -60,23 +78,32 @@ pub fn command_options(section: &Section, key: &str, forbidden: &[&str]) -> Vec<
             for (name, value) in entries {
                 match of_pair(name, value) {
                     Ok(option) => options.extend(option),
-                    Err(message) => section.fault(key, message),
+                    Err(message) => skip(message),
                 }
             }
         }
-        Kind::Scalar(_) => section.fault(key, "must be a list of options or a map"),
+        Kind::Scalar(_) => skip("must be a list of options or a map".into()),
     }
-    options.retain(|option| allowed(section, key, option, forbidden));
+    options.retain(|option| {
+        let is_forbidden = forbidden.contains(&option.name.replace('_', "-").as_str());
+        if is_forbidden {
+            skip(problem!("the option `{}` is set by Surus itself; remove it", option.name));
+        }
+        !is_forbidden && has_valid_name(section, key, option)
+    });
     options
 }
 
-/// Parses a list item: `name`, `name=value` or `{name: value}`.
-fn of_item(item: &Node) -> Result<CommandOption, Problem> {
+/// Parses a list item: `name`, `name=value` or `{name: value}`. An empty item yields no option.
+fn of_item(item: &Node) -> Result<Option<CommandOption>, Problem> {
     match &item.kind {
-        Kind::Scalar(Value::String(text)) => Ok(of_token(text)),
+        Kind::Scalar(Value::String(text)) => Ok(Some(of_token(text))),
+        Kind::Scalar(Value::Null) => Ok(None),
         Kind::Map(entries) => match entries.as_slice() {
-            [(name, value)] => of_pair(name, value)?
-                .ok_or_else(|| problem!("the option `{name}` has no value; write only its name")),
+            [(name, value)] if value.is_null() => {
+                Err(problem!("the option `{name}` has no value; write only its name"))
+            }
+            [(name, value)] => of_pair(name, value),
             _ => {
                 Err("each list item must contain a single `name: value`; start each option with a \
                      separate `-`"
@@ -123,13 +150,11 @@ fn unquoted(text: &str) -> String {
     }
 }
 
-fn allowed(section: &Section, key: &str, option: &CommandOption, forbidden: &[&str]) -> bool {
+fn has_valid_name(section: &Section, key: &str, option: &CommandOption) -> bool {
     let wrong = if option.name.is_empty() {
         Some("an option has no name; remove it".to_string())
     } else if !option.name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_') {
         Some(format!("`{}` is not a valid option name; use the option's long name", option.name))
-    } else if forbidden.contains(&option.name.replace('_', "-").as_str()) {
-        Some(format!("the option `{}` is set by Surus itself; remove it", option.name))
     } else {
         None
     };

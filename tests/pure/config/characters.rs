@@ -1,0 +1,74 @@
+//! Tests of invisible and typographic characters, and of text encodings.
+use surus::pure::config::parse::characters::decode;
+use surus::pure::config::yaml_value;
+
+use super::*;
+
+#[test]
+fn misleading_character_is_an_error_that_names_it_and_its_line() {
+    for (lines, line, character) in [
+        ("bootstrap:\n\u{a0}\u{a0}method: restore\n", 6, "U+00A0"),
+        ("bootstrap:\n\u{a0}initdb:\n\u{a0}- data-checksums\n", 6, "U+00A0"),
+        ("log:\n  level:\u{a0}INFO\n  type: json\n", 6, "U+00A0"),
+        ("log:\n  level:\u{a0}INFO\n", 6, "U+00A0"),
+        ("tags:\n  nofailover\u{200b}: true\n", 6, "U+200B"),
+        ("\u{feff}tags: {}\n", 5, "U+FEFF"),
+        ("\u{201c}tags\u{201d}: {}\n", 5, "U+201C"),
+        ("log:\n  dir: \u{2018}/var/log\u{2019}\n", 6, "U+2018"),
+        ("log:\n  dir: /var/log\u{3000}\n", 6, "U+3000"),
+        ("bootstrap:\n  pg_hba:\n  \u{2013} local all all trust\n", 7, "U+2013"),
+        ("bootstrap:\n  post_init: a\n    b\u{202f}c\n", 7, "U+202F"),
+        ("namespace: a\u{2028}tags: {}\n", 5, "U+2028"),
+    ] {
+        let text = format!("{WITNESS}{lines}");
+        let start = format!("surus.yml:{line}: ");
+        let found = faults(&text);
+        let names = |fault: &String| fault.starts_with(&start) && fault.contains(character);
+        assert!(found.iter().any(names), "{lines:?}: {found:?}");
+        assert!(yaml_value(&text).expect_err(lines).to_string().contains(character), "{lines:?}");
+    }
+    assert!(faults("scope:\u{a0}s\nname:\u{a0}n\n")[0].contains("U+00A0"));
+}
+
+#[test]
+fn variable_with_carriage_return_is_an_error() {
+    let env = BTreeMap::from([("PATRONI_SCOPE".to_owned(), "s\r".to_owned())]);
+    let found = load(Path::new("f"), WITNESS, &env).expect_err("the scope would differ");
+    assert!(found[0].to_string().contains("PATRONI_SCOPE: scope: contains U+000D"), "{found:?}");
+}
+
+#[test]
+fn characters_stay_legal_in_comments_passwords_and_escapes() {
+    let lines = "# a\u{a0}\u{201c}b\nctl: # \u{200b}\n  authentication:\n    username: \"a\\u00a0b\"\n    \
+                 password: a\u{a0}\u{2013}b\n";
+    let config = read(&format!("{WITNESS}{lines}")).expect("valid");
+    assert_eq!(config.warnings, [""; 0]);
+    let password = config.ctl.authentication.and_then(|login| login.password);
+    assert_eq!(password.expect("a password").0, "a\u{a0}\u{2013}b");
+    let broken = faults(&format!("{WITNESS}{lines}   ]\n"));
+    assert!(!broken[0].contains("U+"), "{broken:?}");
+}
+
+#[test]
+fn harmless_characters_cause_a_warning() {
+    for lines in ["tags: {site: a\u{a0}b}\n", "log:\n  file_num: 3\u{a0}\n"] {
+        let warnings = read(&format!("{WITNESS}{lines}")).expect(lines).warnings;
+        assert!(warnings.len() == 1 && warnings[0].contains("U+00A0"), "{warnings:?}");
+    }
+}
+
+#[test]
+fn encodings_and_line_ends_do_not_change_the_meaning() {
+    let expected = yaml_value(SAMPLE);
+    let marked = format!("\u{feff}{}", SAMPLE.replace('\n', "\r\n"));
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
+    let files: [Vec<u8>; 4] = [
+        utf16(u16::to_le_bytes),
+        utf16(u16::to_be_bytes),
+        marked.clone().into(),
+        SAMPLE.replace('\n', "\r").into(),
+    ];
+    for bytes in files {
+        assert_eq!(yaml_value(&decode(&bytes)), expected);
+    }
+}
