@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::{Outcome, Stop};
+pub(crate) use surus_host::config::environment_describes_node;
 
 /// The file that is read if neither the command line nor the environment names another.
 const SYSTEM_FILE: &str = "/etc/surus/surus.yml";
@@ -29,7 +30,7 @@ pub(crate) struct ConfigOption {
 
 impl ConfigOption {
     /// Returns the configuration of the node that the command administers. An empty path means
-    /// `PATRONI_CONFIGURATION`.
+    /// the environment.
     pub(crate) fn find(&self) -> Outcome<PathBuf> {
         let search = Search::of_process();
         search.named(self.config_file.as_deref()).map_or_else(|| search.node_default(), Ok)
@@ -72,6 +73,8 @@ pub(super) struct Search {
     user_file: Option<PathBuf>,
     /// Whether `PATRONI_CONFIGURATION` is set.
     has_content: bool,
+    /// Whether the environment can replace a missing system file.
+    has_variables: bool,
     system_file: PathBuf,
 }
 
@@ -81,6 +84,7 @@ impl Search {
             from_variable: variable(FILE_VARIABLE).map(PathBuf::from),
             user_file: user_file(variable),
             has_content: variable(CONTENT_VARIABLE).is_some(),
+            has_variables: environment_describes_node(),
             system_file: SYSTEM_FILE.into(),
         }
     }
@@ -110,13 +114,15 @@ impl Search {
         if self.has_content {
             return Ok(PathBuf::new());
         }
-        readable(&self.system_file)?.ok_or_else(|| {
-            usage_error(&format!(
-                "{} does not exist; specify the configuration file with -c FILE, or create one \
+        readable(&self.system_file)?.or_else(|| self.has_variables.then(PathBuf::new)).ok_or_else(
+            || {
+                usage_error(&format!(
+                    "{} does not exist; specify the configuration file with -c FILE, or create one \
                  with `surus init`",
-                self.system_file.display()
-            ))
-        })
+                    self.system_file.display()
+                ))
+            },
+        )
     }
 }
 

@@ -9,6 +9,7 @@ use clap::Parser;
 
 use crate::ctl::command::generate::generate;
 use crate::ctl::command::validate;
+use crate::ctl::config_file::environment_describes_node;
 use surus_pure::patroni::PATRONI_VERSION;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -17,12 +18,12 @@ use surus_pure::problem::{Problem, ResultExt};
 #[command(disable_version_flag = true, args_override_self = true)]
 #[command(after_help = "Example:\n  patroni --validate-config /etc/patroni/config.yml")]
 struct Arguments {
-    /// Configuration file or directory; if omitted, PATRONI_CONFIGURATION must contain the complete
-    /// configuration
-    #[arg(required_unless_present_any = ["whole", "version", "generate_sample_config", "generate_config"])]
+    /// Configuration file or directory; if omitted, PATRONI_CONFIGURATION or the other PATRONI_*
+    /// variables must contain the complete configuration
     config: Option<PathBuf>,
-    #[arg(hide = true, long, env = "PATRONI_CONFIGURATION")]
-    whole: Option<String>,
+    // Accepted for compatibility with earlier releases, and without effect.
+    #[arg(hide = true, long = "whole")]
+    _whole: Option<String>,
     /// Print the version
     #[arg(long)]
     version: bool,
@@ -65,6 +66,7 @@ pub fn configuration(args: impl Iterator<Item = OsString>) -> Result<PathBuf, i3
             return Err(error.exit_code());
         }
     };
+    let has_source = task.config.is_some() || environment_describes_node();
     let config = task.config.unwrap_or_default();
     if task.version {
         println!("{}", version(&called_as));
@@ -75,6 +77,13 @@ pub fn configuration(args: impl Iterator<Item = OsString>) -> Result<PathBuf, i3
     }
     if task.generate_config {
         return Err(write_config(generate(&task.dsn), &config));
+    }
+    if !has_source {
+        eprintln!(
+            "Error: no configuration was given; specify a file or directory, or set \
+             PATRONI_CONFIGURATION or the other PATRONI_* variables"
+        );
+        return Err(2);
     }
     match task.validate_config {
         true => Err(validate::run(&config, task.ignore_listen_port, task.print)),

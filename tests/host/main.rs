@@ -5,6 +5,7 @@ mod authority;
 mod barman;
 mod callbacks;
 mod cli;
+mod config_sources;
 mod consensus;
 mod crash;
 mod demo;
