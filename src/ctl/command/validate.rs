@@ -1,6 +1,7 @@
 //! `validate`: reports all errors in a configuration.
 use std::path::Path;
 
+use crate::ctl::config_file::variable;
 use crate::ctl::render::table::{line, sorted, yaml};
 use surus_host::config::{
     check_compatibility, check_host, check_overrides, check_ports, check_prerequisites,
@@ -24,7 +25,8 @@ pub(crate) fn run_with_summary(path: &Path, ignore_listen_port: bool, print: boo
     let Some(warnings) = report(path, ignore_listen_port, print) else { return 1 };
     let source = match path.exists() {
         true => path.display().to_string(),
-        false => String::from("PATRONI_CONFIGURATION"),
+        false if variable("PATRONI_CONFIGURATION").is_some() => "PATRONI_CONFIGURATION".into(),
+        false => String::from("the configuration in the environment"),
     };
     let summary = match warnings {
         0 => format!("{source} is valid"),

@@ -14,7 +14,8 @@ pub fn exposure(file: &Path) -> Option<String> {
         ));
     }
     let text = std::fs::read_to_string(file).ok()?.replace("password_file", "");
-    (mode & 0o004 != 0 && text.contains("password"))
+    let has_auth = text.lines().any(|line| line.trim_start().starts_with("auth:"));
+    (mode & 0o004 != 0 && (has_auth || text.contains("password")))
         .then(|| format!("every OS user on this host can read the passwords in {name}: chmod o-r"))
 }
 

@@ -247,7 +247,7 @@ fn standby_cluster(top: &Section) -> Option<StandbyCluster> {
         host: text("host"),
         port: port(&section),
         primary_slot_name: text("primary_slot_name").map(|name| slot_name(&name)),
-        create_replica_methods: section.texts("create_replica_methods").unwrap_or_default(),
+        create_replica_methods: section.method_names("create_replica_methods").unwrap_or_default(),
         restore_command: text("restore_command"),
         archive_cleanup_command: text("archive_cleanup_command"),
         recovery_min_apply_delay: apply_delay(&section),
