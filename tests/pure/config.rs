@@ -140,7 +140,7 @@ fn node_without_postgresql_section_is_witness() {
 #[test]
 fn all_errors_are_reported_with_line_numbers() {
     let text = "scope: [x]\nname: n\nrestapi:\n  listen: a:b\nraft:\n  data_dir: /r\n\
-                postgresql:\n  listen: 0.0.0.0:5432\n  data_dir: [pgdata]\n  use_pg_rewind: maybe\n";
+                postgresql:\n  listen: 0.0.0.0:5432\n  data_dir: [data]\n  use_pg_rewind: maybe\n";
     let found = faults(text);
     let keys = [
         "surus.yml:1: scope: ",

@@ -39,8 +39,8 @@ fn variable_with_carriage_return_is_an_error() {
 
 #[test]
 fn characters_stay_legal_in_comments_passwords_and_escapes() {
-    let lines = "# a\u{a0}\u{201c}b\nctl: # \u{200b}\n  authentication:\n    username: \"a\\u00a0b\"\n    \
-                 password: a\u{a0}\u{2013}b\n";
+    let lines = "# a\u{a0}\u{201c}b\nctl: # \u{200b}\n  authentication:\n    \
+                 username: \"a\\u00a0b\"\n    password: a\u{a0}\u{2013}b\n";
     let config = read(&format!("{WITNESS}{lines}")).expect("valid");
     assert_eq!(config.warnings, [""; 0]);
     let password = config.ctl.authentication.and_then(|login| login.password);

@@ -20,7 +20,7 @@ pub fn decode(bytes: &[u8]) -> String {
     String::from_utf16_lossy(&units)
 }
 
-/// Returns the name of a character that cannot be seen or told from a space.
+/// Returns the name of a character that is invisible or looks like a space.
 fn invisible(c: char) -> Option<&'static str> {
     Some(match c {
         ' ' | '\t' | '\n' => return None,
