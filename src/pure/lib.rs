@@ -12,6 +12,7 @@ pub mod doctor;
 pub mod dump;
 pub mod flow;
 pub mod guard;
+pub mod input;
 pub mod keepalive;
 pub mod machine;
 pub mod node;

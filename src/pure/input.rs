@@ -1,0 +1,111 @@
+//! Decodes the text that users supply in files and requests, and names its invisible characters.
+//!
+//! Editors, PowerShell and web pages add characters that a user cannot see. Where such a character
+//! has no meaning it is accepted, and elsewhere the error names it.
+use std::collections::BTreeSet;
+
+use crate::problem::{Problem, problem};
+
+/// Maximum size of a file with recorded state: a dump, a simulation history or a snapshot.
+pub const RECORDING_BYTES_MAX: u64 = 64 << 20;
+
+/// Returns the text of a file in UTF-8 or UTF-16, without its byte order mark.
+///
+/// # Errors
+/// Returns an error with the first line that is not valid in the encoding.
+pub fn decode(bytes: &[u8]) -> Result<String, Problem> {
+    // Without a byte order mark, UTF-16 is recognized by the zero byte of an ASCII character.
+    let text = match bytes {
+        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
+        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => utf16(bytes, u16::from_be_bytes)?,
+        _ => str::from_utf8(bytes)
+            .map_err(|error| invalid_encoding(&bytes[..error.valid_up_to()], "UTF-8"))?
+            .to_owned(),
+    };
+    Ok(if text.starts_with('\u{feff}') { text.trim_start_matches('\u{feff}').into() } else { text })
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Problem> {
+    let (pairs, rest) = bytes.as_chunks();
+    let mut text = String::new();
+    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
+        let character = character.map_err(|_| invalid_encoding(text.as_bytes(), "UTF-16"))?;
+        text.push(character);
+    }
+    if rest.is_empty() { Ok(text) } else { Err(invalid_encoding(text.as_bytes(), "UTF-16")) }
+}
+
+fn invalid_encoding(before: &[u8], encoding: &str) -> Problem {
+    let line = before.split(|byte| *byte == b'\n').count();
+    problem!("line {line} is not valid {encoding} text; save the text as UTF-8")
+}
+
+/// Like [`decode`], but also replaces the invisible characters between JSON tokens with spaces.
+/// Strings are not changed. The result need not be valid JSON.
+///
+/// # Errors
+/// Also returns an error for a typographic quotation mark outside a string, and for a key that
+/// occurs twice in an object, of which a JSON parser would drop one.
+pub fn decode_json(bytes: &[u8]) -> Result<String, Problem> {
+    let text = decode(bytes)?;
+    let mut json = String::with_capacity(text.len());
+    let (mut opened_at, mut is_escaped, mut last_string) = (None, false, "");
+    let (mut keys, mut objects, mut line) = (BTreeSet::new(), Vec::new(), 1);
+    for (at, mut character) in text.char_indices() {
+        line += usize::from(character == '\n');
+        match (opened_at, character) {
+            (Some(_), _) if is_escaped => is_escaped = false,
+            (Some(_), '\\') => is_escaped = true,
+            (Some(start), '"') => (opened_at, last_string) = (None, &text[start..=at]),
+            (Some(_), _) => {}
+            (None, '"') => opened_at = Some(at),
+            // The parser refuses this depth, so the rest of the text does not matter.
+            (None, '{') if objects.len() > PARSER_DEPTH_MAX => return Ok(json + &text[at..]),
+            (None, '{') => objects.push(std::mem::take(&mut keys)),
+            (None, '}') => keys = objects.pop().unwrap_or_default(),
+            (None, ':') => {
+                let key = std::mem::take(&mut last_string);
+                if !key.is_empty() && !objects.is_empty() && !keys.insert(key) {
+                    return Err(problem!("line {line}: duplicate key {key:.80}; remove one"));
+                }
+            }
+            (None, '“' | '”' | '„') => {
+                return Err(problem!(
+                    "line {line}: {character} is a typographic quotation mark; replace it with \""
+                ));
+            }
+            (None, _) if !character.is_ascii() && is_invisible(character) => character = ' ',
+            (None, _) => {}
+        }
+        json.push(character);
+    }
+    Ok(json)
+}
+
+/// The recursion limit of serde_json.
+const PARSER_DEPTH_MAX: usize = 128;
+
+/// Returns true if the character has no glyph and is not a plain space, a tab or a newline.
+pub fn is_invisible(character: char) -> bool {
+    let is_format = matches!(character,
+        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}'
+        | '\u{feff}');
+    let is_blank = is_format || character.is_control() || character.is_whitespace();
+    is_blank && !matches!(character, ' ' | '\t' | '\n')
+}
+
+/// Names the first invisible character of `text`, for example `a no-break space (U+00A0)`.
+pub fn first_invisible(text: &str) -> Option<String> {
+    let character = text.chars().find(|character| is_invisible(*character))?;
+    let name = match character {
+        '\r' => "a carriage return",
+        '\u{a0}' | '\u{202f}' => "a no-break space",
+        '\u{200b}' => "a zero-width space",
+        '\u{feff}' => "a byte order mark",
+        _ => "an invisible character",
+    };
+    Some(format!("{name} (U+{:04X})", u32::from(character)))
+}
+
+#[cfg(test)]
+mod tests;
