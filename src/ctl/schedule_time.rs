@@ -1,10 +1,10 @@
 //! Parses the time that an operator gives for a scheduled change: `now` or a timestamp. A timestamp
 //! without an offset is in local time.
-use jiff::tz::{Offset, TimeZone};
+use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp, Zoned};
 
 use super::{Outcome, prompt};
-use surus_pure::patroni::admin::schedule::{isoformat, read};
+use surus_pure::patroni::admin::schedule::resolve;
 
 /// Returns the time as ISO 8601 with an offset, prompting if it is missing. `None` means now.
 pub fn given_or_prompted(
@@ -28,31 +28,23 @@ pub fn given_or_prompted(
 
 fn parse(text: &str, zone: &TimeZone, now: Timestamp) -> Outcome<Option<String>> {
     // Scripts may pass an empty variable.
-    if text.is_empty() || text == "now" {
+    if text.is_empty() || text.trim() == "now" {
         return Ok(None);
     }
-    let invalid = || {
+    let time = resolve(text, now, zone, |name| TimeZone::get(name).ok()).map_err(|why| {
         format!(
             "Unable to parse scheduled timestamp ({text}). It should be in an unambiguous format \
-             (e.g. ISO 8601)"
+             (e.g. ISO 8601){why}"
         )
-    };
-    let today = |offset: Option<Offset>| match offset {
-        Some(offset) => offset.to_datetime(now).date(),
-        None => zone.to_datetime(now).date(),
-    };
-    let (civil, offset) = read(text, today).ok_or_else(invalid)?;
-    let zoned = match offset {
-        Some(offset) => offset.to_timestamp(civil).map(|at| at.to_zoned(offset.to_time_zone())),
-        None => civil.to_zoned(zone.clone()),
-    };
-    let zoned = zoned.map_err(|_| invalid())?;
+    })?;
     // The members reject a time in the past. patronictl prints their rejection and exits with 0.
-    Ok(Some(isoformat(zoned.datetime(), zoned.offset())))
+    Ok(Some(time.text()))
 }
 
 #[cfg(test)]
 mod tests {
+    use jiff::tz::Offset;
+
     use super::*;
 
     /// Parses `text` at noon on 2026-12-22 in UTC+2.
