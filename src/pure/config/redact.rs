@@ -174,7 +174,8 @@ pub fn redacted_text(text: &str) -> String {
 }
 
 fn hide_logins(text: String) -> String {
-    if !["u ", "-u", "user"].iter().any(|hint| text.contains(hint)) {
+    // Thousands of pg_hba rules can contain "user", and the regular expression is slow.
+    if !text.contains(':') || !["u ", "-u", "user"].iter().any(|hint| text.contains(hint)) {
         return text;
     }
     let hidden = |found: &Captures| {
