@@ -34,7 +34,6 @@ use self::tls::Encrypting;
 use super::rest::server::unix_socket;
 use surus_pure::config::Config;
 use surus_pure::patroni::auth::{basic, roles};
-use surus_pure::patroni::format::python_json;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub use self::endpoints::{base, configured_endpoints, local_endpoints};
@@ -180,7 +179,8 @@ impl Client {
         version: Option<&str>,
         wait: Duration,
     ) -> Result<Response, Problem> {
-        let text = body.map(python_json::dumps).unwrap_or_default();
+        // The size limit of the configuration applies to compact JSON.
+        let text = body.map(Value::to_string).unwrap_or_default();
         let (base, with_login) = self.route(method, base, path);
         let mut request = Request::builder().method(method).uri(format!("{base}{path}"));
         if let Some(value) = self.authorization.as_ref().filter(|_| with_login) {

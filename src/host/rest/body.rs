@@ -10,6 +10,8 @@ use serde_json::{Map, Value};
 use super::auth::audit::RequestedChange;
 use super::reply::Reply;
 use surus_pure::cluster::state::nesting::{self, NESTING_MAX};
+use surus_pure::input::decode_json;
+use surus_pure::patroni::admin::fields::check_keys;
 
 pub const BODY_BYTES_MAX: usize = 1 << 20;
 
@@ -30,7 +32,7 @@ impl Body<'_> {
         if !self.is_chunked() && self.length()?.is_none() {
             return Err(Reply::error(411, "Length Required: send a Content-Length"));
         }
-        let object = self.read().await?;
+        let object = self.optional().await?;
         if object.is_empty() {
             return Err(Reply::error(400, "Bad Request: the body is an empty object"));
         }
@@ -39,10 +41,24 @@ impl Body<'_> {
 
     /// Reads an optional body. A missing body is treated as `{}`.
     pub async fn optional(self) -> Result<Map<String, Value>, Reply> {
-        if !self.is_chunked() && self.length()?.unwrap_or(0) == 0 {
-            return Ok(Map::new());
+        match self.value().await? {
+            Value::Object(object) => Ok(object),
+            _ => Err(Reply::error(400, "Bad Request: the body is not a JSON object")),
         }
-        self.read().await
+    }
+
+    /// Runs the handler of a request that takes no body. A body could be meant to limit the change,
+    /// so it is refused unless it is empty: `{}`, `null` or `""`, as some clients send it.
+    pub async fn none(self, handler: impl Future<Output = Reply>) -> Reply {
+        let checked = self.value().await.and_then(|value| match value {
+            Value::Object(object) => Ok(check_keys(&object, &[])?),
+            value if value.is_null() || value == "" => Ok(()),
+            _ => Err(Reply::error(400, "Bad Request: this request takes no body")),
+        });
+        match checked {
+            Ok(()) => handler.await,
+            Err(reply) => reply,
+        }
     }
 
     /// Returns the version in `If-Match`, or `None` (any version) if the header is `*` or absent.
@@ -78,7 +94,11 @@ impl Body<'_> {
         }
     }
 
-    async fn read(self) -> Result<Map<String, Value>, Reply> {
+    /// Reads the body as JSON. A missing body is treated as `{}`.
+    async fn value(self) -> Result<Value, Reply> {
+        if !self.is_chunked() && self.length()?.unwrap_or(0) == 0 {
+            return Ok(Map::new().into());
+        }
         let Body { request, payload } = self;
         let received = payload.to_bytes_limited(BODY_BYTES_MAX);
         let Ok(received) = tokio::time::timeout(BODY_TIMEOUT, received).await else {
@@ -92,23 +112,23 @@ impl Body<'_> {
             Err(_) => return Err(too_large()),
         };
         if bytes.is_empty() {
-            return Ok(Map::new()); // proxies may send a missing body as chunked and empty
+            return Ok(Map::new().into()); // proxies may send a missing body as chunked and empty
         }
-        let depth = nesting::depth(&bytes);
+        let text = decode_json(&bytes).map_err(not_json)?;
+        let depth = nesting::depth(text.as_bytes());
         if depth > NESTING_MAX {
             return Err(too_deep(depth));
         }
-        match serde_json::from_slice(&bytes) {
-            Ok(Value::Object(object)) => {
-                request.extensions_mut().insert(RequestedChange(object.clone()));
-                Ok(object)
-            }
-            Ok(_) => Err(Reply::error(400, "Bad Request: the body is not a JSON object")),
-            Err(error) => {
-                Err(Reply::error(400, format!("Bad Request: the body is not JSON: {error}")))
-            }
+        let value = serde_json::from_str(&text).map_err(not_json)?;
+        if let Value::Object(object) = &value {
+            request.extensions_mut().insert(RequestedChange(object.clone()));
         }
+        Ok(value)
     }
+}
+
+fn not_json(error: impl std::fmt::Display) -> Reply {
+    Reply::error(400, format!("Bad Request: the body is not JSON: {error}"))
 }
 
 fn too_deep(depth: usize) -> Reply {

@@ -11,6 +11,7 @@ mod health_check_clients;
 mod reply;
 pub(crate) mod routes;
 pub(crate) mod server;
+mod warning_headers;
 
 use std::io;
 use std::sync::Arc;
@@ -22,12 +23,14 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use self::body::Body;
 use self::health_check_clients::Balancers;
 use self::reply::{Reply, render};
+use self::routes::read::parameters;
 pub use self::server::interface::Interface;
 use self::server::listener::{Certified, Encrypted};
 use self::server::tls::Tls;
 use crate::os::{clock, listen};
 use crate::rest::handle::Handle;
 use surus_pure::config::{HostPort, RestRole};
+use surus_pure::patroni::admin::fields;
 use surus_pure::patroni::auth::roles;
 use surus_pure::patroni::snapshot::Snapshot;
 
@@ -152,7 +155,10 @@ async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &st
             // If there is nothing to redact, skip authentication and DNS lookups.
             let sees_all =
                 !routes::read::has_secrets(handle) || auth::access::is_admin(request, handle).await;
-            routes::read::configuration(handle, segment, sees_all)
+            match path.trim_matches('/') {
+                "config/warnings" => routes::read::config_warnings(handle, sees_all),
+                _ => routes::read::configuration(handle, segment, sees_all),
+            }
         }
         _ => routes::read::get(handle, segment, path, request.query_string()).await,
     }
@@ -186,27 +192,31 @@ async fn dispatch_change(
     if let Err(answer) = roles::may(role, request.method().as_str(), segment) {
         return answer.into();
     }
-    match (request.method().as_str(), segment) {
+    let (method, query) = (request.method().as_str(), request.query_string());
+    if let Err(answer) = fields::check_target(method, request.path(), &parameters(query)) {
+        return answer.into();
+    }
+    match (method, segment) {
         ("PATCH", "config") => routes::admin::patch_config(handle, body, role).await,
         ("PUT", "config") => routes::admin::put_config(handle, body).await,
         ("POST", "check-config") => routes::admin::check_only(handle, body).await,
-        ("POST", "reload") => routes::admin::reload(handle).await,
+        ("POST", "reload") => body.none(routes::admin::reload(handle)).await,
         ("POST", "restart") => routes::admin::restart(handle, body).await,
-        ("DELETE", "restart") => routes::admin::delete_restart(handle).await,
+        ("DELETE", "restart") => body.none(routes::admin::delete_restart(handle)).await,
         ("POST", "reinitialize") => routes::admin::reinitialize(handle, body).await,
-        ("DELETE", "reinitialize") => routes::admin::delete_reinitialize(handle).await,
+        ("DELETE", "reinitialize") => body.none(routes::admin::delete_reinitialize(handle)).await,
         ("POST", "switchover") => routes::switchover::post(handle, body, Action::Switchover).await,
         ("POST", "failover") => routes::switchover::post(handle, body, Action::Failover).await,
-        ("DELETE", "switchover") => routes::switchover::delete(handle).await,
+        ("DELETE", "switchover") => body.none(routes::switchover::delete(handle)).await,
         ("DELETE", "members") => {
-            routes::members::remove(handle, request.path(), request.query_string()).await
+            body.none(routes::members::remove(handle, request.path(), query)).await
         }
         ("PATCH", "members") => routes::members::change(handle, request.path(), body).await,
-        ("POST", "rekey") => routes::members::rekey(handle).await,
+        ("POST", "rekey") => body.none(routes::members::rekey(handle)).await,
         ("POST", "arbiter") => routes::members::move_arbiter(handle, body).await,
-        ("POST", "upgrade") => routes::members::end_upgrade(handle).await,
+        ("POST", "upgrade") => body.none(routes::members::end_upgrade(handle)).await,
         ("POST", "tokens") => routes::tokens::issue(handle, body).await,
-        ("DELETE", "tokens") => routes::tokens::revoke(handle, request.path()).await,
+        ("DELETE", "tokens") => body.none(routes::tokens::revoke(handle, request.path())).await,
         ("POST", "leader-is-down") => routes::admin::leader_is_down(handle, body).await,
         ("POST", "promote-cluster") => routes::admin::promote_cluster(handle, body).await,
         ("POST", "failsafe") => routes::failsafe::promise(handle, body).await,

@@ -6,6 +6,7 @@ use actix_web::http::header::{
 use actix_web::{HttpResponse, HttpResponseBuilder};
 use serde_json::Value;
 
+use super::warning_headers;
 use surus_pure::config::RestApi;
 use surus_pure::patroni::format::python_json::dumps;
 use surus_pure::patroni::{Answer, PATRONI_VERSION};
@@ -53,7 +54,7 @@ impl Reply {
         Reply { etag: Some(format!("\"{version}\"")), ..self }
     }
 
-    /// Adds a `Warning` header for each message.
+    /// Adds `Warning` headers for the first of these messages.
     pub fn with_warnings(self, warnings: Vec<String>) -> Reply {
         Reply { warnings, ..self }
     }
@@ -114,12 +115,8 @@ pub fn render(reply: Reply, restapi: &RestApi) -> HttpResponse {
     if let Some(etag) = reply.etag {
         response.insert_header((ETAG, etag));
     }
-    for warning in reply.warnings {
-        // 199 is the code for a miscellaneous warning (RFC 7234, section 5.5).
-        let text = format!("199 surus \"{}\"", warning.replace('"', "'"));
-        if let Ok(text) = HeaderValue::from_str(&text) {
-            response.append_header((WARNING, text));
-        }
+    for value in warning_headers::values(&reply.warnings) {
+        response.append_header((WARNING, value));
     }
     extra_headers(&mut response, restapi);
     response.body(body)

@@ -3,9 +3,9 @@
 //! Load balancers poll these paths. One result deliberately differs from Patroni: a node whose
 //! PostgreSQL cannot accept writes never returns 200 on a write path, even with a valid lease.
 pub mod probe;
+pub mod query;
 pub mod tag_filter;
 
-use super::format::units;
 use super::snapshot::{Snapshot, SyncDuty};
 use crate::postgres::state::Role;
 
@@ -94,7 +94,7 @@ pub fn parameter<'a>(query: &'a Query, name: &str) -> Option<&'a str> {
 }
 
 fn is_lagging(snapshot: &Snapshot, query: &Query) -> bool {
-    let Some(lag_bytes_max) = parameter(query, "lag").and_then(units::bytes) else {
+    let Some(lag_bytes_max) = query::lag(query) else {
         return false;
     };
     let replayed = snapshot.sql().map_or(0, |sql| snapshot.shared_position(sql, sql.replay_lsn).0);

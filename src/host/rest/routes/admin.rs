@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::check_config::delegate;
 use super::read::parameters;
+use super::time_zone;
 use crate::os::clock;
 use crate::rest::auth::audit::RequestedChange;
 use crate::rest::body::Body;
@@ -19,7 +20,7 @@ use surus_pure::cluster::state::config_patch::difference;
 use surus_pure::config::RestRole;
 use surus_pure::config::redact::redacted;
 use surus_pure::operation::ReinitOptions;
-use surus_pure::patroni::admin::{config, hba_check, pause, reinit, restart};
+use surus_pure::patroni::admin::{config, fields, hba_check, pause, reinit, restart};
 use surus_pure::patroni::auth::roles;
 use surus_pure::patroni::{Answer, standby};
 use surus_pure::problem::{Problem, problem};
@@ -58,6 +59,7 @@ pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Probl
 }
 
 async fn validate(handle: &Handle, change: &Value) -> Result<(), Reply> {
+    fields::check_visible_keys(change)?;
     delegate(handle, change).await?;
     let change = change.clone();
     send_request(handle, |reply| Request::Vet { change, reply })
@@ -80,6 +82,12 @@ fn may_change(handle: &Handle, next: &Value, query: &[(String, String)]) -> Resu
     let demote = query.iter().filter(|(key, _)| key == "demote").map(|(_, name)| name.as_str());
     let demote: Vec<&str> = demote.collect();
     snapshot(handle, |snapshot| {
+        let is_unknown = |name: &&&str| snapshot.view.cluster.member_named(name).is_none();
+        if let Some(name) = demote.iter().find(is_unknown) {
+            let text =
+                format!("cannot demote {name:?}, which is not a member; nothing was changed");
+            return Err(Answer::new(400, text));
+        }
         config::check_values(snapshot.view.cluster.config.as_ref(), next)?;
         hba_check::may_write(snapshot, next)?;
         pause::may_resume(snapshot, next, &demote)
@@ -92,11 +100,14 @@ fn warnings(handle: &Handle, before: Option<&Value>, after: &Value) -> Vec<Strin
     for warning in &locked_out {
         tracing::warn!("configuration: {warning}");
     }
-    config::warnings(before, after).into_iter().chain(locked_out).collect()
+    locked_out.into_iter().chain(config::warnings(before, after)).collect()
 }
 
 /// Merges the body into the dynamic configuration and responds with the result.
 pub async fn patch_config(handle: &Handle, body: Body<'_>, role: RestRole) -> Reply {
+    if !matches!(body.if_match(), Ok(None)) {
+        return Reply::error(400, "Bad Request: If-Match applies only to PUT /config");
+    }
     let demoted = parameters(body.request.query_string());
     let patch = match body.required().await {
         Ok(patch) => patch,
@@ -220,10 +231,11 @@ pub async fn reload(handle: &Handle) -> Reply {
 
 /// Restarts PostgreSQL now, or schedules a restart.
 pub async fn restart(handle: &Handle, body: Body<'_>) -> Reply {
-    let body = match body.optional().await {
+    let mut body = match body.optional().await {
         Ok(body) => body,
         Err(reply) => return reply,
     };
+    time_zone::resolve(&mut body, "schedule");
     let is_scheduled = body.contains_key("schedule");
     if is_scheduled && snapshot(handle, |snapshot| snapshot.view.cluster.is_paused()) {
         return Reply::text(500, "Can't schedule restart in the paused state");

@@ -18,7 +18,7 @@ use crate::rest::reply::Reply;
 use crate::rest::snapshot;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::state::command::{Command, Outcome};
-use surus_pure::patroni::admin::upgrade;
+use surus_pure::patroni::admin::{fields, upgrade};
 use surus_pure::patroni::arbiter;
 use surus_pure::patroni::members::{self, Removal};
 use surus_pure::view::View;
@@ -67,6 +67,9 @@ pub async fn change(handle: &Handle, path: &str, body: Body<'_>) -> Reply {
         Ok(body) => (member_name(path), body),
         Err(reply) => return reply,
     };
+    if let Err(answer) = fields::check_keys(&body, &["vote", "address"]) {
+        return answer.into();
+    }
     match (body.get("vote"), body.get("address")) {
         (Some(Value::Bool(vote)), None) => set_vote(handle, name, *vote).await,
         (None, Some(Value::String(address))) => move_member(handle, name, address).await,
@@ -139,6 +142,9 @@ pub async fn move_arbiter(handle: &Handle, body: Body<'_>) -> Reply {
     let Some(name) = body.get("member").and_then(Value::as_str) else {
         return Reply::text(400, "specify the next arbiter: {\"member\": \"NAME\"}");
     };
+    if let Err(answer) = fields::check_keys(&body, &["member"]) {
+        return answer.into();
+    }
     let to = match snapshot(handle, |snapshot| arbiter::successor(snapshot, name)) {
         Ok(to) => to,
         Err(answer) => return answer.into(),

@@ -6,4 +6,5 @@ pub(crate) mod members;
 pub(crate) mod preflight;
 pub(crate) mod read;
 pub(crate) mod switchover;
+mod time_zone;
 pub(crate) mod tokens;

@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 use tokio::sync::Semaphore;
 
 use super::read::{parameters, request_from_node};
+use super::time_zone;
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::rest::handle::{Handle, Request};
@@ -33,7 +34,9 @@ const BUSY: &str = "too many checks are in progress; try again later";
 
 /// Handles a GET request for a path below `/why`. Only a `trusted` client sees PostgreSQL's output.
 pub(crate) async fn get(handle: &Handle, path: &str, query: &str, trusted: bool) -> Reply {
-    let request = parameters(query).into_iter().map(|(key, value)| (key, value.into())).collect();
+    let fields = parameters(query).into_iter().map(|(key, value)| (key, value.into()));
+    let mut request = fields.collect();
+    time_zone::resolve(&mut request, "scheduled_at");
     let body = match path.trim_matches('/') {
         "why/switchover" => switchover_dry_run(handle, &request).await,
         "why/promotion" => {

@@ -2,6 +2,7 @@
 use std::time::Duration;
 
 use actix_web::web::Query;
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
@@ -47,6 +48,13 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
         _ => snapshot(handle, |snapshot| {
             let query = parameters(query);
             let probe = |healthy| Reply::bare(if healthy { 200 } else { 503 });
+            // The leader has no lag, so an invalid limit must not take it out of service.
+            let health_check = |reply: Reply| match health::query::check(&query) {
+                Err(answer) if reply.code != 200 || !snapshot.lease() => {
+                    Reply::error(answer.code, answer.text)
+                }
+                _ => reply,
+            };
             match segment {
                 "patroni" => Reply::json(200, &status::body(snapshot)),
                 "cluster" => Reply::json(200, &cluster::body(snapshot)),
@@ -61,13 +69,16 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
                     Reply::metrics(metrics::text(snapshot) + &own)
                 }
                 "liveness" => probe(probe::liveness(snapshot)),
-                "readiness" => probe(probe::readiness(snapshot, &query)),
+                "readiness" => health_check(probe(probe::readiness(snapshot, &query))),
                 "replica-build" => Reply::json(200, &replica_build(snapshot)),
                 "failsafe" => match keys::failsafe(snapshot) {
                     Some(map) => Reply::json(200, &map.into()),
                     None => Reply::error(502, "failsafe_mode is off"),
                 },
-                _ => Reply::json(health::code(snapshot, path, &query), &status::body(snapshot)),
+                _ => {
+                    let code = health::code(snapshot, path, &query);
+                    health_check(Reply::json(code, &status::body(snapshot)))
+                }
             }
         }),
     }
@@ -82,7 +93,7 @@ pub fn has_secrets(handle: &Handle) -> bool {
 }
 
 /// Handles `GET /config` and `GET /dcs/config`. Only an admin (`trusted`) sees the secrets in
-/// commands and connection strings. A `Warning` header names each key that has no effect.
+/// commands and connection strings. `Warning` headers name the keys that have no effect.
 pub fn configuration(handle: &Handle, segment: &str, trusted: bool) -> Reply {
     snapshot(handle, |snapshot| {
         let cluster = &snapshot.view.cluster;
@@ -96,6 +107,15 @@ pub fn configuration(handle: &Handle, segment: &str, trusted: bool) -> Reply {
             None => Reply::error(502, "the cluster has no configuration yet"),
         }
     })
+}
+
+/// Handles `GET /config/warnings`: all warnings of `GET /config`, at their full length.
+pub(crate) fn config_warnings(handle: &Handle, trusted: bool) -> Reply {
+    let config = snapshot(handle, |snapshot| snapshot.view.cluster.config.clone());
+    match config.map(|config| if trusted { config } else { redacted(&config) }) {
+        Some(config) => Reply::json(200, &config::warnings(None, &config).into()),
+        None => Reply::error(502, "the cluster has no configuration yet"),
+    }
 }
 
 /// Handles `GET /events`.
@@ -158,7 +178,8 @@ pub async fn doctor(handle: &Handle, trusted: bool, balancers: Value) -> Reply {
 
 fn key(handle: &Handle, path: &str) -> Reply {
     let key = path.trim_start_matches('/').strip_prefix("dcs").unwrap_or_default();
-    match snapshot(handle, |snapshot| keys::value(snapshot, key)) {
+    let key = percent_decode_str(key).decode_utf8_lossy();
+    match snapshot(handle, |snapshot| keys::value(snapshot, &key)) {
         Some(text) => Reply::text(200, text),
         None => Reply::text(404, format!("key {} does not exist", key.trim_matches('/'))),
     }

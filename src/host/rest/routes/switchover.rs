@@ -6,6 +6,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::admin::propose;
 use super::preflight::{check_candidates, refusal};
+use super::time_zone;
 use crate::os::clock;
 use crate::rest::body::Body;
 use crate::rest::handle::Handle;
@@ -25,10 +26,11 @@ const REQUEST_VISIBLE_AFTER: Duration = Duration::from_secs(2);
 const VIEW_LAG_MAX: Duration = Duration::from_millis(500);
 
 pub async fn post(handle: &Handle, body: Body<'_>, action: Action) -> Reply {
-    let body = match body.required().await {
+    let mut body = match body.required().await {
         Ok(body) => body,
         Err(reply) => return reply,
     };
+    time_zone::resolve(&mut body, "scheduled_at");
     let mut accepted = match validate(handle, action, &body).await {
         Ok(accepted) => accepted,
         Err(answer) => return answer.into(),

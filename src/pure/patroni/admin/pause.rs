@@ -18,6 +18,7 @@ use crate::postgres::wal::lsn::Lsn;
 /// Returns an error if the pause is not waiting for that member, or the member is connected and can
 /// therefore report its own state.
 pub fn leader_that_is_down(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<u64, Answer> {
+    super::fields::check_keys(body, &["leader"])?;
     let cluster = &snapshot.view.cluster;
     let named = body.get("leader").and_then(Value::as_str).unwrap_or_default();
     if cluster.lease.is_none() && cluster.failsafe.is_some() {

@@ -1,6 +1,7 @@
 //! Checks the preconditions and options of `POST /reinitialize`.
 use serde_json::{Map, Value};
 
+use super::fields;
 use crate::config::DELTA;
 use crate::config::value::scalar::parse_bool;
 use crate::patroni::Answer;
@@ -32,10 +33,13 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, A
     if leader == snapshot.config.name {
         return Err(Answer::new(503, "I am the leader, can not reinitialize"));
     }
-    let from_leader = body.get("from_leader").or(body.get("from-leader"));
+    let keys = ["force", "from_leader", "from-leader", "method", "source", "keep_data"];
+    fields::check_keys(body, &keys)?;
+    let spelled = |key: &'static str| flag(body.get(key), key).map(|value| (key, value));
+    let from_leader = fields::either(spelled("from_leader")?, spelled("from-leader")?)?;
     let wanted = Reinit {
         force: flag(body.get("force"), "force")?.unwrap_or(false),
-        from_leader: flag(from_leader, "from_leader")?.unwrap_or(false),
+        from_leader: from_leader.unwrap_or(false),
         method: text(body.get("method"), "method")?,
         source: text(body.get("source"), "source")?,
         keep_data: flag(body.get("keep_data"), "keep_data")?,

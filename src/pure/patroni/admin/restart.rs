@@ -1,6 +1,7 @@
 //! Parses the conditions in the body of `POST /restart`, and checks whether this node meets them.
 use serde_json::{Map, Value, json};
 
+use super::reinit::flag;
 use super::schedule;
 use crate::patroni::Answer;
 use crate::patroni::format::units;
@@ -45,7 +46,7 @@ pub fn parse(body: &Map<String, Value>, now_epoch_s: u64) -> Result<Restart, Ans
                 })?;
                 restart.timeout_ms = Some(ms as u64);
             }
-            "restart_pending" => restart.restart_pending = true,
+            "restart_pending" => restart.restart_pending = flag(Some(value), key)? != Some(false),
             other => {
                 let text = format!("Unknown filter for the scheduled restart: {other}");
                 return Err(Answer::new(400, text));

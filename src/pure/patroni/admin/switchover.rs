@@ -1,14 +1,14 @@
 //! Validates `POST /switchover` and `POST /failover` requests and determines their outcome.
 use serde_json::{Map, Value};
 
-use super::schedule;
+use super::reinit::flag;
+use super::{fields, schedule};
 use crate::cluster::RaftId;
 use crate::cluster::failover::eligibility::{
     Candidate, EffectivePosition, Election, Ineligible, eligible,
 };
 use crate::cluster::state::FailoverRequest;
 use crate::config::SynchronousMode;
-use crate::config::value::scalar::parse_bool;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
 use crate::problem::{Problem, problem};
@@ -21,6 +21,10 @@ mod replacement;
 
 pub use candidates::has_permanent_obstacle;
 pub use outcome::{outcome, unknown, wait_timeout_s};
+
+/// The keys of a request. `member` is an older name of `candidate`.
+const KEYS: [&str; 7] =
+    ["leader", "candidate", "member", "scheduled_at", "force", "replace", "leader_is_down"];
 
 /// The endpoint that was called. A failover that names the leader is treated as a switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,9 +77,13 @@ pub fn check(
         return replacement::check_leader_replacement(snapshot, &down, (action, body), now_epoch_s);
     }
     let leader = name(body, "leader")?;
-    let candidate = name(body, "candidate")?.or(name(body, "member")?);
+    let candidate =
+        fields::either(("candidate", name(body, "candidate")?), ("member", name(body, "member")?))?;
     let scheduled_at = name(body, "scheduled_at")?;
     check_required_fields(action, &leader, &candidate)?;
+    fields::check_keys(body, &KEYS)?;
+    let force = flag(body.get("force"), "force")?.unwrap_or(false);
+    let replace = flag(body.get("replace"), "replace")?.unwrap_or(false);
     if snapshot.view.cluster.is_paused() {
         check_paused(action, &candidate, &scheduled_at)?;
     }
@@ -97,10 +105,10 @@ pub fn check(
     };
     refusal.map_err(|text| Answer::new(412, text))?;
     let is_planned = action == Action::Switchover && request.scheduled_at.is_none();
-    if is_planned && body.get("force").and_then(parse_bool) != Some(true) {
+    if is_planned && !force {
         consumers::check_slots_ready(snapshot, &request)?;
     }
-    if request.scheduled_at.is_some() && body.get("replace").and_then(parse_bool) != Some(true) {
+    if request.scheduled_at.is_some() && !replace {
         check_none_scheduled(snapshot, &request)?;
     }
     Ok(Accepted { action, request, replaces: None })

@@ -12,8 +12,8 @@ pub fn bytes(text: &str) -> Option<i64> {
 
 /// Parses a duration into milliseconds. The unit is us, ms, s (the default), min, h or d.
 pub fn milliseconds(text: &str) -> Option<i64> {
-    let seconds = parse_int(&Value::from(text), None).and_then(|s| s.checked_mul(1000));
-    seconds.or_else(|| parse_int(&Value::from(text), Some("ms")))
+    let has_unit = parse_int(&Value::from(text), None).is_none();
+    parse_int(&Value::from(format!("{text}{}", if has_unit { "" } else { "s" })), Some("ms"))
 }
 
 /// Formats a duration, for example `4.1 s`.
@@ -48,6 +48,7 @@ mod tests {
         assert_eq!(bytes("-5"), Some(-5));
         assert_eq!(milliseconds("30min"), Some(1_800_000));
         assert_eq!(milliseconds("10"), Some(10_000));
+        assert_eq!(milliseconds("1.5"), Some(1_500));
         assert_eq!(milliseconds("500ms"), Some(500));
     }
 

@@ -1,6 +1,5 @@
 //! The liveness and readiness probes for container platforms.
 use super::{Query, parameter};
-use crate::patroni::format::units;
 use crate::patroni::snapshot::Snapshot;
 use crate::patroni::standby;
 use crate::postgres::state::Role;
@@ -34,7 +33,7 @@ pub fn readiness(snapshot: &Snapshot, query: &Query) -> bool {
     if snapshot.state_text() != "running" || !streaming || leader.0 == 0 {
         return false;
     }
-    let limit = parameter(query, "lag").and_then(units::bytes);
+    let limit = super::query::lag(query);
     let limit = limit.unwrap_or(snapshot.dynamic.maximum_lag_on_failover as i64);
     let written = parameter(query, "mode") == Some("write");
     let position = if written { sql.receive_lsn.max(sql.replay_lsn) } else { sql.replay_lsn };
