@@ -26,10 +26,10 @@ pub fn run(args: Vec<OsString>) -> i32 {
     if args.first().is_some_and(|command| command == "barman") {
         return run_barman(&args[1..]);
     }
-    match parse(args) {
+    ctl::input::with_argument_hint(args, |args| match parse(args) {
         Ok(task) => perform(task).unwrap_or_else(|stop| ctl::exit_code(Err(stop))),
         Err(error) => ctl::print_usage(&error),
-    }
+    })
 }
 
 /// Runs `surus ctl` under the program name `called_as`, and returns the exit code.
@@ -68,10 +68,12 @@ fn parse(mut args: Vec<OsString>) -> Result<Task, clap::Error> {
     if let Some(leading) = args.get_mut(..=position) {
         leading.rotate_right(1);
     }
-    let matches = help::command().try_get_matches_from(iter::once("surus".into()).chain(args))?;
+    let matches = ctl::matches(help::command(), iter::once("surus".into()).chain(args))?;
     let task = Arguments::from_arg_matches(&matches)?.task;
-    if let Task::Ctl(arguments) = &task {
-        arguments.check()?;
+    match &task {
+        Task::Ctl(arguments) => arguments.check()?,
+        Task::Doctor(alone) => alone.check()?,
+        _ => {}
     }
     Ok(task)
 }
@@ -107,7 +109,7 @@ fn perform(task: Task) -> Outcome<i32> {
         Task::Chart(command) => match chart::run(command) {
             Ok(()) => 0,
             Err(error) => {
-                eprintln!("{error:#}");
+                eprintln!("{}", ctl::render::terminal::printable(&format!("{error:#}")));
                 1
             }
         },

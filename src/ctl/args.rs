@@ -3,9 +3,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::FalseyValueParser;
-use clap::error::ErrorKind;
 use clap::{Arg, Args, Parser, Subcommand, ValueEnum};
 
+mod conflicts;
 mod dsn;
 mod events;
 mod members;
@@ -20,6 +20,7 @@ mod upgrade;
 mod wait;
 mod why;
 
+pub(crate) use conflicts::matches;
 pub use dsn::Dsn;
 pub use events::Events;
 pub use members::{
@@ -61,19 +62,9 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// Rejects the combinations that clap cannot express. `args_conflicts_with_subcommands` would
-    /// also apply to the global options, and would take `add` in `members -c FILE add` for the
-    /// cluster name.
+    /// Rejects the combinations that clap cannot express.
     pub(crate) fn check(&self) -> Result<(), clap::Error> {
-        match &self.task {
-            Task::Members(Members { cluster, format, task: Some(_) })
-                if cluster.is_some() || *format != Format::Pretty =>
-            {
-                let text = "the subcommands of `members` take no cluster name and no --format\n";
-                Err(clap::Error::raw(ErrorKind::ArgumentConflict, text))
-            }
-            _ => Ok(()),
-        }
+        conflicts::check(&self.task)
     }
 }
 
@@ -192,6 +183,13 @@ pub struct DoctorAlone {
     /// Options of the `doctor` command
     #[command(flatten)]
     pub doctor: Doctor,
+}
+
+impl DoctorAlone {
+    /// Rejects the combinations that clap cannot express.
+    pub(crate) fn check(&self) -> Result<(), clap::Error> {
+        conflicts::check_doctor(&self.doctor)
+    }
 }
 
 impl From<DoctorAlone> for Arguments {

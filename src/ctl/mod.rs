@@ -7,6 +7,7 @@ mod args;
 pub(crate) mod client;
 pub mod command;
 pub(crate) mod config_file;
+pub(crate) mod input;
 pub(crate) mod prompt;
 pub(crate) mod render;
 mod schedule_time;
@@ -19,9 +20,9 @@ use std::iter;
 
 use clap::{Command, CommandFactory, FromArgMatches};
 
-pub(crate) use self::args::Arguments;
 pub use self::args::DoctorAlone;
 use self::args::Task;
+pub(crate) use self::args::{Arguments, matches};
 use surus_pure::problem::Problem;
 
 /// The reason why a command ends early.
@@ -65,13 +66,13 @@ pub fn run(args: Vec<OsString>, called_as: &str) -> i32 {
 
 /// Like [`run`], but parses with `command`, to which the caller may have added help texts.
 pub(crate) fn run_as(command: Command, args: Vec<OsString>, called_as: &str) -> i32 {
-    let argv = iter::once(OsString::from(called_as)).chain(args);
-    let parsed = command
-        .bin_name(called_as.to_owned())
-        .try_get_matches_from(argv)
-        .and_then(|matches| Arguments::from_arg_matches(&matches))
-        .and_then(|arguments| arguments.check().map(|()| arguments));
-    parsed.map_or_else(|error| print_usage(&error), |arguments| execute(&arguments))
+    input::with_argument_hint(args, |args| {
+        let argv = iter::once(OsString::from(called_as)).chain(args);
+        let parsed = matches(command.bin_name(called_as.to_owned()), argv)
+            .and_then(|matches| Arguments::from_arg_matches(&matches))
+            .and_then(|arguments| arguments.check().map(|()| arguments));
+        parsed.map_or_else(|error| print_usage(&error), |arguments| execute(&arguments))
+    })
 }
 
 /// Prints a usage error, or the help that was requested, and returns the exit code.

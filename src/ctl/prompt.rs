@@ -1,6 +1,8 @@
 //! Interactive prompts. The command is aborted if there is no terminal or the input has ended.
-use std::io::{self, BufRead, Write};
+use std::io::{self, Write};
 
+use super::input::read_answer;
+use super::render::terminal::printable;
 use super::{Outcome, Stop};
 
 /// Prompts for a value. An empty answer selects the default.
@@ -54,14 +56,10 @@ pub fn yes(question: &str) -> Outcome<bool> {
 
 fn read(question: &str) -> Outcome<String> {
     let mut out = io::stdout();
-    let _ = write!(out, "{question}");
+    let _ = write!(out, "{}", printable(question));
     let _ = out.flush();
-    let mut answer = String::new();
-    match io::stdin().lock().read_line(&mut answer) {
-        Ok(0) | Err(_) => {
-            let _ = writeln!(out);
-            Err(Stop::Aborted)
-        }
-        Ok(_) => Ok(answer.trim().to_owned()),
-    }
+    read_answer().ok_or_else(|| {
+        let _ = writeln!(out);
+        Stop::Aborted
+    })
 }

@@ -7,6 +7,8 @@ use super::client::{self, Client};
 use super::command::list;
 use super::render::row::Layout;
 use super::render::table::{self, line};
+use super::render::terminal::printable;
+use surus_pure::input::is_invisible;
 
 /// One member of the listing.
 #[derive(Clone, Debug)]
@@ -95,6 +97,10 @@ pub fn choose(
         return Err(format!("{scope} cluster doesn't have any members").into());
     }
     let unknown = names.iter().filter(|name| !all.iter().any(|m| m.name == **name));
+    if let Some(name) = unknown.clone().find(|name| is_damaged_argument(name)) {
+        let text = format!("{name:?} is neither a member nor an option; retype it");
+        return Err(text.into());
+    }
     let errors: Vec<String> =
         unknown.map(|name| format!("{name} is not a member of cluster {scope}")).collect();
     if !errors.is_empty() && errors.len() == names.len() {
@@ -102,15 +108,27 @@ pub fn choose(
     }
     for message in &errors {
         table::record_failure();
-        eprintln!("{message}");
+        eprintln!("{}", printable(message));
     }
     let role = role.unwrap_or(RoleChoice::Any);
     let named = |member: &Member| names.is_empty() || names.contains(&member.name);
-    let chosen: Vec<_> = all.into_iter().filter(|m| named(m) && has_role(m, role)).collect();
+    let (chosen, skipped): (Vec<_>, Vec<_>) =
+        all.into_iter().filter(named).partition(|member| has_role(member, role));
     if chosen.is_empty() {
         return Err(format!("No {} among provided members", role_name(role)).into());
     }
+    for member in skipped.iter().filter(|_| !names.is_empty()) {
+        let (name, role) = (printable(&member.name), role_name(role));
+        eprintln!("{name} is skipped, because it does not have the role {role}");
+    }
     Ok(chosen)
+}
+
+/// Returns true for an argument that a word processor or web page has altered, such as `–pending`
+/// with an en dash. Acting on the other members would omit that option.
+fn is_damaged_argument(name: &str) -> bool {
+    name.starts_with(|first| matches!(first, '\u{2010}'..='\u{2015}' | '\u{2212}'))
+        || name.contains(is_invisible)
 }
 
 pub fn names(members: &[Member]) -> String {
@@ -172,6 +190,13 @@ mod tests {
         assert!(table::has_failed(), "--strict exits with 1");
         let error = "y is not a member of cluster x; z is not a member of cluster x";
         assert_eq!(chosen(&["y", "z"], None), Err(Stop::Error(error.into())));
+    }
+
+    #[test]
+    fn pasted_option_is_not_taken_for_an_unknown_member() {
+        for pasted in ["–pending", "\u{a0}--pending", "c\r"] {
+            assert!(chosen(&["b", pasted], None).is_err(), "{pasted}");
+        }
     }
 
     #[test]

@@ -34,6 +34,7 @@ use self::tls::Encrypting;
 use super::rest::server::unix_socket;
 use surus_pure::config::Config;
 use surus_pure::patroni::auth::{basic, roles};
+use surus_pure::patroni::format::python_json;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub use self::endpoints::{base, configured_endpoints, local_endpoints};
@@ -179,8 +180,9 @@ impl Client {
         version: Option<&str>,
         wait: Duration,
     ) -> Result<Response, Problem> {
-        // The size limit of the configuration applies to compact JSON.
-        let text = body.map(Value::to_string).unwrap_or_default();
+        // The largest configuration fits in a request only as compact JSON.
+        let encode = if path.contains("config") { Value::to_string } else { python_json::dumps };
+        let text = body.map(encode).unwrap_or_default();
         let (base, with_login) = self.route(method, base, path);
         let mut request = Request::builder().method(method).uri(format!("{base}{path}"));
         if let Some(value) = self.authorization.as_ref().filter(|_| with_login) {

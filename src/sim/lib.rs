@@ -19,6 +19,7 @@ pub mod engine;
 pub mod fault;
 pub mod fuzz;
 pub mod inject;
+mod input_file;
 pub mod model;
 pub mod operations;
 pub mod plan;

@@ -7,12 +7,22 @@ use std::fmt::Write as _;
 
 use super::{Chart, Edge, Text};
 
+/// The valid state names that Mermaid takes for the start of a statement.
+const KEYWORDS: [&str; 9] =
+    ["class", "classdef", "click", "default", "href", "note", "scale", "state", "style"];
+
+/// Returns the Mermaid ID of a state. No state name starts with `_`, so the IDs are distinct.
+fn id(chart: &Chart, state: usize) -> String {
+    let name: &str = &chart.states[state].name;
+    format!("{}{name}", if KEYWORDS.contains(&name) { "_" } else { "" })
+}
+
 /// Renders the chart as a Mermaid state diagram.
 pub fn mermaid(chart: &Chart) -> String {
     let mut out = String::from("stateDiagram-v2\n");
     level(chart, None, 1, &mut out);
     for (state, row) in chart.states.iter().enumerate().filter(|(_, row)| row.is_final) {
-        let _ = writeln!(out, "    {} --> [*]", chart.states[state].name);
+        let _ = writeln!(out, "    {} --> [*]", id(chart, state));
         debug_assert!(row.initial.is_none(), "a final state has no children");
     }
     out
@@ -60,11 +70,15 @@ fn level(chart: &Chart, parent: Option<usize>, depth: usize, out: &mut String) {
     let indent = "    ".repeat(depth);
     let initial = parent.map_or(Some(chart.initial), |state| chart.states[state].initial);
     if let Some(initial) = initial {
-        let _ = writeln!(out, "{indent}[*] --> {}", chart.states[initial].name);
+        let _ = writeln!(out, "{indent}[*] --> {}", id(chart, initial));
     }
     let here = || (0..chart.states.len()).filter(|&state| chart.states[state].parent == parent);
+    for state in here().filter(|&state| KEYWORDS.contains(&chart.states[state].name.as_ref())) {
+        let name = &chart.states[state].name;
+        let _ = writeln!(out, "{indent}state \"{name}\" as {}", id(chart, state));
+    }
     for state in here().filter(|&state| chart.states[state].initial.is_some()) {
-        let _ = writeln!(out, "{indent}state {} {{", chart.states[state].name);
+        let _ = writeln!(out, "{indent}state {} {{", id(chart, state));
         level(chart, Some(state), depth + 1, out);
         let _ = writeln!(out, "{indent}}}");
     }
@@ -91,8 +105,8 @@ fn arrows(chart: &Chart, state: usize, indent: &str, out: &mut String) {
         }
         let label = labels.join(", ");
         let colon = if label.is_empty() { "" } else { " : " };
-        let to = &chart.states[edges[index].target.unwrap_or(state)].name;
-        let _ = writeln!(out, "{indent}{} --> {to}{colon}{label}", chart.states[state].name);
+        let to = id(chart, edges[index].target.unwrap_or(state));
+        let _ = writeln!(out, "{indent}{} --> {to}{colon}{label}", id(chart, state));
     }
 }
 

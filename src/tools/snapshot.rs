@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::quorum_loss::{keep_owner, record_in_journal};
 use crate::ctl::client::{self, Client, Response, parse};
+use crate::ctl::input::read_json;
 use crate::ctl::render::table;
 use crate::ctl::{self, prompt};
 use surus_host::config::local_member::member_of;
@@ -31,10 +32,9 @@ use surus_pure::config::redact::redacted;
 use surus_pure::config::{Config, Postgresql};
 use surus_pure::consensus::recovery::quorum_loss::last_state;
 use surus_pure::consensus::recovery::snapshot_file::{Restoration, Saved, SnapshotKey};
+use surus_pure::input::RECORDING_BYTES_MAX;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Maximum size of a snapshot file, in bytes.
-const BYTES_MAX: u64 = 64 << 20;
 /// Maximum number of requests for a snapshot that includes its key. A member that is busy for a
 /// second responds without the key.
 const REQUESTS_MAX: usize = 5;
@@ -134,12 +134,7 @@ fn from_stopped_node(config: Option<&Config>) -> Result<Saved, Problem> {
 // ---- show
 
 fn read(file: &Path) -> Result<Saved, Problem> {
-    let too_large =
-        || problem!("{}: not a cluster snapshot: the file is too large", file.display());
-    let length = fs::metadata(file).context(file.display())?.len();
-    let text = (length <= BYTES_MAX).then(|| fs::read(file)).ok_or_else(too_large)?;
-    let text = text.context(file.display())?;
-    Saved::read(&String::from_utf8_lossy(&text)).context(file.display())
+    Saved::read(&read_json(file, RECORDING_BYTES_MAX)?).context(file.display())
 }
 
 fn show(saved: &Saved) {

@@ -18,7 +18,8 @@ const LAYERS: &[(&str, Rows)] = &[
 ];
 
 /// Modules that all of their siblings may import.
-const SHARED: &[&str] = &["pure/problem", "host/log", "host/os", "host/tls", "host/node/state"];
+const SHARED: &[&str] =
+    &["pure/input", "pure/problem", "host/log", "host/os", "host/tls", "host/node/state"];
 
 const FLOWS: &str = "bootstrap cluster_init demote node promote rejoin replica_build restart \
                      standby_leader switchover";
@@ -103,7 +104,7 @@ const COMMANDS: Rows = &[
          host/postgres/client/libpq_defaults host/postgres/client/session \
          host/postgres/datadir/bootstrap_marker host/postgres/provision/initdb host/rest_client \
          host/postgres/provision/custom_method \
-         host/guard/orphans host/storage/decommission host/storage/offline_dump",
+         host/guard/orphans host/os/input_file host/storage/decommission host/storage/offline_dump",
     ),
     ("demo", "pure host/config/bin_dir host/os/account host/os/private_file"),
     (

@@ -4,15 +4,20 @@
 //! The command lets operators and reviewers inspect a flow without running it. It needs neither a
 //! daemon nor a configuration file.
 use std::collections::BTreeMap;
-use std::fs;
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
+use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Subcommand;
 
+use crate::ctl::input::{read_answer, read_json};
+use crate::ctl::render::escape::one_line;
 use surus_pure::chart::step::{self, Crossing, Interpreter, Walk};
 use surus_pure::chart::{Chart, Fault, Text, Trigger, draw};
 pub use surus_pure::flow::BUILT_IN;
+
+/// Maximum size of a chart file.
+const CHART_BYTES_MAX: u64 = 1 << 20;
 
 /// `surus chart …`
 #[derive(Debug, Subcommand)]
@@ -99,7 +104,7 @@ fn read(name_or_file: &str) -> Result<String> {
     if let Some((_, json)) = BUILT_IN.iter().find(|(name, _)| *name == name_or_file) {
         return Ok((*json).to_owned());
     }
-    fs::read_to_string(name_or_file).with_context(|| {
+    read_json(Path::new(name_or_file), CHART_BYTES_MAX).with_context(|| {
         format!("could not read `{name_or_file}` (`surus chart list` shows the built-in charts)")
     })
 }
@@ -124,7 +129,7 @@ fn parse_any_format(name: &str, json: &str) -> Result<Chart, Vec<Fault>> {
 }
 
 fn format_errors(file: &str, faults: &[Fault]) -> String {
-    faults.iter().map(|fault| format!("{file}: {fault}\n")).collect()
+    faults.iter().map(|fault| one_line(&format!("{file}: {fault}")) + "\n").collect()
 }
 
 /// Parses `name=yes` and `name=no` arguments and checks the names against the chart's guards.
@@ -138,7 +143,9 @@ fn answers(chart: &Chart, guards: &[String]) -> Result<BTreeMap<String, bool>> {
             _ => bail!("`{given}` is not a valid guard value; use {name}=yes or {name}=no"),
         };
         index_of(&chart.guards, "guard", name)?;
-        answers.insert(name.to_owned(), answer);
+        if answers.insert(name.to_owned(), answer) == Some(!answer) {
+            bail!("the guard `{name}` is given as both yes and no; specify only one");
+        }
     }
     Ok(answers)
 }
@@ -167,9 +174,7 @@ fn trigger(chart: &Chart, event: &str) -> Result<Trigger> {
 
 fn ask(guard: &str) -> Option<bool> {
     eprint!("{guard}? [yes/no] ");
-    let mut line = String::new();
-    io::stdin().lock().read_line(&mut line).ok()?;
-    Some(line.trim().starts_with(['y', 'Y']))
+    Some(read_answer()?.starts_with(['y', 'Y']))
 }
 
 /// Steps through the chart from its initial state and passes each line of the trace to `emit`.

@@ -1,6 +1,8 @@
 //! `show-config` and `edit-config`.
-use std::io::{IsTerminal, Read, Write};
+use std::collections::BTreeMap;
+use std::io::{IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 use std::process::Command;
 use std::{env, fs, io};
 
@@ -9,12 +11,16 @@ use similar::TextDiff;
 
 use crate::ctl::args::{Cluster, EditConfig};
 use crate::ctl::client::{ACTION_WAIT, Client};
+use crate::ctl::input::read_text;
 use crate::ctl::render::table::{line, sorted, yaml};
 use crate::ctl::{Outcome, prompt, select};
 use surus_pure::cluster::state::config_patch::merge;
 use surus_pure::config::yaml_value;
+use surus_pure::input::first_invisible;
 use surus_pure::patroni::admin::config::{warnings, with_case_variants_deleted};
 use surus_pure::problem::ResultExt;
+
+const PARAMETERS: &str = "postgresql.parameters.";
 
 pub fn show(client: &Client, task: &Cluster) -> Outcome {
     let (scope, _) = select::cluster(client, task.cluster.as_deref())?;
@@ -87,30 +93,36 @@ fn changed(before: &Value, task: &EditConfig) -> Outcome<Value> {
     if !by_option {
         return edited(before);
     }
+    check_distinct(task)?;
     if let Some(file) = &task.replace {
-        after = mapping(&read(file)?)?;
+        after = mapping(&read_text(Path::new(file))?)?;
     }
     if let Some(file) = &task.apply {
-        let patch = with_case_variants_deleted(&after, mapping(&read(file)?)?);
+        let patch = with_case_variants_deleted(&after, mapping(&read_text(Path::new(file))?)?);
         merge(&mut after, &patch);
     }
     for setting in &task.set {
         set(&mut after, setting, "")?;
     }
     for setting in &task.pg {
-        set(&mut after, setting, "postgresql.parameters.")?;
+        set(&mut after, setting, PARAMETERS)?;
     }
     Ok(after)
 }
 
-fn read(file: &str) -> Outcome<String> {
-    let mut text = String::new();
-    let done = match file {
-        "-" => io::stdin().read_to_string(&mut text).map(|_| ()),
-        file => fs::read_to_string(file).map(|read| text = read),
-    };
-    done.context(format_args!("could not read {file}"))?;
-    Ok(text)
+/// Refuses settings that give one key different values, of which only the last would be applied.
+fn check_distinct(task: &EditConfig) -> Outcome {
+    let set = task.set.iter().map(|setting| ("", setting));
+    let mut values = BTreeMap::new();
+    for (prefix, setting) in set.chain(task.pg.iter().map(|setting| (PARAMETERS, setting))) {
+        let Some((path, value)) = setting.split_once('=') else { continue };
+        let path = format!("{prefix}{}", path.trim());
+        let key = if path.starts_with(PARAMETERS) { path.to_lowercase() } else { path.clone() };
+        if values.insert(key, value).is_some_and(|earlier| earlier != value) {
+            return Err(format!("{path} is set to different values; specify only one").into());
+        }
+    }
+    Ok(())
 }
 
 fn mapping(text: &str) -> Outcome<Value> {
@@ -126,7 +138,9 @@ fn set(config: &mut Value, setting: &str, prefix: &str) -> Outcome {
     let invalid = || format!("Invalid parameter setting {setting}");
     let (path, text) = setting.split_once('=').ok_or_else(invalid)?;
     let path = format!("{prefix}{}", path.trim());
-    let parameter = path.strip_prefix("postgresql.parameters.");
+    let parameter = path.strip_prefix(PARAMETERS);
+    // A script with CRLF line endings appends a carriage return to its last argument.
+    let text = text.strip_suffix('\r').unwrap_or(text);
     let value = match yaml_value(text) {
         _ if text.trim().is_empty() => Value::Null,
         // `%m [%p] ` and `"$user", public` are not valid YAML, and `cp %p host: %f` would parse as
@@ -136,6 +150,11 @@ fn set(config: &mut Value, setting: &str, prefix: &str) -> Outcome {
         // command. For other values, PostgreSQL accepts neither.
         Ok(Value::String(_) | Value::Null) if parameter.is_some() && is_plain(text) => {
             Value::from(text.trim_start())
+        }
+        Ok(Value::String(_) | Value::Null) if loses_comment(text) => {
+            let text =
+                format!("YAML would drop the text after # in {path}; put the value in quotes");
+            return Err(text.into());
         }
         Ok(value) => value,
         Err(_) => {
@@ -148,6 +167,9 @@ fn set(config: &mut Value, setting: &str, prefix: &str) -> Outcome {
     };
     if keys.iter().any(|key| key.is_empty()) {
         return Err(invalid().into());
+    }
+    if let Some(character) = first_invisible(&path).filter(|_| !value.is_null()) {
+        return Err(format!("the key {path:?} contains {character}; retype it").into());
     }
     if let Some(name) = parameter
         && let Some(Value::Object(all)) = config.pointer_mut("/postgresql/parameters")
@@ -163,6 +185,14 @@ fn set(config: &mut Value, setting: &str, prefix: &str) -> Outcome {
 fn is_plain(text: &str) -> bool {
     let text = text.trim_start();
     text.contains('%') && !text.starts_with(['\'', '"']) && !text.starts_with("!!")
+}
+
+/// Returns true if YAML would take a part of this unquoted text for a comment. A comment after a
+/// quantity, as in `1GB # half`, is intended.
+fn loses_comment(text: &str) -> bool {
+    let text = text.trim_start();
+    let is_exempt = |first: char| first.is_ascii_digit() || matches!(first, '\'' | '"' | '|' | '>');
+    text.starts_with('#') || text.contains(" #") && !text.starts_with(is_exempt)
 }
 
 /// Sets or removes a key. An object is removed together with its last key.
@@ -201,10 +231,7 @@ fn edited(before: &Value) -> Outcome<Value> {
     // Never write through another OS user's file or symlink with the same name.
     let opened = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
     opened.and_then(|mut file| file.write_all(text(before).as_bytes())).map_err(failed)?;
-    let after = open_editor(&path).and_then(|()| {
-        let text = fs::read_to_string(&path).map_err(failed)?;
-        mapping(&text)
-    });
+    let after = open_editor(&path).and_then(|()| mapping(&read_text(&path)?));
     let _ = fs::remove_file(&path);
     after
 }
@@ -219,7 +246,7 @@ fn editors(named: Option<String>) -> Vec<String> {
     named.map_or_else(|| vec!["editor".to_owned(), "vi".to_owned()], |named| vec![named])
 }
 
-fn open_editor(path: &std::path::Path) -> Outcome {
+fn open_editor(path: &Path) -> Outcome {
     for editor in editors(named_editor()) {
         let mut args = shlex::split(&editor).unwrap_or_default().into_iter();
         let Some(program) = args.next() else { continue };
@@ -291,6 +318,17 @@ mod tests {
         let refused =
             set(&mut json!({}), "slots=*", "").expect_err("slots is not a PostgreSQL parameter");
         assert_eq!(refused, "the value for slots is not valid YAML; put it in quotes".into());
+    }
+
+    #[test]
+    fn setting_that_would_lose_a_part_is_refused() {
+        for setting in ["a=#1", "a=team #1", "\u{200b}ttl=30"] {
+            for prefix in ["", PARAMETERS] {
+                assert!(set(&mut json!({}), setting, prefix).is_err(), "{prefix}{setting}");
+            }
+        }
+        assert_eq!(after(&["a='team #1'"], "")["a"], "team #1");
+        assert_eq!(after(&["a=cp %p x\r"], PARAMETERS)["postgresql"]["parameters"]["a"], "cp %p x");
     }
 
     #[test]

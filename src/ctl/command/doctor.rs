@@ -35,7 +35,7 @@ pub fn doctor(client: &Client, task: &Doctor) -> Outcome {
         // Exit status 1 would mean that there are only warnings.
         Err(Stop::Error(why)) => {
             match task.check {
-                true => line(&format!("UNKNOWN: {why}")),
+                true => line(&status_line(&format!("UNKNOWN: {why}"))),
                 false => eprintln!("Error: {why}"),
             }
             return Err(Stop::Code(UNKNOWN));
@@ -43,7 +43,7 @@ pub fn doctor(client: &Client, task: &Doctor) -> Outcome {
         found => found?,
     };
     line(&match (task.check, task.format) {
-        (true, _) => summary(&found),
+        (true, _) => status_line(&summary(&found)),
         (_, Format::Pretty) => {
             text::render(&found, task.all, crate::ctl::render::terminal::width())
         }
@@ -173,6 +173,11 @@ fn summary(found: &[Finding]) -> String {
             format!("{}: {}", severity_label(first.severity), all.join("; "))
         }
     }
+}
+
+/// Escapes text for Nagios, which reads one line and takes everything after `|` for measurements.
+fn status_line(text: &str) -> String {
+    crate::ctl::render::escape::one_line(text).replace('|', "/")
 }
 
 fn row(finding: &Finding) -> Row {

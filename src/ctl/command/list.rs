@@ -82,6 +82,11 @@ fn print_once(client: &Client, clusters: &[String], layout: Layout) -> Outcome {
     let wanted = if clusters.is_empty() { &own[..] } else { clusters };
     for cluster in wanted {
         let known = *cluster == scope;
+        if !known {
+            // patronictl lists an unknown cluster as empty and exits with 0.
+            table::record_failure();
+            eprintln!("There is no cluster {cluster:?} here; this cluster is named {scope:?}");
+        }
         let empty_cluster = Value::Object(Map::new());
         line(&text(cluster, if known { &body } else { &empty_cluster }, layout));
     }

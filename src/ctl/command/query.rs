@@ -1,23 +1,21 @@
 //! `query`: runs an SQL statement on one member, selected by name or role.
 mod login;
 
-use std::path::Path;
-use std::{fs, io};
-
 use serde_json::{Number, Value};
 use tokio_postgres::types::Type;
 
 use super::list;
-use crate::ctl::Outcome;
 use crate::ctl::args::{Format, Query, RoleChoice};
 use crate::ctl::client::Client;
+use crate::ctl::render::escape::record;
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::select::{self, Member};
+use crate::ctl::{Outcome, input};
 use login::Login;
 use surus_host::postgres::client::error::sqlstate;
 use surus_host::postgres::client::session::{CONNECT_TIMEOUT, Session, Table};
 use surus_pure::config::value::scalar::python_text;
-use surus_pure::problem::Problem;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// The session's `application_name`, the same as patronictl's.
 const APPLICATION: &str = "Patroni ctl";
@@ -30,7 +28,7 @@ pub fn query(client: &Client, task: &Query) -> Outcome {
         }
         (None, None) => return Err("You need to specify either --command or --file".into()),
         (Some(sql), None) => sql.clone(),
-        (None, Some(path)) => statement(path)?,
+        (None, Some(path)) => input::read_text(path).context("--file")?,
     };
     if task.role.is_some() && task.member.is_some() {
         return Err("--role and --member are mutually exclusive options".into());
@@ -55,15 +53,6 @@ pub fn query(client: &Client, task: &Query) -> Outcome {
         let Some(interval) = task.watch.every() else { return Ok(()) };
         std::thread::sleep(interval);
     }
-}
-
-/// Reads the statement from a file, or from standard input if the path is `-`.
-fn statement(path: &Path) -> Outcome<String> {
-    let read = match path.as_os_str() == "-" {
-        true => io::read_to_string(io::stdin()),
-        false => fs::read_to_string(path),
-    };
-    read.map_err(|error| format!("--file: {}: {error}", path.display()).into())
 }
 
 /// A member name and an open session to that member.
@@ -171,7 +160,7 @@ fn format_table(task: &Query, table: &Table) -> String {
     match task.format {
         Format::Tsv => {
             let lines = [table.names.clone()].into_iter().chain(rows.map(texts));
-            lines.map(|row| row.join(&task.delimiter)).collect::<Vec<_>>().join("\n")
+            lines.map(|row| record(row, &task.delimiter)).collect::<Vec<_>>().join("\n")
         }
         Format::Pretty => {
             // Two columns may have the same name.
@@ -181,7 +170,7 @@ fn format_table(task: &Query, table: &Table) -> String {
                 columns.map(|(key, name)| Column::left(key).headed(name)).collect();
             let row =
                 |row| keys.iter().cloned().zip(texts(row).into_iter().map(Value::from)).collect();
-            table::verbatim(&columns, &rows.map(row).collect::<Vec<Row>>())
+            table::unabridged(&columns, &rows.map(row).collect::<Vec<Row>>())
         }
         Format::Json | Format::Yaml => {
             let columns: Vec<_> = table.names.iter().map(|name| Column::left(name)).collect();

@@ -1,13 +1,15 @@
 //! `surus replay`: steps through the recorded transitions of a node. It can run on any machine.
-use std::fs;
-use std::io::{self, BufRead, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::Value;
 
+use crate::ctl::input::{read_answer, read_json};
 use crate::ctl::render::table::line;
+use crate::ctl::render::terminal::printable;
 use surus_pure::flow::any as flows;
+use surus_pure::input::RECORDING_BYTES_MAX;
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::replay::history::{History, Transition};
 use surus_pure::replay::{Outcome, Replay};
@@ -24,7 +26,7 @@ pub struct ReplayArgs {
     #[arg(long, value_name = "SEQ")]
     until: Option<usize>,
     /// Show where another recording diverges from this one
-    #[arg(long, value_name = "OTHER")]
+    #[arg(long, value_name = "OTHER", conflicts_with_all = ["step", "until"])]
     diff: Option<PathBuf>,
     /// Show only this node's transitions
     #[arg(long)]
@@ -43,7 +45,7 @@ pub fn run(args: &ReplayArgs) -> i32 {
     };
     match (done, &args.diff) {
         (Err(error), _) => {
-            eprintln!("{error}");
+            eprintln!("{}", printable(&error.to_string()));
             2
         }
         (Ok((one, two)), Some(_)) => print_divergence(&one, &two),
@@ -52,7 +54,7 @@ pub fn run(args: &ReplayArgs) -> i32 {
 }
 
 fn read(args: &ReplayArgs, file: &Path) -> Result<History, Problem> {
-    let text = fs::read_to_string(file).context(file.display())?;
+    let text = read_json(file, RECORDING_BYTES_MAX)?;
     let mut history = History::parse(&text).context(file.display())?;
     let wanted = |filter: &Option<String>, text: &str| filter.as_ref().is_none_or(|f| f == text);
     history.transitions.retain(|t| wanted(&args.node, &t.node) && wanted(&args.flow, &t.flow));
@@ -65,9 +67,23 @@ fn read(args: &ReplayArgs, file: &Path) -> Result<History, Problem> {
     }
 }
 
+/// Escapes the control characters of the text that is written, which comes from a file.
+struct Printable<W>(W);
+
+impl<W: Write> Write for Printable<W> {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        self.0.write_all(printable(&String::from_utf8_lossy(text)).as_bytes())?;
+        Ok(text.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
 /// Prints the transitions. A closed pipe ends the listing.
 fn show(history: &History, args: &ReplayArgs) -> io::Result<i32> {
-    let mut out = io::stdout().lock();
+    let mut out = Printable(io::stdout().lock());
     let mut mismatches = 0;
     let mut decisions = history.decisions.iter().peekable();
     let count = history.transitions.len().min(args.until.unwrap_or(usize::MAX));
@@ -81,7 +97,7 @@ fn show(history: &History, args: &ReplayArgs) -> io::Result<i32> {
         write_transition(&mut out, index + 1, transition, &replayed)?;
         if args.step && index + 1 < count {
             out.flush()?;
-            io::stdin().lock().read_line(&mut String::new())?;
+            read_answer();
         }
     }
     for decision in decisions.filter(|_| count == history.transitions.len()) {

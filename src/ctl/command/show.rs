@@ -1,6 +1,7 @@
 //! Read-only commands: `history`, `dsn`, `version` and `dcs-get`.
 mod dsn;
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Value, json};
 
 pub use self::dsn::dsn;
@@ -105,8 +106,16 @@ fn release(number: u64) -> String {
     }
 }
 
+/// Returns the URL path of a DCS key. Earlier releases do not decode it, so it is encoded only
+/// where a URL requires that.
+fn dcs_path(key: &str) -> String {
+    const RESERVED: &AsciiSet =
+        &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'%').add(b'<').add(b'>').add(b'?').add(b'`');
+    format!("/dcs/{}", utf8_percent_encode(key, RESERVED))
+}
+
 pub fn dcs_get(client: &Client, task: &DcsGet) -> Outcome {
-    let answer = client.any(&format!("/dcs/{}", task.key.trim_matches('/')))?;
+    let answer = client.any(&dcs_path(task.key.trim_matches('/')))?;
     match answer.code {
         200 => line(&answer.body),
         _ => return Err(answer.body.trim().into()),

@@ -1,4 +1,5 @@
 //! Formats the output of commands as tables, trees and progress lines.
+pub(crate) mod escape;
 pub(crate) mod failover_steps;
 mod fit;
 pub(crate) mod footer;

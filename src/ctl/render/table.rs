@@ -11,6 +11,7 @@ use comfy_table::{
 };
 use serde_json::{Map, Value};
 
+use super::escape::{double_quoted, needs_yaml_escape, record};
 use super::fit::{self, Demand};
 use super::terminal::{self, width_of};
 use crate::ctl::args::Format;
@@ -170,7 +171,8 @@ pub fn yaml(value: &Value) -> String {
     let options = serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX };
     let text = serde_saphyr::to_string_with_options(value, options);
     let text = text.unwrap_or_else(|error| error.to_string());
-    text.trim_end().to_owned()
+    // Any further trailing whitespace belongs to a block scalar.
+    text.strip_suffix('\n').unwrap_or(&text).to_owned()
 }
 
 /// Returns the value with its keys sorted alphabetically at every level.
@@ -190,11 +192,17 @@ pub fn sorted(value: &Value) -> Value {
 pub fn flow(value: &Value) -> String {
     match value {
         Value::Object(object) => {
-            let pairs: Vec<_> = object.iter().map(|(k, v)| format!("{k}: {}", flow(v))).collect();
+            let pair = |(key, value): (&String, &Value)| {
+                format!("{}: {}", flow(&key.as_str().into()), flow(value))
+            };
+            let pairs: Vec<_> = object.iter().map(pair).collect();
             format!("{{{}}}", pairs.join(", "))
         }
         Value::Array(items) => {
             format!("[{}]", items.iter().map(flow).collect::<Vec<_>>().join(", "))
+        }
+        Value::String(text) if text.contains(|c| needs_yaml_escape(c) || ",?[]{}".contains(c)) => {
+            double_quoted(text)
         }
         scalar => yaml(scalar),
     }
@@ -217,10 +225,10 @@ fn cell(value: Option<&Value>, multi_line: bool) -> String {
 }
 
 fn tsv(columns: &[Column], rows: &[Row]) -> String {
-    let heading = columns.iter().map(|column| column.key.to_owned()).collect::<Vec<_>>().join("\t");
+    let heading = record(columns.iter().map(|column| column.key), "\t");
     let lines = rows.iter().map(|row| {
         let cells = columns.iter().map(|column| cell(row.get(column.key), false));
-        cells.map(|text| text.replace('\n', "\\n")).collect::<Vec<_>>().join("\t")
+        record(cells, "\t")
     });
     std::iter::once(heading).chain(lines).collect::<Vec<_>>().join("\n")
 }
@@ -264,9 +272,13 @@ pub fn pretty(
     lines.join("\n")
 }
 
-/// Renders a table with every value exactly as given, however wide the table becomes.
-pub fn verbatim(columns: &[Column], rows: &[Row]) -> String {
-    draw(&columns.iter().map(|column| texts(column, rows, false)).collect::<Vec<_>>())
+/// Renders a table with every value in full, however wide the table becomes.
+pub fn unabridged(columns: &[Column], rows: &[Row]) -> String {
+    let mut shown: Vec<_> = columns.iter().map(|column| texts(column, rows, false)).collect();
+    for text in shown.iter_mut().flat_map(|texts| &mut texts.cells) {
+        *text = terminal::printable(text).replace('\t', "\\t");
+    }
+    draw(&shown)
 }
 
 fn texts(column: &Column, rows: &[Row], for_people: bool) -> Texts {
@@ -445,11 +457,11 @@ mod tests {
     }
 
     #[test]
-    fn control_characters_are_escaped_unless_table_is_verbatim() {
+    fn control_characters_are_escaped_in_tables() {
         let (columns, rows) = ([Column::left("a")], one_row(json!({"a": "\u{1b}[2J and\rmore"})));
         let drawn = pretty(Some("\u{7}"), &columns, &rows, None, "");
         assert!(!drawn.contains(|c: char| c.is_control() && c != '\n'), "{drawn:?}");
-        assert!(verbatim(&columns, &rows).contains("\u{1b}[2J and\rmore"));
+        assert!(unabridged(&columns, &rows).contains("\\u{1b}[2J and\\rmore"));
     }
 
     #[test]

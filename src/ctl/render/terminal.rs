@@ -44,12 +44,18 @@ fn wrap_line(line: &str, width: usize) -> String {
 pub(crate) fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
-        match character.is_control() && !matches!(character, '\n' | '\t') {
+        match is_control(character) && !matches!(character, '\n' | '\t') {
             true => shown.extend(character.escape_default()),
             false => shown.push(character),
         }
     }
     shown
+}
+
+/// Returns true for a control character, a Unicode line separator, or a character that changes the
+/// direction of the following text.
+pub(super) fn is_control(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Returns the number of terminal columns that the longest line of `text` occupies.

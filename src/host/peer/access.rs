@@ -2,8 +2,10 @@
 //! keys and join tokens in the Raft log.
 use std::net::IpAddr;
 
+use crate::os::input_file::read_limited;
 use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::config::{Config, JoinToken, PeerAccess, Raft};
+use surus_pure::input::decode;
 use surus_pure::problem::{Problem, problem};
 
 /// Argon2id cost parameters required by SEC-13: 64 MiB, three passes.
@@ -161,10 +163,13 @@ impl Access {
     }
 }
 
+/// Maximum size of `raft.token_file`.
+const TOKEN_BYTES_MAX: u64 = 64 << 10;
+
 fn token_of(raft: &Raft) -> Result<Option<JoinToken>, Problem> {
     let Some(file) = &raft.token_file else { return Ok(raft.token.clone()) };
-    let read = std::fs::read_to_string(file).map_err(|error| error.to_string().into());
-    let token = read.and_then(|text| JoinToken::parse(&text));
+    let read = read_limited(file, TOKEN_BYTES_MAX).map_err(|error| error.to_string().into());
+    let token = read.and_then(|bytes| JoinToken::parse(&decode(&bytes)?));
     token.map(Some).map_err(|why| problem!("raft.token_file: {} {why}", file.display()))
 }
 

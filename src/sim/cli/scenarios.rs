@@ -4,10 +4,12 @@ use std::path::{Path, PathBuf};
 
 use super::args::SimArgs;
 use super::output::{AGAIN, print_coverage, print_line, write_history};
+use crate::input_file::{TEXT_BYTES_MAX, read_limited};
 use crate::plan::Plan;
 use crate::plan::scenario::Scenario;
 use crate::runner::coverage::CoveredStep;
 use crate::runner::run::Summary;
+use surus_pure::input::{decode, first_invisible};
 use surus_pure::problem::{Problem, problem};
 
 /// Runs a scenario file, or all scenario files in a directory. Returns the exit code.
@@ -40,9 +42,20 @@ pub fn load_plans(path: &Path) -> Result<Vec<Plan>, Problem> {
 }
 
 fn read(file: &Path) -> Result<Scenario, Problem> {
-    let text = std::fs::read_to_string(file).map_err(|error| Problem::from(error.to_string()));
-    let scenario = text.and_then(|text| Scenario::parse(&text));
+    let bytes = read_limited(file, TEXT_BYTES_MAX).map_err(|error| problem!("{error}"));
+    let scenario = bytes.and_then(|bytes| parse(&decode(&bytes)?));
     scenario.map_err(|error| problem!("{}: {error}", file.display()))
+}
+
+/// Parses a scenario. An error also names the first invisible character, which may be its cause.
+fn parse(text: &str) -> Result<Scenario, Problem> {
+    Scenario::parse(text).map_err(|error| {
+        let mut lines = text.lines().zip(1_usize..);
+        match lines.find_map(|(line, number)| Some((first_invisible(line)?, number))) {
+            Some((character, number)) => problem!("{error}; line {number} contains {character}"),
+            None => error,
+        }
+    })
 }
 
 fn files(path: &Path) -> std::io::Result<Vec<PathBuf>> {

@@ -4,16 +4,18 @@ use std::io::{Error, ErrorKind};
 use std::path::Path;
 
 use super::coverage::CoveredStep;
+use crate::input_file::{TEXT_BYTES_MAX, read_limited};
 use surus_pure::flow::BUILT_IN;
+use surus_pure::input::decode;
 
 /// Adds these steps to the file, which need not exist, and returns all steps that it now contains.
 ///
 /// # Errors
 /// Returns an error if the file cannot be read or written, or has other content.
 pub fn add(file: &Path, walked: &BTreeSet<CoveredStep>) -> Result<BTreeSet<CoveredStep>, Error> {
-    let text = match std::fs::read_to_string(file) {
+    let text = match read_limited(file, TEXT_BYTES_MAX) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        text => text?,
+        bytes => decode(&bytes?).map_err(Error::other)?,
     };
     let old: Result<BTreeSet<CoveredStep>, Error> =
         text.lines().enumerate().map(|(at, line)| read(at + 1, line)).collect();

@@ -12,7 +12,9 @@ use super::check::liveness::recovery::streams;
 use super::cli::output::print_line;
 use super::engine::world::{World, newest};
 use super::inject::inject;
+use super::input_file::read_limited;
 use surus_pure::cluster::Millis;
+use surus_pure::input::{RECORDING_BYTES_MAX, decode_json};
 use surus_pure::problem::{Problem, ResultExt};
 
 mod action;
@@ -63,7 +65,8 @@ pub fn main(args: &WhatIfArgs) -> i32 {
 
 fn try_main(args: &WhatIfArgs) -> Result<i32, Problem> {
     let file = args.dump.display();
-    let text = std::fs::read_to_string(&args.dump).context(&file)?;
+    let bytes = read_limited(&args.dump, RECORDING_BYTES_MAX).context(&file)?;
+    let text = decode_json(&bytes).context(&file)?;
     let dumped = Dumped::parse(&text).context(&file)?;
     let actions = parsed(&args.actions, &dumped)?;
     for sentence in &dumped.left_out {

@@ -25,7 +25,7 @@ pub fn dsn(client: &Client, task: &Dsn) -> Outcome {
     } else {
         let (name, at) = one_host(&body, task.member.as_deref(), role)
             .ok_or("Can not find a suitable member")?;
-        (format!("host={} port={}", at.host, at.port), vec![(name, at)])
+        (format!("host={} port={}", quoted(&at.host), at.port), vec![(name, at)])
     };
     let describe = |(name, at): &Host| json!({"member": name, "host": at.host, "port": at.port});
     let document = json!({"dsn": text, "hosts": hosts.iter().map(describe).collect::<Value>()});
@@ -63,7 +63,7 @@ fn all_hosts(client: &Client, body: &Value, pooled: bool) -> Outcome<Vec<Host>> 
             Some(at) => at,
             // `/cluster` has no row for a member that was stopped cleanly, and no pooler address.
             None => {
-                let key = client.any(&format!("/dcs/members/{name}")).and_then(parse);
+                let key = client.any(&super::dcs_path(&format!("members/{name}"))).and_then(parse);
                 let key = key.context(format_args!("could not get the address of {name}"))?;
                 address_in_key(name, &key, pooled)?
             }
@@ -111,11 +111,7 @@ fn target(role: RoleChoice, is_standby_cluster: bool) -> Result<Target, &'static
 
 /// Formats a keyword/value string, in which an IPv6 address has no brackets.
 fn libpq(hosts: &[Host], target: Target) -> String {
-    let names = joined(hosts, |at| at.host.clone());
-    let names = match names.contains(['\'', '\\']) {
-        true => format!("'{}'", names.replace('\\', "\\\\").replace('\'', "\\'")),
-        false => names,
-    };
+    let names = quoted(&joined(hosts, |at| at.host.clone()));
     let attributes = match target {
         // Unlike `primary`, this value also works with libpq 10 to 13.
         Target::Primary => "read-write",
@@ -124,6 +120,14 @@ fn libpq(hosts: &[Host], target: Target) -> String {
     };
     let ports = joined(hosts, |at| at.port.to_string());
     format!("host={names} port={ports} target_session_attrs={attributes}")
+}
+
+/// Quotes a value of a keyword/value string if necessary.
+fn quoted(value: &str) -> String {
+    match value.contains(|c: char| c.is_whitespace() || matches!(c, '\'' | '\\')) {
+        true => format!("'{}'", value.replace('\\', "\\\\").replace('\'', "\\'")),
+        false => value.to_owned(),
+    }
 }
 
 fn jdbc(hosts: &[Host], target: Target) -> String {
