@@ -95,3 +95,9 @@ fn edit_config_refuses_two_values_for_one_parameter() {
     assert_eq!(live.ctl(&[&["edit-config", "--force"], &twice[..]].concat()), 1);
     assert_eq!(live.received(), Vec::<String>::new());
 }
+
+#[test]
+fn only_the_member_name_of_a_dcs_key_is_percent_decoded() {
+    let live = Live::start(leader());
+    assert_eq!(["/dcs/members/pg%31", "/dcs/%63onfig"].map(|path| live.get(path).0), [200, 404]);
+}

@@ -178,7 +178,11 @@ pub async fn doctor(handle: &Handle, trusted: bool, balancers: Value) -> Reply {
 
 fn key(handle: &Handle, path: &str) -> Reply {
     let key = path.trim_start_matches('/').strip_prefix("dcs").unwrap_or_default();
-    let key = percent_decode_str(key).decode_utf8_lossy();
+    // Only a member name is decoded, so that no other spelling of `config` skips the redaction.
+    let key = match key.strip_prefix("/members/") {
+        Some(name) => format!("members/{}", percent_decode_str(name).decode_utf8_lossy()),
+        None => key.to_owned(),
+    };
     match snapshot(handle, |snapshot| keys::value(snapshot, &key)) {
         Some(text) => Reply::text(200, text),
         None => Reply::text(404, format!("key {} does not exist", key.trim_matches('/'))),

@@ -12,8 +12,9 @@ use super::Unreadable;
 
 /// A time of day such as `2:00`, `02:00:00.5`, `2:00 PM` or `2pm`, after a separator.
 static TIME: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r"(?i)(?:^|[ ,T])(\d\d?)(?:(:\d\d?(?::\d\d?(?:[.,]\d+)?)?)(?: ?([ap])\.?m\b\.?)?| ?([ap])\.?m\b\.?)";
-    Regex::new(pattern).expect("the pattern is valid")
+    let (minutes, half) = (r"(:\d\d?(?::\d\d?(?:[.,]\d+)?)?)", r" ?([ap])\.?m\b\.?");
+    let pattern = format!(r"(?i)(?:^|[ ,T])(\d\d?)(?:{minutes}(?:{half})?|{half})");
+    Regex::new(&pattern).expect("the pattern is valid")
 });
 
 /// The orders in which a date can be written. A text that fits several must mean one date in all.
