@@ -23,6 +23,15 @@ pub fn read_limited(path: impl AsRef<Path>, limit: u64) -> io::Result<Vec<u8>> {
     read_stream_limited(file, limit)
 }
 
+/// Reads a file of certificates, keys or revocation lists, which may have at most 16 MiB.
+///
+/// # Errors
+///
+/// Returns the same errors as [`read_limited`].
+pub(crate) fn read_tls_file(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    read_limited(path, 16 << 20)
+}
+
 /// Reads `stream` to its end, which must come within `limit` bytes.
 ///
 /// # Errors

@@ -12,6 +12,7 @@ use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
 use rustls::sign::CertifiedKey;
 
 use super::libpq::{certificates, certified_key};
+use crate::os::input_file::read_tls_file;
 use surus_pure::config::Secret;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -51,7 +52,7 @@ impl Files<'_> {
     pub(crate) fn private_key(&self) -> Result<PrivateKeyDer<'static>, Problem> {
         let (section, at) = (self.section, self.keyfile.display());
         let name = if self.keyfile == self.certfile { "certfile" } else { "keyfile" };
-        let pem = std::fs::read(self.keyfile).context(format_args!("{section}.{name}: {at}"))?;
+        let pem = read_tls_file(self.keyfile).context(format_args!("{section}.{name}: {at}"))?;
         let text = String::from_utf8_lossy(&pem);
         let key = match (PrivateKeyDer::from_pem_slice(&pem), encrypted(&text)) {
             (Ok(key), _) => Ok(key),

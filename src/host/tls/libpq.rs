@@ -12,7 +12,6 @@
 //!   in the chain then needs a CRL that has not expired.
 mod crl;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -31,6 +30,7 @@ use super::limits;
 use super::provider::{
     ALGORITHMS, provider, public_key, verify_tls12_signature, verify_tls13_signature,
 };
+use crate::os::input_file::read_tls_file;
 
 /// libpq's `sslmode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +142,7 @@ fn client_with(verifier: Verifier, options: &[(String, String)]) -> Result<Clien
 
 /// Reads a private key in PEM or DER format.
 fn client_key(path: &str) -> Result<PrivateKeyDer<'static>, Problem> {
-    let bytes = std::fs::read(path).context(format_args!("sslkey: {path}"))?;
+    let bytes = read_tls_file(path).context(format_args!("sslkey: {path}"))?;
     let key = PrivateKeyDer::from_pem_slice(&bytes).ok();
     key.or_else(|| PrivateKeyDer::try_from(bytes).ok()).ok_or_else(|| {
         problem!(
@@ -175,8 +175,8 @@ pub(super) fn certified_key(
 /// # Errors
 /// Returns an error if the file is missing, unreadable or contains no certificate.
 pub fn certificates(keyword: &str, path: &str) -> Result<Vec<CertificateDer<'static>>, Problem> {
-    let read: Result<Vec<_>, _> =
-        CertificateDer::pem_file_iter(Path::new(path)).and_then(|found| found.collect());
+    let pem = read_tls_file(path).context(format_args!("{keyword}: {path}"))?;
+    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let found = read.context(format_args!("{keyword}: {path}"))?;
     if found.is_empty() {
         return Err(problem!("{keyword}: {path} contains no certificate in PEM format"));

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::{Error, PemObject};
 
+use crate::os::input_file::read_tls_file;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 type Crl = CertificateRevocationListDer<'static>;
@@ -26,7 +27,8 @@ pub(super) fn lists(file: Option<&str>, dir: Option<&str>) -> Result<Vec<Crl>, P
 }
 
 fn lists_in(keyword: &str, path: &Path) -> Result<Vec<Crl>, Problem> {
-    let read = Crl::pem_file_iter(path).and_then(|found| found.collect::<Result<Vec<_>, _>>());
+    let pem = read_tls_file(path).map_err(Error::Io);
+    let read = pem.and_then(|pem| Crl::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>());
     match read {
         Err(Error::Io(error)) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         Ok(found) if found.is_empty() => {
