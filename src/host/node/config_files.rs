@@ -18,6 +18,7 @@ use former_archive::RESTORE_COMMAND;
 use overrides::{log_overrides, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
 use surus_pure::cluster::slots::logical;
+use surus_pure::cluster::standby::application_name;
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::{
     Config, Dynamic, HostPort, PostgresSettings, Postgresql, SynchronousMode,
@@ -235,7 +236,7 @@ fn recovery(
     version: Version,
     source: Option<&Source>,
 ) -> Result<Parameters, Problem> {
-    let name = application_name_at(source, &context.config());
+    let name = application_name_at(source, &context.config(), dynamic);
     let passfile = config.pgpass.display().to_string();
     let conninfo = source.map(|source| {
         let upstream = HostPort { host: source.host.clone(), port: source.port };
@@ -274,12 +275,10 @@ fn recovery(
     Ok(parameters)
 }
 
-/// Returns this standby's application_name on the upstream. For a remote upstream it is
-/// `scope/name`, because the remote cluster may have a member of the same name and its commits
-/// would wait for the wrong standby. Member names never contain a slash.
-fn application_name_at(source: Option<&Source>, config: &Config) -> String {
+/// Returns this standby's application_name on the upstream.
+fn application_name_at(source: Option<&Source>, config: &Config, dynamic: &Dynamic) -> String {
     match source.is_some_and(Source::is_remote) {
-        true => format!("{}/{}", config.scope, config.name),
+        true => application_name::expand(dynamic.standby_cluster.as_ref(), config),
         false => config.name.clone(),
     }
 }

@@ -5,6 +5,7 @@
 //! until the leader has observed that the remote no longer accepts writes, or until the operator
 //! forces the promotion. The leader then records this in the Raft log, and is promoted only
 //! afterwards.
+pub mod application_name;
 pub mod handover;
 pub mod remote;
 

@@ -69,6 +69,7 @@ const STANDBY_KEYS: &[&str] = &[
     "restore_command",
     "archive_cleanup_command",
     "recovery_min_apply_delay",
+    "application_name",
 ];
 
 /// One year. The limit prevents sums of configured durations from overflowing.
@@ -248,6 +249,7 @@ fn standby_cluster(top: &Section) -> Option<StandbyCluster> {
         port: port(&section),
         primary_slot_name: text("primary_slot_name").map(|name| slot_name(&name)),
         create_replica_methods: section.method_names("create_replica_methods").unwrap_or_default(),
+        application_name: application_name(&section),
         restore_command: text("restore_command"),
         archive_cleanup_command: text("archive_cleanup_command"),
         recovery_min_apply_delay: apply_delay(&section),
@@ -261,6 +263,17 @@ fn apply_delay(section: &Section) -> Option<String> {
         section.fault(key, "must be a duration such as 5min");
     }
     text
+}
+
+fn application_name(section: &Section) -> Option<String> {
+    let name = section.text("application_name").filter(|name| !name.is_empty())?;
+    let literal = name.replace("{scope}", "").replace("{name}", "");
+    if literal.contains(|c: char| c.is_control() || "{}".contains(c)) {
+        let message = "must be one line whose only placeholders are {scope} and {name}";
+        section.fault("application_name", message);
+        return None;
+    }
+    Some(name)
 }
 
 fn port(section: &Section) -> Option<u16> {

@@ -155,6 +155,9 @@ pub struct StandbyCluster {
     pub archive_cleanup_command: Option<String>,
     /// Replay delay on the standby leader, if any, in PostgreSQL notation such as `5min`.
     pub recovery_min_apply_delay: Option<String>,
+    /// The standby leader's name on the remote, with the placeholders `{scope}` and `{name}`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application_name: Option<String>,
 }
 
 impl StandbyCluster {
