@@ -46,6 +46,7 @@ const PURE: Rows = &[
     ("consensus", "machine postgres cluster config view random shared"),
     ("view", "postgres cluster config shared"),
     ("patroni", "postgres cluster config view"),
+    ("adoption", "postgres cluster config patroni"),
     ("dump", "postgres cluster config view patroni"),
     ("doctor", "postgres cluster config view patroni watchdog"),
     ("replay", "flow machine"),
@@ -91,7 +92,7 @@ const NODE: Rows = &[
     (
         "ha_loop",
         "archive hooks maintenance watchdog health diagnostics config_files standby slots \
-         flow_actor provision",
+         flow_actor provision takeover",
     ),
 ];
 

@@ -82,7 +82,7 @@ impl Batch<'_> {
         use Command::*;
         Some(match command {
             NotePhases { change } if change.epoch == self.after.epoch => outage(change)?,
-            AddHistory { row, timeline, .. } => info(format!(
+            AddHistory { row, timeline, .. } if !row.new_leader.is_empty() => info(format!(
                 "{} started timeline {timeline}, which branches off timeline {} at {}",
                 row.new_leader, row.timeline, row.lsn
             )),

@@ -279,12 +279,14 @@ fn failure_of(cause: &str) -> Option<String> {
 /// Returns the node-local part of the input for a starting flow.
 fn flow_local(context: &NodeContext, input: &FlowInput) -> Local {
     let config = context.config();
+    let creation = config.bootstrap.as_ref().map(Creation::of).unwrap_or_default();
+    let creation = Creation { dcs: context.first_config().unwrap_or_default(), ..creation };
     let mut seen = context.seen.borrow_mut();
     let is_restart = matches!(input, FlowInput::Restart { .. });
     Local {
         node: config.name.clone(),
         postgres_runs: seen.server.postmaster_alive,
-        creation: config.bootstrap.as_ref().map(Creation::of).unwrap_or_default(),
+        creation,
         primary_start_timeout_ms: context.dynamic().primary_start_timeout_ms,
         fast_stop_ms: context.dynamic().fast_stop_ms(true, true),
         restart_timeout_ms: is_restart.then(|| seen.restart_timeout_ms.take()).flatten(),

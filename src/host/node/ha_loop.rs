@@ -22,7 +22,7 @@ use crate::node::maintenance::patroni_dynamic_json;
 use crate::node::provision::preflight;
 use crate::node::slots::{logical, physical, synchronized};
 use crate::node::standby::{paused_replay, streaming_check};
-use crate::node::{NodeContext, watchdog};
+use crate::node::{NodeContext, takeover, watchdog};
 use crate::operations::guard;
 use crate::os::clock;
 use surus_pure::cluster::RaftId;
@@ -106,19 +106,13 @@ fn next_wake(context: &NodeContext, housekeeping_at: u64) -> u64 {
 
 async fn run_housekeeping(context: &Rc<NodeContext>) {
     monitor::watch_data(context).await;
-    save_for_patroni(context).await;
-    follow_configuration(context).await;
-    monitor::refresh_pending_restart(context).await;
-    // This must run first. Dropping a slot that is still listed in synchronized_standby_slots would
-    // block every consumer.
-    synchronized::update_awaited_slots(context).await;
-    physical::maintain_slots(context).await;
-    logical::maintain_logical_slots(context);
-    paused_replay::check_paused_replay(context).await;
-    history_files::archive_histories(context);
-    pending_wal::retry_retained(context);
+    if context.awaits_adoption() {
+        let runs = context.seen.borrow().server.postmaster_alive;
+        takeover::survey(context, &context.observed_data(), runs).await;
+    } else {
+        maintain_server(context).await;
+    }
     monitor::limit_log_size(context);
-    streaming_check::diagnose_upstream(context);
     guard::replace_dead_guard(context).await;
     guard::retry_guard_record(context).await;
     watchdog::maintain_watchdog(context, true);
@@ -133,6 +127,23 @@ async fn run_housekeeping(context: &Rc<NodeContext>) {
     if status_log::is_status_informative(context) {
         context.log_status();
     }
+}
+
+/// Runs the part of housekeeping that depends on the cluster's configuration.
+async fn maintain_server(context: &Rc<NodeContext>) {
+    save_for_patroni(context).await;
+    follow_configuration(context).await;
+    monitor::refresh_pending_restart(context).await;
+    // This must run first. Dropping a slot that is still listed in synchronized_standby_slots would
+    // block every consumer.
+    synchronized::update_awaited_slots(context).await;
+    physical::maintain_slots(context).await;
+    logical::maintain_logical_slots(context);
+    paused_replay::check_paused_replay(context).await;
+    history_files::archive_histories(context);
+    pending_wal::retry_retained(context);
+    streaming_check::diagnose_upstream(context);
+    takeover::import_history(context).await;
 }
 
 /// Returns the primaries other than the leader, if they have changed since the last call. During a
@@ -155,6 +166,7 @@ pub fn refresh_dynamic(context: &Rc<NodeContext>) {
         return;
     }
     context.seen.borrow_mut().versions.dynamic = version;
+    context.seen.borrow_mut().adoption.plan = None;
     let mut dynamic = view.cluster.dynamic();
     if context.config().refuses_commands {
         dynamic.refuse_commands();
@@ -314,7 +326,7 @@ pub fn situation(context: &NodeContext) -> Situation {
         (seen.server.postmaster_alive, seen.server.data_is_gone, seen.server.data_is_back)
     };
     let started_at = context.seen.borrow().started_at;
-    Situation::compute(Sources {
+    let mut situation = Situation::compute(Sources {
         own: context.id,
         copy: own.copy,
         cluster: &view.cluster,
@@ -334,7 +346,9 @@ pub fn situation(context: &NodeContext) -> Situation {
         wall_clock: Timestamp::now(),
         another_can_lead: view.another_can_lead,
         is_returning: view.is_returning,
-    })
+    });
+    takeover::restrict(context, &mut situation, &reported.into_values().collect::<Vec<_>>());
+    situation
 }
 
 /// Returns this node's facts, including the parts that only consensus tracks.

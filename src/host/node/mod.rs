@@ -18,6 +18,7 @@ pub mod source;
 pub mod standby;
 pub mod state;
 mod status;
+pub(crate) mod takeover;
 #[cfg(test)]
 pub mod testing;
 pub mod transitions;

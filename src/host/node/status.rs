@@ -42,7 +42,7 @@ impl NodeContext {
     pub fn facts(&self, round: u64) -> Facts {
         let config = self.config();
         let state = self.pg_state();
-        let first = config.bootstrap.as_ref().map(|b| Dynamic::from_value(Some(&b.dcs)));
+        let first = self.first_config().map(|first| Dynamic::from_value(Some(&first)));
         let build = progress::progress(self);
         let logical_slots_ready = logical::count_ready(self);
         let mut seen = self.seen.borrow_mut();
@@ -50,6 +50,8 @@ impl NodeContext {
         if self.view().cluster.leader().is_some() {
             seen.remarks.restored_backup = None;
         }
+        let mut remarks = seen.remarks.current(clock::now(), self.view().cluster.is_paused());
+        remarks.extend(seen.adoption.obstacle());
         Facts {
             raft_id: self.id,
             name: config.name.clone(),
@@ -73,6 +75,8 @@ impl NodeContext {
             .is_some(),
             bootstrap_ttl_ms: first.as_ref().map(|dynamic| dynamic.ttl_ms),
             begins_as_standby: first.is_some_and(|dynamic| dynamic.standby_cluster.is_some()),
+            follows_remote: seen.adoption.plan.as_ref().is_some_and(|plan| plan.follows_remote),
+            adoption_obstacle: seen.adoption.obstacle(),
             sentence: self.status_message(&seen),
             recovery: seen.creation.recovery.clone().map(Box::new),
             restored: seen.creation.is_finished,
@@ -93,7 +97,7 @@ impl NodeContext {
             certificate: self.rest.own_fingerprint(),
             log_write_us_max: self.view().raft.fsync_max_us,
             phase_ms: self.since_last_transition(),
-            remarks: seen.remarks.current(clock::now(), self.view().cluster.is_paused()),
+            remarks,
             lacks_quorum: false,
             version: env!("CARGO_PKG_VERSION").to_string(),
         }
@@ -226,6 +230,9 @@ impl NodeContext {
     }
 
     fn status_message(&self, seen: &LocalState) -> String {
+        if let Some(obstacle) = seen.adoption.obstacle() {
+            return format!("waiting to adopt the existing data: {obstacle}");
+        }
         let view = self.view.borrow();
         let remote = seen.remote.as_ref().and_then(|facts| facts.problems.first());
         let shown = status::StatusFacts {

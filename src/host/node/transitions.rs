@@ -134,8 +134,7 @@ fn log_why_blocked(context: &NodeContext) {
 /// Warns about a `standby_cluster` section that may be obsolete. It remains in `bootstrap.dcs`
 /// after a promotion of the cluster, and applies again after a major upgrade.
 fn warn_if_primary_becomes_standby(context: &NodeContext) {
-    let initial = context.config().bootstrap.as_ref().map(|it| Dynamic::from_value(Some(&it.dcs)));
-    if initial.is_some_and(|initial| initial.standby_cluster.is_some())
+    if Dynamic::from_value(context.first_config().as_ref()).standby_cluster.is_some()
         && matches!(context.observed_data(), DataDirectory::Present { was_primary: true, .. })
     {
         context.warn_once(

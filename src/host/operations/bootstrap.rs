@@ -162,6 +162,7 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
     }
     if server.files().exists(&server.data_dir.join("patroni.dynamic.json"))? {
         tracing::info!("ignoring the restored patroni.dynamic.json; bootstrap.dcs applies");
+        server.preserve_cache(false)?;
     }
     Ok(Report::Done)
 }

@@ -5,7 +5,7 @@
 use std::rc::Rc;
 
 use crate::config::bin_dir::find_bin_dir_of;
-use crate::node::NodeContext;
+use crate::node::{NodeContext, takeover};
 use crate::operations::guard;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -73,6 +73,8 @@ pub async fn inspect_and_record(context: &Rc<NodeContext>) -> Result<Report, Pro
     // A server that Surus does not know is adopted only if it responds on the configured port.
     let is_known = server.knows_copy(copy).await?;
     let port = found.pid_file.as_ref().and_then(|file| file.port).filter(|_| is_known);
+    // The arbiter must not learn of the data before it learns of an obstacle to its adoption.
+    takeover::survey(context, &found.data, found.postmaster.is_some()).await;
     let inspection = Inspection {
         data: found.data.clone(),
         postmaster_alive: found.postmaster.is_some(),

@@ -6,7 +6,6 @@ use super::rewind::reported_sql;
 use crate::node::NodeContext;
 use crate::node::archive::pending_wal;
 use crate::node::config_files;
-use crate::node::diagnostics::adoption;
 use crate::node::health::remote_monitor;
 use crate::node::provision::run_method::run_method;
 use crate::node::provision::{self, free_space};
@@ -249,10 +248,6 @@ pub async fn verify_copy(
     let wanted = wanted.or(cluster);
     let server = context.server()?;
     if server.postmaster_handle().await?.is_some() && wanted.is_none() {
-        let known = server.knows_copy(server.copy_id().await?).await?;
-        if !known && !server.inspect().await?.started_by_us {
-            adoption::warn(context, &server).await;
-        }
         // A running server was verified before it started, so only its identifier is read.
         // Bootstrapped or adopted data has no copy ID yet. On a retry it has one, and the
         // replicated state may rely on it.

@@ -54,6 +54,7 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
 
 async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Report, Problem> {
     let server = context.server()?;
+    adoption::warn_before_start(context, &server).await?;
     if let Some(held) = server.postmaster_handle().await? {
         // A child forked just before its postmaster exited looks like a postmaster until it exits.
         let named = server.pid_file().ok().flatten().filter(|file| file.pid == held.pid);
@@ -81,7 +82,6 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
         return Err(problem!("{} contains no cluster to start", server.data_dir.display()));
     }
     ensure_same_cluster(context, &server).await?;
-    adoption::warn_before_start(context, &server).await?;
     let (config, server) = (context.postgresql()?, context.listening_as_configured()?);
     config_files::prepare_first_start(context, &server, standby, || match &start_as {
         StartAs::Primary { epoch } => guard::must_be_armed(context, *epoch),

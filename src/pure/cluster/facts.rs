@@ -60,6 +60,12 @@ pub struct Facts {
     /// Whether this node's configuration creates the cluster as a standby cluster.
     #[serde(default)]
     pub begins_as_standby: bool,
+    /// Whether existing data is set up as the leader of that standby cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_remote: bool,
+    /// Why the configuration of existing data is unknown, so that its adoption must wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adoption_obstacle: Option<String>,
     /// The state of the `node` flow, for display only. Decisions use `phase`.
     pub node_state: String,
     /// The node's activity, as far as it affects the decisions of other nodes.

@@ -6,6 +6,7 @@
 //! PostgreSQL has started to wait for it.
 mod candidates;
 mod former_leader;
+pub mod inherited;
 mod quorum;
 mod unreported;
 

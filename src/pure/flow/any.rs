@@ -97,7 +97,7 @@ pub struct Local {
 /// The cluster creation settings from the configuration file.
 #[derive(Clone, Debug, Default)]
 pub struct Creation {
-    /// `bootstrap.dcs`, or null if the section is absent.
+    /// `bootstrap.dcs` or the configuration of adopted data, or null if there is neither.
     pub dcs: Value,
     /// The names of the bootstrap methods, in order.
     pub methods: Vec<String>,

@@ -36,7 +36,7 @@ pub struct ClusterInit {
     pub runs: bool,
     /// The remote server that initializes a standby cluster, or `None` for a primary cluster.
     pub remote: Option<Remote>,
-    /// The initial dynamic configuration, `bootstrap.dcs`.
+    /// The initial dynamic configuration: `bootstrap.dcs`, or that of the adopted data.
     pub config: Value,
     /// The system identifier of the new cluster, or empty until it has been read.
     pub system_identifier: String,

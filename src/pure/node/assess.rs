@@ -127,11 +127,14 @@ impl Own<'_> {
 
     /// Returns true for a server that was running before the daemon and must not be adopted. This
     /// is either an unresponsive server about which nothing is known, or a standby while no cluster
-    /// exists. The primary of such a standby is elsewhere and may accept writes.
+    /// exists. The primary of such a standby is elsewhere and may accept writes, which is expected
+    /// only in a standby cluster.
     fn is_unmanaged(&self, s: &Situation) -> bool {
         let adoptable = match s.local.in_recovery {
             None => self.is_old_primary(s),
-            Some(standby) => s.cluster.system_identifier.is_some() || !standby,
+            Some(standby) => {
+                s.cluster.system_identifier.is_some() || !standby || s.standby.remote.is_some()
+            }
         };
         self.inspection.unmanaged && !adoptable && s.local.postmaster_alive
     }

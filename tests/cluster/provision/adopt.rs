@@ -39,16 +39,16 @@ fn start_unmanaged_standby(cluster: &Cluster, k: usize) {
     pg_ctl(cluster, k, &["start"]);
 }
 
-fn pg_ctl(cluster: &Cluster, k: usize, args: &[&str]) {
+pub fn pg_ctl(cluster: &Cluster, k: usize, args: &[&str]) {
     let data = cluster.nodes[k].data().display().to_string();
     let log = cluster.nodes[k].dir.join("foreign.log").display().to_string();
     tool("pg_ctl", &[&["-D", &data, "-l", &log, "-w"], args].concat());
 }
 
 /// A running primary is adopted without a restart, initdb or `post_bootstrap`. Its data and system
-/// identifier become the cluster's. Another program's cached configuration is not read. Unclaimed
-/// slots are dropped after a while, and slots named in the configuration are kept.
-/// Spec, I-13, D-1, D-2, D-3, P-4.
+/// identifier become the cluster's. Unclaimed slots are dropped after a while, and slots named in
+/// the configuration are kept.
+/// Spec, I-13, D-1, D-3, P-4.
 #[test]
 fn running_primary_is_adopted_without_restart() {
     let dir = scripts();
@@ -73,7 +73,6 @@ fn running_primary_is_adopted_without_restart() {
     ] {
         node.sql(&statement);
     }
-    fs::write(node.data().join("patroni.dynamic.json"), "{\"ttl\": 77}").expect("written");
     let (pid, identity) = (node.postmaster(), cluster.system_identifier(0));
     assert!(pid.is_some() && identity.is_some());
     cluster.start(0);
@@ -101,7 +100,7 @@ fn running_primary_is_adopted_without_restart() {
 }
 
 /// Files that an earlier Surus cluster left in the data directory do not cause a stop. The settings
-/// that were in Patroni's DCS are listed in the log.
+/// that differ from `bootstrap.dcs` are listed in the log.
 /// Spec: A-1.
 #[test]
 fn second_adoption_never_stops_primary() {
@@ -132,13 +131,10 @@ fn second_adoption_never_stops_primary() {
         !fs::read_to_string(&stale_copy_id).expect("the copy ID file exists").contains("deadbeef"),
         "the copy ID was regenerated"
     );
-    assert!(
-        node.log_count("patronictl show-config") > 0 && node.log_count("ttl, synchronous_mode") > 0
-    );
+    assert!(node.log_count("ttl, synchronous_mode") > 0, "{}", node.log_text());
 }
 
-/// A stopped data directory is adopted, and the settings that were in Patroni's DCS are also listed
-/// in the log.
+/// A stopped data directory is adopted, and its differences from `bootstrap.dcs` are logged.
 /// Spec: A-1.
 #[test]
 fn stopped_data_is_adopted_with_warning() {
@@ -149,13 +145,13 @@ fn stopped_data_is_adopted_with_warning() {
     cluster.start(0);
     wait_until("the node to become leader", 30, || leads(&cluster));
     let node = &cluster.nodes[0];
-    assert_eq!(node.log_count("patronictl show-config"), 1, "{}", node.log_text());
+    assert_eq!(node.sql("SHOW work_mem").as_deref(), Some("7MB"));
     assert_eq!(node.log_count("ttl, postgresql.parameters.work_mem"), 1, "{}", node.log_text());
     cluster.nodes[0].stop(20);
     cluster.start(0);
     wait_until("the node to become leader", 30, || leads(&cluster));
     assert_eq!(
-        cluster.nodes[0].log_count("patronictl show-config"),
+        cluster.nodes[0].log_count("instead of bootstrap.dcs"),
         1,
         "the warning is not repeated once the data is adopted"
     );

@@ -54,7 +54,7 @@ pub async fn apply_configuration(
     if server.postmaster_handle().await?.is_none() {
         return Ok(());
     }
-    if context.is_bootstrapping() {
+    if context.is_bootstrapping() || context.awaits_adoption() {
         tracing::info!(
             "the cluster is being bootstrapped; configuration changes are deferred until that has \
              finished"

@@ -25,9 +25,8 @@ fn call(context: &NodeContext, action: Action, role: Role) {
 /// Calls `on_start` for the leader of a cluster that was just bootstrapped here, or
 /// `on_role_change` if existing data now follows another cluster.
 pub fn created(context: &NodeContext) {
-    let (view, file) = (context.view(), context.config());
-    let first = file.bootstrap.as_ref().map(|bootstrap| &bootstrap.dcs);
-    let role = role_at_creation(view.cluster.config.as_ref().or(first));
+    let (view, first) = (context.view(), context.first_config());
+    let role = role_at_creation(view.cluster.config.as_ref().or(first.as_ref()));
     let adopts = {
         let mut seen = context.seen.borrow_mut();
         seen.called.role = Some(role);

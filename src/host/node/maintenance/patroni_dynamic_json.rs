@@ -1,11 +1,11 @@
 //! Saves the dynamic configuration to Patroni's file in the data directory, so that a migration
-//! back to Patroni finds the current values. Surus never takes any settings from this file.
+//! back to Patroni finds the current values. Surus reads the file only for an adoption.
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use surus_pure::config::dynamic::for_patroni::for_patroni;
 use surus_pure::problem::Problem;
 
-pub const CACHE: &str = "patroni.dynamic.json";
+pub use surus_pure::adoption::CACHE;
 
 /// Writes the replicated configuration if the data directory contains a cluster.
 ///

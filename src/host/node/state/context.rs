@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::Addr;
+use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
 use crate::config::local_member::{local_host, member_of};
@@ -137,6 +138,18 @@ impl NodeContext {
 
     pub fn view(&self) -> Arc<View> {
         self.view.borrow().clone()
+    }
+
+    /// Returns the dynamic configuration with which this node would create the cluster.
+    pub(crate) fn first_config(&self) -> Option<Value> {
+        let adopted = self.seen.borrow().adoption.plan.as_ref().map(|plan| plan.config.clone());
+        adopted.or_else(|| self.config().bootstrap.as_ref().map(|section| section.dcs.clone()))
+    }
+
+    /// Returns true while the node has data but no replicated configuration. The server's files and
+    /// slots must not be changed until then.
+    pub(crate) fn awaits_adoption(&self) -> bool {
+        self.seen.borrow().adoption.plan.is_some()
     }
 
     /// Returns the members' reports in `view` as of now.

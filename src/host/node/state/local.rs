@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 
 use crate::log::rate_limit::LogRateLimiter;
+use crate::node::state::adoption::Adoption;
 use crate::node::state::expiry_warnings::ExpiryWarnings;
 use crate::node::state::failures::Failures;
 use crate::node::state::notices::Notices;
@@ -45,6 +46,7 @@ pub struct LocalState {
     pub called: CallbackState,
     /// Progress of a bootstrap method that restores a cluster.
     pub creation: Creation,
+    pub(crate) adoption: Adoption,
     pub settings: SettingsState,
     /// The identity and flush state of the data directory's contents.
     pub local_copy: LocalCopy,

@@ -1,4 +1,5 @@
 //! State that the flows and background tasks of a node share.
+pub(crate) mod adoption;
 pub mod context;
 pub mod expiry_warnings;
 pub(crate) mod failures;

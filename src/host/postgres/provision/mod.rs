@@ -2,6 +2,7 @@
 pub mod basebackup;
 pub mod custom_method;
 pub(crate) mod delta_target;
+mod existing;
 pub(crate) mod external_conf;
 pub mod initdb;
 pub(crate) mod needs;

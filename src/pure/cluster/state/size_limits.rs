@@ -13,7 +13,7 @@ use super::{ClusterState, MEMBERS_MAX, Member};
 use crate::problem::{Problem, problem};
 
 /// Maximum JSON size of the dynamic configuration. The state stores `standby_cluster` twice.
-const CONFIG_BYTES_MAX: usize = 1 << 20;
+pub(crate) const CONFIG_BYTES_MAX: usize = 1 << 20;
 
 /// Maximum total size of all member descriptions, in bytes of JSON.
 const MEMBERS_BYTES_MAX: usize = 1 << 20;

@@ -79,6 +79,10 @@ impl Survey<'_> {
         let Some((has_data, .., id)) = best else {
             return Choice::Nobody(decision(None, "no member can create the cluster"));
         };
+        // The next best member has older data, so it does not take this member's place (P2).
+        if self.recent(id).is_some_and(|facts| facts.adoption_obstacle.is_some()) {
+            return Choice::Nobody(decision(None, "the existing data cannot be adopted yet"));
+        }
         let name = self.ctx.name_of(id).map(str::to_string);
         let reason = if has_data { "adopts its existing data" } else { "creates the cluster" };
         let ttl_ms = self.recent(id).and_then(|f| f.bootstrap_ttl_ms);
@@ -132,6 +136,10 @@ impl Survey<'_> {
             Ok(found) => found,
             Err(rule) => return reject(&rule.to_string()),
         };
+        let score = Some((has_data, at, preference, random_rank, id));
+        if let Some(obstacle) = &facts.adoption_obstacle {
+            return (score, reject(&format!("cannot be adopted: {obstacle}")).1);
+        }
         let verdict = Verdict {
             member: name,
             outcome: "eligible".into(),
@@ -143,7 +151,7 @@ impl Survey<'_> {
             .into(),
             inputs: format!("timeline={} lsn={}", at.0, at.1),
         };
-        (Some((has_data, at, preference, random_rank, id)), verdict)
+        (score, verdict)
     }
 
     /// Returns whether the cluster would start from this member's data, and where that data ends.
@@ -152,6 +160,8 @@ impl Survey<'_> {
     /// Returns the reason why the cluster cannot be created on this member.
     fn initial_data(&self, facts: &Facts) -> Result<(bool, (u32, Lsn)), Problem> {
         let reject = |rule: &str| Err(rule.into());
+        let leads_standbys = |facts: &Facts| facts.follows_remote && facts.postmaster_alive;
+        let standby_leader = self.member_with(leads_standbys);
         match &facts.data {
             DataDirectory::Present { .. } if facts.postmaster_alive && facts.sql.is_none() => {
                 reject(
@@ -161,8 +171,13 @@ impl Survey<'_> {
             DataDirectory::Present { timeline, lsn, was_primary: true, .. } => {
                 Ok((true, (*timeline, *lsn)))
             }
+            DataDirectory::Present { timeline, lsn, .. } if leads_standbys(facts) => {
+                Ok((true, (*timeline, *lsn)))
+            }
             DataDirectory::Present { timeline, lsn, .. }
-                if facts.begins_as_standby && !facts.postmaster_alive =>
+                if facts.begins_as_standby
+                    && !facts.postmaster_alive
+                    && standby_leader.is_none() =>
             {
                 Ok((true, (*timeline, *lsn)))
             }
@@ -178,6 +193,9 @@ impl Survey<'_> {
                     ))
                 })
             }
+            DataDirectory::Present { .. } if facts.begins_as_standby => reject(
+                "is not set up to follow standby_cluster; start the standby leader's node first",
+            ),
             DataDirectory::Present { .. } => {
                 reject("has the data directory of a standby; start the primary's node first")
             }

@@ -158,3 +158,26 @@ fn each_failure_doubles_backoff_and_moves_to_another_node() {
     let next = chosen(&[restored, second], 1, 2_000);
     assert_eq!(next, Some((2, false)), "the restored backup may never start");
 }
+
+/// The other member's data lacks the latest commits.
+#[test]
+fn older_data_does_not_replace_data_with_unknown_configuration() {
+    let blocked = |facts| Facts { adoption_obstacle: Some("no file".into()), ..facts };
+    let (older, newer) = (holds(1, present(true, 10)), holds(2, present(true, 20)));
+    assert_eq!(chosen(&[older.clone(), blocked(newer.clone())], 0, 0), None);
+    assert_eq!(chosen(&[blocked(older), newer], 0, 0), Some((2, true)));
+}
+
+#[test]
+fn running_standby_is_adopted_only_if_it_follows_the_remote() {
+    let stopped = Facts { begins_as_standby: true, ..holds(1, present(false, 20)) };
+    let running = |follows_remote| Facts {
+        begins_as_standby: true,
+        follows_remote,
+        postmaster_alive: true,
+        sql: Some(SqlFacts::default()),
+        ..holds(2, present(false, 10))
+    };
+    assert_eq!(chosen(&[stopped, running(true)], 0, 0), Some((2, true)));
+    assert_eq!(chosen(&[holds(1, DataDirectory::Empty), running(false)], 0, 0), None);
+}

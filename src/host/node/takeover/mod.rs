@@ -1,0 +1,77 @@
+//! Takes over data that existed before the cluster, by the rules in [`surus_pure::adoption`].
+mod history;
+
+use std::sync::Arc;
+
+use crate::node::NodeContext;
+use crate::os::clock;
+use crate::os::procfs::blocking;
+use surus_pure::adoption::Plan;
+use surus_pure::cluster::facts::{DataDirectory, Facts};
+use surus_pure::config::Dynamic;
+use surus_pure::node::situation::{LeaseStatus, Situation};
+
+pub(crate) use history::import_history;
+
+/// Reads the configuration of existing `data` while the cluster has none, and makes it effective.
+/// It is read repeatedly, because the operator may have to supply it, but not during an attempt to
+/// create the cluster.
+pub(crate) async fn survey(context: &NodeContext, data: &DataDirectory, runs: bool) {
+    let is_due = || context.view().cluster.config.is_none() && !context.is_bootstrapping();
+    let (Ok(server), Ok(own)) = (context.server(), context.postgresql()) else { return };
+    let mut plan = None;
+    if is_due() && matches!(data, DataDirectory::Present { .. }) {
+        let custom_conf = own.custom_conf.clone();
+        let read = move || server.read_for_adoption(custom_conf.as_deref(), runs);
+        let found = blocking(read).await.and_then(|found| found);
+        plan = Some(Plan::new(&context.config(), &own, found.as_ref()));
+    }
+    if is_due() {
+        set_plan(context, plan);
+    }
+}
+
+fn set_plan(context: &NodeContext, plan: Option<Plan>) {
+    if context.seen.borrow().adoption.plan == plan {
+        return;
+    }
+    let is_cached = plan.as_ref().is_some_and(|plan| plan.is_cached);
+    let before = context.seen.borrow().adoption.obstacle();
+    context.seen.borrow_mut().adoption.plan = plan;
+    let obstacle = context.seen.borrow().adoption.obstacle();
+    if let Some(obstacle) = obstacle.filter(|now| Some(now) != before.as_ref()) {
+        tracing::error!("cannot adopt the existing data: {obstacle}");
+    }
+    let mut dynamic = Dynamic::from_value(context.first_config().as_ref());
+    if is_cached && context.config().refuses_commands {
+        dynamic.refuse_commands();
+    }
+    context.dynamic.send_replace(Arc::new(dynamic));
+    context.wake.poll.notify_one();
+    context.wake.cycle.notify_one();
+}
+
+/// Withholds the parts of a situation that must wait for the adoption. `members` includes this
+/// node.
+pub(crate) fn restrict(context: &NodeContext, situation: &mut Situation, members: &[&Facts]) {
+    let is_creating = context.is_bootstrapping();
+    let adoption = &mut context.seen.borrow_mut().adoption;
+    let LeaseStatus::Mine { creates, .. } = situation.lease else {
+        adoption.names.take_if(|_| matches!(situation.lease, LeaseStatus::Theirs { .. }));
+        return;
+    };
+    if creates {
+        // The arbiter may have decided on facts from before the obstacle.
+        if !is_creating && adoption.obstacle().is_some() {
+            situation.lease = LeaseStatus::Nobody;
+        }
+        return;
+    }
+    let own = members.iter().find(|facts| facts.raft_id == context.id);
+    let Some(sql) = own.and_then(|facts| facts.sql.as_ref()) else { return };
+    let now = clock::now();
+    adoption.names.take_if(|names| !names.observe(sql, members, &context.dynamic(), now));
+    if let Some(names) = &adoption.names {
+        situation.sync.step.take_if(|step| names.postpones(step, now));
+    }
+}
