@@ -1,4 +1,5 @@
 //! Loads the configuration from files and the environment.
+mod adoption;
 pub mod bin_dir;
 mod compatibility;
 pub mod directories;
@@ -30,6 +31,7 @@ use surus_pure::config::{
     read_parts,
 };
 
+pub use adoption::AdoptionCheck;
 pub use bin_dir::find_bin_dir;
 pub use compatibility::check_compatibility;
 pub(crate) use host_check::check_start;

@@ -4,8 +4,8 @@ use std::path::Path;
 use crate::ctl::config_file::variable;
 use crate::ctl::render::table::{line, sorted, yaml};
 use surus_host::config::{
-    check_compatibility, check_host, check_overrides, check_ports, check_prerequisites,
-    check_settings, examine, exposures, whole,
+    AdoptionCheck, check_compatibility, check_host, check_overrides, check_ports,
+    check_prerequisites, check_settings, examine, exposures, whole,
 };
 use surus_pure::config::Fault;
 use surus_pure::config::redact::redacted;
@@ -43,16 +43,19 @@ pub(crate) fn run_with_summary(path: &Path, ignore_listen_port: bool, print: boo
 /// Prints the errors and warnings. Returns the number of warnings, or `None` if there are errors.
 fn report(path: &Path, ignore_listen_port: bool, print: bool) -> Option<usize> {
     let reading = examine(path);
+    let adoption = reading.config.as_ref().map(AdoptionCheck::new);
     let mut errors = reading.faults;
     let (mut warnings, mut unchecked) = (reading.warnings, None);
-    if let Some(config) = &reading.config {
+    if let Some(adoption) = &adoption {
+        let (config, locate) = (&adoption.config, |fault| adoption.locate(fault));
+        errors.extend(adoption.error.clone());
         errors.extend(check_host(config));
         match check_settings(config) {
             Ok(mut refused) => {
                 refused.retain(|fault| errors.iter().all(|known| known.key != fault.key));
-                errors.extend(refused);
+                errors.extend(refused.into_iter().map(locate));
                 match check_overrides(config) {
-                    Ok(overridden) => warnings.extend(overridden),
+                    Ok(overridden) => warnings.extend(overridden.into_iter().map(locate)),
                     Err(problem) => {
                         unchecked =
                             Some(format!("could not check for overridden settings: {problem}"));
@@ -78,6 +81,7 @@ fn report(path: &Path, ignore_listen_port: bool, print: bool) -> Option<usize> {
     };
     warnings.retain(|warning| !errors.iter().any(|error| repeats(warning, error)));
     let warnings = warnings.iter().map(ToString::to_string).chain(unchecked);
+    let warnings = warnings.chain(adoption.into_iter().flat_map(|it| it.warnings));
     let unmet = reading.config.iter().flat_map(check_prerequisites);
     let warnings =
         warnings.chain(unmet.map(|unmet| format!("{}; {}", unmet.sentence, unmet.remedy)));

@@ -7,6 +7,7 @@ pub(crate) mod delta;
 pub(crate) mod inherited;
 pub(crate) mod major_upgrade;
 pub(crate) mod origin;
+pub(crate) mod patroni_data;
 pub(crate) mod preflight;
 pub(crate) mod prerequisites;
 pub(crate) mod recipe;
