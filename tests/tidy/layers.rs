@@ -46,7 +46,7 @@ const PURE: Rows = &[
     ("consensus", "machine postgres cluster config view random shared"),
     ("view", "postgres cluster config shared"),
     ("patroni", "postgres cluster config view"),
-    ("adoption", "postgres cluster config patroni"),
+    ("adoption", "postgres cluster config patroni node/outdated_state"),
     ("dump", "postgres cluster config view patroni"),
     ("doctor", "postgres cluster config view patroni watchdog"),
     ("replay", "flow machine"),

@@ -19,6 +19,7 @@ use super::durable;
 use crate::os::fs::Files;
 use crate::postgres::datadir::external_dirs::external_dirs;
 use crate::postgres::process::backends::real_path;
+use surus_pure::adoption::history::SAVED;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Name prefix of the directories that hold an earlier state.
@@ -81,7 +82,7 @@ fn move_into(state_dir: &Path, data: &[PathBuf], name: &str) -> io::Result<Strin
         let has_data = contains_postgres_data(&state_dir.join(&text), data);
         if text.starts_with(ASIDE_PREFIX) {
             earlier.push(text);
-        } else if !has_data && ![".", "..", LOG].contains(&&*text) {
+        } else if !has_data && ![".", "..", LOG, SAVED].contains(&&*text) {
             state.push(entry);
         }
     }

@@ -12,6 +12,7 @@ mod unmanaged;
 use serde_json::{Value, json};
 
 use crate::config::{Config, Dynamic, Postgresql, effective};
+use crate::node::outdated_state::{is_patroni_cache, is_patroni_conf};
 use crate::postgres::guc::inherited::Setting;
 use crate::postgres::guc::recovery::setting_in;
 use crate::problem::{Problem, problem};
@@ -44,7 +45,7 @@ pub struct Found {
     pub is_restored: bool,
 }
 
-/// The program that wrote a server's postgresql.conf.
+/// The program that has managed a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Manager {
     Patroni,
@@ -52,15 +53,16 @@ pub enum Manager {
 }
 
 impl Found {
-    /// Returns the program that last managed the server, judging by the file that it generated.
+    /// Returns the program that last managed the server, judging by the files that it generated.
     pub fn manager(&self) -> Option<Manager> {
-        let has_header = |header: &str| self.conf.lines().any(|it| it.starts_with(header));
-        if has_header("# Written by Surus") {
+        if is_patroni_conf(&self.conf) || self.cache.as_deref().is_some_and(is_patroni_cache) {
+            return Some(Manager::Patroni);
+        }
+        if self.conf.lines().any(|line| line.starts_with("# Written by Surus")) {
             return Some(Manager::Surus);
         }
-        let include = setting_in(&self.conf, "include").unwrap_or_default();
-        let is_generated = has_header("# It will be overwritten by Patroni");
-        (is_generated || include == "postgresql.base.conf").then_some(Manager::Patroni)
+        let include = setting_in(&self.conf, "include");
+        include.filter(|name| name == "postgresql.base.conf").map(|_| Manager::Patroni)
     }
 
     fn setting(&self, name: &str) -> Option<&str> {
