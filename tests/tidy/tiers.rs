@@ -10,7 +10,7 @@ fn run_full_tier(without: &str) -> (Option<i32>, String) {
     let path = |name: &str| checkout.path().join(name);
     let stubs = "bin/cargo bin/promtool bin/shellcheck target/lint/bin/ruff target/lint/bin/mypy \
                  scripts/install-postgresql scripts/install-wale scripts/mutations \
-                 tests/package/run.py";
+                 scripts/install-patroni target/patroni/bin/python tests/package/run.py";
     for stub in stubs.split(' ').map(path) {
         fs::create_dir_all(stub.parent().expect("a parent")).expect("mkdir succeeds");
         symlink("/bin/true", stub).expect("symlink succeeds");
