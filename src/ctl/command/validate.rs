@@ -7,8 +7,8 @@ use surus_host::config::{
     AdoptionCheck, check_compatibility, check_host, check_overrides, check_ports,
     check_prerequisites, check_settings, examine, exposures, whole,
 };
-use surus_pure::config::Fault;
 use surus_pure::config::redact::redacted;
+use surus_pure::config::{Fault, Reading};
 
 /// Prints every error and warning with its key and line. Returns exit code 1 on errors, else 0.
 ///
@@ -40,53 +40,64 @@ pub(crate) fn run_with_summary(path: &Path, ignore_listen_port: bool, print: boo
     0
 }
 
-/// Prints the errors and warnings. Returns the number of warnings, or `None` if there are errors.
-fn report(path: &Path, ignore_listen_port: bool, print: bool) -> Option<usize> {
-    let reading = examine(path);
-    let adoption = reading.config.as_ref().map(AdoptionCheck::new);
-    let mut errors = reading.faults;
-    let (mut warnings, mut unchecked) = (reading.warnings, None);
-    if let Some(adoption) = &adoption {
-        let (config, locate) = (&adoption.config, |fault| adoption.locate(fault));
-        errors.extend(adoption.error.clone());
-        errors.extend(check_host(config));
-        match check_settings(config) {
-            Ok(mut refused) => {
-                refused.retain(|fault| errors.iter().all(|known| known.key != fault.key));
-                errors.extend(refused.into_iter().map(locate));
-                match check_overrides(config) {
-                    Ok(overridden) => warnings.extend(overridden.into_iter().map(locate)),
-                    Err(problem) => {
-                        unchecked =
-                            Some(format!("could not check for overridden settings: {problem}"));
-                    }
-                }
-            }
-            Err(problem) => {
-                unchecked =
-                    Some(format!("could not check the settings with PostgreSQL: {problem}"));
-            }
-        }
-        if !ignore_listen_port {
-            errors.extend(check_ports(config));
-        }
+/// The results of all checks except that of the ports.
+#[derive(Default)]
+pub(crate) struct Checked {
+    pub errors: Vec<Fault>,
+    pub warnings: Vec<Fault>,
+    /// The reason why a check could not be run.
+    pub unchecked: Option<String>,
+    /// Further warnings, which have no configuration key.
+    pub advice: Vec<String>,
+}
+
+/// Checks `reading`, the configuration at `path`, against this host and its PostgreSQL.
+pub(crate) fn check(path: &Path, reading: Reading) -> Checked {
+    let mut checked =
+        Checked { errors: reading.faults, warnings: reading.warnings, ..Checked::default() };
+    if let Some(adoption) = reading.config.as_ref().map(AdoptionCheck::new) {
+        let config = &adoption.config;
+        checked.errors.extend(adoption.error.clone());
+        checked.errors.extend(check_host(config));
+        checked.unchecked = check_with_postgresql(&adoption, &mut checked).err();
+        checked.advice = adoption.warnings;
+        let unmet = check_prerequisites(config).into_iter();
+        checked.advice.extend(unmet.map(|unmet| format!("{}; {}", unmet.sentence, unmet.remedy)));
+        checked.advice.extend(check_compatibility(config));
     }
-    for fault in &errors {
-        line(&fault.to_string());
-    }
-    let shown = whole(path).filter(|_| print && errors.is_empty());
     // The parser only warns about a value of bootstrap.dcs that is an error on a new node.
     let repeats = |warning: &Fault, error: &Fault| {
         warning.key == error.key && warning.message.starts_with(&error.message)
     };
-    warnings.retain(|warning| !errors.iter().any(|error| repeats(warning, error)));
-    let warnings = warnings.iter().map(ToString::to_string).chain(unchecked);
-    let warnings = warnings.chain(adoption.into_iter().flat_map(|it| it.warnings));
-    let unmet = reading.config.iter().flat_map(check_prerequisites);
-    let warnings =
-        warnings.chain(unmet.map(|unmet| format!("{}; {}", unmet.sentence, unmet.remedy)));
-    let warnings = warnings.chain(reading.config.iter().flat_map(check_compatibility));
-    let warnings: Vec<String> = warnings.chain(exposures(path, reading.config.as_ref())).collect();
+    checked.warnings.retain(|warning| !checked.errors.iter().any(|error| repeats(warning, error)));
+    checked.advice.extend(exposures(path, reading.config.as_ref()));
+    checked
+}
+
+fn check_with_postgresql(adoption: &AdoptionCheck, checked: &mut Checked) -> Result<(), String> {
+    let (config, locate) = (&adoption.config, |fault| adoption.locate(fault));
+    let mut refused = check_settings(config)
+        .map_err(|problem| format!("could not check the settings with PostgreSQL: {problem}"))?;
+    refused.retain(|fault| checked.errors.iter().all(|known| known.key != fault.key));
+    checked.errors.extend(refused.into_iter().map(locate));
+    let overridden = check_overrides(config)
+        .map_err(|problem| format!("could not check for overridden settings: {problem}"))?;
+    checked.warnings.extend(overridden.into_iter().map(locate));
+    Ok(())
+}
+
+/// Prints the errors and warnings. Returns the number of warnings, or `None` if there are errors.
+fn report(path: &Path, ignore_listen_port: bool, print: bool) -> Option<usize> {
+    let reading = examine(path);
+    let ports = reading.config.as_ref().filter(|_| !ignore_listen_port).map(check_ports);
+    let Checked { mut errors, warnings, unchecked, advice } = check(path, reading);
+    errors.extend(ports.into_iter().flatten());
+    for fault in &errors {
+        line(&fault.to_string());
+    }
+    let shown = whole(path).filter(|_| print && errors.is_empty());
+    let warnings = warnings.iter().map(ToString::to_string);
+    let warnings: Vec<String> = warnings.chain(unchecked).chain(advice).collect();
     for warning in &warnings {
         match &shown {
             Some(_) => eprintln!("warning: {warning}"),
