@@ -6,7 +6,7 @@ use clap_complete::Shell;
 
 use crate::ctl::command::{chart, dump, replay};
 use crate::ctl::config_file::{ConfigOption, DaemonConfig};
-use crate::tools::{barman, init, quorum_loss, rejoin, snapshot, wale};
+use crate::tools::{barman, from_patroni, init, quorum_loss, rejoin, snapshot, wale};
 use crate::{ctl, demo};
 
 /// High availability for PostgreSQL, with Patroni's interfaces and embedded Raft
@@ -35,6 +35,9 @@ pub(super) enum Task {
         #[arg(short, long)]
         print: bool,
     },
+    /// Check a node while Patroni is running, and report what a migration would change and what
+    /// must be prepared
+    FromPatroni(from_patroni::FromPatroniArgs),
     /// Administer a cluster with patronictl-compatible commands
     Ctl(ctl::Arguments),
     /// Report risks and their remedies, most urgent first

@@ -18,7 +18,7 @@ use crate::ctl::command::{chart, dump, replay, validate};
 use crate::ctl::{self, Outcome};
 use crate::demo;
 use crate::tools::snapshot::{self, SnapshotCommand};
-use crate::tools::{barman, init, quorum_loss, rejoin, wale};
+use crate::tools::{barman, from_patroni, init, quorum_loss, rejoin, wale};
 
 /// Runs `surus` with the arguments that follow the program name, and returns the exit code.
 pub fn run(args: Vec<OsString>) -> i32 {
@@ -85,6 +85,7 @@ fn perform(task: Task) -> Outcome<i32> {
         Task::Validate { config, ignore_listen_port, print } => {
             validate::run_with_summary(&config.find()?, ignore_listen_port, print)
         }
+        Task::FromPatroni(args) => from_patroni::run(&args),
         Task::Ctl(arguments) => ctl::execute(&arguments),
         Task::Doctor(task) => ctl::run_doctor(task),
         Task::Dump(arguments) => ctl::exit_code(dump::perform(&arguments)),

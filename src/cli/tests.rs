@@ -177,8 +177,8 @@ fn commands_are_found_in_pages() {
 
 #[test]
 fn config_option_is_accepted_at_every_position() {
-    let commands = "run,validate,doctor,dump,recover,rejoin,bootstrap plan,ctl list,ctl members \
-                    check,ctl token list,ctl arbiter show";
+    let commands = "run,validate,from-patroni,doctor,dump,recover,rejoin,bootstrap plan,ctl list,\
+                    ctl members check,ctl token list,ctl arbiter show";
     for command in commands.split(',') {
         let words: Vec<&str> = command.split(' ').collect();
         for position in 0..=words.len() {
@@ -191,6 +191,7 @@ fn config_option_is_accepted_at_every_position() {
                         | Task::Bootstrap { command: Bootstrap::Plan(config), .. } => {
                             format!("{config:?}")
                         }
+                        Task::FromPatroni(args) => format!("{args:?}"),
                         Task::Doctor(args) => format!("{args:?}"),
                         Task::Dump(args) => format!("{args:?}"),
                         Task::Recover(args) => format!("{args:?}"),

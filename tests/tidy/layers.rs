@@ -110,7 +110,8 @@ const COMMANDS: Rows = &[
     ("demo", "pure host/config/bin_dir host/os/account host/os/private_file"),
     (
         "tools",
-        "pure ctl host/config/local_member/member_of host/os/account host/os/clock host/os/fs \
+        "pure ctl host/config/check_ports host/config/examine host/config/whole \
+         host/config/local_member/member_of host/os/account host/os/clock host/os/fs \
          host/os/private_file host/os/rng host/peer/OwnKeys host/rest_client/plain_agent \
          host/storage/decommission host/storage/journal host/storage/load host/storage/raft_log",
     ),
