@@ -79,9 +79,6 @@ class Cluster:
     def members(self) -> list[Any]:
         return list(self.primary.get("/cluster").get("members", []))
 
-    def wait_for_leader(self) -> None:
-        wait_until("there is a leader", lambda: any(member["role"] == "leader" for member in self.members()))
-
     def wait_until_healthy(self, replica_roles: tuple[str, ...] = ("replica", "sync_standby")) -> None:
         expected = [("leader", "running"), *((role, "streaming") for role in replica_roles)]
         wait_until(
@@ -149,7 +146,7 @@ class Cluster:
         self.manager = "surus"
         for node in [self.primary, *self.replicas()]:
             node.start("surus")
-        self.wait_for_leader()
+        wait_until("Surus has a leader", lambda: any(member["role"] == "leader" for member in self.members()))
 
     def return_to_patroni(self) -> None:
         self.ctl("pause", "--wait")
@@ -164,8 +161,10 @@ class Cluster:
             lambda: [member["state"] for member in self.replicas()[0].get("/cluster")["members"]] == ["streaming"] * 2,
         )
         self.primary.start("patroni")
-        self.wait_for_leader()
+        wait_until("the DCS has the paused cluster", lambda: "Maintenance mode: on" in self.primary.patronictl("list"))
         self.ctl("resume", "--wait")
+        for node in self.nodes:
+            node.surus("ctl", "remove", SCOPE, "--force")
 
 
 def checked_move(cluster: Cluster, writer: Writer, move: Callable[[], None], work_mem: int) -> float:
