@@ -8,16 +8,10 @@ use super::unknown_keys::STORES;
 use crate::config::redact::is_secret_name;
 use crate::config::value::scalar::{parse_bool, parse_int};
 
-/// Converts the contents of a file to text. UTF-16, which Windows tools write, is recognized by its
-/// byte order mark. Invalid sequences become U+FFFD.
+/// Converts a file in UTF-8 or UTF-16 to text. Bytes that are invalid in UTF-8 become U+FFFD,
+/// because a comment in another encoding is harmless.
 pub fn decode(bytes: &[u8]) -> String {
-    let unit: fn([u8; 2]) -> u16 = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8_lossy(bytes).into_owned(),
-    };
-    let units: Vec<u16> = bytes[2..].as_chunks::<2>().0.iter().copied().map(unit).collect();
-    String::from_utf16_lossy(&units)
+    crate::input::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned())
 }
 
 /// Returns the name of a character that is invisible or looks like a space.
