@@ -107,6 +107,7 @@ fn outdated_state_is_moved_aside_only_after_patroni_managed_all_members() {
     wait_until("the primary to lead", 60, || responds(&cluster.nodes[primary], "/leader"));
     assert!(cluster.nodes.iter().all(has_moved_state));
     assert_eq!(cluster.wait_settled(60), primary);
+    assert_eq!(cluster.nodes[primary].sql("SHOW work_mem").as_deref(), Some("7MB"));
     assert_eq!(postmasters(&cluster), before, "no server was restarted");
 }
 
