@@ -27,11 +27,7 @@ fn server(conf: &str, cache: Option<&str>, settings: &[(&str, &str)]) -> Found {
     let setting = |(name, value): &(&str, &str)| Setting {
         name: (*name).into(),
         value: (*value).into(),
-        file: String::new(),
-        line: 1,
-        is_auto: false,
-        is_inherited: true,
-        included_by: None,
+        ..Setting::default()
     };
     let (cache, settings) = (cache.map(str::to_owned), settings.iter().map(setting).collect());
     Found { cache, conf: conf.into(), settings, ..Found::default() }
