@@ -60,8 +60,8 @@ fn attribute(fault: Fault) -> Fault {
     Fault { source: LIVE_SOURCE.to_owned(), key, line: None, message: fault.message }
 }
 
-/// Checks only the Raft port, because Patroni and PostgreSQL use the others. The remedy differs
-/// from that of `validate`, because the listener is usually the DCS, which must keep running.
+/// Checks only the Raft port, because the REST and PostgreSQL ports are still in use. Unlike
+/// `validate`, this does not advise stopping the listener, which is usually Patroni's DCS.
 fn raft_port(config: &Config) -> Option<Fault> {
     let fault = check_ports(config).into_iter().find(|fault| fault.key == "raft.bind_addr")?;
     let message = format!(

@@ -8,7 +8,7 @@ const FILE: &str = "scope: main\nname: pg1\nrestapi: {listen: 'h1:1'}\n\
     postgresql: {listen: 'h1:3', data_dir: /p, authentication: {superuser: {username: a}, \
     replication: {username: b}}}\n";
 
-/// The inputs of the rules, initially those of a replica that is ready.
+/// The inputs of the rules. They initially describe a replica that is ready.
 struct Case {
     config: Config,
     is_valid: bool,
