@@ -459,10 +459,13 @@ async fn restarted_standby_keeps_logical_slots() {
     assert!(!state_file.exists(), "nothing has changed");
 }
 
-/// Settings that were stored only in the former manager's DCS are lost.
+/// A later attempt must not adopt the configuration that came with a copy of another cluster.
 #[actix::test]
-async fn data_of_other_manager_is_adopted_with_warning() {
-    let node = after_standby_start().await;
-    let reported = node.context.seen.borrow().warned.clone();
-    assert!(reported.contains("previous manager's DCS"), "{reported}");
+async fn unused_patroni_cache_is_moved_aside_before_start() {
+    let node = FakeNode::new("");
+    let server = node.context.server().expect("the node has a server");
+    let exists = |name: &str| server.data_dir.join(name).exists();
+    std::fs::write(server.data_dir.join("patroni.dynamic.json"), "{}").expect("written");
+    adoption::warn_before_start(&node.context, &server).await.expect("the file is moved");
+    assert!(!exists("patroni.dynamic.json") && exists("patroni.dynamic.json.before-surus"));
 }
