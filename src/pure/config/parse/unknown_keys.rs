@@ -233,7 +233,8 @@ fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>, remedy: &str) ->
         1 => 1.0,
         _ => strsim::jaro_winkler(key, name),
     };
-    let scored = known.map(|name| (similarity(name), name));
+    // A very long key is not a typo, and comparing it would slow down every `GET /config`.
+    let scored = known.filter(|_| key.len() <= 100).map(|name| (similarity(name), name));
     let nearest = scored.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|(score, _)| *score > 0.8);
     match nearest {
         Some((_, name)) => format!("is unknown and has no effect; did you mean `{name}`?"),
