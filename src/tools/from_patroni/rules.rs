@@ -269,7 +269,7 @@ fn steps(patroni: &Patroni) -> Vec<Finding> {
         true => "the cluster is paused, so stopping Patroni leaves PostgreSQL running",
         false => "the cluster is not paused; run `patronictl pause --wait` before you stop Patroni",
     };
-    let first = format!("stop Patroni on every node, and then start Surus on {name} first");
+    let first = format!("stop Patroni everywhere, {name} first; then start Surus on {name} first");
     standby.into_iter().chain([Note(pause.to_owned()), Note(first)]).collect()
 }
 

@@ -73,7 +73,7 @@ class Cluster:
             self.primary.surus("ctl", *arguments)
 
     def stop(self) -> None:
-        for node in self.nodes:
+        for node in [self.primary, *self.replicas()]:
             node.stop()
 
     def members(self) -> list[Any]:
