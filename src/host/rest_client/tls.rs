@@ -74,9 +74,7 @@ impl Encrypting {
 fn with_remedy(error: io::Error, is_given: bool) -> io::Error {
     use rustls::Error::{InvalidCertificate, InvalidMessage};
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
-    if let Some(limit) = cause.and_then(limits::explain) {
-        return io::Error::other(limit);
-    }
+    let limit = cause.and_then(limits::explain);
     io::Error::other(match cause {
         Some(InvalidCertificate(CertificateError::ApplicationVerificationFailure)) if is_given => {
             String::from(
@@ -98,14 +96,15 @@ fn with_remedy(error: io::Error, is_given: bool) -> io::Error {
              certificate verification until then (-k)",
         ),
         Some(InvalidCertificate(_)) => format!(
-            "{error}; set ctl.cacert to the CA certificates that sign the nodes' certificates, or \
-             skip certificate verification (-k)"
+            "{}; set ctl.cacert to the CA certificates that sign the nodes' certificates, or \
+             skip certificate verification (-k)",
+            limit.unwrap_or_else(|| error.to_string())
         ),
         Some(InvalidMessage(_)) => format!(
             "the server does not support TLS ({error}), and a password is never sent to a remote \
              host unencrypted; run the command on that host"
         ),
-        _ => return error,
+        _ => return limit.map_or(error, io::Error::other),
     })
 }
 
