@@ -85,26 +85,35 @@ pub fn decode_json(bytes: &[u8]) -> Result<String, Problem> {
 /// The recursion limit of serde_json.
 const PARSER_DEPTH_MAX: usize = 128;
 
+/// Returns the name of a character that is invisible or looks like a space.
+pub(crate) fn invisible(c: char) -> Option<&'static str> {
+    Some(match c {
+        ' ' | '\t' | '\n' => return None,
+        '\0' => "null character, as in UTF-16 text",
+        '\r' => "carriage return",
+        '\u{a0}' | '\u{2007}' | '\u{202f}' => "no-break space",
+        '\u{ad}' => "soft hyphen",
+        '\u{85}' | '\u{2028}' | '\u{2029}' => "Unicode line separator",
+        '\u{200b}' | '\u{180e}' => "zero-width space",
+        '\u{34f}' | '\u{200c}' | '\u{200d}' | '\u{2060}'..='\u{2064}' => "zero-width character",
+        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+            "text direction mark"
+        }
+        '\u{feff}' => "byte order mark",
+        _ if c.is_control() => "control character",
+        _ if c.is_whitespace() => "Unicode space",
+        _ => return None,
+    })
+}
+
 /// Returns true if the character has no glyph and is not a plain space, a tab or a newline.
 pub fn is_invisible(character: char) -> bool {
-    let is_format = matches!(character,
-        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}'
-        | '\u{feff}');
-    let is_blank = is_format || character.is_control() || character.is_whitespace();
-    is_blank && !matches!(character, ' ' | '\t' | '\n')
+    invisible(character).is_some()
 }
 
 /// Names the first invisible character of `text`, for example `a no-break space (U+00A0)`.
 pub fn first_invisible(text: &str) -> Option<String> {
-    let character = text.chars().find(|character| is_invisible(*character))?;
-    let name = match character {
-        '\r' => "a carriage return",
-        '\u{a0}' | '\u{202f}' => "a no-break space",
-        '\u{200b}' => "a zero-width space",
-        '\u{feff}' => "a byte order mark",
-        _ => "an invisible character",
-    };
-    Some(format!("{name} (U+{:04X})", u32::from(character)))
+    text.chars().find_map(|c| Some(format!("a {} (U+{:04X})", invisible(c)?, u32::from(c))))
 }
 
 #[cfg(test)]

@@ -7,32 +7,12 @@ use super::diagnostics::{Fault, Place, Report};
 use super::unknown_keys::STORES;
 use crate::config::redact::is_secret_name;
 use crate::config::value::scalar::{parse_bool, parse_int};
+use crate::input::invisible;
 
 /// Converts a file in UTF-8 or UTF-16 to text. Bytes that are invalid in UTF-8 become U+FFFD,
 /// because a comment in another encoding is harmless.
 pub fn decode(bytes: &[u8]) -> String {
     crate::input::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned())
-}
-
-/// Returns the name of a character that is invisible or looks like a space.
-fn invisible(c: char) -> Option<&'static str> {
-    Some(match c {
-        ' ' | '\t' | '\n' => return None,
-        '\0' => "null character, as in UTF-16 text",
-        '\r' => "carriage return",
-        '\u{a0}' | '\u{2007}' | '\u{202f}' => "no-break space",
-        '\u{ad}' => "soft hyphen",
-        '\u{85}' | '\u{2028}' | '\u{2029}' => "Unicode line separator",
-        '\u{200b}' | '\u{180e}' => "zero-width space",
-        '\u{34f}' | '\u{200c}' | '\u{200d}' | '\u{2060}'..='\u{2064}' => "zero-width character",
-        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
-            "text direction mark"
-        }
-        '\u{feff}' => "byte order mark",
-        _ if c.is_control() => "control character",
-        _ if c.is_whitespace() => "Unicode space",
-        _ => return None,
-    })
 }
 
 /// Returns the name of a character that resembles ASCII punctuation.
