@@ -37,6 +37,7 @@ use surus_pure::postgres::state::Role;
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
+pub(crate) use apply::try_apply_configuration;
 pub use apply::{apply_as_primary, apply_configuration};
 pub(crate) use first_start::prepare_first_start;
 pub use former_archive::{former_archive_is_obsolete, needs_former_archive};

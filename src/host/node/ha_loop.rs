@@ -196,9 +196,10 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
     {
         return;
     }
-    match config_files::apply_configuration(context, false).await {
-        Ok(()) => context.seen.borrow_mut().versions.applied = version,
+    match config_files::try_apply_configuration(context, false).await {
+        Ok(true) => context.seen.borrow_mut().versions.applied = version,
         // The next housekeeping pass retries.
+        Ok(false) => return,
         Err(problem) => {
             context.warn_once(&format!("could not apply the configuration: {problem}"));
         }

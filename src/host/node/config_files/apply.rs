@@ -36,8 +36,8 @@ pub async fn apply_as_primary(
 
 /// Rewrites the configuration files and reloads PostgreSQL. If PostgreSQL is not running, the
 /// cluster is being bootstrapped or the upstream is unknown, only the passwords are updated; the
-/// next start or operation writes the files. `on_reload` is called if the reload was `requested` or
-/// the files changed, and therefore not after a start, which has just written them.
+/// next start or housekeeping writes the files. `on_reload` is called if the reload was `requested`
+/// or the files changed, and therefore not after a start, which has just written them.
 ///
 /// # Errors
 /// Returns an error if the files could not be written or PostgreSQL could not be reloaded.
@@ -45,6 +45,21 @@ pub async fn apply_configuration(
     context: &Rc<NodeContext>,
     requested: bool,
 ) -> Result<(), Problem> {
+    if !try_apply_configuration(context, requested).await? {
+        context.seen.borrow_mut().versions.applied = None;
+    }
+    Ok(())
+}
+
+/// Like [`apply_configuration`], but returns false if a running server has kept its old files, so
+/// that the caller must try again.
+///
+/// # Errors
+/// Returns the same errors as [`apply_configuration`].
+pub(crate) async fn try_apply_configuration(
+    context: &Rc<NodeContext>,
+    requested: bool,
+) -> Result<bool, Problem> {
     let server = context.server()?;
     if let Err(problem) = renew_passwords(context, &server).await {
         tracing::warn!(
@@ -52,14 +67,14 @@ pub async fn apply_configuration(
         );
     }
     if server.postmaster_handle().await?.is_none() {
-        return Ok(());
+        return Ok(true);
     }
     if context.is_bootstrapping() || context.awaits_adoption() {
         tracing::info!(
             "the cluster is being bootstrapped; configuration changes are deferred until that has \
              finished"
         );
-        return Ok(());
+        return Ok(false);
     }
     // If the server rejects the login (changed password), take the role from the signal file.
     let observed = context.seen.borrow().server.sql.as_ref().map(|sql| sql.in_recovery);
@@ -69,7 +84,7 @@ pub async fn apply_configuration(
     };
     let standby = match in_recovery {
         true => match upstream_to_configure(context, &server)? {
-            None => return Ok(()),
+            None => return Ok(false),
             some => some,
         },
         false => None,
@@ -92,7 +107,7 @@ pub async fn apply_configuration(
         callbacks::reloaded(context);
     }
     monitor::pending_restart(context, &server, &files).await;
-    Ok(())
+    Ok(true)
 }
 
 /// Returns the upstream to write into a running standby's files; the outer `None` means unknown.

@@ -141,6 +141,23 @@ async fn failed_configuration_stays_pending() {
     assert_eq!(node.context.seen.borrow().versions.applied, None);
 }
 
+/// Otherwise a change that arrives while a standby selects its upstream would never take effect.
+#[actix::test]
+async fn configuration_stays_pending_while_upstream_is_unknown() {
+    let node = FakeNode::new("");
+    let server = node.context.server().expect("the node has a server");
+    std::fs::write(server.data_dir.join("standby.signal"), "").expect("written");
+    let _running = Process::start(&server, "postgres", "");
+    let versions = || std::cell::RefMut::map(node.context.seen.borrow_mut(), |it| &mut it.versions);
+    versions().dynamic = Some(3);
+    node.context.seen.borrow_mut().node_state = Some(State::Following);
+    follow_configuration(&node.context).await;
+    assert_eq!(versions().applied, None);
+    versions().applied = Some(3);
+    config_files::apply_configuration(&node.context, true).await.expect("the reload is deferred");
+    assert_eq!(versions().applied, None, "a requested reload is retried too");
+}
+
 #[actix::test]
 async fn second_primary_is_reported_once() {
     let node = FakeNode::new("");
