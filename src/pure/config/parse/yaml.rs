@@ -22,6 +22,15 @@ const UNSEPARATED_COMMENTS_MAX: usize = 100;
 /// Parses one YAML text. A text without a value yields null. Returns an error for invalid YAML.
 /// Duplicate keys and misleading characters are added to `report`.
 pub fn parse(source: &Arc<str>, text: &str, report: &Report) -> Result<Node, Fault> {
+    parse_with(source, text, report, Report::warn)
+}
+
+fn parse_with(
+    source: &Arc<str>,
+    text: &str,
+    report: &Report,
+    report_duplicate: fn(&Report, Fault),
+) -> Result<Node, Fault> {
     let mut text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
     let mut repairs = 0..UNSEPARATED_COMMENTS_MAX;
     let raw = loop {
@@ -43,7 +52,7 @@ pub fn parse(source: &Arc<str>, text: &str, report: &Report) -> Result<Node, Fau
         let place = Place::new(source, Some(found.line()));
         return Err(Fault::new(&place, "", format!("this line {}", found.message())));
     }
-    Ok(TreeBuilder { source, text: &text, report }.node(raw, ""))
+    Ok(TreeBuilder { source, text: &text, report, report_duplicate }.node(raw, ""))
 }
 
 fn parse_raw(text: &str) -> Result<Spanned<Raw>, Box<serde_saphyr::Error>> {
@@ -62,14 +71,15 @@ fn parse_raw(text: &str) -> Result<Spanned<Raw>, Box<serde_saphyr::Error>> {
 /// leading zero stay as written. An empty text yields null.
 ///
 /// # Errors
-/// Returns an error if the text is not valid YAML, or has a key or value that the configuration
-/// file must not have either, such as one with an invisible character.
+/// Returns an error if the text is not valid YAML, has a duplicate key, or has a key or value that
+/// the configuration file must not have either, such as one with an invisible character.
 pub fn value(text: &str) -> Result<Value, Problem> {
     if text.trim().is_empty() {
         return Ok(Value::Null);
     }
     let report = Report::default();
-    let node = parse(&Arc::from("YAML"), text, &report).map_err(|fault| fault.to_string())?;
+    let node = parse_with(&Arc::from("YAML"), text, &report, Report::fault);
+    let node = node.map_err(|fault| fault.to_string())?;
     match report.finish().0.first() {
         Some(fault) => Err(fault.to_string().into()),
         None => Ok(node.value()),
@@ -83,6 +93,7 @@ struct TreeBuilder<'a> {
     source: &'a Arc<str>,
     text: &'a str,
     report: &'a Report,
+    report_duplicate: fn(&Report, Fault),
 }
 
 impl TreeBuilder<'_> {
@@ -124,9 +135,8 @@ impl TreeBuilder<'_> {
             self.check_number(written, &node, &here);
             match positions.get(&key.value) {
                 Some(at) => {
-                    let message =
-                        "is a duplicate key, and the last value is used; remove one of them";
-                    self.report.warn(Fault::new(&node.place, &here, message));
+                    let message = "is a duplicate key, which hides the first value; remove one";
+                    (self.report_duplicate)(self.report, Fault::new(&node.place, &here, message));
                     entries[*at].1 = node;
                 }
                 None => {

@@ -87,6 +87,13 @@ fn last_duplicate_key_wins_and_is_reported() {
     assert_eq!((warnings[0].key.as_str(), warnings[0].line), ("a.b", Some(3)));
 }
 
+/// Otherwise `edit-config` would drop a whole section of the operator's file without a message.
+#[test]
+fn duplicate_key_in_typed_value_is_refused() {
+    let error = value("a: {b: 1}\na: {c: 2}\n").expect_err("the first `a` would be lost");
+    assert!(error.to_string().starts_with("YAML:2: a: is a duplicate key"), "{error}");
+}
+
 #[test]
 fn anchors_and_merge_keys_work() {
     let (node, _) = read("x: &a {k: 1}\ny:\n  <<: *a\n  l: 2\nz: *a\n");
