@@ -76,7 +76,7 @@ impl NodeContext {
             bootstrap_ttl_ms: first.as_ref().map(|dynamic| dynamic.ttl_ms),
             begins_as_standby: first.is_some_and(|dynamic| dynamic.standby_cluster.is_some()),
             follows_remote: seen.adoption.plan.as_ref().is_some_and(|plan| plan.follows_remote),
-            adoption_obstacle: seen.adoption.obstacle(),
+            adoption_obstacle: seen.adoption.obstacle().map(|text| Box::new(text.into())),
             sentence: self.status_message(&seen),
             recovery: seen.creation.recovery.clone().map(Box::new),
             restored: seen.creation.is_finished,

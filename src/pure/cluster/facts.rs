@@ -14,6 +14,7 @@ use crate::config::Tags;
 use crate::postgres::guc::recovery_target::RecoveryProgress;
 use crate::postgres::state::{PgState, Role};
 use crate::postgres::wal::lsn::Lsn;
+use crate::problem::Problem;
 use sql::{SqlFacts, SqlFailure};
 
 pub use data_directory::DataDirectory;
@@ -65,7 +66,7 @@ pub struct Facts {
     pub follows_remote: bool,
     /// Why the configuration of existing data is unknown, so that its adoption must wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub adoption_obstacle: Option<String>,
+    pub adoption_obstacle: Option<Box<Problem>>,
     /// The state of the `node` flow, for display only. Decisions use `phase`.
     pub node_state: String,
     /// The node's activity, as far as it affects the decisions of other nodes.

@@ -162,7 +162,7 @@ fn each_failure_doubles_backoff_and_moves_to_another_node() {
 /// The other member's data lacks the latest commits.
 #[test]
 fn older_data_does_not_replace_data_with_unknown_configuration() {
-    let blocked = |facts| Facts { adoption_obstacle: Some("no file".into()), ..facts };
+    let blocked = |facts| Facts { adoption_obstacle: Some(Box::new("no file".into())), ..facts };
     let (older, newer) = (holds(1, present(true, 10)), holds(2, present(true, 20)));
     assert_eq!(chosen(&[older.clone(), blocked(newer.clone())], 0, 0), None);
     assert_eq!(chosen(&[blocked(older), newer], 0, 0), Some((2, true)));
