@@ -30,7 +30,13 @@ async fn connection_flood_from_member_does_not_block_others() {
     }
     let mut third = member(3).await;
     third.peers.set_targets(vec![node.addr.clone()]);
-    third.expect_up().await;
+    // The flood can displace a connection until the accepting side has completed the handshake,
+    // which is after the dialing side. The member then reconnects.
+    let is_third = |event| matches!(event, PeerEvent::Hello { hello, .. } if hello.raft_id == 3);
+    node.expect(|event| is_third(event).then_some(())).await;
+    while !third.peers.is_open(&node.addr) {
+        third.expect_up().await;
+    }
     assert!(third.peers.send(&node.addr, Frame::Raft(vec![1])));
     assert_eq!(node.expect_frame().await, (3, Frame::Raft(vec![1])));
 }
