@@ -255,8 +255,9 @@ async fn basebackup_options_are_validated_before_any_change() {
     let primary = fixture.primary("one").await;
     let replica = fixture.server("two");
     let check = async |option: &str| replica.check_basebackup(&[option.to_owned()]).await;
-    let error = check("--max-rat=1M").await.expect_err("unknown");
-    assert!(error.says("has no option `--max-rat`"), "{error}");
+    let error = check("--max-rates=1M").await.expect_err("unknown");
+    assert!(error.says("has no option `--max-rates`"), "{error}");
+    check("--max-rat=1M").await.expect("pg_basebackup accepts an abbreviation");
     for known in ["--max-rate=1M", "--no-verify-checksums", "--format=tar", "--compress=9"] {
         check(known).await.expect(known);
     }
