@@ -124,10 +124,12 @@ class Cluster:
         self.primary.start("patroni")
         self.wait_until_healthy(())
         self.primary.sql("CREATE TABLE writes (id int PRIMARY KEY)")
-        self.edit(FIRST_EDIT)
-        wait_until("the primary has the permanent slots", lambda: len(slot_positions(self.primary)) == 2)
         for node in self.replicas():
             node.start("patroni")
+        self.wait_until_healthy(("replica", "replica"))
+        # The slots come last. Patroni's copy of an older logical slot would need WAL that the replicas never had.
+        self.edit(FIRST_EDIT)
+        wait_until("all servers have the slots", lambda: all(len(slot_positions(node)) == 2 for node in self.nodes))
         self.wait_until_healthy()
         self.consume_slots()
         self.wait_until_healthy()
