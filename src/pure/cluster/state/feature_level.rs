@@ -113,12 +113,15 @@ impl ClusterState {
     }
 
     /// Checks that features of version `since` may be used. New features are enabled only once the
-    /// first key is registered, so that nothing else makes a downgrade impossible.
+    /// first key is registered, so that nothing else makes a downgrade to 0.1.0 impossible.
     fn check_feature_enabled(&self, since: Version) -> Result<(), Problem> {
         if self.since() >= Some(since) {
             return Ok(());
         }
         self.check_member_versions(since)?;
+        if self.has_keys() {
+            return Ok(());
+        }
         Err("the upgrade can still be rolled back; this feature becomes available once members \
              have registered their keys"
             .into())
@@ -248,6 +251,17 @@ mod tests {
             (state.check_command_supported(&register_key), state.check_keys_supported()),
             (Ok(()), Ok(()))
         );
+    }
+
+    #[test]
+    fn later_feature_requires_only_that_every_member_is_upgraded() {
+        let key = Some(crate::cluster::membership::node_key::NodeKey([7; 32]));
+        let member = |version: &str| Member { version: version.into(), key, ..Member::default() };
+        let members = [(1, member("0.4.0")), (2, member("0.3.0"))].into();
+        let mut state = ClusterState { members, ..ClusterState::default() };
+        assert!(state.check_feature_enabled([0, 4, 0]).is_err());
+        state.members.insert(2, member("0.4.0"));
+        assert_eq!(state.check_feature_enabled([0, 4, 0]), Ok(()));
     }
 
     /// Each case sets a field that earlier versions do not know.
