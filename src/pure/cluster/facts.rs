@@ -249,6 +249,11 @@ impl Facts {
         self.tags.nofailover()
     }
 
+    /// Returns the member's site, if it has one. An expired report keeps it.
+    pub fn site(&self) -> Option<&str> {
+        self.tags.site()
+    }
+
     pub fn failover_priority(&self) -> i64 {
         self.tags.failover_priority()
     }

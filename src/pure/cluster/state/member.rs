@@ -36,6 +36,11 @@ impl Member {
         HostPort::of_url(&self.conn_url, 5432)
     }
 
+    /// Returns the member's site, if it has one. It is also known while the member is down.
+    pub fn site(&self) -> Option<&str> {
+        self.tags.site()
+    }
+
     /// Returns true if the two members are equal apart from `key` and `left`.
     pub fn has_same_description(&self, other: &Member) -> bool {
         let Member { name, raft_addr, api_url, conn_url, version, tags, witness, left: _, key: _ } =

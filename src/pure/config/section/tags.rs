@@ -3,6 +3,9 @@
 //! A tag may be written as a boolean, a number, or a string that contains either (`"true"`, `'0'`).
 //! All of these forms are equivalent. The raw values are private, so that no other code can
 //! interpret them differently.
+//!
+//! The node's site is stored with the tags, under a reserved name. It therefore reaches the facts
+//! and the replicated state in a form that every version reads and preserves.
 use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
@@ -16,6 +19,8 @@ const PAIRS: [(&str, &str); 2] = [("nofailover", "failover_priority"), ("nosync"
 const FLAGS: [&str; 6] =
     ["nofailover", "clonefrom", "noloadbalance", "nosync", "nostream", "novote"];
 const DEFAULT_PRIORITY: i64 = 1;
+/// The reserved name of the site. A tag named `site` is an ordinary tag.
+const SITE: &str = "surus.site";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -77,7 +82,20 @@ impl Tags {
         self.flag("nostream") == Some(true)
     }
 
-    /// Returns the node's failure domain, such as a server room or a site. It affects no decision.
+    /// Returns the node's site, from the top-level key `site`.
+    pub fn site(&self) -> Option<&str> {
+        self.get(SITE).and_then(Value::as_str).filter(|site| !site.is_empty())
+    }
+
+    /// Sets or removes the node's site.
+    pub fn set_site(&mut self, site: Option<&str>) {
+        match site {
+            Some(site) => self.0.insert(SITE.to_owned(), site.into()),
+            None => self.0.remove(SITE),
+        };
+    }
+
+    /// Returns the `zone` tag, a failure domain that affects no decision about the leader.
     pub fn zone(&self) -> Option<String> {
         self.get("zone").and_then(setting_text)
     }
@@ -106,7 +124,7 @@ impl Tags {
     fn has_no_effect(&self, name: &str) -> bool {
         let priority = PAIRS.iter().find(|(flag, _)| *flag == name).map(|(_, number)| *number);
         let overrides = priority.is_some_and(|number| self.0.contains_key(number));
-        FLAGS.contains(&name) && self.flag(name) != Some(true) && !overrides
+        name == SITE || (FLAGS.contains(&name) && self.flag(name) != Some(true) && !overrides)
     }
 
     /// Returns the value of a tag. Null is treated as absent.
