@@ -1,0 +1,125 @@
+// Renders the running flows of one member, and handles the selection of states in their charts.
+import { CHARTS, highlight, reveal, stateButton, stateDetails } from "./chart.js";
+import { byId, html, patch, targetOf } from "./dom.js";
+import { formatDuration } from "./format.js";
+
+/**
+ * The selected state of each flow.
+ * @type {Map<string, string>}
+ */
+const selectedStates = new Map();
+
+/** The flows whose charts have their natural size instead of the width of the frame. */
+const enlargedFlows = new Set();
+
+/**
+ * @param {Flow} flow
+ * @param {number} nowMs The time at which the flow was in this state.
+ */
+function flowPanel(flow, nowMs) {
+  const chart = CHARTS.get(flow.flow);
+  const selected = selectedStates.get(flow.flow);
+  const isEnlarged = enlargedFlows.has(flow.flow);
+  const classes = [selected && "has-selection", isEnlarged && "enlarged"].filter(Boolean).join(" ");
+  return html("article.flow", { "data-key": flow.flow, "data-flow": flow.flow, class: classes },
+    html("header", {},
+      html("h3", { title: chart?.description }, flow.flow),
+      html("span.badge.now", {}, `▶ ${flow.state}`),
+      flow.since_ms != null && html("span.note", {}, `for ${formatDuration(nowMs - flow.since_ms)}`),
+      chart && html("button.zoom", { type: "button", "aria-pressed": String(isEnlarged) }, "Zoom")),
+    html("dl", {},
+      html("dt", {}, "Path"),
+      html("dd.path", {}, ...flow.path.flatMap((name, at) => [at > 0 && " → ", stateButton(name)])),
+      flow.waiting_for && html("dt", {}, "Waits for"),
+      flow.waiting_for && html("dd.waiting", {}, flow.waiting_for,
+        flow.until_ms != null && ` (delay ends in ${formatDuration(flow.until_ms - nowMs)})`)),
+    chart
+      ? html("div.body", {},
+        html("div.frame", { "data-keep": "", role: "group", "aria-label": `Chart of ${flow.flow}` }),
+        stateDetails(chart, selected ?? flow.state, selected != null))
+      : html("p.empty", {}, "This version has no chart for this flow."));
+}
+
+/**
+ * @param {Member} member
+ * @param {Flow[]} flows
+ * @param {boolean} isChosen
+ * @param {boolean} isOutdated
+ */
+export function memberButton({ name }, flows, isChosen, isOutdated) {
+  const attributes = { "data-key": name, "data-member": name, "aria-pressed": String(isChosen) };
+  return html("button", { type: "button", ...attributes },
+    html("b", {}, name),
+    html("span", {},
+      flows.map((flow) => flow.state).join(" › ") || "no flows",
+      isOutdated && flows.length > 0 && " (outdated)"));
+}
+
+/**
+ * @param {string} member
+ * @param {Flow[]} flows
+ * @param {number} nowMs
+ * @param {string | null} problem Why the flows are missing or outdated.
+ */
+export function renderFlows(member, flows, nowMs, problem) {
+  const container = byId("flows");
+  container.dataset.member = member;
+  patch(container,
+    problem && html("p.notice", {}, problem),
+    !problem && flows.length === 0 && html("p.empty", {}, `${member} runs no flow at this point.`),
+    ...flows.map((flow) => flowPanel(flow, nowMs)));
+  container.querySelectorAll(".flow").forEach((panel, at) => {
+    const [flow, frame] = [flows[at], panel.querySelector(".frame")];
+    if (flow && frame) highlight(frame, flow, selectedStates.get(flow.flow));
+  });
+}
+
+/** Scrolls each chart to its current state. A live update must not call this. */
+export function revealCurrentStates() {
+  for (const frame of byId("flows").querySelectorAll(".frame")) {
+    reveal(frame, frame.querySelector(".current"));
+  }
+}
+
+/**
+ * Handles the mouse and the keyboard in the panels of the flows.
+ * @param {() => void} render
+ */
+export function listenToFlows(render) {
+  /** @type {(panel: Element, target: Element | null | undefined, keepsFocus?: boolean) => void} */
+  const select = (panel, target, keepsFocus = false) => {
+    const flow = panel.getAttribute("data-flow") ?? "";
+    const name = target?.getAttribute("data-state");
+    if (name) selectedStates.set(flow, name);
+    else selectedStates.delete(flow);
+    render();
+    const frame = panel.querySelector(".frame");
+    const state = frame?.querySelector('[tabindex="0"]');
+    if (!frame || !(state instanceof SVGElement)) return;
+    if (!state.matches(".compound")) reveal(frame, state);
+    if (!keepsFocus) state.focus({ preventScroll: true });
+    panel.querySelector(".details")?.scrollTo(0, 0);
+  };
+  byId("flows").addEventListener("click", (event) => {
+    const panel = targetOf(event, ".flow");
+    const state = targetOf(event, ".state, .state-name");
+    if (!panel) return;
+    if (targetOf(event, ".zoom")) {
+      const flow = panel.getAttribute("data-flow");
+      if (!enlargedFlows.delete(flow)) enlargedFlows.add(flow);
+      render();
+      revealCurrentStates();
+    } else if (state || targetOf(event, ".clear, .chart")) {
+      select(panel, state, targetOf(event, ".path") != null);
+    }
+  });
+  byId("flows").addEventListener("keydown", (event) => {
+    const [panel, state] = [targetOf(event, ".flow"), targetOf(event, ".state")];
+    if (panel && event.key === "Escape") select(panel, null);
+    const step = { ArrowLeft: -1, ArrowUp: -1, ArrowRight: 1, ArrowDown: 1, Enter: 0, " ": 0 }[event.key];
+    if (!panel || !state || step == null || event.altKey || event.metaKey) return;
+    event.preventDefault();
+    const states = [...panel.querySelectorAll(".state")];
+    select(panel, states.at((states.indexOf(state) + step) % states.length));
+  });
+}

@@ -1,0 +1,92 @@
+// Renders the top of the page: the source of the data, the notices, and the findings of doctor.
+import { byId, html, patch } from "./dom.js";
+import { formatDuration, formatTime } from "./format.js";
+
+const SEVERITIES = { critical: "✕ Critical", warning: "▲ Warning", info: "Note" };
+
+/**
+ * @param {Data | null} data
+ * @param {string} reason Why the last request failed.
+ * @param {number} silenceMs
+ */
+function lostNotice(data, reason, silenceMs) {
+  const others = (data?.members ?? []).filter((member) => member.name !== data?.node);
+  const links = others
+    .filter((member) => /^https?:\/\//.test(member.ui_url ?? ""))
+    .flatMap((member) => [" ", html("a", { href: member.ui_url }, member.name)]);
+  return html("div.notice.lost", {},
+    html("strong", {}, `Could not get data from ${data?.node ?? "the daemon"}: ${reason}`),
+    html("p", {},
+      data && `The data on this page is ${formatDuration(silenceMs)} old. `,
+      "The page keeps trying."),
+    links.length > 0 && html("p", {}, "Open the page of another member:", ...links));
+}
+
+/**
+ * @param {Data} data
+ * @param {number} silenceMs
+ */
+function quorumNotice(data, silenceMs) {
+  const age = data.quorum_age_ms == null
+    ? "may be outdated"
+    : `is ${formatDuration(data.quorum_age_ms + silenceMs)} old`;
+  return html("div.notice.quorum", {},
+    html("strong", {}, "No quorum"),
+    html("p", {},
+      `${data.node} cannot reach a majority of the voters. Its view of the cluster ${age}.`),
+    data.why?.no_primary?.kind === "no_quorum" && remedyLine(data.why.no_primary.remedy));
+}
+
+/** @param {Outage} outage */
+function outageNotice(outage) {
+  return html("div.notice.outage", {},
+    html("strong", {}, `No primary: ${outage.description}`),
+    outage.cause && html("p", {}, `Cause: ${outage.cause}`),
+    outage.error && html("p", {}, `Error: ${outage.error}`),
+    html("ul", {}, ...outage.members.map((m) => html("li", {}, `${m.member} ${m.reason}`))),
+    remedyLine(outage.remedy));
+}
+
+/** @param {string} remedy */
+function remedyLine(remedy) {
+  return remedy && html("p.remedy", {}, html("b", {}, "To do: "), remedy);
+}
+
+/** @param {Finding} finding */
+function findingItem({ severity, id, member, sentence, remedy }) {
+  return html("li.finding", { "data-key": `${id} ${member}`, "data-severity": severity },
+    html("span.severity", {}, SEVERITIES[severity]),
+    html("div", {},
+      html("p", {}, member && !sentence.includes(member) && `${member}: `, sentence),
+      remedyLine(remedy)));
+}
+
+/** @param {Data} data */
+function sourceText(data) {
+  if (data.source === "live") return `Live from ${data.node}`;
+  if (data.source === "simulation") return "Simulated run";
+  return `Dump${data.node ? ` of ${data.node}` : ""}, ${formatTime(data, data.at_ms)}`;
+}
+
+/**
+ * @param {Data | null} data
+ * @param {string | null} failure Why the last request failed, if it did.
+ * @param {number} silenceMs The age of `data` while requests fail, and otherwise 0.
+ */
+export function renderOverview(data, failure, silenceMs) {
+  const outage = data?.why?.no_primary;
+  patch(byId("notices"),
+    failure && lostNotice(data, failure, silenceMs),
+    data?.quorum === false && quorumNotice(data, silenceMs),
+    outage && outage.kind !== "no_quorum" && outageNotice(outage),
+    ...(data?.notices ?? []).map((text) => html("p.notice", {}, text)));
+  const connection = byId("connection");
+  connection.dataset.status = failure ? "lost" : data?.source === "live" ? "live" : "file";
+  patch(connection, failure || !data ? "Disconnected" : sourceText(data));
+  if (!data) return;
+  const title = `${data.scope} · Surus`;
+  if (document.title !== title) document.title = title;
+  patch(byId("scope"), data.scope);
+  patch(byId("summary"), failure && "Last known: ", data.summary);
+  patch(byId("findings"), ...data.findings.map(findingItem));
+}
