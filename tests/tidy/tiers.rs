@@ -9,6 +9,7 @@ fn run_full_tier(without: &str) -> (Option<i32>, String) {
     let checkout = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| checkout.path().join(name);
     let stubs = "bin/cargo bin/promtool bin/shellcheck target/lint/bin/ruff target/lint/bin/mypy \
+                 target/lint-js/node_modules/.bin/eslint target/lint-js/node_modules/.bin/tsc \
                  scripts/install-postgresql scripts/install-wale scripts/mutations \
                  scripts/install-patroni target/patroni/bin/python tests/package/run.py";
     for stub in stubs.split(' ').map(path) {
