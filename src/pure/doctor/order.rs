@@ -6,7 +6,7 @@ const CAUSES: [&str; 4] = ["disk_space", "start_failed", "retrying", "crashed"];
 /// A finding, and the findings about the same member that it replaces.
 const REPLACES: [(&str, &[&str]); 10] = [
     ("start_failed", &["crashed", "not_running", "no_wal", "not_listening", "no_answer"]),
-    ("start_failed", &["missing_library", "invalid_settings"]),
+    ("start_failed", &["missing_library", "invalid_settings", "pending_restart"]),
     ("crashed", &["not_running", "not_listening", "no_answer"]),
     ("retrying", &["not_running"]),
     ("broken_data", &["not_running"]),
@@ -43,5 +43,20 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
             Some(Finding { remedy, ..finding.clone() })
         }
         _ => Some(finding.clone()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::warning;
+
+    /// The list of pending settings dates from the last running server, and a restart cannot help.
+    #[test]
+    fn failed_start_replaces_pending_restart_of_same_member() {
+        let about = |id, member| warning(id, "text", "remedy").of(member);
+        let (failed, other) = (about("start_failed", "a"), about("pending_restart", "b"));
+        let all = [about("pending_restart", "a"), other.clone(), failed.clone()];
+        assert_eq!(arrange(&all), [failed, other]);
     }
 }
