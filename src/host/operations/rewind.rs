@@ -14,7 +14,7 @@ use surus_pure::cluster::facts::{Facts, Phase};
 use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
 use surus_pure::cluster::state::command::Command;
-use surus_pure::operation::{Report, Source};
+use surus_pure::operation::{Report, Source, StartAs};
 use surus_pure::postgres::wal::timeline_history::{Divergence, Lineage, Switch};
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::View;
@@ -76,10 +76,12 @@ pub async fn check_divergence(
         true => tracing::info!("the local WAL has diverged from the leader's history: {because}"),
         false => tracing::debug!("the local WAL is part of the leader's history: {because}"),
     }
+    // A crashed primary that can follow without a rewind is the evidence that nothing was lost.
+    let crashed_on = context.seen.borrow_mut().server.crashed_on.take().filter(|_| !divergence.yes);
+    if (divergence.yes || crashed_on.is_some()) && !follows && !source.is_remote() {
+        report_loss(context, &server, (&lineage, is_another), crashed_on, REPORT_MAX).await;
+    }
     if divergence.yes {
-        if !follows && !source.is_remote() {
-            report_loss(context, &server, &lineage, is_another, REPORT_MAX).await;
-        }
         // Ignore a failure here. The check is enforced before pg_rewind, after pending WAL has been
         // archived.
         free_space::for_wal(context, &server, (&source, &lineage)).await.ok();
@@ -87,6 +89,18 @@ pub async fn check_divergence(
     }
     publish_blocked_upstream(context, &source, &divergence);
     Ok(Report::Diverged { yes: divergence.yes, because: divergence.because })
+}
+
+/// Remembers the timeline of a crashed primary that is started without an upstream. The start
+/// overwrites that state in the control file, and any later start may run on other data.
+pub(super) async fn remember_crashed_primary(context: &NodeContext, start_as: &StartAs) {
+    let found = match (start_as, context.server()) {
+        (StartAs::Standby { source: None }, Ok(server)) => server.inspect().await.ok(),
+        _ => None,
+    };
+    let control = found.filter(|found| found.backup_label.is_none()).and_then(|it| it.control);
+    let crashed = control.filter(|control| control.out_of_recovery() && !control.clean());
+    context.seen.borrow_mut().server.crashed_on = crashed.map(|control| control.position().0);
 }
 
 /// Publishes why this standby is not following, because a pause suspends automatic rewinds.
@@ -161,15 +175,15 @@ pub(super) fn reported_sql<'a>(view: &'a View, source: &Source) -> Option<&'a Sq
 
 /// Records in the Raft log how much local WAL the leader lacks, before that WAL is discarded.
 /// Otherwise the cluster knows only what the former leader last reported. `is_another` means that
-/// the leader has a different timeline with the same ID.
+/// the leader has a different timeline with the same ID. `timeline` defaults to the current one.
 async fn report_loss(
     context: &Rc<NodeContext>,
     server: &Server,
-    leader: &Lineage,
-    is_another: bool,
+    (leader, is_another): (&Lineage, bool),
+    timeline: Option<u32>,
     limit: Duration,
 ) {
-    let reporting = try_report_loss(context, server, leader, is_another);
+    let reporting = try_report_loss(context, server, (leader, is_another), timeline);
     match tokio::time::timeout(limit, reporting).await {
         Ok(Ok(())) => {}
         Ok(Err(problem)) => {
@@ -195,7 +209,7 @@ pub(super) async fn ensure_loss_reported(
     let left = divergence_point(timeline, server.own_history(timeline)?.as_deref(), leader, false);
     let is_counted = |loss: &Loss| Some(loss.left) == left && loss.found.is_some();
     if !context.view().cluster.losses.iter().any(is_counted) {
-        report_loss(context, server, leader, false, LAST_REPORT_MAX).await;
+        report_loss(context, server, (leader, false), None, LAST_REPORT_MAX).await;
     }
     Ok(())
 }
@@ -203,12 +217,12 @@ pub(super) async fn ensure_loss_reported(
 async fn try_report_loss(
     context: &Rc<NodeContext>,
     server: &Server,
-    leader: &Lineage,
-    is_another: bool,
+    (leader, is_another): (&Lineage, bool),
+    timeline: Option<u32>,
 ) -> Result<(), Problem> {
     // The control file of a running standby dates from its last restartpoint.
     let running = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.timeline);
-    let timeline = server.control().await?.position().0.max(running);
+    let timeline = timeline.unwrap_or(server.control().await?.position().0.max(running));
     let ours = server.own_history(timeline)?;
     let Some(left) = divergence_point(timeline, ours.as_deref(), leader, is_another) else {
         return Ok(());

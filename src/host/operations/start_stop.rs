@@ -11,7 +11,7 @@ use crate::node::source;
 use crate::node::standby::restore_command;
 use crate::node::{NodeContext, config_files};
 use crate::operations::replica::catch_up::missing_segment;
-use crate::operations::{bootstrap, guard};
+use crate::operations::{bootstrap, guard, rewind};
 use crate::os::procfs::{blocking, is_pg_ctl_stopping};
 use crate::postgres::Server;
 use crate::postgres::postmaster::start::Ready;
@@ -45,6 +45,7 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
         return bootstrap::start_restored(context, *epoch, method).await;
     }
     let _doing = context.override_state(PgState::Starting);
+    rewind::remember_crashed_primary(context, &start_as).await;
     start_or_await(context, start_as).await.inspect_err(|problem| {
         let mut seen = context.seen.borrow_mut();
         seen.shown.rest = PgState::StartFailed;

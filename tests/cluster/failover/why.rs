@@ -127,6 +127,28 @@ fn why_distinguishes_killed_host_from_hung_server() {
     expect_change(&cluster, new, "server_hung");
 }
 
+/// The old primary starts before there is a leader, and an idle one then needs no rewind.
+#[test]
+fn loss_is_counted_when_old_primary_returns_before_the_election() {
+    let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
+    let nofailover = |value: bool| json!({"tags": {"nofailover": value}});
+    (1..3).for_each(|k| cluster.edit(k, &nofailover(true)));
+    (0..3).for_each(|k| cluster.start(k));
+    assert_eq!(cluster.wait_settled(120), 0);
+    cluster.nodes[0].kill();
+    wait_until("a failed election", 60, || explanation(&cluster, 1)["no_primary"].is_object());
+    cluster.edit(0, &nofailover(true));
+    cluster.start(0);
+    wait_until("the old primary to be a standby", 60, || {
+        cluster.nodes[0].sql("SELECT pg_is_in_recovery()::text").as_deref() == Some("true")
+    });
+    cluster.edit(1, &nofailover(false));
+    cluster.nodes[1].signal(Signal::HUP);
+    assert_eq!(cluster.wait_settled(120), 1);
+    let status = || explanation(&cluster, 1)["last_change"]["loss"]["status"].clone();
+    wait_until("the loss to be counted", 30, || status() == "none" || status() == "counted");
+}
+
 #[test]
 fn why_explains_missing_primary_lost_quorum_and_recovery() {
     let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };

@@ -124,6 +124,9 @@ pub struct Observed {
     pub(crate) failures: Failures,
     /// The ID of a new copy that can never catch up, until that copy is examined.
     pub(crate) stranded_copy: Option<CopyId>,
+    /// The timeline on which the server crashed as a primary, if it was then started as a standby
+    /// and has not been compared with a leader since.
+    pub(crate) crashed_on: Option<u32>,
 }
 
 /// The end of the WAL that a standby had when its recovery started.

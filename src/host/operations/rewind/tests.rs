@@ -240,7 +240,7 @@ async fn loss_is_counted_from_start_of_local_timeline() {
     let from = async |left: &[(u32, u64)], is_another| {
         let left = left.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) });
         let leader = Lineage { timeline: 3, history: left.collect(), ..Lineage::default() };
-        let counted = try_report_loss(&node.context, &server, &leader, is_another).await;
+        let counted = try_report_loss(&node.context, &server, (&leader, is_another), None).await;
         assert!(counted.is_err(), "there is no WAL");
         let calls = std::fs::read_to_string(&calls).expect("pg_waldump was run");
         let (_, start) =
