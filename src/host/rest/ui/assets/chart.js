@@ -5,6 +5,13 @@ import { byId, html } from "./dom.js";
 export const CHARTS = new Map(Object.entries(JSON.parse(byId("charts").textContent ?? "{}")));
 
 /**
+ * The scroll position at which each frame last showed its current state. A frame that is still
+ * there follows the current state; a frame that the user has scrolled stays where it is.
+ * @type {WeakMap<Element, string>}
+ */
+const followedPositions = new WeakMap();
+
+/**
  * Returns the state followed by its ancestors, or nothing if the chart has no such state.
  * @param {Chart} chart
  * @param {string | null | undefined} name
@@ -53,6 +60,26 @@ export function reveal(frame, state) {
   }
 }
 
+/** @param {Element} frame */
+export function revealCurrent(frame) {
+  reveal(frame, frame.querySelector(".current"));
+  followedPositions.set(frame, `${frame.scrollLeft} ${frame.scrollTop}`);
+}
+
+/**
+ * Moves an edge's hidden label above its target. The edges of one state leave it close together, so
+ * their labels would overlap there, but each edge has a different target.
+ * @param {SVGGElement} edge
+ * @param {SVGGElement} target
+ */
+function placeLabel(edge, target) {
+  const label = edge.querySelector(".label[visibility]:not([transform])");
+  if (!(label instanceof SVGTextElement)) return;
+  const [text, box] = [label.getBBox(), target.getBBox()];
+  const x = box.x + (box.width - text.width) / 2 - text.x;
+  label.setAttribute("transform", `translate(${x} ${box.y - 2 - text.height - text.y})`);
+}
+
 /**
  * Puts the picture into an empty frame, and marks the current state, its path and the selection.
  * @param {Element} frame
@@ -67,10 +94,12 @@ export function highlight(frame, flow, selected) {
   if (isNew) frame.append(template.content.cloneNode(true));
   const picture = frame.querySelector("svg");
   picture?.setAttribute("role", "group");
-  picture?.style.setProperty("--width", `${picture.getAttribute("width")}px`);
+  picture?.style.setProperty("--width", picture.getAttribute("width"));
+  picture?.style.setProperty("--height", picture.getAttribute("height"));
   const groups = [...frame.querySelectorAll("g")];
   const states = groups.filter((group) => group.matches(".state"));
   const edges = groups.filter((group) => group.matches(".edge"));
+  const outgoing = edges.filter((edge) => edge.dataset.from === selected);
   // The chart is one tab stop, and the arrow keys move between its states.
   const tabStop = states.find((s) => s.dataset.state === (selected ?? flow.state)) ?? states[0];
   for (const state of states) {
@@ -78,6 +107,9 @@ export function highlight(frame, flow, selected) {
     state.classList.toggle("current", name === flow.state);
     state.classList.toggle("visited", name !== flow.state && flow.path.includes(name));
     state.classList.toggle("selected", name === selected);
+    const incoming = outgoing.find((edge) => edge.dataset.to === name);
+    state.classList.toggle("successor", incoming != null);
+    if (incoming) placeLabel(incoming, state);
     state.role = "button";
     state.tabIndex = state === tabStop ? 0 : -1;
     state.ariaLabel = name;
@@ -88,9 +120,11 @@ export function highlight(frame, flow, selected) {
   for (const edge of edges) {
     edge.ariaHidden = "true";
     edge.classList.toggle("taken", taken.includes(edge));
-    edge.classList.toggle("selected", edge.dataset.from === selected);
+    edge.classList.toggle("selected", outgoing.includes(edge));
+    edge.classList.toggle("from-current", edge.dataset.from === flow.state);
   }
-  if (isNew) reveal(frame, frame.querySelector(".current"));
+  const isFollowing = followedPositions.get(frame) === `${frame.scrollLeft} ${frame.scrollTop}`;
+  if (isNew || (isFollowing && !selected)) revealCurrent(frame);
 }
 
 /**

@@ -3,16 +3,19 @@ import { byId, html, patch, svg } from "./dom.js";
 import { formatBytes, formatCount, formatDuration } from "./format.js";
 
 const ROLES = {
-  primary: "★ Primary",
-  standby_leader: "★ Standby leader",
+  primary: "Primary",
+  standby_leader: "Standby leader",
   replica: "Replica",
   witness: "Witness",
   unknown: "Role unknown",
 };
 
-/** @param {Member} member */
-export function isLeader(member) {
-  return member.role === "primary" || member.role === "standby_leader";
+/**
+ * Returns true for a primary or standby leader, unless that role is only its last report.
+ * @param {Member} member
+ */
+export function isLeader({ role, responsive }) {
+  return (role === "primary" || role === "standby_leader") && responsive !== false;
 }
 
 /**
@@ -79,7 +82,9 @@ function memberCard(member, depth, silenceMs) {
   return html("article.member", { ...identity, class: age && "stale", "--depth": depth },
     html("header", {},
       html("h3.name", {}, name),
-      html("span.badge.role", {}, ROLES[role]),
+      html("span.badge", { class: isLeader(member) && "leader" },
+        isLeader(member) && "★ ", ROLES[role],
+        member.responsive === false && role !== "unknown" && " (last known)"),
       sync && html("span.badge.sync", {}, sync === "sync" ? "Synchronous" : "Quorum standby"),
       html("span.vote", {}, member.arbiter ? "arbiter" : member.voter ? "voter" : "no vote")),
     age && html("p.age", {}, `▲ ${age}`),
@@ -95,18 +100,17 @@ function keyFigures({ members, votes, quorum, why }) {
       html("dt", {}, term),
       html("dd.value", {}, alert && "▲ ", value),
       html("dd.note", {}, note));
-  const leaders = members.filter(isLeader);
-  const leader = why?.no_primary ? null : (leaders.find((m) => m.responsive) ?? leaders[0]);
+  const leader = why?.no_primary ? undefined : members.find(isLeader);
   const standbys = members.filter((member) => member.sync);
   const lags = members.flatMap((m) => (m.responsive === false ? [] : (m.lag_bytes ?? [])));
   const mode = standbys.some((member) => member.sync === "quorum") ? "quorum" : "synchronous";
   return [
     figure(leader?.role === "standby_leader" ? "Standby leader" : "Primary",
-      leader?.name ?? (quorum ? "None" : "Unknown"),
+      leader?.name ?? (quorum && why?.no_primary ? "None" : "Unknown"),
       leader?.timeline ? `timeline ${leader.timeline}` : "",
-      !leader || leader.responsive === false),
+      !leader),
     votes && figure("Can survive",
-      quorum === false ? "No quorum" : formatCount(votes.can_lose, "more failure"),
+      quorum === false ? "No quorum" : formatCount(votes.can_lose, "failure"),
       `${formatCount(votes.voters, "voter")}, majority ${votes.majority}` +
         (votes.dead.length > 0 ? `; unreachable: ${votes.dead.join(", ")}` : ""),
       quorum === false || votes.can_lose === 0),
@@ -140,9 +144,10 @@ export function drawArrows(members) {
     const trunk = isStacked ? Math.min(from.left, to.left) - 14 : from.right + 16 + shift;
     const isStale = member.responsive === false;
     const kind = isStale ? "unknown" : member.build ? "copy" : (member.sync ?? "async");
+    const head = `${to.left},${to.y} ${to.left - 9},${to.y - 5} ${to.left - 9},${to.y + 5}`;
     return svg("g", { class: `link ${kind}`, "data-from": upstream, "data-to": name },
       svg("path", { d: `M${start} H${trunk} V${to.y} H${to.left - 8}` }),
-      svg("polygon", { points: `${to.left},${to.y} ${to.left - 9},${to.y - 5} ${to.left - 9},${to.y + 5}` }),
+      svg("polygon", { points: head }),
       !isStacked && svg("text", { x: to.left - 14, y: to.y - 7 }, kind));
   }));
 }
@@ -156,7 +161,9 @@ export function renderCluster(data, silenceMs) {
     .map((member) => ({ member, depth: depthOf(member, data.members) }))
     .sort((a, b) => a.depth - b.depth || Number(isLeader(b.member)) - Number(isLeader(a.member)));
   const columns = 1 + Math.max(0, ...cards.map((card) => card.depth));
-  const sites = [...new Set(data.members.map((member) => member.site))].sort();
+  // The leader's site comes first, and a site that has only witnesses comes last.
+  const sites = [...new Set([...cards.filter(({ member }) => member.role !== "witness"), ...cards]
+    .map(({ member }) => member.site))];
   const hasSites = sites.some((site) => site != null);
   patch(byId("figures"), ...keyFigures(data));
   patch(byId("sites"), ...sites.map((site) =>

@@ -33,6 +33,8 @@ function timelineFigure(timeline) {
   // Positions come from the index, because a phase of 0 ms also needs a width.
   const phases = timeline.phases.map((phase, at, all) => ({
     ...phase,
+    number: at + 1,
+    duration: formatMilliseconds(phase.to_ms - phase.from_ms),
     span: {
       "--from": axisPoint(at / all.length, phase.from_ms / total),
       "--to": axisPoint((at + 1) / all.length, phase.to_ms / total),
@@ -43,8 +45,8 @@ function timelineFigure(timeline) {
       html("b", {}, member),
       html("div.track", {},
         ...phases.filter((phase) => phase.member === member).map((phase) =>
-          html("div.phase", { "data-phase": phase.name, ...phase.span },
-            `${phase.label} `, html("b", {}, formatMilliseconds(phase.to_ms - phase.from_ms)))),
+          html("div.phase", { "data-phase": phase.name, "data-number": phase.number, ...phase.span },
+            html("span", {}, `${phase.label} `), html("b", {}, phase.duration))),
         ...visits.map(({ offset_ms, state }, at) => html("div.visit", {
           title: `${state} at ${formatMilliseconds(offset_ms)}`,
           "--from": axisPosition(timeline, offset_ms),
@@ -52,11 +54,14 @@ function timelineFigure(timeline) {
         }, html("span", {}, state))))));
   const ticks = phases.map(({ span, to_ms }) => html("span", span, formatMilliseconds(to_ms)));
   return html("figure", {},
-    html("div.timeline", { tabindex: 0, role: "group", "aria-label": "Timeline" },
+    html("div.timeline", {},
       html("div.axis", {}, html("span"), html("div.track", {}, ...ticks)), ...lanes),
-    html("figcaption.note", {},
-      "Times count from the old primary's last heartbeat. Short phases are widened to fit their " +
-      "labels. The thin bars are the states of each member."),
+    // On a narrow screen the bars have only numbers, and this list replaces their labels.
+    html("ol.phases", {}, ...phases.map(({ label, member, duration }) =>
+      html("li", {}, `${label} (${member}): `, html("b", {}, duration)))),
+    html("p.note", {},
+      "Times count from the old primary's last heartbeat. Short phases are widened. " +
+      "The thin bars are the states of each member."),
     html("details", {},
       html("summary", {}, "List the states"),
       html("dl", {}, ...timeline.lanes.flatMap(({ member, steps: visits }) => [

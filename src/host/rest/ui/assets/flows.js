@@ -1,7 +1,13 @@
 // Renders the running flows of one member, and handles the selection of states in their charts.
-import { CHARTS, highlight, reveal, stateButton, stateDetails } from "./chart.js";
+import { CHARTS, highlight, reveal, revealCurrent, stateButton, stateDetails } from "./chart.js";
 import { byId, html, patch, targetOf } from "./dom.js";
 import { formatDuration } from "./format.js";
+
+/**
+ * How far each key moves the selection in the list of a chart's states.
+ * @type {Record<string, number>}
+ */
+const KEY_STEPS = { ArrowLeft: -1, ArrowUp: -1, ArrowRight: 1, ArrowDown: 1, Enter: 0, " ": 0 };
 
 /**
  * The selected state of each flow.
@@ -9,7 +15,7 @@ import { formatDuration } from "./format.js";
  */
 const selectedStates = new Map();
 
-/** The flows whose charts have their natural size instead of the width of the frame. */
+/** The flows whose charts are enlarged instead of fitted to the frame. */
 const enlargedFlows = new Set();
 
 /**
@@ -76,9 +82,7 @@ export function renderFlows(member, flows, nowMs, problem) {
 
 /** Scrolls each chart to its current state. A live update must not call this. */
 export function revealCurrentStates() {
-  for (const frame of byId("flows").querySelectorAll(".frame")) {
-    reveal(frame, frame.querySelector(".current"));
-  }
+  byId("flows").querySelectorAll(".frame").forEach(revealCurrent);
 }
 
 /**
@@ -116,7 +120,7 @@ export function listenToFlows(render) {
   byId("flows").addEventListener("keydown", (event) => {
     const [panel, state] = [targetOf(event, ".flow"), targetOf(event, ".state")];
     if (panel && event.key === "Escape") select(panel, null);
-    const step = { ArrowLeft: -1, ArrowUp: -1, ArrowRight: 1, ArrowDown: 1, Enter: 0, " ": 0 }[event.key];
+    const step = KEY_STEPS[event.key];
     if (!panel || !state || step == null || event.altKey || event.metaKey) return;
     event.preventDefault();
     const states = [...panel.querySelectorAll(".state")];

@@ -79,7 +79,8 @@ export function renderStatecharts(data, silenceMs) {
   const step = position == null ? undefined : steps[position];
   const known = members.filter((member) => member.flows.length > 0);
   if (!step && !members.some((member) => member.name === chosenName)) {
-    chosenName = (known.find(isLeader) ?? known[0] ?? members[0])?.name;
+    const preferred = known.find(isLeader) ?? known.find((member) => member.responsive);
+    chosenName = (preferred ?? known[0] ?? members[0])?.name;
   }
   const chosen = members.find((member) => member.name === chosenName);
   /** @type {(member: Member) => string | null} */
