@@ -4,6 +4,7 @@ const { configs } = require("@eslint/js");
 
 const message = "Data from the cluster is text. Build elements with dom.js.";
 const markupSinks = ["innerHTML", "outerHTML", "insertAdjacentHTML", "setHTMLUnsafe", "write"];
+const restrictions = markupSinks.map((property) => ({ property, message }));
 
 module.exports = [
   configs.recommended,
@@ -13,12 +14,13 @@ module.exports = [
       // tsc reports undefined names, and it knows the browser's globals.
       "no-undef": "off",
       eqeqeq: ["error", "always", { null: "ignore" }],
+      "max-len": ["error", 100],
       "max-lines": ["error", 600],
       "max-lines-per-function": ["error", 70],
       "no-eval": "error",
       "no-implied-eval": "error",
       "no-new-func": "error",
-      "no-restricted-properties": ["error", ...markupSinks.map((property) => ({ property, message }))],
+      "no-restricted-properties": ["error", ...restrictions],
       "no-shadow": "error",
       "no-var": "error",
       "prefer-const": "error",

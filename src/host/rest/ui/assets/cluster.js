@@ -92,6 +92,24 @@ function memberCard(member, depth, silenceMs) {
     member.build ? buildProgress(member.build) : html("p.sentence", {}, member.sentence));
 }
 
+/** @param {Site} site */
+function lossText(site) {
+  if (site.survivable) return "✓ The cluster survives its loss";
+  if (!site.keeps_quorum) return "▲ Its loss leaves no quorum";
+  if (!site.keeps_candidate) return "▲ Its loss leaves no member to promote";
+  return site.keeps_commits ? "▲ Its loss blocks writes" : "▲ Its loss can lose commits";
+}
+
+/**
+ * @param {string | null} name
+ * @param {Site | undefined} site
+ */
+function siteHeader(name, site) {
+  return html("header", {},
+    html("h2", {}, name == null ? "No site" : `Site ${name}`),
+    site && html("span.loss", { class: !site.survivable && "problem" }, lossText(site)));
+}
+
 /** @param {Data} data */
 function keyFigures({ members, votes, quorum, why }) {
   /** @type {(term: string, value: string, note: string, alert?: boolean) => Element} */
@@ -161,16 +179,19 @@ export function renderCluster(data, silenceMs) {
     .map((member) => ({ member, depth: depthOf(member, data.members) }))
     .sort((a, b) => a.depth - b.depth || Number(isLeader(b.member)) - Number(isLeader(a.member)));
   const columns = 1 + Math.max(0, ...cards.map((card) => card.depth));
+  /** @type {(member: Member) => string | null} */
+  const siteOf = (member) =>
+    member.site ?? data.sites.find((site) => site.members.includes(member.name))?.name ?? null;
   // The leader's site comes first, and a site that has only witnesses comes last.
-  const sites = [...new Set([...cards.filter(({ member }) => member.role !== "witness"), ...cards]
-    .map(({ member }) => member.site))];
-  const hasSites = sites.some((site) => site != null);
+  const ordered = [...cards.filter(({ member }) => member.role !== "witness"), ...cards];
+  const names = [...new Set(ordered.map(({ member }) => siteOf(member)))];
+  const hasSites = names.some((name) => name != null);
   patch(byId("figures"), ...keyFigures(data));
-  patch(byId("sites"), ...sites.map((site) =>
-    html("div.site", { "data-key": site, "data-site": site, "--columns": columns },
-      hasSites && html("h2", {}, site == null ? "No site" : `Site ${site}`),
+  patch(byId("sites"), ...names.map((name) =>
+    html("div.site", { "data-key": name, "data-site": name, "--columns": columns },
+      hasSites && siteHeader(name, data.sites.find((site) => site.name === name)),
       html("div.cards", { class: columns === 1 && "unlinked" }, ...cards
-        .filter(({ member }) => member.site === site)
+        .filter(({ member }) => siteOf(member) === name)
         .map(({ member, depth }) => memberCard(member, depth, silenceMs))))));
   drawArrows(data.members);
 }

@@ -44,9 +44,9 @@ function timelineFigure(timeline) {
     html("div.lane", { "data-key": member, "data-member": member },
       html("b", {}, member),
       html("div.track", {},
-        ...phases.filter((phase) => phase.member === member).map((phase) =>
-          html("div.phase", { "data-phase": phase.name, "data-number": phase.number, ...phase.span },
-            html("span", {}, `${phase.label} `), html("b", {}, phase.duration))),
+        ...phases.filter((p) => p.member === member).map(({ name, number, span, ...text }) =>
+          html("div.phase", { "data-phase": name, "data-number": number, ...span },
+            html("span", {}, `${text.label} `), html("b", {}, text.duration))),
         ...visits.map(({ offset_ms, state }, at) => html("div.visit", {
           title: `${state} at ${formatMilliseconds(offset_ms)}`,
           "--from": axisPosition(timeline, offset_ms),

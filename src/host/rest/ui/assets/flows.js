@@ -31,7 +31,8 @@ function flowPanel(flow, nowMs) {
     html("header", {},
       html("h3", { title: chart?.description }, flow.flow),
       html("span.badge.now", {}, `▶ ${flow.state}`),
-      flow.since_ms != null && html("span.note", {}, `for ${formatDuration(nowMs - flow.since_ms)}`),
+      flow.since_ms != null &&
+        html("span.note", {}, `for ${formatDuration(nowMs - flow.since_ms)}`),
       chart && html("button.zoom", { type: "button", "aria-pressed": String(isEnlarged) }, "Zoom")),
     html("dl", {},
       html("dt", {}, "Path"),
@@ -41,7 +42,7 @@ function flowPanel(flow, nowMs) {
         flow.until_ms != null && ` (delay ends in ${formatDuration(flow.until_ms - nowMs)})`)),
     chart
       ? html("div.body", {},
-        html("div.frame", { "data-keep": "", role: "group", "aria-label": `Chart of ${flow.flow}` }),
+        html("div.frame", { "data-keep": "", role: "group", "aria-label": "Chart" }),
         stateDetails(chart, selected ?? flow.state, selected != null))
       : html("p.empty", {}, "This version has no chart for this flow."));
 }

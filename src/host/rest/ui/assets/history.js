@@ -1,4 +1,4 @@
-// Steps through the recorded transitions, and decides which member and which moment the charts show.
+// Steps through the recorded transitions, and chooses the member and moment that the charts show.
 import { isLeader } from "./cluster.js";
 import { byId, html, patch, targetOf } from "./dom.js";
 import { memberButton, renderFlows, revealCurrentStates } from "./flows.js";
@@ -44,7 +44,8 @@ function renderSlider(data) {
       html("b", {}, `${step.member}, ${step.flow}: ${step.from ?? "start"} → ${step.to}`),
       ` (${step.cause}) `,
       html("span.note", {},
-        `Step ${slider.valueAsNumber + 1} of ${steps.length} at ${formatTime(data, step.at_ms, true)}`));
+        `Step ${slider.valueAsNumber + 1} of ${steps.length}`,
+        ` at ${formatTime(data, step.at_ms, true)}`));
   } else {
     patch(caption,
       html("b", {}, "Latest state "),
@@ -83,14 +84,15 @@ export function renderStatecharts(data, silenceMs) {
     chosenName = (preferred ?? known[0] ?? members[0])?.name;
   }
   const chosen = members.find((member) => member.name === chosenName);
-  /** @type {(member: Member) => string | null} */
-  const problemOf = (member) => (step ? null : flowsProblem(member, silenceMs));
+  /** @type {(member: Member) => boolean} */
+  const isOutdated = (member) => !step && (member.flows_age_ms ?? 0) + silenceMs > 0;
   patch(byId("members"), ...members.map((member) =>
-    memberButton(member, flowsOf(member), member === chosen, problemOf(member) != null)));
+    memberButton(member, flowsOf(member), member === chosen, isOutdated(member))));
   // A step can belong to a member that has since been removed.
   const flows = chosen ? flowsOf(chosen) : (step?.flows ?? []);
   const nowMs = data.at_ms - (chosen?.flows_age_ms ?? 0);
-  renderFlows(chosenName ?? "The cluster", flows, nowMs, chosen ? problemOf(chosen) : null);
+  const problem = chosen && !step ? flowsProblem(chosen, silenceMs) : null;
+  renderFlows(chosenName ?? "The cluster", flows, nowMs, problem);
 }
 
 /**

@@ -4,6 +4,9 @@ import { formatDuration, formatTime } from "./format.js";
 
 const SEVERITIES = { critical: "✕ Critical", warning: "▲ Warning", info: "Note" };
 
+/** More informational findings than this are folded, so that the cluster stays in view. */
+const UNFOLDED_NOTES_MAX = 2;
+
 /**
  * @param {Data | null} data
  * @param {string} reason Why the last request failed.
@@ -88,5 +91,11 @@ export function renderOverview(data, failure, silenceMs) {
   if (document.title !== title) document.title = title;
   patch(byId("scope"), data.scope);
   patch(byId("summary"), failure && "Last known: ", data.summary);
-  patch(byId("findings"), ...data.findings.map(findingItem));
+  const notes = data.findings.filter((finding) => finding.severity === "info");
+  const folded = notes.length > UNFOLDED_NOTES_MAX ? notes : [];
+  patch(byId("findings"),
+    html("ul", {}, ...data.findings.filter((item) => !folded.includes(item)).map(findingItem)),
+    folded.length > 0 && html("details", {},
+      html("summary", {}, `${folded.length} notes from surus doctor`),
+      html("ul", {}, ...folded.map(findingItem))));
 }

@@ -12,11 +12,22 @@ interface Data {
   quorum: boolean | null;
   quorum_age_ms: number | null;
   votes: { voters: number; majority: number; can_lose: number; dead: string[] } | null;
+  sites: Site[];
   findings: Finding[];
   members: Member[];
   history: Step[];
   why: { no_primary: Outage | null; last_change: Change | null } | null;
   timeline: Timeline | null;
+}
+
+/** What remains if all members of a site are lost. */
+interface Site {
+  name: string;
+  members: string[];
+  survivable: boolean;
+  keeps_quorum: boolean;
+  keeps_candidate: boolean;
+  keeps_commits: boolean;
 }
 
 interface Finding {
@@ -45,7 +56,7 @@ interface Member {
   flows: Flow[];
   flows_problem: string | null;
   flows_age_ms: number | null;
-  ui_url?: string | null;
+  ui_url: string | null;
 }
 
 interface Build {
