@@ -1,11 +1,19 @@
-//! Renders a chart as Mermaid and Markdown.
+//! Renders a chart as SVG, Mermaid and Markdown.
 //!
-//! `statecharts/README.md` contains the output for the built-in charts, and a test keeps it up to
-//! date. Transitions between the same two states share one arrow if they differ only in their
-//! trigger.
+//! `docs/charts` and `statecharts/README.md` contain the output for the built-in charts, and tests
+//! keep them up to date.
+#[cfg(feature = "svg")]
+mod arrows;
+#[cfg(feature = "svg")]
+mod layout;
+#[cfg(feature = "svg")]
+mod svg;
+
 use std::fmt::Write as _;
 
 use super::{Chart, Edge, Text};
+#[cfg(feature = "svg")]
+pub use svg::svg;
 
 /// The valid state names that Mermaid takes for the start of a statement.
 const KEYWORDS: [&str; 9] =
@@ -17,7 +25,8 @@ fn id(chart: &Chart, state: usize) -> String {
     format!("{}{name}", if KEYWORDS.contains(&name) { "_" } else { "" })
 }
 
-/// Renders the chart as a Mermaid state diagram.
+/// Renders the chart as a Mermaid state diagram. Transitions between the same two states share one
+/// arrow if they differ only in their trigger.
 pub fn mermaid(chart: &Chart) -> String {
     let mut out = String::from("stateDiagram-v2\n");
     level(chart, None, 1, &mut out);

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | Load and validate | [`Chart::parse`], [`Chart::vocabulary_faults`] |
 //! | Step | [`step::enter`], [`step::step`], with an [`Interpreter`](step::Interpreter) |
-//! | Draw | [`draw::mermaid`], [`draw::section`] |
+//! | Draw | [`draw::mermaid`], [`draw::section`], and `draw::svg` with the feature `svg` |
 //!
 //! # Example
 //!
