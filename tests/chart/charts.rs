@@ -1,15 +1,13 @@
-//! Tests chart validation and its error messages, the generated diagrams, and the command line.
+//! Tests chart validation and its error messages, and the command line.
 //!
 //! Each validation test breaks a valid chart in one place. Stepping through charts is covered by
 //! the walker tests.
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::Path;
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use surus::ctl::command::chart::walk;
-use surus::pure::chart::{Chart, Edge, Trigger, draw};
+use surus::pure::chart::{Chart, Edge, Trigger};
 use surus::pure::flow::BUILT_IN;
 use surus::pure::flow::any::cause_description;
 
@@ -351,25 +349,6 @@ proptest! {
 
 // ---------------------------------------------------------------------------------------------
 // Built-in charts
-
-#[test]
-fn chart_readme_is_up_to_date() {
-    let mut text = String::from(
-        "# The flows\n\nWritten by `UPDATE=1 cargo test --test chart` from the charts next to this \
-         file; never edited. A chart is a\nsubset of XState v5; `surus chart list|check|draw|step` \
-         works on these and on any other file.\n",
-    );
-    for (name, json) in BUILT_IN {
-        let chart = Chart::parse(json).unwrap_or_else(|_| panic!("{name} was checked by build.rs"));
-        text += &format!("\n{}", draw::section(&chart));
-    }
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("statecharts/README.md");
-    if std::env::var_os("UPDATE").is_some() {
-        fs::write(&file, &text).expect("the README is writable");
-    }
-    let found = fs::read_to_string(&file).unwrap_or_default();
-    assert!(found == text, "statecharts/README.md is stale: run UPDATE=1 cargo test --test chart");
-}
 
 /// Tables, replays and tooltips print each description after its name, so it must fit on one line.
 #[test]

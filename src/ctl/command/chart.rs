@@ -3,18 +3,20 @@
 //!
 //! The command lets operators and reviewers inspect a flow without running it. It needs neither a
 //! daemon nor a configuration file.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
-use clap::Subcommand;
+use clap::{Args, Subcommand, ValueEnum};
 
 use crate::ctl::input::{read_answer, read_json};
 use crate::ctl::render::escape::one_line;
 use surus_pure::chart::step::{self, Crossing, Interpreter, Walk};
 use surus_pure::chart::{Chart, Fault, Text, Trigger, draw};
 pub use surus_pure::flow::BUILT_IN;
+use surus_pure::input::RECORDING_BYTES_MAX;
+use surus_pure::replay::history::History;
 
 /// Maximum size of a chart file.
 const CHART_BYTES_MAX: u64 = 1 << 20;
@@ -29,11 +31,15 @@ pub enum ChartCommand {
         /// Chart files, or names of built-in charts
         files: Vec<String>,
     },
-    /// Draw a chart as a Mermaid state diagram
+    /// Draws a chart as a Mermaid state diagram. The command line uses `DrawWith` instead.
+    #[command(skip)]
     Draw {
         /// A chart file, or the name of a built-in chart
         name_or_file: String,
     },
+    /// Draw a chart as a Mermaid state diagram or an SVG image
+    #[command(name = "draw")]
+    DrawWith(DrawArgs),
     /// Step through a chart manually and show the states exited and entered
     Step {
         /// A chart file, or the name of a built-in chart
@@ -44,6 +50,29 @@ pub enum ChartCommand {
         #[arg(short, long = "guard", value_name = "NAME=yes|no")]
         guards: Vec<String>,
     },
+}
+
+/// `surus chart draw …`
+#[derive(Args, Debug, Default)]
+pub struct DrawArgs {
+    /// A chart file, or the name of a built-in chart
+    name_or_file: String,
+    /// Output format
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+    /// Highlight the last state that this dump or simulation history records (SVG only)
+    #[arg(long, value_name = "FILE")]
+    dump: Option<PathBuf>,
+    /// The node whose state is highlighted, if the dump contains several nodes
+    #[arg(long, requires = "dump")]
+    node: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, ValueEnum)]
+enum Format {
+    #[default]
+    Mermaid,
+    Svg,
 }
 
 /// Runs the command and prints to standard output.
@@ -57,9 +86,9 @@ pub fn run(command: ChartCommand) -> Result<()> {
         ChartCommand::List => list(out),
         ChartCommand::Check { files } => check(out, &files),
         ChartCommand::Draw { name_or_file } => {
-            let chart = open(&name_or_file)?;
-            write!(out, "{}", draw::mermaid(&chart)).context("could not write the diagram")
+            draw(out, &DrawArgs { name_or_file, ..DrawArgs::default() })
         }
+        ChartCommand::DrawWith(args) => draw(out, &args),
         ChartCommand::Step { name_or_file, events, guards } => {
             let chart = open(&name_or_file)?;
             let answers = answers(&chart, &guards)?;
@@ -97,6 +126,41 @@ fn check(out: &mut impl Write, files: &[String]) -> Result<()> {
         bail!("{invalid} of {} charts are invalid", files.len());
     }
     Ok(())
+}
+
+fn draw(out: &mut impl Write, args: &DrawArgs) -> Result<()> {
+    let chart = open(&args.name_or_file)?;
+    let diagram = match (args.format, &args.dump) {
+        (Format::Mermaid, None) => draw::mermaid(&chart),
+        (Format::Mermaid, Some(_)) => bail!("--dump requires --format svg"),
+        (Format::Svg, dump) => {
+            let current = dump.as_ref().map(|file| last_state(&chart, file, args.node.as_deref()));
+            draw::svg(&chart, current.transpose()?).map_err(|fault| {
+                anyhow!("could not draw `{}`: {fault}; use --format mermaid", chart.id)
+            })?
+        }
+    };
+    write!(out, "{diagram}").context("could not write the diagram")
+}
+
+/// Returns the state of the chart that a node entered last, according to a dump or a history.
+fn last_state(chart: &Chart, file: &Path, node: Option<&str>) -> Result<usize> {
+    let (flow, shown) = (&chart.id, file.display());
+    let text = read_json(file, RECORDING_BYTES_MAX)?;
+    let mut transitions = History::parse(&text).with_context(|| shown.to_string())?.transitions;
+    transitions.retain(|t| t.flow == *flow && node.is_none_or(|node| t.node == node));
+    let Some(last) = transitions.last() else {
+        let node = node.map(|node| format!(" on `{node}`")).unwrap_or_default();
+        bail!("{shown} contains no transition of the flow `{flow}`{node}");
+    };
+    let nodes = Vec::from_iter(BTreeSet::from_iter(transitions.iter().map(|t| t.node.as_str())));
+    if nodes.len() > 1 {
+        bail!("{shown} contains several nodes; select one of {} with --node", nodes.join(", "));
+    }
+    let state = last.text("to");
+    chart.state(state).with_context(|| {
+        format!("the chart has no state `{state}`; use the version of Surus that wrote {shown}")
+    })
 }
 
 /// Returns the JSON text of a built-in chart or of a chart file.
