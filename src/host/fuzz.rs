@@ -3,7 +3,7 @@ mod consensus;
 
 use super::peer::Hello;
 use super::peer::frame::{Frame, check_peer_message, check_raft_message};
-use super::peer::fuzz::certificate;
+use super::peer::fuzz::{certificate, report_delta};
 pub use super::peer::fuzz::{handshake, join_token};
 use super::peer::handshake::{HelloFrame as Opened, validate_hello};
 use super::peer::wire::{self, Wire};
@@ -53,6 +53,7 @@ pub fn peer_frame(bytes: &[u8]) {
         Wire::Payload(Frame::Peer(message)) => drop(check_peer_message(&message, 2)),
         Wire::Payload(Frame::Challenge(_) | Frame::Echo(_)) => {}
         Wire::Certificate(proof) => certificate(&proof),
+        Wire::ReportDelta(delta) => report_delta(delta),
         Wire::Proof(_) | Wire::Welcome | Wire::Refusal(_) => {}
     }
 }

@@ -12,6 +12,7 @@ use super::handshake::{self, Established, HelloUpdate, check_credentials};
 use super::hello::{self, Hello, NONCE_BYTES};
 use super::identity::{Own, PeerCredentials, Session};
 use super::queue::Queue;
+use super::report_delta::{self, LastReport};
 use super::routes::Routes;
 use super::tls::Tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Reader, Wire, Writer};
@@ -114,10 +115,11 @@ async fn run(
 ) -> String {
     let Established { hello, shown, session, reader, writer, own } = live;
     let context = ConnectionContext { own: own.clone(), ..context };
+    let sent = (hello.version >= report_delta::VERSION_MIN).then(LastReport::default);
     let peer = Peer { hello, shown, session };
     tokio::select! {
         why = read(reader, peer, inbound, context) => why,
-        why = write(writer, queue, (own, session)) => why,
+        why = write(writer, queue, sent, (own, session)) => why,
     }
 }
 
@@ -179,6 +181,7 @@ async fn read(
 ) -> String {
     let mut challenge = tokio::time::interval(CHALLENGE_INTERVAL);
     challenge.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut received = LastReport::default();
     loop {
         let open = inbound.as_ref().filter(|inbound| !inbound.is_confirmed());
         let nonce = open.map(|inbound| inbound.nonce.clone());
@@ -194,7 +197,7 @@ async fn read(
                     Err(why) => return why.into(),
                 }
             }
-            wire = reader.next() => wire,
+            wire = reader.next() => wire.and_then(|wire| received.decode(wire)),
         };
         let event =
             match wire.and_then(|wire| handle_frame(wire, &mut peer, &mut inbound, &mut context)) {
@@ -241,6 +244,7 @@ fn handle_frame(
         Wire::Proof(_) | Wire::Welcome | Wire::Certificate(_) => {
             Err("the peer repeated the handshake".into())
         }
+        Wire::ReportDelta(_) => Err("a change to a report was not decoded".into()),
     }
 }
 
@@ -270,9 +274,11 @@ fn confirm(
     }
 }
 
+/// Writes until the connection fails. `sent` is `None` if the peer needs every report in full.
 async fn write(
     mut writer: Writer,
     queue: Option<Arc<Queue>>,
+    mut sent: Option<LastReport>,
     (mut own, session): (watch::Receiver<Own>, Session),
 ) -> String {
     loop {
@@ -285,7 +291,7 @@ async fn write(
                 let card = serde_json::to_vec(&card).expect("a Hello can be serialized");
                 writer.send(&Wire::Hello(card)).await
             }
-            first = next(&queue) => write_all(&mut writer, first, &queue).await,
+            first = next(&queue) => write_all(&mut writer, first, &queue, &mut sent).await,
         };
         if let Err(e) = outcome {
             return format!("connection lost: {e}");
@@ -296,19 +302,25 @@ async fn write(
 /// Sends all queued frames with as few system calls as possible.
 async fn write_all(
     writer: &mut Writer,
-    first: Wire,
+    first: Frame,
     queue: &Option<Arc<Queue>>,
+    sent: &mut Option<LastReport>,
 ) -> std::io::Result<()> {
-    writer.feed(&first).await?;
-    while let Some(frame) = queue.as_ref().and_then(|queue| queue.try_next()) {
-        writer.feed(&Wire::Payload(frame)).await?;
+    let mut next = Some(first);
+    while let Some(frame) = next {
+        let wire = match sent {
+            Some(last) => last.encode(frame),
+            None => Wire::Payload(frame),
+        };
+        writer.feed(&wire).await?;
+        next = queue.as_ref().and_then(|queue| queue.try_next());
     }
     writer.flush().await
 }
 
-async fn next(queue: &Option<Arc<Queue>>) -> Wire {
+async fn next(queue: &Option<Arc<Queue>>) -> Frame {
     match queue {
-        Some(queue) => Wire::Payload(queue.next().await),
+        Some(queue) => queue.next().await,
         None => std::future::pending().await,
     }
 }

@@ -10,11 +10,14 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
 use super::access::{Access, Key};
+use super::frame::Frame;
 use super::handshake::{HANDSHAKE_TIMEOUT, perform};
 use super::hello::{End, Hello};
 use super::identity::{Own, OwnKeys, Proof, Session};
 use super::pki::{Certificate, Pki};
+use super::report_delta::LastReport;
 use super::tls::{Opened, Tls};
+use super::wire::Wire;
 use crate::storage::raft_log::PrivateKey;
 use surus_pure::cluster::state::{ClusterState, Member};
 use surus_pure::config::{HostPort, JoinToken};
@@ -77,6 +80,13 @@ async fn opened(stream: TcpStream, dials: bool, is_plain: bool) -> io::Result<Op
 /// Fuzzes a certificate with the proof of possession of its key.
 pub fn certificate(bytes: &[u8]) {
     drop(Certificate::proved(bytes, End::Dialled, Some([5; 32])));
+}
+
+/// Fuzzes the changes to a previous report.
+pub fn report_delta(delta: Vec<u8>) {
+    let mut last = LastReport::default();
+    let previous = Frame::Peer(br#"{"facts":{"raft_id":2,"name":"n2","serial":1}}"#.to_vec());
+    drop(last.decode(Wire::Payload(previous)).and_then(|_| last.decode(Wire::ReportDelta(delta))));
 }
 
 /// Fuzzes the text of a token, a token built from arbitrary parts, or the token proof in a `Hello`.

@@ -338,7 +338,7 @@ fn unexpected(wire: &Wire) -> Failure {
         Wire::Proof(_) => "a password proof",
         Wire::Welcome => "a welcome message",
         Wire::Refusal(_) => "a refusal",
-        Wire::Payload(_) => "a payload",
+        Wire::Payload(_) | Wire::ReportDelta(_) => "a payload",
         Wire::Certificate(_) => "a certificate",
     };
     Failure::Refused(problem!("the peer sent {what} out of sequence"))

@@ -14,8 +14,8 @@ use surus_pure::problem::{Problem, problem};
 /// Magic string at the start of every `Hello`.
 pub const MAGIC: &str = "surus";
 /// Newest supported peer protocol version. Two nodes use the newest version that both support.
-pub const VERSION: u32 = 3;
-/// Oldest supported version: that of the previous release, which allows rolling upgrades.
+pub const VERSION: u32 = 4;
+/// Oldest supported version: that of Surus 0.2.0 and 0.3.0, which allows rolling upgrades.
 const VERSION_OLDEST: u32 = 3;
 const PROOF_BYTES: usize = 32;
 /// Maximum number of verified proofs: one for `raft.password` and one for the previous password.

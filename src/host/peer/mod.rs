@@ -25,6 +25,7 @@ mod identity;
 mod panic_tests;
 mod pki;
 mod queue;
+mod report_delta;
 mod routes;
 mod tls;
 pub(super) mod wire;

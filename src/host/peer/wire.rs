@@ -26,6 +26,8 @@ pub enum Wire {
     Payload(Frame),
     /// JSON: a certificate and proof of possession of its key. Sent only if the peer requires it.
     Certificate(Vec<u8>),
+    /// The changes since the previous report on this connection. See `report_delta`.
+    ReportDelta(Vec<u8>),
 }
 
 /// The receiving half. `next` is cancellation safe.
@@ -92,6 +94,7 @@ pub(crate) fn render(wire: &Wire) -> Bytes {
         Wire::Payload(Frame::Challenge(bytes)) => (7, &bytes[..]),
         Wire::Payload(Frame::Echo(bytes)) => (8, &bytes[..]),
         Wire::Certificate(bytes) => (9, &bytes[..]),
+        Wire::ReportDelta(bytes) => (10, &bytes[..]),
     };
     [&[kind][..], payload].concat().into()
 }
@@ -110,6 +113,7 @@ pub(crate) fn parse(bytes: BytesMut) -> Result<Wire, Problem> {
         7 => Ok(Wire::Payload(Frame::Challenge(payload.to_vec()))),
         8 => Ok(Wire::Payload(Frame::Echo(payload.to_vec()))),
         9 => Ok(Wire::Certificate(payload.to_vec())),
+        10 => Ok(Wire::ReportDelta(payload.to_vec())),
         other => Err(problem!("the peer sent a frame of unknown kind {other}")),
     }
 }

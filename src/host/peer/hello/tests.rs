@@ -18,7 +18,7 @@ fn incompatible_peers_are_refused() {
         |own: &Hello, peer: &Hello| check(own, peer).and_then(|()| check_cluster(own, peer));
     let changes: [fn(&mut Hello); 6] = [
         |h| h.magic = "http".into(),
-        |h| h.version = VERSION + 1,
+        |h| (h.version, h.version_oldest) = (VERSION + 1, None),
         |h| h.scope = "/service/robin".into(),
         |h| h.raft_id = 1,
         |h| h.cluster_id = Some("other".into()),
