@@ -6,6 +6,7 @@ use surus::cli;
 use surus::host::daemon::{panics, pid1, run, signals};
 use surus::host::guard;
 use surus::tools::{patroni, wale};
+use surus_host::node::health::disk_probe::writer as disk_probe;
 use surus_host::postgres::delta;
 use surus_pure::postgres::delta::protocol;
 
@@ -27,6 +28,7 @@ fn main() {
     // possible.
     match rest.next().as_ref().and_then(|command| command.to_str()) {
         Some("guard") => guard::process::main(rest),
+        Some(disk_probe::COMMAND) => disk_probe::main(rest),
         Some(protocol::COMMAND) => delta::main(rest),
         _ => {}
     }

@@ -34,8 +34,8 @@ pub fn title(pid: i32) -> String {
     String::from_utf8_lossy(&bytes).replace('\0', " ")
 }
 
-/// Returns the processes that a stopped daemon left running. The `dd` of its last disk probe is
-/// ignored: it may still be waiting for the disk, is harmless, and exits once the disk responds.
+/// Returns the processes that a stopped daemon left running. The `dd` of the last disk probe of an
+/// earlier release is ignored: it is harmless, and exits once the disk responds.
 pub fn left_by_daemon(dir: &Path) -> Vec<i32> {
     let is_relevant = |title: &str| !title.is_empty() && !title.starts_with("dd if=/dev/zero ");
     of(dir).into_iter().filter(|pid| is_relevant(&title(*pid))).collect()

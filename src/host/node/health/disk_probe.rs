@@ -1,66 +1,60 @@
 //! Detects when the disk that holds the data directory stops accepting writes. Commits then hang,
 //! while reads and Surus's own queries are still served from memory.
-use std::process::Stdio;
+pub mod writer;
+
+use std::io;
 use std::rc::Rc;
 use std::time::Duration;
-
-use tokio::process::{Child, Command};
 
 use crate::node::NodeContext;
 use crate::node::health::hang_detector::{Part, watch};
 use crate::os::procfs::blocking;
+use crate::os::pulse;
 use crate::postgres::Server;
 use crate::postgres::datadir::external_dirs::DISK_PROBE;
-use surus_pure::problem::{Problem, ResultExt};
+use writer::Writer;
 
 /// Writes a probe block in pg_wal once per `loop_wait` while PostgreSQL is running.
 pub async fn watch_disk(context: Rc<NodeContext>) {
+    let mut writer = None;
     loop {
-        tokio::time::sleep(Duration::from_millis(context.dynamic().loop_wait_ms)).await;
+        pulse::wait(Duration::from_millis(context.dynamic().loop_wait_ms)).await;
         let runs = context.seen.borrow().server.postmaster_alive;
-        let Some(server) = context.server().ok().filter(|_| runs) else { continue };
-        match write_block(&server) {
-            Ok(writing) => {
-                let refused = watch(&context, Part::Disk, write_error(writing)).await;
-                let runs = context.seen.borrow().server.postmaster_alive;
-                if let Some(message) = refused.filter(|_| runs) {
-                    context.warn_once(&message);
-                }
-                // The disk has just responded, so this call is unlikely to hang.
-                let check = move || {
-                    server.apply_file_mode(&server.data_dir.join("pg_wal").join(DISK_PROBE));
-                    server.has_space_for_segment()
-                };
-                let fits = blocking(check).await.unwrap_or(true);
-                context.seen.borrow_mut().server.lacks_segment = !fits;
-            }
-            Err(problem) => context.warn_once(&problem.to_string()),
+        let Some(server) = context.server().ok().filter(|_| runs) else {
+            writer = None;
+            continue;
+        };
+        if let Err(error) = probe(&context, server, &mut writer).await {
+            context.warn_once(&format!("could not probe the disk of the data directory: {error}"));
         }
     }
 }
 
-/// Writes the probe block in a separate process, because a thread blocked on a disk would prevent
-/// the daemon from exiting.
-fn write_block(server: &Server) -> Result<Child, Problem> {
-    let mut command = Command::new("dd");
-    command.args(["if=/dev/zero", "bs=512", "count=1", "conv=fsync"]);
-    command.arg(format!("of={}/pg_wal/{DISK_PROBE}", server.data_dir.display()));
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).current_dir("/");
-    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
-    if let Some(account) = &server.run_as {
-        command.uid(account.uid).gid(account.gid);
+/// Probes the disk once. `idle` contains the writer of the previous probe, unless that one failed.
+async fn probe(context: &NodeContext, server: Server, idle: &mut Option<Writer>) -> io::Result<()> {
+    let mut writer = match idle.take_if(Writer::is_running) {
+        Some(writer) => writer,
+        None => Writer::start(server.run_as.as_ref())?,
+    };
+    let path = server.data_dir.join("pg_wal").join(DISK_PROBE);
+    let refused = watch(context, Part::Disk, writer.write(&path)).await?;
+    *idle = Some(writer);
+    // A full, read-only or faulty disk does not hang. PostgreSQL gets the same error, and exits by
+    // itself if its WAL is affected.
+    if let Some(why) = refused.filter(|_| context.seen.borrow().server.postmaster_alive) {
+        let path = path.display();
+        context.warn_once(&format!(
+            "could not write to the disk of the data directory: {path}: {why}"
+        ));
     }
-    command.spawn().context("could not probe the disk of the data directory")
-}
-
-/// Returns the error of a full, read-only or faulty disk, or `None` on success. Such a disk does
-/// not hang: PostgreSQL gets the same error and exits by itself if its WAL is affected.
-async fn write_error(writing: Child) -> Option<String> {
-    let output = writing.wait_with_output().await.ok()?;
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    let why = stderr.lines().next().map_or_else(|| output.status.to_string(), str::to_owned);
-    let prefix = "could not write to the disk of the data directory";
-    (!output.status.success()).then(|| format!("{prefix}: {why}"))
+    // The disk has just responded, so this call is unlikely to hang.
+    let check = move || {
+        server.apply_file_mode(&path);
+        server.has_space_for_segment()
+    };
+    let fits = blocking(check).await.unwrap_or(true);
+    context.seen.borrow_mut().server.lacks_segment = !fits;
+    Ok(())
 }
 
 #[cfg(test)]
@@ -71,18 +65,6 @@ mod tests {
     use crate::node::health::hang_detector::STEP;
     use crate::node::testing::{FakeNode, within};
     use surus_pure::cluster::facts::sql::SqlFacts;
-
-    /// Without a flush the write would complete in memory regardless of the disk's state. /dev/null
-    /// accepts any write but rejects a flush.
-    #[actix::test]
-    async fn probe_block_is_flushed() {
-        let node = FakeNode::new("");
-        let server = node.context.server().expect("the node has a server");
-        let probe = server.data_dir.join("pg_wal").join(DISK_PROBE);
-        std::os::unix::fs::symlink("/dev/null", probe).expect("a link");
-        let mut writing = write_block(&server).expect("the probe starts");
-        assert!(!writing.wait().await.expect("the probe exits").success());
-    }
 
     /// A disk that is full or was remounted read-only must not be treated as writable.
     #[actix::test]

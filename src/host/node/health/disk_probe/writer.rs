@@ -1,0 +1,180 @@
+//! The process that writes the disk probe, and the daemon's handle to it.
+//!
+//! A thread that is blocked on a disk would prevent the daemon from exiting, so a child process
+//! writes. The child is reused, because starting one costs several times as much as the write. It
+//! keeps no file open between probes, and exits when the daemon does.
+//!
+//! Its standard input is a socket. A request is a path and a NUL byte. The response is an error
+//! message, which is empty on success, and a NUL byte.
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::io::{self, BufRead as _, Write as _};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net;
+use std::path::Path;
+use std::process::Stdio;
+
+use rustix::process::{Gid, Uid};
+use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+use tokio::process::{Child, Command};
+
+use crate::os::account::Account;
+
+/// The first argument of `surus` that selects [`main`].
+pub const COMMAND: &str = "disk-probe";
+const BLOCK: [u8; 512] = [0; 512];
+
+/// A running writer process. Dropping this value kills it.
+pub(super) struct Writer {
+    child: Child,
+    socket: BufReader<UnixStream>,
+}
+
+impl Writer {
+    /// Starts a writer that runs as `account`, or as the daemon's OS user if there is none.
+    pub(super) fn start(account: Option<&Account>) -> io::Result<Writer> {
+        let (ours, theirs) = net::UnixStream::pair()?;
+        ours.set_nonblocking(true)?;
+        let mut command = command(account);
+        command.stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::null());
+        // In its own process group, the writer is not interrupted by Ctrl-C during a shutdown.
+        command.env_clear().current_dir("/").process_group(0).kill_on_drop(true);
+        Ok(Writer { child: command.spawn()?, socket: BufReader::new(UnixStream::from_std(ours)?) })
+    }
+
+    pub(super) fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Writes and flushes one block in the file `path`. Returns the disk's error message, if any.
+    ///
+    /// # Errors
+    /// Returns an error if the writer has exited, in which case the disk was not tested.
+    pub(super) async fn write(&mut self, path: &Path) -> io::Result<Option<String>> {
+        self.socket.write_all(&[path.as_os_str().as_bytes(), b"\0"].concat()).await?;
+        let mut response = Vec::new();
+        self.socket.read_until(0, &mut response).await?;
+        match response.pop() {
+            Some(0) if response.is_empty() => Ok(None),
+            Some(0) => Ok(Some(String::from_utf8_lossy(&response).into_owned())),
+            _ => Err(io::Error::other("the probe's process exited")),
+        }
+    }
+}
+
+/// The child changes its OS user itself, because that user may be unable to execute the binary.
+#[cfg(not(test))]
+fn command(account: Option<&Account>) -> Command {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("surus").arg(COMMAND);
+    command.args(account.iter().flat_map(|it| [it.uid, it.gid]).map(|id| id.to_string()));
+    command
+}
+
+#[cfg(test)]
+use tests::command;
+
+/// Entry point of `surus disk-probe [UID GID]`.
+pub fn main(arguments: impl Iterator<Item = OsString>) -> ! {
+    // A signal for all processes named surus must not stop the writer alone, which would look like
+    // a hanging disk.
+    rustix::thread::set_name(c"disk-probe").ok();
+    if let Err(error) = change_user(arguments).and_then(|()| serve()) {
+        eprintln!("surus {COMMAND} is started by the daemon and cannot be run manually: {error}");
+        std::process::exit(2)
+    }
+    std::process::exit(0)
+}
+
+/// Changes the OS user of this process, which has a single thread, if the arguments name one.
+fn change_user(arguments: impl Iterator<Item = OsString>) -> io::Result<()> {
+    let id = |text: OsString| text.to_str()?.parse::<u32>().ok().filter(|id| *id != u32::MAX);
+    match arguments.map(id).collect::<Vec<_>>()[..] {
+        [] => Ok(()),
+        [Some(uid), Some(gid)] => {
+            set_thread_groups(&[])?;
+            set_thread_gid(Gid::from_raw(gid))?;
+            Ok(set_thread_uid(Uid::from_raw(uid))?)
+        }
+        _ => Err(io::Error::other("the arguments must be a user ID and a group ID")),
+    }
+}
+
+/// Responds to requests until the daemon closes the socket.
+fn serve() -> io::Result<()> {
+    let socket = net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    socket.local_addr()?;
+    let (mut requests, mut request) = (io::BufReader::new(&socket), Vec::new());
+    loop {
+        request.clear();
+        requests.read_until(0, &mut request)?;
+        let Some((0, path)) = request.split_last() else { return Ok(()) };
+        let written = write_block(Path::new(OsStr::from_bytes(path)));
+        let response = written.map_or_else(|error| format!("{error}\0"), |()| "\0".into());
+        (&socket).write_all(response.as_bytes())?;
+    }
+}
+
+/// Creates the file anew each time, because the data directory may have been replaced.
+fn write_block(path: &Path) -> io::Result<()> {
+    let mut file = File::create(path)?;
+    file.write_all(&BLOCK)?;
+    file.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the command that runs [`writer_process`].
+    pub(super) fn command(_: Option<&Account>) -> Command {
+        let mut command = Command::new("/proc/self/exe");
+        command.args(crate::testing::only_test(module_path!(), "writer_process")).arg("--ignored");
+        command
+    }
+
+    #[test]
+    #[ignore = "a helper process, not a test"]
+    fn writer_process() {
+        serve().ok();
+    }
+
+    #[tokio::test]
+    async fn one_process_serves_all_probes() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("probe");
+        let mut writer = Writer::start(None).expect("the writer starts");
+        for _ in 0..3 {
+            assert_eq!(writer.write(&path).await.expect("a response"), None);
+            assert_eq!(std::fs::read(&path).expect("the file exists"), BLOCK);
+            std::fs::remove_file(&path).expect("the file exists");
+            assert!(writer.write(dir.path()).await.expect("a response").is_some());
+        }
+        assert!(writer.is_running());
+    }
+
+    /// Without a flush the write would complete in memory regardless of the disk's state. /dev/null
+    /// accepts any write but rejects a flush.
+    #[test]
+    fn probe_block_is_flushed() {
+        assert!(write_block(Path::new("/dev/null")).is_err());
+    }
+
+    #[tokio::test]
+    async fn writer_exits_with_daemon() {
+        let Writer { mut child, socket } = Writer::start(None).expect("the writer starts");
+        drop(socket);
+        assert!(child.wait().await.expect("the writer exits").success());
+    }
+
+    #[tokio::test]
+    async fn killed_writer_does_not_report_success() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut writer = Writer::start(None).expect("the writer starts");
+        writer.child.kill().await.expect("the writer is killed");
+        assert!(writer.write(&dir.path().join("probe")).await.is_err() && !writer.is_running());
+    }
+}
