@@ -23,6 +23,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -96,6 +97,7 @@ static int refused(const char *call, int dir, const char *path, int does) {
         pause();
     }
     /* A disk takes its time to fail: whoever waits for the write waits by then. */
+    prctl(PR_SET_TIMERSLACK, 50000UL); /* sled's threads would oversleep by their long timer slack. */
     usleep(10000);
     errno = how == IS_FULL ? ENOSPC : how == NO_DESCRIPTOR ? EMFILE : EIO;
     return how == IS_FULL && number == at ? GETS_FULL : REFUSED;

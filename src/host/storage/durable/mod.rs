@@ -27,6 +27,7 @@ use sled::{Batch, Config, Db, Mode, Tree};
 
 use self::commit_marker::Mark;
 use self::waker::Waker;
+use crate::os::timer_slack::with_long_slack;
 
 /// The key under which each tree stores its commit count.
 const COUNT_KEY: &[u8] = b"#";
@@ -169,7 +170,7 @@ fn sled_config(path: &Path) -> Config {
 fn open_sled(config: &Config) -> io::Result<Db> {
     let began = Instant::now();
     loop {
-        match config.open() {
+        match with_long_slack(|| config.open()) {
             Err(e) if e.to_string().contains("could not acquire lock") => {
                 if began.elapsed() > CLOSE_TIMEOUT {
                     return Err(io::Error::new(ErrorKind::WouldBlock, e.to_string()));

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use sled::{Config, Db};
 
+use crate::os::timer_slack::with_long_slack;
+
 /// Interval between checks for an error while a write is in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -48,7 +50,8 @@ impl Waker {
     pub fn watch<T>(&self, write: impl FnOnce() -> T) -> T {
         let _lock = WRITE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
         self.enter(WRITING);
-        let result = write();
+        // This may be the call that starts sled's threads.
+        let result = with_long_slack(write);
         self.state.store(IDLE, Ordering::Release);
         result
     }
