@@ -8,6 +8,7 @@ pub mod keyring;
 mod mailbox;
 mod over_rest;
 mod peer_event;
+mod repeated_report;
 pub mod snapshot_key;
 pub(crate) mod start;
 pub(crate) mod state_dir_advice;
@@ -292,6 +293,10 @@ impl Consensus {
     }
 
     fn publish(&mut self) {
+        self.view.send_replace(Arc::new(self.current_view()));
+    }
+
+    fn current_view(&self) -> View {
         let mut view = self.core.view(clock::now());
         let ago_s = view.now.saturating_sub(view.raft.quorum_at) / 1000;
         if view.raft.quorum_at != 0 {
@@ -301,7 +306,7 @@ impl Consensus {
         view.raft.fsync_last_us = self.disk.last_us;
         view.raft.fsync_max_us = self.disk.max_us;
         view.raft.certificate_ends_at = self.peers.certificate_expires_at();
-        self.view.send_replace(Arc::new(view));
+        view
     }
 
     fn ticket(&mut self, reply: oneshot::Sender<Result<Outcome, Problem>>) -> u64 {

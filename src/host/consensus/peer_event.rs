@@ -74,7 +74,10 @@ impl Consensus {
                 Ok(message) => {
                     if let Some(message) = authenticated(message, (from, token), confirmed) {
                         self.over_rest.record_raft_message(from, &message);
-                        self.handle_input(Input::Peer { from, message });
+                        match message {
+                            PeerMessage::Facts(facts) => self.handle_report(from, facts),
+                            message => self.handle_input(Input::Peer { from, message }),
+                        }
                     }
                 }
                 Err(reason) => self.log_dropped_message(from, &reason),

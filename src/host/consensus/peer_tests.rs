@@ -28,7 +28,10 @@ impl LogStore for NullDisk {
     }
 }
 
-fn core(founding_record: FoundingRecord, log: Option<MemoryLog>) -> consensus::Consensus {
+pub(super) fn core(
+    founding_record: FoundingRecord,
+    log: Option<MemoryLog>,
+) -> consensus::Consensus {
     consensus::Consensus::new(Options {
         id: 1,
         member: Member { name: "n1".into(), raft_addr: "n1:1".into(), ..Member::default() },
