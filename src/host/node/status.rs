@@ -1,4 +1,6 @@
 //! Reports this node's state: facts for other members, and views and messages for the REST API.
+mod bootstrap_facts;
+
 use std::sync::Arc;
 
 use crate::config::local_member;
@@ -9,13 +11,13 @@ use crate::node::slots::logical;
 use crate::node::state::context::{NodeContext, PublishedMachine};
 use crate::node::state::local::LocalState;
 use crate::os::clock;
+use bootstrap_facts::BootstrapFacts;
 use surus_pure::chart::Name;
 use surus_pure::cluster::facts::{DataDirectory, Facts, Phase};
 use surus_pure::cluster::failover::last_leader::LastLeader;
 use surus_pure::cluster::failover::promotion_progress::has_declined;
 use surus_pure::cluster::state::Purpose;
 use surus_pure::cluster::{Millis, NEVER};
-use surus_pure::config::Dynamic;
 use surus_pure::flow::node::{Node, State};
 use surus_pure::machine::Flow;
 use surus_pure::node::status::{self, why_blocked};
@@ -34,7 +36,7 @@ fn declined(seen: &LocalState, ttl_ms: u64) -> Option<String> {
 impl NodeContext {
     /// Returns true if the node is tagged `nofailover` or has failover priority 0.
     pub fn never_leads(&self) -> bool {
-        self.facts(0).nofailover()
+        self.config().tags.nofailover()
     }
 
     /// Returns this node's facts for the other members. They carry the consensus `round` that
@@ -42,7 +44,7 @@ impl NodeContext {
     pub fn facts(&self, round: u64) -> Facts {
         let config = self.config();
         let state = self.pg_state();
-        let first = self.first_config().map(|first| Dynamic::from_value(Some(&first)));
+        let first = self.with_first_config(BootstrapFacts::of);
         let build = progress::progress(self);
         let logical_slots_ready = logical::count_ready(self);
         let mut seen = self.seen.borrow_mut();
@@ -73,8 +75,8 @@ impl NodeContext {
                 self.dynamic().ttl_ms,
             )
             .is_some(),
-            bootstrap_ttl_ms: first.as_ref().map(|dynamic| dynamic.ttl_ms),
-            begins_as_standby: first.is_some_and(|dynamic| dynamic.standby_cluster.is_some()),
+            bootstrap_ttl_ms: first.map(|first| first.ttl_ms),
+            begins_as_standby: first.is_some_and(|first| first.is_standby),
             follows_remote: seen.adoption.plan.as_ref().is_some_and(|plan| plan.follows_remote),
             adoption_obstacle: seen.adoption.obstacle().map(|text| Box::new(text.into())),
             sentence: self.status_message(&seen),

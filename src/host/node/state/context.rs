@@ -142,8 +142,14 @@ impl NodeContext {
 
     /// Returns the dynamic configuration with which this node would create the cluster.
     pub(crate) fn first_config(&self) -> Option<Value> {
-        let adopted = self.seen.borrow().adoption.plan.as_ref().map(|plan| plan.config.clone());
-        adopted.or_else(|| self.config().bootstrap.as_ref().map(|section| section.dcs.clone()))
+        self.with_first_config(Value::clone)
+    }
+
+    /// Calls `read` with [`NodeContext::first_config`], without copying it.
+    pub(crate) fn with_first_config<T>(&self, read: impl FnOnce(&Value) -> T) -> Option<T> {
+        let (seen, config) = (self.seen.borrow(), self.config());
+        let adopted = seen.adoption.plan.as_ref().map(|plan| &plan.config);
+        adopted.or(config.bootstrap.as_ref().map(|section| &section.dcs)).map(read)
     }
 
     /// Returns true while the node has data but no replicated configuration. The server's files and
