@@ -24,7 +24,7 @@ use crate::node::slots::{logical, physical, synchronized};
 use crate::node::standby::{paused_replay, streaming_check};
 use crate::node::{NodeContext, takeover, watchdog};
 use crate::operations::guard;
-use crate::os::clock;
+use crate::os::{clock, pulse};
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::schedule::is_stale;
@@ -38,6 +38,8 @@ use surus_pure::view::View;
 
 /// Retry interval for a due scheduled restart while the facts about the server are still unknown.
 const FACTS_RETRY_MS: u64 = 200;
+/// Maximum time for which housekeeping waits for the poll that is due at the same time.
+const POLL_WAIT_MS: u64 = 50;
 
 /// Runs the HA loop until the `node` flow has finished.
 pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<SituationChanged>>) {
@@ -49,8 +51,13 @@ pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<Situ
         refresh_dynamic(&context);
         run_scheduled_restart(&context);
         send_situation(&context, &node);
-        if clock::now() >= housekeeping_at || context.wake.housekeeping.replace(false) {
-            housekeeping_at = clock::now() + context.dynamic().loop_wait_ms;
+        // Housekeeping normally starts when the poll at its pulse has published the facts. It then
+        // needs no wakeup of its own.
+        let loop_wait_ms = context.dynamic().loop_wait_ms;
+        let poll_ms = POLL_WAIT_MS.min(loop_wait_ms / 20);
+        if clock::now() + poll_ms >= housekeeping_at || context.wake.housekeeping.replace(false) {
+            let until_pulse = pulse::remaining(Duration::from_millis(loop_wait_ms));
+            housekeeping_at = clock::now() + until_pulse.as_millis() as u64 + poll_ms;
             tokio::select! {
                 () = run_housekeeping(&context) => {}
                 never = follow_view(&context, &node, view.clone()) => match never {},

@@ -175,7 +175,7 @@ pub async fn watch_guard(context: Rc<NodeContext>) {
             // No guard exists yet, or no descriptor is free. Housekeeping also checks the guard.
             None | Some(Err(_)) => {
                 tokio::select! {
-                    () = tokio::time::sleep(REPLACE_RETRY_INTERVAL) => {}
+                    () = until_retry(&context) => {}
                     () = context.guarding.changed.notified() => continue,
                 }
             }
@@ -183,6 +183,15 @@ pub async fn watch_guard(context: Rc<NodeContext>) {
         replace_dead_guard(&context).await;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Waits until the next attempt to replace a guard. A node that has never had a guard needs none
+/// before it holds the lease.
+async fn until_retry(context: &NodeContext) {
+    if context.guarding.process.borrow().is_none() {
+        context.view.clone().wait_for(|view| view.lease.held).await.ok();
+    }
+    tokio::time::sleep(REPLACE_RETRY_INTERVAL).await;
 }
 
 /// Starts and arms a new guard if the current one has exited or hangs while the lease is held. This

@@ -63,6 +63,8 @@ impl Ticker {
             let mut count = [0; 8];
             let read = ready.try_io(|fd| Ok(rustix::io::read(fd.get_ref(), &mut count)?));
             if let Ok(read) = read {
+                // One read consumes all expirations, so the next call need not try another.
+                ready.clear_ready();
                 return read.map(|_| ());
             }
         }

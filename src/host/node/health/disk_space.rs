@@ -11,6 +11,7 @@ use crate::node::NodeContext;
 use crate::node::state::local::FreeSpaceHistory;
 use crate::os::fs::Files;
 use crate::os::procfs::blocking;
+use crate::os::pulse;
 use crate::postgres::Server;
 use surus_pure::config::Config;
 use surus_pure::doctor::disk::{DATA, RAFT, WAL, full_notice};
@@ -24,7 +25,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub async fn watch_free_space(context: Rc<NodeContext>) {
     let mut sampled_at = Instant::now();
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        pulse::wait(CHECK_INTERVAL).await;
         publish_full_disks(&context).await;
         if sampled_at.elapsed() >= SAMPLE_INTERVAL {
             sampled_at = Instant::now();

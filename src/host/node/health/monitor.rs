@@ -14,8 +14,8 @@ use tokio::sync::mpsc;
 use crate::consensus::NodeRequest;
 use crate::node::NodeContext;
 use crate::node::health::second_primary;
-use crate::os::clock;
 use crate::os::procfs::blocking;
+use crate::os::{clock, pulse};
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
 use crate::postgres::replication::status::Monitor;
@@ -55,7 +55,7 @@ pub async fn keep_polling(
                 None => return,
             },
             () = context.wake.poll.notified() => BTreeSet::from([0]),
-            () = tokio::time::sleep(interval) => BTreeSet::from([0]),
+            () = pulse::wait(interval) => BTreeSet::from([0]),
         };
         poll_for(&context, &requested_rounds).await;
     }

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::health::hang_detector::{Part, watch};
+use crate::os::pulse;
 use crate::postgres::Server;
 use crate::postgres::client::probe::wait_for_response;
 
 /// Opens a new connection once per ttl while PostgreSQL is running.
 pub async fn watch_new_connections(context: Rc<NodeContext>) {
     loop {
-        tokio::time::sleep(Duration::from_millis(context.dynamic().ttl_ms)).await;
+        pulse::wait(Duration::from_millis(context.dynamic().ttl_ms)).await;
         if let Ok(server) = context.server() {
             probe_postmaster(&context, &server).await;
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
+use crate::os::pulse;
 use crate::postgres::Server;
 use crate::postgres::datadir::size::exact_bytes_in;
 use surus_pure::cluster::facts::{DataDirectory, Phase};
@@ -18,7 +19,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub async fn watch_for_data(context: Rc<NodeContext>) {
     let mut bytes = None;
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        match bytes {
+            // The size must be stable for the whole interval.
+            Some(_) => tokio::time::sleep(CHECK_INTERVAL).await,
+            None => pulse::wait(CHECK_INTERVAL).await,
+        }
         bytes = check_returned_data(&context, bytes).await;
     }
 }

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use jiff::civil::Date;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::consensus::snapshot_key::GenerateSnapshotKey;
 use crate::node::NodeContext;
 use crate::node::maintenance::key_rotation;
 use crate::os::procfs::blocking;
-use crate::os::{clock, private_file};
+use crate::os::{clock, private_file, pulse};
 use surus_pure::consensus::recovery::snapshot_file::{Saved, SnapshotKey};
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -49,7 +49,7 @@ pub async fn run_daily_snapshots(context: Rc<NodeContext>) {
         {
             tracing::warn!("could not write today's snapshot of the cluster state: {problem}");
         }
-        sleep(CHECK_INTERVAL).await;
+        pulse::wait(CHECK_INTERVAL).await;
     }
 }
 

@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::os::clock;
 use crate::os::procfs::blocking;
+use crate::os::{clock, pulse};
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::recovery::timelines::name;
@@ -111,7 +111,7 @@ fn log(finding: &Finding) {
 pub(crate) async fn keep_checking(context: Rc<NodeContext>) {
     let (mut checked, mut due_at, mut restarted_for) = (None, 0, None);
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        pulse::wait(POLL_INTERVAL).await;
         let Some((sql, timeline)) = subject(&context) else { continue };
         let current = Some((sql.postmaster_start_time.clone(), timeline));
         if current == checked && clock::now() < due_at {

@@ -3,7 +3,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::{NodeContext, source};
-use crate::os::clock;
+use crate::os::{clock, pulse};
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
 use surus_pure::cluster::Millis;
@@ -127,7 +127,7 @@ async fn diagnose(
 pub(crate) async fn keep_reporting(context: Rc<NodeContext>) {
     let (mut watch, mut previous) = (ReplayWatch::default(), None);
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        pulse::wait(POLL_INTERVAL).await;
         let upstream = upstream_while_stalled(&context);
         if upstream != previous {
             (watch, previous) = (ReplayWatch::default(), upstream.clone());

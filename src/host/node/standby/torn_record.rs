@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::os::clock;
+use crate::os::{clock, pulse};
 use surus_pure::node::torn_record::{ForkWatch, suspect_position};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
@@ -15,7 +15,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) async fn keep_repairing(context: Rc<NodeContext>) {
     let (mut watch, mut previous) = (ForkWatch::default(), None);
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        pulse::wait(INTERVAL).await;
         let position = suspect(&context);
         // pg_wal is read only while replay does not advance.
         let stalled_at = position.filter(|_| position == previous);
