@@ -27,9 +27,9 @@ const SHORTEST: [[u64; 3]; 2] = [[2, 1, 1], [20, 1, 3]];
 /// How long a frozen daemon remains frozen after its lease has expired.
 const FROZEN_BEYOND_TTL: Duration = Duration::from_secs(20);
 
-/// Runs all measurements. `peer_dir` contains the programs `patroni` and `etcd`.
+/// Runs all measurements, or those up to the idle cost. `peer_dir` contains the programs `patroni` and `etcd`.
 pub fn run(arguments: &Arguments, peer_dir: &Path) {
-    let runs = arguments.runs;
+    let runs = if arguments.idle { 1 } else { arguments.runs };
     println!("| Measure | Surus | Patroni | Patroni ÷ Surus |\n|---|---|---|---|");
     let (mut sides, mut start_s) = (Vec::new(), [Vec::new(), Vec::new()]);
     for _ in 0..runs {
@@ -44,6 +44,9 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
     let costs = cost::while_idle([&sides[0].cluster, &sides[1].cluster]);
     row("Idle memory per node (MiB)", costs.each_ref().map(|cost| cost.mebibytes.clone()));
     row("Idle CPU per node (% of a core)", costs.map(|cost| cost.percent));
+    if arguments.idle {
+        return;
+    }
     row("Switchover, write pause (s)", repeat(&mut sides, runs, switchover));
     row("Postmaster killed, write pause (s)", repeat(&mut sides, runs, postmaster_kill));
     row("Primary's node killed, write pause (s)", repeat(&mut sides, runs, node_death));

@@ -88,21 +88,35 @@ pub fn full_load(cluster: &mut Cluster, minutes: u64) -> String {
     )
 }
 
-/// Returns the daemon and guard of a Surus node, or Patroni and etcd.
+/// Returns the daemon, the guard and the disk probe of a Surus node, or Patroni and etcd.
 fn manager_processes(cluster: &Cluster, k: usize) -> Vec<i32> {
-    let all = process::of(&cluster.nodes[k].dir).into_iter();
+    let node = &cluster.nodes[k];
+    let mut all = BTreeSet::from_iter(process::of(&node.dir));
+    all.extend(children(node.daemon()));
     let name = |pid: i32| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-    all.filter(|pid| ["surus", "patroni", "etcd"].contains(&name(*pid).trim())).collect()
+    let is_manager = |name: &str| {
+        ["surus", "disk-probe", "patroni", "etcd"].iter().any(|prefix| name.starts_with(prefix))
+    };
+    all.into_iter().filter(|pid| is_manager(&name(*pid))).collect()
+}
+
+fn children(parent: i32) -> impl Iterator<Item = i32> {
+    let entries = fs::read_dir("/proc").expect("read /proc").flatten();
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
+    pids.filter(move |pid| stat_numbers(*pid).first() == Some(&i64::from(parent)))
+}
+
+/// Returns the numeric fields after the name in /proc/PID/stat. The first is the parent's PID.
+fn stat_numbers(pid: i32) -> Vec<i64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    stat.rsplit(')').next().unwrap_or_default().split(' ').flat_map(str::parse).collect()
 }
 
 fn cpu_ticks(cluster: &Cluster) -> Vec<u64> {
     let of = |pid: i32| {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        let fields: Vec<i64> =
-            stat.rsplit(')').next().unwrap_or_default().split(' ').flat_map(str::parse).collect();
         // Fields 14 to 17 in proc(5) are the user and system time of the process and of its
         // finished children. Ten numeric fields precede them here.
-        fields.iter().skip(10).take(4).sum::<i64>() as u64
+        stat_numbers(pid).iter().skip(10).take(4).sum::<i64>() as u64
     };
     cluster
         .numbers()

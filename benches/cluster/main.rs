@@ -24,6 +24,7 @@ mod cost;
 mod load;
 mod patroni;
 mod quorum;
+mod traffic;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -64,6 +65,12 @@ struct Arguments {
     /// Compare with Patroni instead of running scenarios; DIR contains `patroni` and `etcd`
     #[arg(long, value_name = "DIR", conflicts_with_all = ["ttl", "scenarios"])]
     patroni: Option<PathBuf>,
+    /// With --patroni, compare only the memory and CPU time of idle clusters
+    #[arg(long, requires = "patroni")]
+    idle: bool,
+    /// Measure the traffic of idle clusters instead of running scenarios
+    #[arg(long, conflicts_with_all = ["ttl", "scenarios", "patroni"])]
+    traffic: bool,
     /// Scenarios to run (default: all): bring_up, switchover, switchover_loaded, postmaster_kill,
     /// daemon_kill, node_death, node_death_loaded, daemon_freeze, idle, full_load, replica_build,
     /// quorum, postgresql_alone
@@ -80,6 +87,9 @@ fn main() {
     let arguments = Arguments::parse();
     if let Some(dir) = &arguments.patroni {
         return compare::run(&arguments, dir);
+    }
+    if arguments.traffic {
+        return traffic::run(&arguments);
     }
     let wanted = |name: &str| {
         arguments.scenarios.is_empty() || arguments.scenarios.iter().any(|wanted| wanted == name)
