@@ -27,7 +27,8 @@ const SHORTEST: [[u64; 3]; 2] = [[2, 1, 1], [20, 1, 3]];
 /// How long a frozen daemon remains frozen after its lease has expired.
 const FROZEN_BEYOND_TTL: Duration = Duration::from_secs(20);
 
-/// Runs all measurements, or those up to the idle cost. `peer_dir` contains the programs `patroni` and `etcd`.
+/// Runs all measurements, or those up to the idle cost. `peer_dir` contains the programs `patroni`
+/// and `etcd`.
 pub fn run(arguments: &Arguments, peer_dir: &Path) {
     let runs = if arguments.idle { 1 } else { arguments.runs };
     println!("| Measure | Surus | Patroni | Patroni ÷ Surus |\n|---|---|---|---|");

@@ -52,7 +52,7 @@ pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<Situ
         run_scheduled_restart(&context);
         send_situation(&context, &node);
         // Housekeeping normally starts when the poll at its pulse has published the facts. It then
-        // needs no wakeup of its own.
+        // needs no separate wakeup.
         let loop_wait_ms = context.dynamic().loop_wait_ms;
         let poll_ms = POLL_WAIT_MS.min(loop_wait_ms / 20);
         if clock::now() + poll_ms >= housekeeping_at || context.wake.housekeeping.replace(false) {

@@ -1,9 +1,10 @@
 //! A common schedule for periodic tasks, so that they share their wakeups.
 //!
-//! The idle CPU time of a daemon depends mostly on how often its threads wake up. A task that sleeps
-//! for its interval drifts away from all other tasks, and each of its timers wakes the thread about
-//! twice. A pulse is a multiple of the interval since one instant of this process, so a task with an
-//! interval of two seconds runs together with every task that has an interval of one second.
+//! The idle CPU time of a daemon depends mostly on how often its threads wake up. A task that
+//! sleeps for its interval drifts away from all other tasks, and each of its timers wakes the
+//! thread about twice. A pulse is a multiple of the interval since one instant of this process, so
+//! a task with an interval of two seconds runs together with every task that has an interval of one
+//! second.
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 

@@ -12,7 +12,7 @@ pub(super) struct BootstrapFacts {
 }
 
 thread_local! {
-    /// The last configuration and its facts. Validating it costs more than all other facts together.
+    /// The last configuration and its facts. Its validation costs more than all other facts.
     static LAST: RefCell<Option<(Value, BootstrapFacts)>> = const { RefCell::new(None) };
 }
 

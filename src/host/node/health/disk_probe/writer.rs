@@ -40,7 +40,7 @@ impl Writer {
         ours.set_nonblocking(true)?;
         let mut command = command(account);
         command.stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::null());
-        // In its own process group, the writer is not interrupted by Ctrl-C during a shutdown.
+        // A separate process group keeps Ctrl-C from killing the writer during a shutdown.
         command.env_clear().current_dir("/").process_group(0).kill_on_drop(true);
         Ok(Writer { child: command.spawn()?, socket: BufReader::new(UnixStream::from_std(ours)?) })
     }
@@ -118,7 +118,7 @@ fn serve() -> io::Result<()> {
     }
 }
 
-/// Creates the file anew each time, because the data directory may have been replaced.
+/// Opens the file for each probe, because the data directory may have been replaced.
 fn write_block(path: &Path) -> io::Result<()> {
     let mut file = File::create(path)?;
     file.write_all(&BLOCK)?;
