@@ -262,6 +262,9 @@ impl Watch {
 pub struct List {
     /// Cluster names; default: the scope in the configuration file
     pub clusters: Vec<String>,
+    /// Show only the members of this site
+    #[arg(long)]
+    pub site: Option<String>,
     /// Also show empty columns
     #[arg(short, long)]
     pub extended: bool,

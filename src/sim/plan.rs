@@ -4,6 +4,7 @@ pub(crate) mod correlated;
 pub(crate) mod mutate;
 pub(crate) mod random;
 pub mod scenario;
+pub(crate) mod sites;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -85,6 +86,9 @@ pub struct Plan {
     pub silent_power_cuts: bool,
     /// The number of witnesses, which vote but have no PostgreSQL. They are the last nodes.
     pub witnesses: usize,
+    /// The site of each node. Nodes without an entry have no site.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<String>,
     /// The maximum number of Raft voters.
     pub voters_max: usize,
     /// The data directories that Surus finds at its first start.
@@ -155,6 +159,7 @@ impl Plan {
             one_disk: false,
             silent_power_cuts: false,
             witnesses: 0,
+            sites: Vec::new(),
             voters_max: 5,
             adopts: Adopts::Nothing,
             look_ms_max: 0,

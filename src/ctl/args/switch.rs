@@ -1,5 +1,6 @@
 //! Arguments of `switchover` and `failover`.
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 
 use super::why::ReportFormat;
 
@@ -13,6 +14,9 @@ pub struct Switchover {
     /// Member to promote
     #[arg(long)]
     pub candidate: Option<String>,
+    /// Promote the best member of this site
+    #[arg(long, conflicts_with = "candidate", value_parser = NonEmptyStringValueParser::new())]
+    pub site: Option<String>,
     /// When to switch over: an ISO 8601 timestamp, a time today such as 23:30, or `now`
     #[arg(long)]
     pub scheduled: Option<String>,
@@ -34,6 +38,9 @@ pub struct Failover {
     /// Member to promote
     #[arg(long)]
     pub candidate: Option<String>,
+    /// Offer only the members of this site as candidates
+    #[arg(long, conflicts_with = "candidate", value_parser = NonEmptyStringValueParser::new())]
+    pub site: Option<String>,
     /// In maintenance mode, confirm that you have verified that PostgreSQL is not running on this
     /// unreachable leader
     #[arg(long, value_name = "NAME")]

@@ -1,4 +1,5 @@
 //! `list` and `topology`: print the members from `/cluster` as a table.
+use std::collections::BTreeSet;
 use std::thread;
 
 use jiff::Zoned;
@@ -40,17 +41,25 @@ const COLUMNS: [Column; 15] = [
 
 pub fn list(client: &Client, task: &List) -> Outcome {
     let layout = Layout { format: task.format, extended: task.extended, tree: false };
-    print_repeatedly(client, &task.clusters, layout, task.timestamp, &task.watch)
+    print_repeatedly(
+        client,
+        &task.clusters,
+        task.site.as_deref(),
+        layout,
+        task.timestamp,
+        &task.watch,
+    )
 }
 
 pub fn topology(client: &Client, task: &Topology) -> Outcome {
     let layout = Layout { tree: true, ..Layout::default() };
-    print_repeatedly(client, &task.clusters, layout, false, &task.watch)
+    print_repeatedly(client, &task.clusters, None, layout, false, &task.watch)
 }
 
 fn print_repeatedly(
     client: &Client,
     clusters: &[String],
+    site: Option<&str>,
     layout: Layout,
     timestamp: bool,
     watch: &Watch,
@@ -63,7 +72,7 @@ fn print_repeatedly(
         if timestamp {
             line(&now_s());
         }
-        let shown = print_once(client, clusters, layout);
+        let shown = print_once(client, clusters, site, layout);
         let Some(interval) = every else {
             return shown;
         };
@@ -75,8 +84,12 @@ fn print_repeatedly(
     }
 }
 
-fn print_once(client: &Client, clusters: &[String], layout: Layout) -> Outcome {
-    let body = client.cluster()?;
+fn print_once(client: &Client, clusters: &[String], site: Option<&str>, layout: Layout) -> Outcome {
+    let mut body = client.cluster()?;
+    if let Some(site) = site.filter(|site| !keep_only_site(&mut body, site)) {
+        table::record_failure();
+        eprintln!("There is no server in site {site:?}; `surus ctl members` shows the sites");
+    }
     let scope = client.scope(&body);
     let own = [scope.clone()];
     let wanted = if clusters.is_empty() { &own[..] } else { clusters };
@@ -91,6 +104,18 @@ fn print_once(client: &Client, clusters: &[String], layout: Layout) -> Outcome {
         line(&text(cluster, if known { &body } else { &empty_cluster }, layout));
     }
     Ok(())
+}
+
+/// Removes the members of other sites from `/cluster`. Returns false if no member is left.
+fn keep_only_site(body: &mut Value, site: &str) -> bool {
+    let mut count = 0;
+    for list in ["/members", "/surus/silent_members"] {
+        if let Some(members) = body.pointer_mut(list).and_then(Value::as_array_mut) {
+            members.retain(|member| member["site"] == site);
+            count += members.len();
+        }
+    }
+    count > 0
 }
 
 /// Returns the local time in the format used in messages.
@@ -124,8 +149,14 @@ fn text_for_width(cluster: &str, body: &Value, layout: Layout, width: Option<usi
     let members = if layout.tree { tree(members) } else { members };
     let rows: Vec<Row> =
         members.iter().map(|member| row(cluster, member, &members, layout)).collect();
-    let columns = columns(&rows, layout);
-    let title = format!(" Cluster: {cluster} ({}) ", identity(body));
+    let mut columns = columns(&rows, layout);
+    let mut title = format!(" Cluster: {cluster} ({}) ", identity(body));
+    let sites: BTreeSet<Option<&str>> = members.iter().map(|it| it["site"].as_str()).collect();
+    if sites.len() > 1 {
+        columns.insert(usize::from(layout.format != Format::Pretty), Column::left("Site"));
+    } else if let Some(Some(site)) = sites.first() {
+        title = format!(" Site: {site},{title}");
+    }
     if layout.format != Format::Pretty {
         return table::render(layout.format, Some(&title), &columns, &rows);
     }
@@ -162,6 +193,19 @@ fn columns(rows: &[Row], layout: Layout) -> Vec<Column<'static>> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    /// Spec: SIT-1.
+    #[test]
+    fn site_is_a_column_or_part_of_the_title() {
+        let mut body = json!({"members": [{"name": "a", "role": "leader", "site": "dc1"},
+            {"name": "b", "role": "replica", "site": "dc2"}]});
+        let shown = |body: &Value| text_for_width("c", body, Layout::default(), None);
+        assert!(shown(&body).contains("| Site | Member |"), "{}", shown(&body));
+        assert!(keep_only_site(&mut body, "dc2"));
+        let one = shown(&body);
+        assert!(one.contains(" Site: dc2, Cluster: c ") && !one.contains("dc1"), "{one}");
+        assert!(!keep_only_site(&mut body, "dc3"));
+    }
 
     fn body() -> Value {
         let replica = |name: &str, port: u16, behind: u64| {

@@ -18,6 +18,7 @@ struct SwitchRequest {
     action: &'static str,
     leader: Option<String>,
     candidate: Option<String>,
+    site: Option<String>,
     scheduled_at: Option<String>,
     /// Whether an already scheduled switchover may be replaced.
     replace: bool,
@@ -29,6 +30,10 @@ struct SwitchRequest {
 
 pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
+    // Version 0.2.0 would ignore the site, and promote any member.
+    if task.site.is_some() && body["sites"].is_null() {
+        return Err(format!("No member of cluster {scope} has a site").into());
+    }
     if task.dry_run {
         return dry_run(client, task, &body);
     }
@@ -46,14 +51,21 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     if named != leader.name {
         return Err(format!("Member {named} is not the leader of cluster {scope}").into());
     }
-    let candidate = candidate(&scope, &all, Some(leader), &task.candidate, task.force)?;
+    let candidate = match task.site {
+        Some(_) => None,
+        None => candidate(&scope, &all, Some(leader), &task.candidate, task.force)?,
+    };
     let at = schedule_time::given_or_prompted(task.scheduled.as_deref(), "switchover", task.force)?;
     if at.is_some() && body["pause"] == true {
         return Err("Can't schedule switchover in the paused state".into());
     }
     let mut force = task.force;
     if !task.force {
-        print_findings(client, &named, candidate.as_deref(), at.as_deref());
+        print_findings(
+            client,
+            &dry_run_path(task, Some(&named), candidate.as_deref(), at.as_deref()),
+        );
+        let all = in_site(&all, task.site.as_deref());
         // Print a notice, not another prompt, because scripts answer patronictl's prompts in order.
         if let Some(lost) =
             slot_loss_warning(&body, &all, candidate.as_deref()).filter(|_| at.is_none())
@@ -79,6 +91,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
         action: "switchover",
         leader: Some(named),
         candidate,
+        site: task.site.clone(),
         scheduled_at: at,
         replace,
         force,
@@ -94,12 +107,13 @@ fn dry_run(client: &Client, task: &Switchover, body: &Value) -> Outcome {
     let leader = all.iter().find(|member| select::is_leader(member)).map(|it| it.name.clone());
     let leader = task.leader.clone().or(leader);
     let at = schedule_time::given_or_prompted(task.scheduled.as_deref(), "switchover", true)?;
-    let path = dry_run_path(leader.as_deref(), task.candidate.as_deref(), at.as_deref());
+    let path = dry_run_path(task, leader.as_deref(), task.candidate.as_deref(), at.as_deref());
     let mut result: DryRun = why::fetch(client, &path, "switchover --dry-run")?;
     if leader.is_none() {
         result.refusal = Some("the cluster has no primary; run `surus ctl why`".into());
     }
-    let slots = slot_loss_warning(body, &all, task.candidate.as_deref());
+    let slots =
+        slot_loss_warning(body, &in_site(&all, task.site.as_deref()), task.candidate.as_deref());
     result.warnings.extend(slots.filter(|_| at.is_none()));
     let scheduled = body["scheduled_switchover"]["at"].as_str();
     let replaced =
@@ -110,19 +124,31 @@ fn dry_run(client: &Client, task: &Switchover, body: &Value) -> Outcome {
     if result.accepted { Ok(()) } else { Err(Stop::Code(1)) }
 }
 
-fn dry_run_path(leader: Option<&str>, candidate: Option<&str>, at: Option<&str>) -> String {
+/// Returns the members of `site`, or all members if it is `None`.
+fn in_site(all: &[Member], site: Option<&str>) -> Vec<Member> {
+    all.iter().filter(|it| site.is_none_or(|site| it.row["site"] == site)).cloned().collect()
+}
+
+fn dry_run_path(
+    task: &Switchover,
+    leader: Option<&str>,
+    candidate: Option<&str>,
+    at: Option<&str>,
+) -> String {
     let mut path = String::from("/why/switchover?force=true&replace=true");
     for (key, value) in [("leader", leader), ("candidate", candidate), ("scheduled_at", at)] {
         path += &format!("&{key}={}", why::percent_encoded(value.unwrap_or_default()));
+    }
+    if let Some(site) = &task.site {
+        path += &format!("&site={}", why::percent_encoded(site));
     }
     path
 }
 
 /// Prints the preflight findings of the candidates. The daemon repeats the check when it receives
 /// the request, so a failure to get them is ignored.
-fn print_findings(client: &Client, leader: &str, candidate: Option<&str>, at: Option<&str>) {
-    let path = dry_run_path(Some(leader), candidate, at);
-    let Ok(mut body) = why::fetch::<Value>(client, &path, "switchover") else { return };
+fn print_findings(client: &Client, path: &str) {
+    let Ok(mut body) = why::fetch::<Value>(client, path, "switchover") else { return };
     let report = body.get_mut("preflight").map(|it| serde_json::from_value::<Report>(it.take()));
     if let Some(Ok(report)) = report {
         report.lines().iter().for_each(|text| line(text));
@@ -160,7 +186,11 @@ pub fn failover(client: &Client, task: &Failover) -> Outcome {
     select::print(&scope, &body);
     let all = select::all(&body);
     let leader = all.iter().find(|member| select::is_leader(member));
-    let candidate = candidate(&scope, &all, leader, &task.candidate, task.force)?;
+    let offered = in_site(&all, task.site.as_deref());
+    if let Some(site) = task.site.as_ref().filter(|_| offered.is_empty()) {
+        return Err(format!("Cluster {scope} has no reachable server in site {site}").into());
+    }
+    let candidate = candidate(&scope, &offered, leader, &task.candidate, task.force)?;
     let candidate = candidate.ok_or("Failover could be performed only to a specific candidate")?;
     if !task.force {
         if is_asynchronous(client, &all, &candidate) {
@@ -260,6 +290,7 @@ fn send_request(client: &Client, scope: &str, request: &SwitchRequest) -> Outcom
     for (key, value) in [
         ("leader", &request.leader),
         ("candidate", &request.candidate),
+        ("site", &request.site),
         ("scheduled_at", &request.scheduled_at),
         ("leader_is_down", &request.leader_is_down),
     ] {

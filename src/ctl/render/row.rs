@@ -21,6 +21,7 @@ pub fn row(cluster: &str, member: &Value, all: &[Value], layout: Layout) -> Row 
     let name = member["name"].as_str().unwrap_or_default();
     let indent = member["indent"].as_str().unwrap_or_default();
     put("Cluster", cluster.into());
+    put("Site", member["site"].clone());
     put("Member", format!("{indent}{name}").into());
     put("Host", host(member, all).into());
     put("Role", title_case(member["role"].as_str().unwrap_or_default()).into());

@@ -66,6 +66,9 @@ pub struct ClusterState {
     pub failsafe: Option<Failsafe>,
     /// The pending switchover or failover request, if any.
     pub failover: Option<FailoverRequest>,
+    /// The site to which that request restricts the candidates, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover_site: Option<String>,
     /// True if the leader handed over for this request, or if there was no leader when it was made.
     /// Until the next grant, the request then overrides the limits of automatic failover (HA-2).
     /// False for a request that is waiting for its scheduled time, or whose leader failed first.

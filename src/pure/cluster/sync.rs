@@ -8,6 +8,7 @@ mod candidates;
 mod former_leader;
 pub mod inherited;
 mod quorum;
+mod sites;
 mod unreported;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,7 +140,8 @@ impl SyncInputs<'_> {
     fn next_step_for_all(&self) -> Option<SyncStep> {
         let known: BTreeSet<String> =
             self.logged().into_iter().flat_map(|sync| sync.sync_standby.clone()).collect();
-        let mut wanted = wanted(self.leader, self.dynamic, self.sql, self.members);
+        let mut wanted =
+            self.choose(able(self.leader, self.dynamic, self.sql, self.members), false);
         wanted.retain(|name| !known.contains(name) || self.has_recorded_copy(name));
         wanted.retain(|name| self.may_stay(name));
         if wanted.is_empty() && self.dynamic.synchronous_mode_strict {
@@ -147,6 +149,7 @@ impl SyncInputs<'_> {
             let may_lead =
                 |name: &&String| self.has_recorded_copy(name) && !self.is_impersonated(name);
             wanted = known.iter().filter(may_lead).cloned().collect();
+            wanted.retain(|name| self.is_in_permitted_site(name));
             let former = || former_leader::next_step(self, |names| first_names(1, names));
             if let Some(step) = wanted.is_empty().then(former).flatten() {
                 return Some(step);
@@ -276,12 +279,6 @@ fn switch_off(cluster: &ClusterState, sql: &SqlFacts) -> Option<SyncStep> {
     }
     // Only a value that Surus set is cleared. The operator's comes from the configuration files.
     sql.names_are_ours.then(|| SyncStep::Apply(String::new()))
-}
-
-/// Returns the members that should currently be synchronous.
-fn wanted(leader: &str, dynamic: &Dynamic, sql: &SqlFacts, members: &[&Facts]) -> BTreeSet<String> {
-    let count = dynamic.synchronous_node_count.max(1) as usize;
-    able(leader, dynamic, sql, members).into_iter().take(count).map(|(_, name)| name).collect()
 }
 
 fn setting(dynamic: &Dynamic, wanted: &BTreeSet<String>) -> String {

@@ -24,7 +24,7 @@ use super::parse::tree::Node;
 use super::parse::unknown_keys;
 use super::section::postgresql_parse;
 use super::value::scalar::setting_text;
-use super::{Dynamic, HISTORY_MAX, StandbyCluster, SynchronousMode};
+use super::{CrossSite, Dynamic, HISTORY_MAX, StandbyCluster, SynchronousMode};
 use crate::postgres::slot::slot_name;
 use unusable::{DEFAULT_IS_USED, Findings, Unusable};
 
@@ -44,6 +44,7 @@ const KEYS: &[&str] = &[
     "synchronous_mode",
     "synchronous_mode_strict",
     "synchronous_node_count",
+    "synchronous_cross_site",
     "failsafe_mode",
     "pause",
     "member_slots_ttl",
@@ -107,6 +108,7 @@ fn parse(node: &Node, path: &str) -> (Dynamic, Vec<Fault>, Vec<Unusable>) {
     let top = Section::at(node, path, &report);
     let mut dynamic = read(&top, &findings);
     parameters::check(&top.child("postgresql"), &findings);
+    CrossSite::check(&top);
     fit_timings_to_ttl(&top, &mut dynamic);
     warn_unknown_top_level_keys(&top);
     let (mut problems, warnings) = report.finish();

@@ -122,6 +122,10 @@ type Keys = Vec<(&'static str, Effect)>;
 /// Returns the configuration in effect after reloading `new` over `old`, and the changed keys.
 pub fn change(old: &Config, mut new: Config) -> (Config, Change) {
     let mut keys = Keys::new();
+    if old.tags.site() != new.tags.site() {
+        keys.push(("site", Effect::RestartSurus));
+        new.tags.set_site(old.tags.site());
+    }
     compare!(keys, Config, old, new,
         path "" Unseen,
         scope "scope" RestartSurus,

@@ -143,6 +143,8 @@ impl Membership {
         }
         if holds {
             self.transfer_away_from_holder(ctx, tools);
+        } else {
+            self.transfer_away_from_holders_site(ctx, tools);
         }
         self.step_down_when_disk_stuck(ctx, tools);
     }
@@ -233,6 +235,18 @@ impl Membership {
         }
     }
 
+    /// Moves the arbiter role out of the site of another member that holds the lease, if possible.
+    fn transfer_away_from_holders_site(&mut self, ctx: &Context, tools: &mut MembershipTools) {
+        let is_other = ctx.cluster.lease.as_ref().is_some_and(|lease| lease.holder != ctx.own.id);
+        let should_leave = || votes::should_leave_site(ctx, tools.raft.voters(), tools.gossip);
+        if is_other && self.may_transfer_again(ctx) && should_leave() {
+            let is_suitable =
+                |id| votes::is_apart_from_holder(ctx, id) && self.reach.is_as_good(ctx, id);
+            let best = successor(ctx, tools, is_suitable);
+            self.transfer(ctx, tools, best);
+        }
+    }
+
     /// Transfers leadership, and later steps down, if this node cannot write its Raft log.
     fn step_down_when_disk_stuck(&mut self, ctx: &Context, tools: &mut MembershipTools) {
         let Some(since) = tools.raft.stuck_since() else { return };
@@ -271,8 +285,8 @@ impl Membership {
     }
 }
 
-/// Returns the best other voter that has the complete log and satisfies `is_suitable`. A witness is
-/// preferred, and the lease holder is the last choice.
+/// Returns the best other voter that has the complete log and satisfies `is_suitable`. Another site
+/// than the lease holder's is preferred, and then a witness. The holder is the last choice.
 fn successor(
     ctx: &Context,
     tools: &MembershipTools,
@@ -291,7 +305,7 @@ fn successor(
         .filter(|id| is_suitable(*id))
         .max_by_key(|id| {
             let witness = ctx.cluster.members.get(id).is_some_and(|m| m.witness);
-            (Some(*id) != holder, witness, *id)
+            (Some(*id) != holder, votes::is_apart_from_holder(ctx, *id), witness, *id)
         })
 }
 

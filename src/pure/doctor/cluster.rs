@@ -112,17 +112,20 @@ fn even_voters(snapshot: &Snapshot) -> Option<Finding> {
     even.then(|| Finding::new(Severity::Info, "even_voters", text, remedy))
 }
 
-/// Reports that all voters have the same `zone` tag.
+/// Reports that all voters have the same site or `zone` tag.
 fn one_zone(snapshot: &Snapshot) -> Option<Finding> {
     let members = &snapshot.view.cluster.members;
-    let zone = |id: &RaftId| members.get(id)?.tags.zone();
+    let zone = |id: &RaftId| members.get(id)?.tags.failure_domain();
     let voters = &snapshot.view.raft.voters;
     let first = zone(voters.first()?)?;
     let is_single_zone =
         voters.len() > 1 && voters.iter().all(|id| zone(id).as_ref() == Some(&first));
-    let text = format!("all voters are in zone {first}: losing that zone loses the quorum");
-    let remedy = "place a voter in another zone; a witness is sufficient (`surus ctl members add \
-         --witness`)";
+    let kind = if members.values().any(|it| it.site().is_some()) { "site" } else { "zone" };
+    let text = format!("all voters are in {kind} {first}: losing that {kind} loses the quorum");
+    let remedy = format!(
+        "place a voter in another {kind}; a witness is sufficient (`surus ctl members add \
+         --witness`)"
+    );
     is_single_zone.then(|| warning("one_zone", text, remedy))
 }
 

@@ -24,6 +24,7 @@ pub mod prerequisites;
 mod service;
 #[cfg(test)]
 mod service_tests;
+mod sites;
 #[cfg(test)]
 mod tests;
 mod trend;
@@ -91,6 +92,7 @@ pub fn findings(
     let mut found: Vec<_> = of_cluster.map(|one| service::soften(snapshot, one)).collect();
     found.extend(member::findings(snapshot));
     found.extend(logical_slots::findings(snapshot));
+    found.extend(sites::findings(snapshot));
     found.extend(local::findings(snapshot));
     let mut host_findings = host::findings(host_facts);
     host_findings.extend(

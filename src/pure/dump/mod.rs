@@ -104,7 +104,8 @@ fn waiting_for(snapshot: &Snapshot) -> Vec<String> {
         standby::waits_for(snapshot).map(|why| format!("promotion of the standby cluster: {why}")),
     );
     if let Some(request) = &cluster.failover {
-        let to = request.candidate.as_deref().unwrap_or("any candidate");
+        let site = cluster.failover_site.as_ref().map(|site| format!("site {site}"));
+        let to = request.candidate.as_deref().or(site.as_deref()).unwrap_or("any candidate");
         let at = request.scheduled_at.as_deref().map(|at| format!(", at {at}"));
         waits.push(format!("a requested switchover to {to}{}", at.unwrap_or_default()));
     }

@@ -57,6 +57,10 @@ pub fn successor(snapshot: &Snapshot, name: &str) -> Result<RaftId, Answer> {
         () if snapshot.leader() == Some(name) && view.raft.voters.len() > 2 => {
             "is the leader, and its failure would take out both roles".to_owned()
         }
+        () if super::sites::would_lose_arbiter_role(snapshot, id) => {
+            "is in the leader's site, and the loss of that site would take out both roles"
+                .to_owned()
+        }
         () => return Ok(id),
     };
     Err(Answer::new(409, format!("{name} cannot become the arbiter: it {why}")))

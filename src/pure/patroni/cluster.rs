@@ -5,7 +5,7 @@ use super::admin::pause;
 use super::format::units::ago;
 use super::snapshot::{Snapshot, valid_sql_facts};
 use super::why::outage;
-use super::{members, standby};
+use super::{members, sites, standby};
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{Facts, Phase};
@@ -31,14 +31,22 @@ pub fn body(snapshot: &Snapshot) -> Value {
     };
     let mut body = Map::new();
     body.insert("members".into(), rows(members).into());
-    if let Some(scheduled) = snapshot.view.cluster.failover.as_ref().and_then(scheduled_switchover)
+    if let Some(mut scheduled) =
+        snapshot.view.cluster.failover.as_ref().and_then(scheduled_switchover)
     {
+        if let Some(site) = &snapshot.view.cluster.failover_site {
+            scheduled["site"] = site.as_str().into();
+        }
         body.insert("scheduled_switchover".into(), scheduled);
     }
     if snapshot.view.cluster.pause_is_active() {
         body.insert("pause".into(), true.into());
     }
     body.insert("scope".into(), snapshot.config.scope.as_str().into());
+    let sites = sites::losses(snapshot);
+    if !sites.is_empty() {
+        body.insert("sites".into(), json!(sites));
+    }
     let mut own = own(snapshot);
     own["silent_members"] = rows(silent).into();
     body.insert("surus".into(), own);
@@ -133,6 +141,9 @@ fn optional_fields(row: &mut Map<String, Value>, member: &Member, facts: Option<
     let tags = facts.map_or(&member.tags, |facts| &facts.tags).shown();
     if !tags.is_empty() {
         row.insert("tags".into(), tags.into());
+    }
+    if let Some(site) = member.site() {
+        row.insert("site".into(), site.into());
     }
 }
 

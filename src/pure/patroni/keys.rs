@@ -19,7 +19,7 @@ pub fn value(snapshot: &Snapshot, key: &str) -> Option<String> {
         "status" => initialised(cluster).map(|()| status(snapshot).to_string()),
         "sync" => sync(cluster).map(|value| value.to_string()),
         "failsafe" => failsafe(snapshot).map(|map| Value::from(map).to_string()),
-        "failover" => cluster.failover.as_ref().map(|request| failover(request).to_string()),
+        "failover" => cluster.failover.as_ref().map(|it| failover(cluster, it).to_string()),
         other => {
             let (id, member) = cluster.member_named(other.strip_prefix("members/")?)?;
             Some(member_value(snapshot, id, member).to_string())
@@ -57,6 +57,9 @@ fn status(snapshot: &Snapshot) -> Value {
     let retained = retained_slots(snapshot);
     if !retained.is_empty() {
         status["retain_slots"] = retained.into();
+    }
+    if let Some(site) = snapshot.view.cluster.current_site() {
+        status["current_site"] = site.into();
     }
     status
 }
@@ -96,11 +99,12 @@ fn sync(cluster: &ClusterState) -> Option<Value> {
     Some(json!({"leader": sync.leader, "quorum": sync.quorum, "sync_standby": standbys}))
 }
 
-fn failover(request: &FailoverRequest) -> Value {
+fn failover(cluster: &ClusterState, request: &FailoverRequest) -> Value {
     let fields = [
         ("leader", &request.leader),
         ("member", &request.candidate),
         ("scheduled_at", &request.scheduled_at),
+        ("site", &cluster.failover_site),
     ];
     let present = fields.into_iter().filter_map(|(key, value)| Some((key, value.as_deref()?)));
     present.map(|(key, value)| (key.to_owned(), Value::from(value))).collect::<Map<_, _>>().into()
@@ -118,6 +122,9 @@ pub fn member_value(snapshot: &Snapshot, id: RaftId, member: &Member) -> Value {
     let tags = facts.map_or(&member.tags, |facts| &facts.tags).shown();
     if !tags.is_empty() {
         row.insert("tags".into(), tags.into());
+    }
+    if let Some(site) = member.site() {
+        row.insert("site".into(), site.into());
     }
     if let Some(facts) = facts {
         of_facts(&mut row, facts);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::admin::upgrade;
 use super::snapshot::Snapshot;
-use super::{Answer, arbiter};
+use super::{Answer, arbiter, sites};
 use crate::cluster::state::Member;
 use crate::cluster::{Millis, RaftId};
 use crate::config::HostPort;
@@ -22,6 +22,12 @@ pub fn body(snapshot: &Snapshot) -> Value {
         rows.into_iter().map(|(id, member)| row(snapshot, *id, member)).collect();
     let mut body = votes(snapshot);
     body["members"] = rows.into();
+    let site = |loss: &sites::SiteLoss| {
+        let mut site = json!(loss);
+        site["sentence"] = loss.describe().into();
+        site
+    };
+    body["sites"] = sites::losses(snapshot).iter().map(site).collect();
     body["quorum"] = snapshot.fresh().into();
     body["arbiter"] = arbiter::describe(snapshot).into();
     body["upgrade"] = upgrade::body(snapshot);
@@ -51,6 +57,7 @@ fn row(snapshot: &Snapshot, id: RaftId, member: &Member) -> Value {
         "name": member.name,
         "raft_id": format!("{id:016x}"),
         "address": member.raft_addr,
+        "site": member.site(),
         "vote": vote(view, id, member),
         "without_vote": without_vote(snapshot, id, member),
         "role": match (leads, member.witness) {

@@ -57,16 +57,17 @@ impl Page {
     }
 
     /// Adds a gauge with one additional label and one sample per label value.
-    fn gauges(
+    fn gauges<'a>(
         &mut self,
         name: &str,
         help: &str,
         label: &str,
-        rows: impl Iterator<Item = (&'static str, String)>,
+        rows: impl Iterator<Item = (&'a str, String)>,
     ) {
         let labels = self.labels.trim_end_matches('}');
-        let rows =
-            rows.map(|(which, value)| format!("{name}{labels},{label}=\"{which}\"}} {value}\n"));
+        let rows = rows.map(|(which, value)| {
+            format!("{name}{labels},{label}=\"{}\"}} {value}\n", escape(which))
+        });
         let rows: String = rows.collect();
         self.text.push_str(&format!("# HELP {name} {help}\n# TYPE {name} gauge\n{rows}"));
     }

@@ -14,6 +14,7 @@ pub mod health;
 pub mod keys;
 pub mod members;
 pub mod metrics;
+pub mod sites;
 pub mod snapshot;
 pub mod standby;
 pub mod status;

@@ -91,6 +91,9 @@ fn cluster(body: &mut Map<String, Value>, snapshot: &Snapshot) {
     if !tags.is_empty() {
         put(body, "tags", tags);
     }
+    if let Some(site) = snapshot.config.tags.site() {
+        put(body, "site", site);
+    }
     if let Some(identifier) = system_identifier(snapshot) {
         put(body, "database_system_identifier", identifier);
     }

@@ -7,7 +7,6 @@ use crate::model::link::FAIR;
 use crate::postgres::blocking;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::ClusterState;
-use surus_pure::config::Tags;
 use surus_pure::node::situation::OperatorRequests;
 
 /// The longest gap in ms between stream messages at which every poll sees a standby as streaming.
@@ -81,7 +80,7 @@ fn is_host_disturbed(host: &Host, now: Millis) -> bool {
     let is_stalled = host.frozen || host.disk.stuck || host.disk.fate != JournalFate::Well;
     let is_odd = host.postgres.removed || host.postgres.is_manually_promoted();
     let has_request = daemon.requests != OperatorRequests::default();
-    let is_tagged = host.member.tags != Tags::default();
+    let is_tagged = !host.member.tags.shown().is_empty();
     hangs || will_fail || is_late || is_stalled || is_odd || has_request || is_tagged
 }
 

@@ -8,6 +8,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use jiff::SignedDuration;
 
 use crate::fault::random::{ADDED_KINDS, BASIC_KINDS};
+use crate::plan::sites::{SITE_KINDS, SiteLayout};
 use surus_pure::problem::{Problem, problem};
 
 /// `surus sim …`
@@ -25,6 +26,10 @@ pub struct SimArgs {
     /// Number of members in each cluster; by default three, sometimes five
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
     pub nodes: Option<u64>,
+    /// Servers in each site, such as 2+2+1 or 2+2+witness; whole sites are then lost too
+    #[arg(long, value_name = "LAYOUT")]
+    #[arg(conflicts_with_all = ["nodes", "clustered", "vary", "corpus", "scenario"])]
+    pub sites: Option<SiteLayout>,
     /// Inject only these faults, separated by commas: kill_daemon, freeze, …
     #[arg(long, value_delimiter = ',', value_parser = kinds())]
     pub faults: Vec<String>,
@@ -84,7 +89,11 @@ const RENAMED: [(&str, &str); 2] =
     [("fail_deeds", "fail_operations"), ("hang_deeds", "hang_operations")];
 
 fn kinds() -> impl TypedValueParser<Value = String> {
-    let current = BASIC_KINDS.iter().chain(&ADDED_KINDS).map(|name| PossibleValue::new(*name));
+    let current = BASIC_KINDS
+        .iter()
+        .chain(&ADDED_KINDS)
+        .chain(&SITE_KINDS)
+        .map(|name| PossibleValue::new(*name));
     let former = RENAMED.map(|(name, _)| PossibleValue::new(name).hide(true));
     PossibleValuesParser::new(current.chain(former)).map(|name| {
         let renamed = RENAMED.iter().find(|(former, _)| *former == name);
@@ -99,6 +108,7 @@ impl SimArgs {
             return format!("surus sim --scenario {}", self.failure.display());
         }
         let nodes = self.nodes.map(|n| format!(" --nodes {n}")).unwrap_or_default();
+        let nodes = self.sites.as_ref().map_or(nodes, |sites| format!(" --sites {sites}"));
         let faults = self.faults.join(",");
         let faults = if faults.is_empty() { faults } else { format!(" --faults {faults}") };
         let clustered = if self.clustered { " --clustered" } else { "" };

@@ -76,20 +76,24 @@ pub fn seeds(args: &SimArgs) -> i32 {
         clustered: args.clustered,
         stories: scenarios,
     };
+    let plan = |seed: u64| match &args.sites {
+        Some(sites) => sites.plan(seed, &wanted),
+        None => Plan::generate_with(seed, &wanted),
+    };
     let range = seed_range(args);
     let threads = args.jobs.unwrap_or_else(seeds::cores);
     let started = Instant::now();
     let mut shown = started;
     let limit = args.time.or(args.seeds.is_none().then_some(Duration::from_secs(60)));
     print_line!("seeds from {}", range.start);
-    args.seed.into_iter().for_each(|seed| write_history(Plan::generate_with(seed, &wanted), args));
+    args.seed.into_iter().for_each(|seed| write_history(plan(seed), args));
     let (bar, mut tally, mut failed) = (bar(), Tally::default(), None::<Box<Failure>>);
     let one = |seed: u64| -> Outcome {
         if let Some(corpus) = &corpus {
             return corpus.run(seed, &wanted);
         }
         AGAIN.set(Some(args.repro_command(seed)));
-        run::run(Plan::generate_with(seed, &wanted), args.verbose)
+        run::run(plan(seed), args.verbose)
     };
     seeds::seeds(range.clone(), threads, &one, &mut |outcome| {
         match outcome {

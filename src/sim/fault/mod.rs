@@ -141,6 +141,10 @@ pub enum Fault {
     /// A running standby learns that the primary's `max_connections` exceeds its own, and pauses
     /// replay. Only scenario files use this fault.
     ExceedLimits { target: Target },
+    /// All hosts in the target's site lose power. Generated only for a cluster with sites.
+    LoseSite { target: Target, ms: Millis },
+    /// The operator requests a switchover to the target's site. Generated like `LoseSite`.
+    SwitchToSite { target: Target },
 }
 
 impl Fault {

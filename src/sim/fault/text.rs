@@ -24,6 +24,9 @@ impl Fault {
                 let what = if *failover { "failover" } else { "switchover" };
                 format!("requests a {what} to {target} in {in_ms} ms")
             }
+            Fault::SwitchToSite { target } => {
+                format!("requests a switchover to the site of {target}")
+            }
             Fault::Patch(settings) => {
                 format!("changes {}", serde_json::to_string(settings).unwrap_or_default())
             }
@@ -97,6 +100,9 @@ impl Fault {
     fn of_host(&self) -> Option<String> {
         Some(match self {
             Fault::PowerCut { target, ms } => format!("{target} has no power for {ms} ms"),
+            Fault::LoseSite { target, ms } => {
+                format!("the site of {target} has no power for {ms} ms")
+            }
             Fault::StickDisk { target, ms } => format!("the disk of {target} is stuck for {ms} ms"),
             Fault::Sleep { target, ms } => format!("the host of {target} is suspended for {ms} ms"),
             Fault::WipeState { target, ms } => {

@@ -1,5 +1,6 @@
 //! Injects faults: applies each fault to the simulation and schedules its end.
 mod hosts;
+mod local_sites;
 mod manual_start;
 mod members;
 pub mod operator;
@@ -58,6 +59,8 @@ pub fn inject(world: &mut World, fault: Fault) {
         | Fault::ComesLate { .. }
         | Fault::RemoveAlive { .. }
         | Fault::MoveNode { .. }
+        | Fault::LoseSite { .. }
+        | Fault::SwitchToSite { .. }
         | Fault::MemberMoved { .. } => inject_host(world, fault),
         Fault::RemoteDown { .. }
         | Fault::RemoteReplaced { .. }
@@ -233,6 +236,12 @@ fn inject_host(world: &mut World, fault: Fault) {
             members::remove_alive(world, resolve_target(world, target), ms)
         }
         Fault::MoveNode { target } => members::move_node(world, resolve_target(world, target)),
+        Fault::LoseSite { target, ms } => {
+            local_sites::lose(world, resolve_target(world, target), ms)
+        }
+        Fault::SwitchToSite { target } => {
+            local_sites::switch_to(world, resolve_target(world, target))
+        }
         Fault::MemberMoved { node } => members::announce_address(world, node),
         _ => {}
     }

@@ -80,7 +80,8 @@ pub fn tag(world: &mut World, at: usize, tag: Tag) {
         return;
     }
     let next = world.hosts[(at + 1) % world.hosts.len()].name.clone();
-    let (host, tags) = (&mut world.hosts[at], tag.section(&next));
+    let (host, mut tags) = (&mut world.hosts[at], tag.section(&next));
+    tags.set_site(host.member.site());
     if host.member.tags == tags {
         return;
     }

@@ -97,7 +97,7 @@ pub fn key_of(raft_id: u64) -> NodeKey {
 impl Host {
     pub fn new(at: usize, plan: &Plan, rng: &mut Rng) -> Host {
         let name = plan.name_of(at);
-        let member = Member {
+        let mut member = Member {
             name: name.clone(),
             raft_addr: addr_of(at),
             conn_url: format!("postgres://10.0.0.{}:5432/postgres", at + 1),
@@ -106,6 +106,7 @@ impl Host {
             key: Some(key_of(raft_id(at))),
             ..Member::default()
         };
+        member.tags.set_site(plan.sites.get(at).map(String::as_str));
         let clock = Clock { offset: rng.between(1_000_000, 9_000_000), ppm: plan.ppm[at] };
         Host {
             at,

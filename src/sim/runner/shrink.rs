@@ -84,7 +84,10 @@ fn simpler_plans(plan: &Plan) -> Vec<Plan> {
 /// Reduces the plan to three nodes, unless a fault refers to one of the other nodes by number.
 fn fewer_nodes(plan: &mut Plan) {
     let uses_other_nodes = |fault: &Fault| fault.node_numbers().iter().any(|node| *node >= 3);
-    if plan.nodes > 3 && !plan.faults.iter().any(|(_, fault)| uses_other_nodes(fault)) {
+    if plan.nodes > 3
+        && plan.sites.is_empty()
+        && !plan.faults.iter().any(|(_, fault)| uses_other_nodes(fault))
+    {
         plan.nodes = 3;
         plan.ppm.truncate(3);
         plan.config["synchronous_node_count"] = 1.into();

@@ -17,11 +17,11 @@ pub fn single_failures(dumped: &Dumped) -> Vec<Vec<String>> {
     members.chain(zones).chain(links).collect()
 }
 
-/// Returns the actions that kill all members of each zone, by the `zone` tag.
+/// Returns the actions that kill all members of each zone, by `site` or else by the `zone` tag.
 fn zones(dumped: &Dumped) -> BTreeMap<String, Vec<String>> {
     let mut zones: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for member in &dumped.members {
-        if let Some(zone) = dumped.cluster.members[&member.id].tags.zone() {
+        if let Some(zone) = dumped.cluster.members[&member.id].tags.failure_domain() {
             zones.entry(zone).or_default().push(format!("kill {}", member.name));
         }
     }

@@ -8,6 +8,7 @@ pub(crate) mod moved_data_dir;
 pub(crate) mod node_loss;
 pub(crate) mod partition;
 pub(crate) mod silent_hosts;
+mod sites;
 pub(crate) mod switchover;
 pub(crate) mod watchdog;
 pub(crate) mod why;

@@ -57,9 +57,16 @@ fn show(client: &Client, task: &Members) -> Outcome {
         return Ok(());
     }
     let rows: Vec<Row> = body["members"].as_array().into_iter().flatten().map(row).collect();
-    line(&table::render(task.format, None, &COLUMNS, &rows));
+    let mut columns = COLUMNS.to_vec();
+    if rows.iter().any(|row| row.get("Site").is_some_and(Value::is_string)) {
+        columns.push(Column::left("Site").optional(9));
+    }
+    line(&table::render(task.format, None, &columns, &rows));
     if task.format == Format::Pretty {
         table::wrapped_line(&footer(&body));
+        for site in body["sites"].as_array().into_iter().flatten() {
+            table::wrapped_line(&format!(" {}", site["sentence"].as_str().unwrap_or_default()));
+        }
     }
     Ok(())
 }
@@ -92,7 +99,7 @@ fn row(member: &Value) -> Row {
         "Address": member["address"], "Vote": vote, "Role": role, "Answers": answers,
         "Heard s ago": member["heard_s_ago"], "Lag": member["lag"],
         "Log trails by": member["log_trails_by"], "Log write ms": member["log_write_ms_max"],
-        "Version": member["version"], "Since": day});
+        "Version": member["version"], "Since": day, "Site": member["site"]});
     cells.as_object().cloned().unwrap_or_default()
 }
 

@@ -67,12 +67,18 @@ fn lacks(problem: &Problem, library: &str) -> bool {
     output.split(|c: char| !c.is_alphanumeric()).any(|word| word.eq_ignore_ascii_case(library))
 }
 
-/// Returns true for the remote of a standby cluster and for a member in another zone.
+/// Returns true for the remote of a standby cluster and for a member in another site or zone.
 fn is_distant(context: &NodeContext, source: &Source) -> bool {
     let view = context.view();
     let report = view.facts.values().find(|report| report.facts.name == source.member);
-    let zones = context.config().tags.zone().zip(report.and_then(|it| it.facts.tags.zone()));
-    source.is_remote() || zones.is_some_and(|(own, theirs)| own != theirs)
+    let is_apart = report.is_some_and(|report| {
+        let (own, theirs) = (&context.config().tags, &report.facts.tags);
+        match own.site().zip(theirs.site()) {
+            Some((own, theirs)) => own != theirs,
+            None => own.zone().zip(theirs.zone()).is_some_and(|(own, theirs)| own != theirs),
+        }
+    });
+    source.is_remote() || is_apart
 }
 
 /// Removes the files of a failed base backup if they are not worth finishing or have filled the
@@ -133,6 +139,11 @@ mod tests {
             let tags = (&json!({"zone": zone})).into();
             node.receive_facts(Facts { raft_id: 2, name: "n2".into(), tags, ..Facts::default() });
             let member = Source { member: "n2".into(), ..remote.clone() };
+            assert_eq!(compressions(&node, &member, "").await, [expected]);
+            let node = FakeNode::new("site: a\n");
+            let mut facts = Facts { raft_id: 2, name: "n2".into(), ..Facts::default() };
+            facts.tags.set_site(Some(zone));
+            node.receive_facts(facts);
             assert_eq!(compressions(&node, &member, "").await, [expected]);
         }
     }

@@ -19,7 +19,7 @@ use surus_pure::doctor::preflight::Report;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::patroni::admin::reinit;
 use surus_pure::patroni::admin::switchover::preflight::{members_to_check, required_candidate};
-use surus_pure::patroni::admin::switchover::{self, Accepted, Action};
+use surus_pure::patroni::admin::switchover::{self, Accepted, Action, site};
 use surus_pure::patroni::format::strip_output;
 use surus_pure::patroni::{Answer, why};
 
@@ -84,7 +84,7 @@ async fn switchover_dry_run(
     });
     let Ok(mut accepted) = accepted else { return Ok(json!(result)) };
     let _slot = DRY_RUNS.try_acquire().map_err(|_| Answer::new(503, BUSY))?;
-    let report = check_candidates(handle, &mut accepted).await;
+    let report = check_candidates(handle, &mut accepted, site::requested(request)).await;
     result.candidate = accepted.request.candidate.or(result.candidate);
     let warnings = report.findings.iter().filter(|entry| !entry.blocks);
     result.warnings.extend(warnings.map(|entry| entry.message.clone()));
@@ -104,8 +104,16 @@ async fn switchover_dry_run(
 
 /// Checks the hosts of the members that a switchover could promote. If only some of them pass, the
 /// best of those becomes the request's candidate. A member that does not respond passes.
-pub(super) async fn check_candidates(handle: &Handle, accepted: &mut Accepted) -> Report {
-    let names = snapshot(handle, |snapshot| members_to_check(snapshot, accepted));
+pub(super) async fn check_candidates(
+    handle: &Handle,
+    accepted: &mut Accepted,
+    site: Option<&str>,
+) -> Report {
+    let names = snapshot(handle, |snapshot| {
+        let mut names = members_to_check(snapshot, accepted);
+        names.retain(|name| site::contains(snapshot, site, name));
+        names
+    });
     let reports = join_all(names.iter().map(|name| report_of(handle, name))).await;
     let mut reports: Vec<(String, Report)> = names.into_iter().zip(reports).collect();
     if reports.iter().any(|(_, report)| !report.passed)

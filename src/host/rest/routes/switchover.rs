@@ -35,17 +35,19 @@ pub async fn post(handle: &Handle, body: Body<'_>, action: Action) -> Reply {
         Ok(accepted) => accepted,
         Err(answer) => return answer.into(),
     };
+    let site = switchover::site::requested(&body);
     // A failover request never waits for the preflight check, even if it names the leader.
     if action == Action::Switchover
-        && let Some(answer) = refusal(&check_candidates(handle, &mut accepted).await)
+        && let Some(answer) = refusal(&check_candidates(handle, &mut accepted, site).await)
     {
         return answer.into();
     }
     let leader = snapshot(handle, |snapshot| snapshot.view.cluster.leader().map(str::to_owned));
     let request = accepted.request.clone();
-    let command = match accepted.replaces.zip(request.candidate.clone()) {
-        Some((epoch, candidate)) => Command::ReplaceLeader { epoch, candidate },
-        None => Command::SetFailover { request },
+    let command = match (accepted.replaces.zip(request.candidate.clone()), site) {
+        (Some((epoch, candidate)), _) => Command::ReplaceLeader { epoch, candidate },
+        (None, Some(site)) => Command::SwitchToSite { request, site: site.to_owned() },
+        (None, None) => Command::SetFailover { request },
     };
     if let Err(why) = done(propose(handle, command).await) {
         return Reply::text(503, format!("failed to write failover key into DCS: {why}"));

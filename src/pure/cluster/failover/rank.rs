@@ -35,14 +35,19 @@ pub fn furthest<'a>(
 }
 
 /// The sort key of a candidate. The criteria, in order, are: named by the operator, no failed
-/// promotion, timeline, WAL position, number of ready logical slots, and priority.
+/// promotion, timeline, WAL position, number of ready logical slots, site, and priority.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score {
     wanted: bool,
     failed: Reverse<u32>,
+    /// `slots` and `in_site` while a leader with a site is running. They then come first, because
+    /// the candidate receives all WAL before it takes over.
+    planned: Option<(usize, bool)>,
     timeline: u32,
     position: Lsn,
     slots: usize,
+    /// Whether the member is in the preferred site.
+    in_site: bool,
     priority: i64,
 }
 
@@ -63,7 +68,10 @@ fn evaluate(
     let failed = candidate.fresh.filter(|_| !election.cluster.only_follows(election.dynamic));
     let failed = Reverse(failed.map_or(0, failed_promotion));
     let wanted = election.wants(candidate.member);
-    Ok(Score { wanted, failed, timeline, position, slots, priority })
+    let site = election.cluster.preferred_site();
+    let in_site = site.is_some() && candidate.member.site() == site;
+    let planned = (election.leader_runs && site.is_some()).then_some((slots, in_site));
+    Ok(Score { wanted, failed, planned, timeline, position, slots, in_site, priority })
 }
 
 /// Returns the timeline of this member's last failed promotion, or 0 if there was none or a leader
@@ -88,15 +96,16 @@ fn verdict(
     let (outcome, rule, inputs) = match evaluated {
         Err(why) => ("refused", why.to_string(), why.inputs()),
         Ok(score) => {
+            let site = cluster.preferred_site().unwrap_or_default();
             let inputs = format!(
                 "timeline={} position={} slots={} priority={}",
                 score.timeline, score.position, score.slots, score.priority
             );
             match best.filter(|(_, winner)| winner.id != candidate.id) {
                 Some((ahead, winner)) => {
-                    ("eligible", reason_for_losing(score, ahead, &winner.member.name), inputs)
+                    ("eligible", reason_for_losing(score, ahead, &winner.member.name, site), inputs)
                 }
-                None => ("chosen", reason_for_winning(score, others), inputs),
+                None => ("chosen", reason_for_winning(score, others, site), inputs),
             }
         }
     };
@@ -111,7 +120,7 @@ fn verdict(
 }
 
 /// Returns the criterion that decided between the winner and the best of the `others`.
-fn reason_for_winning(own: &Score, others: &[(&Score, &str)]) -> String {
+fn reason_for_winning(own: &Score, others: &[(&Score, &str)], site: &str) -> String {
     if own.wanted {
         return "was named by the operator".to_owned();
     }
@@ -128,6 +137,7 @@ fn reason_for_winning(own: &Score, others: &[(&Score, &str)]) -> String {
     let criterion = match () {
         () if own.failed != other.failed => format!("because the last promotion of {name} failed"),
         () if own.slots != other.slots => "because it has more logical slots ready".to_owned(),
+        () if own.in_site != other.in_site => format!("because it is in site {site}"),
         () if own.priority != other.priority => "by failover_priority".to_owned(),
         () => "by name".to_owned(),
     };
@@ -135,7 +145,7 @@ fn reason_for_winning(own: &Score, others: &[(&Score, &str)]) -> String {
 }
 
 /// Returns the reason why the winner is preferred, using Patroni's wording where it exists.
-fn reason_for_losing(own: &Score, winner: &Score, name: &str) -> String {
+fn reason_for_losing(own: &Score, winner: &Score, name: &str, site: &str) -> String {
     if winner.wanted {
         return format!("is eligible, but {name} was named by the operator");
     }
@@ -152,6 +162,9 @@ fn reason_for_losing(own: &Score, winner: &Score, name: &str) -> String {
             "{name} has equally tolerable WAL position and {} logical slots ready, while this node has {}",
             winner.slots, own.slots
         );
+    }
+    if winner.in_site != own.in_site {
+        return format!("ties with {name}, which is preferred because it is in site {site}");
     }
     if winner.priority == own.priority {
         return format!("ranks equally with {name}, whose name sorts first");

@@ -214,11 +214,16 @@ impl CandidateWait {
             let facts = may_lead(&cluster.members[id], facts_of(id));
             ![preferred, cluster.leader()].contains(&Some(*name))
                 && !cluster.removing.contains_key(id)
+                && cluster.is_in_requested_site(&cluster.members[id])
                 && sync.is_none_or(|sync| sync.sync_standby.iter().any(|it| it == name))
                 && facts.is_ok_and(|facts| facts.logical_slots_ready >= slots)
         };
         let mut others: Vec<_> = members().filter(is_replacement).collect();
-        others.sort_by_key(|(id, _)| std::cmp::Reverse(facts_of(id).map(Facts::failover_priority)));
+        let site = cluster.current_site();
+        others.sort_by_key(|(id, _)| {
+            let is_elsewhere = site.is_some() && cluster.site_of(*id) != site;
+            (is_elsewhere, std::cmp::Reverse(facts_of(id).map(Facts::failover_priority)))
+        });
         found.extend(others);
         found
     }

@@ -6,10 +6,13 @@ use crate::cluster::facts::Facts;
 use crate::cluster::state::ClusterState;
 use crate::postgres::wal::lsn::Lsn;
 
-/// Returns the members to wait for: the named member, or all members if `name` is `None`.
+/// Returns the members to wait for: the named member, or else all members of the requested site,
+/// or else all members.
 pub fn awaited(cluster: &ClusterState, name: Option<&str>) -> Vec<RaftId> {
-    let is_awaited = |member: &str| name.is_none_or(|name| name == member);
-    let members = cluster.members.iter().filter(|(_, member)| is_awaited(&member.name));
+    let members = cluster.members.iter().filter(|(_, member)| match name {
+        Some(name) => name == member.name,
+        None => cluster.is_in_requested_site(member),
+    });
     members.map(|(id, _)| *id).collect()
 }
 

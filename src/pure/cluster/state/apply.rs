@@ -68,6 +68,7 @@ impl ClusterState {
             Command::SetConfig { value, expected } => self.set_config(index, value, expected),
             Command::PatchConfig { patch } => self.patch_config(index, patch),
             Command::SetFailover { request } => self.set_failover(request),
+            Command::SwitchToSite { request, site } => self.switch_to_site(request, site),
             Command::ClearFailover { expected } => self.clear_failover(expected),
             Command::SetSync { epoch, sync, expected } => {
                 self.set_sync(index, epoch, sync, expected)

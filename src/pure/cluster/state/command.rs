@@ -167,6 +167,8 @@ pub enum Command {
     },
     /// Requests a switchover or failover, replacing any earlier request.
     SetFailover { request: FailoverRequest },
+    /// Like [`Command::SetFailover`], for a switchover to a member of `site`.
+    SwitchToSite { request: FailoverRequest, site: String },
     /// Cancels the requested switchover or failover.
     ClearFailover {
         /// The request to cancel, or `None` for any request.

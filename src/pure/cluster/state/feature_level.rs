@@ -24,6 +24,8 @@ const REPLACEMENTS: Version = [0, 2, 0];
 const LIVE_REMOVALS: Version = [0, 2, 0];
 /// The first version that reads messages about the links between members.
 const PROBES: Version = [0, 3, 0];
+/// The first version that applies `site` and `synchronous_cross_site`.
+const SITES: Version = [0, 4, 0];
 
 impl Command {
     /// Returns the first version that can read this command, or `None` if all can. A new command
@@ -31,6 +33,7 @@ impl Command {
     fn since(&self) -> Option<Version> {
         match self {
             Command::SetMember { member, .. } => member.key.map(|_| KEYS),
+            Command::SwitchToSite { .. } => Some(SITES),
             Command::NotePhases { .. } => Some(PHASES),
             Command::ReplaceLeader { .. } => Some(REPLACEMENTS),
             Command::NoteLoss { .. }
@@ -67,6 +70,10 @@ impl Command {
 }
 
 impl Member {
+    pub(crate) fn supports_sites(&self) -> bool {
+        version(&self.version) >= SITES
+    }
+
     pub fn reads_keys(&self) -> bool {
         version(&self.version) >= KEYS
     }
@@ -110,6 +117,11 @@ impl ClusterState {
     /// that cannot.
     pub(crate) fn check_events_supported(&self) -> Result<(), Problem> {
         self.check_feature_enabled(EVENTS)
+    }
+
+    /// Checks that a switchover may name a site.
+    pub(crate) fn check_sites_supported(&self) -> Result<(), Problem> {
+        self.check_feature_enabled(SITES)
     }
 
     /// Checks that features of version `since` may be used. New features are enabled only once the
@@ -166,6 +178,7 @@ impl ClusterState {
         let replaces = is_replaced.then_some(REPLACEMENTS);
         let removes = (!self.removing_alive.is_empty()).then_some(LIVE_REMOVALS);
         let keys = self.has_keys().then_some(KEYS);
+        let keys = keys.max(self.failover_site.as_ref().map(|_| SITES));
         keys.max(phases).max(events).max(joins).max(replaces).max(removes)
     }
 

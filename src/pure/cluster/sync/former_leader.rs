@@ -48,7 +48,8 @@ fn former_leader(inputs: &SyncInputs) -> Option<(String, CopyId)> {
     let is_another = before.leader != inputs.leader;
     let stays = is_another && !inputs.cluster.removing.contains_key(&id) && !member.tags.nosync();
     let is_same = inputs.copies.get(&before.leader) == Some(copy);
-    (stays && is_same).then(|| (before.leader.clone(), *copy))
+    (stays && is_same && inputs.is_in_permitted_site(&before.leader))
+        .then(|| (before.leader.clone(), *copy))
 }
 
 #[cfg(test)]

@@ -86,8 +86,9 @@ pub(super) fn next_step(inputs: &SyncInputs) -> Option<SyncStep> {
         if let Some(step) = former_leader::next_step(inputs, |names| in_mode(inputs, 1, names)) {
             return Some(step);
         }
-        let is_alone = |name: &&String| !inputs.is_impersonated(name);
-        let same: BTreeSet<String> = known.names.iter().filter(is_alone).cloned().collect();
+        let may_return =
+            |name: &&String| !inputs.is_impersonated(name) && inputs.is_in_permitted_site(name);
+        let same: BTreeSet<String> = known.names.iter().filter(may_return).cloned().collect();
         if same != known.names {
             return publish(inputs, &Guarantee { names: same, quorum }.or_empty());
         }
@@ -136,13 +137,7 @@ fn target(inputs: &SyncInputs) -> SyncSetting {
         inputs.has_identified_copy(name) && inputs.has_recorded_copy(name) && inputs.may_stay(name)
     };
     let able: Vec<(bool, String)> = able.into_iter().filter(|(_, name)| can_count(name)).collect();
-    if inputs.dynamic.synchronous_mode == SynchronousMode::On {
-        let names: BTreeSet<String> = able.into_iter().take(wanted).map(|(_, name)| name).collect();
-        return SyncSetting { number: names.len(), names };
-    }
-    let leading = able.iter().filter(|(may_lead, _)| *may_lead).count();
-    let names: BTreeSet<String> =
-        able.into_iter().take(leading.max(wanted)).map(|(_, name)| name).collect();
+    let names = inputs.choose(able, inputs.dynamic.synchronous_mode != SynchronousMode::On);
     SyncSetting { number: wanted.min(names.len()), names }
 }
 

@@ -210,7 +210,8 @@ fn higher_sync_priority_replaces_lower() {
             ..member(name, SqlFacts::default())
         };
         let (b, c) = (tagged("b", &b), tagged("c", &c));
-        wanted(LEADER, &dynamic(SynchronousMode::On), &sql, &[&b, &c])
+        let able = able(LEADER, &dynamic(SynchronousMode::On), &sql, &[&b, &c]);
+        able.into_iter().take(1).map(|(_, name)| name).collect::<BTreeSet<_>>()
     };
     let (none, only) = (serde_json::json!({}), |name: &str| BTreeSet::from([name.to_owned()]));
     assert_eq!(chosen(none.clone(), none.clone()), only("b"));

@@ -25,6 +25,7 @@ enum Shape {
 const VARIABLES: &[(&str, &str, Shape)] = &[
     ("NAME", "name", Shape::Text),
     ("SCOPE", "scope", Shape::Text),
+    ("SITE", "site", Shape::Text),
     ("NAMESPACE", "namespace", Shape::Text),
     ("THREAD_POOL_SIZE", "thread_pool_size", Shape::Text),
     ("THREAD_STACK_SIZE", "thread_stack_size", Shape::Text),

@@ -10,7 +10,7 @@ use super::reader::Section;
 use super::tree::{Kind, Node};
 use super::yaml;
 use super::{env, patroni_forms, unknown_keys};
-use crate::config::section::{bootstrap_parse, daemon, log, postgresql_parse, tags};
+use crate::config::section::{bootstrap_parse, daemon, log, postgresql_parse, site, tags};
 use crate::config::value::password_file;
 use crate::config::{Config, hba_check};
 use crate::postgres::slot;
@@ -224,7 +224,7 @@ fn read(path: &Path, top: &Section, env: &BTreeMap<String, String>) -> Config {
         raft,
         bootstrap: top.mentions("bootstrap").then(|| bootstrap_parse::read(&bootstrap)),
         postgresql,
-        tags: tags::read(&top.child("tags")),
+        tags: site::add_to(tags::read(&top.child("tags")), top),
         watchdog: daemon::watchdog(&top.child("watchdog")),
         refuses_commands: refuses_commands(&top.child("security")),
         warnings: Vec::new(),

@@ -30,6 +30,7 @@ const ROWS: &[(&str, Use, &str)] = &[
         Use::Read,
         "scope namespace name log restapi ctl raft bootstrap postgresql tags watchdog security",
     ),
+    ("", Use::Read, "site"),
     ("log", Use::Read, "level type dir file_size file_num mode format dateformat"),
     ("log", Use::Open, "static_fields"),
     (

@@ -16,4 +16,5 @@ pub(crate) mod raft_access;
 pub(crate) mod raft_tls;
 pub(crate) mod rest_tls;
 pub(crate) mod rest_users;
+pub(crate) mod site;
 pub mod tags;

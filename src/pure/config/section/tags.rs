@@ -100,6 +100,11 @@ impl Tags {
         self.get("zone").and_then(setting_text)
     }
 
+    /// Returns the site, or else the `zone` tag. Members with the same value may fail together.
+    pub fn failure_domain(&self) -> Option<String> {
+        self.site().map(str::to_owned).or_else(|| self.zone())
+    }
+
     /// Returns the member to stream from instead of the leader.
     pub fn replicatefrom(&self) -> Option<String> {
         match self.get("replicatefrom")? {

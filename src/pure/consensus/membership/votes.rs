@@ -11,28 +11,74 @@ use crate::consensus::raft::Raft;
 /// The number of entries by which a learner may lag and still be promoted.
 const PROMOTION_LAG_MAX: u64 = 20;
 
-/// Promotes a learner if the voter limit allows it. Returns true if a change was proposed.
+/// Promotes a learner if the voter limit allows it, or if the learner is to take over a vote from
+/// another site. Returns true if a change was proposed.
 pub fn promote_learner(ctx: &Context, raft: &mut Raft, gossip: &Gossip) -> bool {
-    if raft.voters().len() >= ctx.voters_max() {
+    let Some(id) = learner_that_can_vote(ctx, raft, gossip) else { return false };
+    if raft.voters().len() >= ctx.voters_max() && !evens_out_sites(ctx, raft.voters(), gossip, id) {
         return false;
     }
-    let Some(id) = learner_that_can_vote(ctx, raft, gossip) else { return false };
     raft.change(ConfChangeType::AddNode, id, Vec::new());
     true
 }
 
-/// Returns a learner that is reachable, not leaving, allowed to vote, and nearly caught up.
+/// Returns true if promoting `learner` leads to the demotion of a voter whose site has at least two
+/// more votes. Every such exchange makes the distribution more even, so the exchanges end.
+fn evens_out_sites(ctx: &Context, voters: &[RaftId], gossip: &Gossip, learner: RaftId) -> bool {
+    let is_calm = voters.len() == ctx.voters_max()
+        && !ctx.cluster.is_paused()
+        && voters.iter().all(|id| gossip.is_responsive(ctx, *id));
+    if !is_calm || ctx.cluster.site_of(learner).is_none() {
+        return false;
+    }
+    let demoted = excess_voter(ctx, &[voters, &[learner]].concat(), gossip);
+    let least = votes_in_site(ctx, voters, learner) + 2;
+    demoted.is_some_and(|id| votes_in_site(ctx, voters, id) >= least)
+}
+
+/// Returns the number of `voters` in the site of `id`. A member without a site is alone in one.
+fn votes_in_site(ctx: &Context, voters: &[RaftId], id: RaftId) -> usize {
+    let site = ctx.cluster.site_of(id);
+    let is_there = |it: &&RaftId| **it == id || site.is_some() && ctx.cluster.site_of(**it) == site;
+    voters.iter().filter(is_there).count()
+}
+
+/// Returns true if `id` and the lease holder are known to be in different sites.
+pub(super) fn is_apart_from_holder(ctx: &Context, id: RaftId) -> bool {
+    let holder = ctx.cluster.lease.as_ref().and_then(|lease| ctx.cluster.site_of(lease.holder));
+    holder.zip(ctx.cluster.site_of(id)).is_some_and(|(holder, own)| holder != own)
+}
+
+/// Returns true if this node is in the site of a working leader, and a voter in another site could
+/// be the arbiter. The loss of the leader's site then needs no Raft election, after which the new
+/// arbiter would wait for a whole `ttl` again.
+pub(crate) fn should_leave_site(ctx: &Context, voters: &[RaftId], gossip: &Gossip) -> bool {
+    let Some(holder) = ctx.cluster.lease.as_ref().map(|lease| lease.holder) else { return false };
+    let site = ctx.cluster.site_of(holder);
+    let is_elsewhere =
+        |id: &RaftId| is_apart_from_holder(ctx, *id) && gossip.is_responsive(ctx, *id);
+    site.is_some()
+        && site == ctx.cluster.site_of(ctx.own.id)
+        && voters.len() > 2
+        && gossip.is_responsive(ctx, holder)
+        && gossip.recent(ctx, holder).is_some_and(|facts| facts.phase.serves())
+        && voters.iter().any(is_elsewhere)
+}
+
+/// Returns a learner that is reachable, not leaving, allowed to vote, and nearly caught up. The
+/// site with the fewest votes is preferred.
 pub fn learner_that_can_vote(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId> {
     let group = raft.group()?;
     let last = group.log().last().0;
-    group.learners().into_iter().find(|id| {
+    let ready = group.learners().into_iter().filter(|id| {
         let caught_up = group
             .progress(*id)
             .is_some_and(|(at, recent)| recent && at > 0 && at + PROMOTION_LAG_MAX >= last);
         let stays = ctx.cluster.members.get(id).is_some_and(|m| !m.left);
         let may_vote = !ctx.cluster.is_without_vote(*id);
         caught_up && stays && may_vote && !gossip.is_leaving(*id) && gossip.is_reachable(ctx, *id)
-    })
+    });
+    ready.min_by_key(|id| votes_in_site(ctx, raft.voters(), *id))
 }
 
 /// Returns a voter that should be demoted, if the responsive voters are a majority without it.
@@ -46,7 +92,8 @@ pub fn superfluous(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId
 }
 
 /// Returns the voter to demote while there are too many. Unresponsive voters are demoted first. The
-/// lease holder is demoted last, and just before it a witness, which exists only to vote.
+/// lease holder is demoted last. Otherwise the site with the most votes loses one, and within it a
+/// witness is demoted last, because it exists only to vote.
 ///
 /// This also reduces the voters of a new cluster. All initial members vote at first, because the
 /// choice of the node that initializes the cluster must consider each of their data directories.
@@ -55,7 +102,8 @@ fn excess_voter(ctx: &Context, voters: &[RaftId], gossip: &Gossip) -> Option<Raf
     let holder = ctx.cluster.lease.as_ref().map(|lease| lease.holder);
     let rank = |id: &RaftId| {
         let is_witness = ctx.cluster.members.get(id).is_some_and(|member| member.witness);
-        (Some(*id) == holder, gossip.is_responsive(ctx, *id), is_witness, Reverse(*id))
+        let votes = Reverse(votes_in_site(ctx, voters, *id));
+        (Some(*id) == holder, gossip.is_responsive(ctx, *id), votes, is_witness, Reverse(*id))
     };
     let candidates = voters.iter().copied().filter(|id| *id != ctx.own.id);
     candidates.filter(|_| voters.len() > max).min_by_key(rank)
@@ -100,6 +148,31 @@ mod tests {
             None,
             "the remaining voters would have no quorum"
         );
+    }
+
+    /// Node 1 is the arbiter, node 5 is the leader, and three members may vote.
+    /// Spec: SIT-8.
+    #[test]
+    fn votes_move_to_site_with_fewest() {
+        let member = |(id, site): (RaftId, &str)| {
+            let mut member = Member::default();
+            member.tags.set_site(Some(site));
+            (id, member)
+        };
+        let example = Example::of(ClusterState {
+            members: (1..).zip(["a", "a", "b", "c", "b"]).map(member).collect(),
+            lease: Some(Lease::new(5, 4, 6_000, Purpose::Lead)),
+            config: Some(serde_json::json!({"voters_max": 3})),
+            ..ClusterState::default()
+        });
+        let ctx = example.at(1_000);
+        let gossip = Gossip::with_answers(&ctx, &[2, 3, 4, 5]);
+        assert_eq!(excess_voter(&ctx, &[1, 2, 4, 5], &gossip), Some(2));
+        assert!(evens_out_sites(&ctx, &[1, 2, 5], &gossip, 4));
+        assert!(!evens_out_sites(&ctx, &[1, 2, 5], &gossip, 3), "b would have two votes instead");
+        assert!(!evens_out_sites(&ctx, &[1, 4, 5], &gossip, 2));
+        let silent = Gossip::with_answers(&ctx, &[2, 3, 4]);
+        assert!(!evens_out_sites(&ctx, &[1, 2, 5], &silent, 4), "a fourth voter adds a risk");
     }
 
     #[test]

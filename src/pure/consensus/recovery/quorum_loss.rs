@@ -134,7 +134,7 @@ pub(crate) fn reduce_to_single_member(
 ) {
     cluster.members = [(id, Member { left: false, ..own })].into();
     cluster.sync = None;
-    cluster.failover = None;
+    (cluster.failover, cluster.failover_site) = (None, None);
     cluster.failsafe = None;
     end_pause(cluster);
     cluster.record_decision(Decision {

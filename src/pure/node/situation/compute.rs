@@ -190,6 +190,7 @@ fn hand_over(s: &Sources, lease: &LeaseStatus) -> Option<HandOver> {
     }
     let named = |candidate: &Candidate| {
         request.candidate.as_ref().is_none_or(|name| *name == candidate.member.name)
+            && s.cluster.is_in_requested_site(candidate.member)
     };
     let candidate = successor(s, &request, named);
     Some(HandOver { request, candidate })

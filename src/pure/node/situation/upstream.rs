@@ -131,7 +131,8 @@ pub(super) fn timeline_diverged_from(s: &Sources, lease: &LeaseStatus) -> Option
 }
 
 /// Returns the running members as base backup sources, best first: members tagged `clonefrom`, then
-/// the leader, then all other members. Each group is ordered by timeline, lag and load.
+/// the leader, then all other members. The first two groups come first for this node's site. Each
+/// group is ordered by timeline, lag and load.
 pub(super) fn clone_offers(
     s: &Sources,
     lease: &LeaseStatus,
@@ -147,6 +148,8 @@ pub(super) fn clone_offers(
     let end = lead.and_then(|f| f.sql.as_ref()).map(|sql| sql.position()).unwrap_or_default();
     let newest = lead.and_then(|f| f.sql.as_ref()).map_or(0, |sql| sql.timeline);
     let slot = upstream.as_ref().and_then(|u| u.slot.clone());
+    let site = s.heard.get(&s.own).and_then(|own| own.site());
+    let is_elsewhere = |other: Option<&str>| site.is_some() && other != site;
     let mut ranked: Vec<_> = s
         .heard
         .values()
@@ -161,7 +164,7 @@ pub(super) fn clone_offers(
             let kind = if tagged { OfferKind::CloneFrom } else { OfferKind::Member };
             let lag = end.since(sql.replay_lsn) / LAG_STEP_BYTES;
             let source = Source { slot: slot.clone(), ..server_of(s, &f.name)? };
-            let priority = if tagged { 0 } else { 2 };
+            let priority = (!tagged, is_elsewhere(f.site()), 0);
             let timeline = std::cmp::Reverse(sql.timeline);
             Some(((priority, timeline, lag, load(s, f), f.name.as_str()), Offer { source, kind }))
         })
@@ -169,7 +172,8 @@ pub(super) fn clone_offers(
     // The leader is usually also the upstream.
     let known = |name: &str| upstream.as_ref().filter(|known| known.member == name).cloned();
     if let Some(source) = leader.and_then(|name| known(name).or_else(|| source_of(s, name))) {
-        let key = (1, std::cmp::Reverse(0), 0, 0, "");
+        let key =
+            ((false, is_elsewhere(s.cluster.current_site()), 1), std::cmp::Reverse(0), 0, 0, "");
         ranked.push((key, Offer { source, kind: OfferKind::Leader }));
     }
     ranked.sort_by_key(|(key, _)| *key);

@@ -18,13 +18,14 @@ mod consumers;
 mod outcome;
 pub mod preflight;
 mod replacement;
+pub mod site;
 
 pub use candidates::has_permanent_obstacle;
 pub use outcome::{outcome, unknown, wait_timeout_s};
 
 /// The keys of a request. `member` is an older name of `candidate`.
-const KEYS: [&str; 7] =
-    ["leader", "candidate", "member", "scheduled_at", "force", "replace", "leader_is_down"];
+const KEYS: [&str; 8] =
+    ["leader", "candidate", "member", "site", "scheduled_at", "force", "replace", "leader_is_down"];
 
 /// The endpoint that was called. A failover that names the leader is treated as a switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +81,7 @@ pub fn check(
     let candidate =
         fields::either(("candidate", name(body, "candidate")?), ("member", name(body, "member")?))?;
     let scheduled_at = name(body, "scheduled_at")?;
+    let site = name(body, "site")?.filter(|_| candidate.is_none());
     check_required_fields(action, &leader, &candidate)?;
     fields::check_keys(body, &KEYS)?;
     let force = flag(body.get("force"), "force")?.unwrap_or(false);
@@ -99,17 +101,21 @@ pub fn check(
         return Err(Answer::new(400, "Switchover target and source are the same"));
     }
     let request = FailoverRequest { leader, candidate, scheduled_at };
+    site.iter().try_for_each(|site| site::check_exists(snapshot, site))?;
     let refusal = match request.scheduled_at {
         None => check_possible(snapshot, action, &request),
         Some(_) => check_schedulable(snapshot, &request),
     };
     refusal.map_err(|text| Answer::new(412, text))?;
     let is_planned = action == Action::Switchover && request.scheduled_at.is_none();
+    if let Some(site) = site.as_deref().filter(|_| is_planned) {
+        site::check_candidates(snapshot, &request, site, force)?;
+    }
     if is_planned && !force {
         consumers::check_slots_ready(snapshot, &request)?;
     }
     if request.scheduled_at.is_some() && !replace {
-        check_none_scheduled(snapshot, &request)?;
+        check_none_scheduled(snapshot, &request, &site)?;
     }
     Ok(Accepted { action, request, replaces: None })
 }
@@ -187,9 +193,14 @@ fn check_schedulable(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(
 }
 
 /// Fails if a different switchover is scheduled, because the new request would silently replace it.
-fn check_none_scheduled(snapshot: &Snapshot, request: &FailoverRequest) -> Result<(), Answer> {
+fn check_none_scheduled(
+    snapshot: &Snapshot,
+    request: &FailoverRequest,
+    site: &Option<String>,
+) -> Result<(), Answer> {
+    let cluster = &snapshot.view.cluster;
     let scheduled =
-        snapshot.view.cluster.failover.as_ref().filter(|scheduled| *scheduled != request);
+        cluster.failover.as_ref().filter(|it| *it != request || cluster.failover_site != *site);
     let Some((scheduled, at)) =
         scheduled.and_then(|one| one.scheduled_at.as_ref().map(|at| (one, at)))
     else {
@@ -199,6 +210,7 @@ fn check_none_scheduled(snapshot: &Snapshot, request: &FailoverRequest) -> Resul
         name.as_ref().map(|name| format!(" {word} {name}")).unwrap_or_default()
     };
     let (from, to) = (clause("from", &scheduled.leader), clause("to", &scheduled.candidate));
+    let to = to + &clause("in site", &cluster.failover_site);
     let text = format!(
         "a switchover{from}{to} is already scheduled at {at}; delete it or send \"replace\": true"
     );

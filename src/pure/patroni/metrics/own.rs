@@ -2,6 +2,7 @@
 use super::super::snapshot::Snapshot;
 use super::{Page, certificates};
 use crate::patroni::admin::pause;
+use crate::patroni::sites;
 
 pub(super) fn own(page: &mut Page, snapshot: &Snapshot) {
     let raft = &snapshot.view.raft;
@@ -40,6 +41,7 @@ pub(super) fn own(page: &mut Page, snapshot: &Snapshot) {
     );
     build(page, snapshot);
     leader_change(page, snapshot);
+    site_losses(page, snapshot);
     page.gauge(
         "surus_parallel_primaries",
         "Number of members other than the leader that were made primaries manually during a pause.",
@@ -67,6 +69,16 @@ pub(super) fn own(page: &mut Page, snapshot: &Snapshot) {
     let open = watchdog.fed_at.is_some();
     page.flag("surus_watchdog_open", "1 if the kernel watchdog is active on this node.", open);
     certificates::ends(page, snapshot);
+}
+
+fn site_losses(page: &mut Page, snapshot: &Snapshot) {
+    let losses = sites::losses(snapshot);
+    page.gauges(
+        "surus_site_loss_survivable",
+        "1 if the cluster would accept writes and keep every commit after losing this site now.",
+        "site",
+        losses.iter().map(|loss| (loss.name.as_str(), u8::from(loss.survivable).to_string())),
+    );
 }
 
 /// Adds the observed phases of the last leader change, and the WAL lost in leader changes.

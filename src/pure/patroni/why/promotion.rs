@@ -279,9 +279,15 @@ pub fn dry_run(snapshot: &Snapshot, body: &Map<String, Value>, now_epoch_s: u64)
     let first = Contest::new(snapshot).first_choice().map(str::to_owned);
     let mut members = all(snapshot);
     members.retain(|it| !it.is_primary && named.as_ref().is_none_or(|name| *name == it.member));
+    let site = switchover::site::requested(body);
+    members.retain(|it| switchover::site::contains(snapshot, site, &it.member));
     let can_switch = |it: &&Promotion| it.switchover.as_ref().is_some_and(|check| check.possible);
     let possible = || members.iter().filter(can_switch).map(|it| it.member.clone());
-    let best = possible().find(|name| Some(name) == first.as_ref()).or_else(|| possible().next());
+    // A switchover stays in the leader's site if it can.
+    let current = snapshot.view.cluster.current_site();
+    let best = possible().min_by_key(|name| {
+        (!switchover::site::contains(snapshot, current, name), Some(name) != first.as_ref())
+    });
     let candidate = named.or(best);
     let delayed = candidate.as_deref().filter(|_| result == Ok(None));
     DryRun {

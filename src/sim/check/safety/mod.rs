@@ -9,6 +9,7 @@ pub mod pause;
 pub mod second_primary;
 pub mod single_bootstrap;
 pub mod single_writer;
+pub(crate) mod site_loss;
 pub mod slot_retention;
 pub mod state_agreement;
 pub mod strict_sync;

@@ -295,3 +295,42 @@ fn wal_beyond_switch_point_is_not_counted() {
     let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };
     assert_eq!(rank(&election(&unknown, &dynamic), &[candidate]).0, Some(1));
 }
+
+/// n0 led in dc1. n1 is in dc1, and n2 and n3 are in dc2 and have higher priorities.
+/// Spec: SIT-2.
+#[test]
+fn last_leaders_site_outranks_priority_but_not_data() {
+    let member = |(id, site): (u64, &str)| {
+        let mut member = Member { name: format!("n{id}"), ..Member::default() };
+        member.tags.set_site(Some(site));
+        (id, member)
+    };
+    let members = [(0, "dc1"), (1, "dc1"), (2, "dc2"), (3, "dc2")].map(member).into();
+    let (reason, verdicts, at) = (String::new(), Vec::new(), String::new());
+    let winner = Some("n0".into());
+    let decisions =
+        vec![crate::cluster::state::Decision { epoch: 1, winner, reason, verdicts, at }];
+    let cluster = ClusterState { members, decisions, ..ClusterState::default() };
+    let dynamic = Dynamic::default();
+    let ranked = |n1: Option<u64>, slots_in_dc2: usize, leader_runs: bool| {
+        let remote = |priority: i64| Facts {
+            tags: (&serde_json::json!({ "failover_priority": priority })).into(),
+            logical_slots_ready: slots_in_dc2,
+            ..facts(3, 2_000_000)
+        };
+        let known = [None, n1.map(|at| facts(3, at)), Some(remote(3)), Some(remote(4))];
+        let all = cluster.members.iter().zip(&known);
+        let all: Vec<_> = all
+            .map(|((id, member), it)| Candidate { id: *id, member, fresh: it.as_ref() })
+            .collect();
+        rank(&Election { leader_runs, ..election(&cluster, &dynamic) }, &all)
+    };
+    let (winner, verdicts) = ranked(Some(2_000_000), 0, false);
+    assert_eq!(winner, Some(1));
+    assert!(verdicts[1].rule.ends_with("is chosen because it is in site dc1"), "{verdicts:?}");
+    assert_eq!(verdicts[3].rule, "ties with n1, which is preferred because it is in site dc1");
+    assert_eq!(ranked(Some(1_999_999), 0, false).0, Some(3), "n1 lacks WAL");
+    assert_eq!(ranked(Some(2_000_000), 1, false).0, Some(3), "n1 lacks a logical slot");
+    assert_eq!(ranked(None, 0, false).0, Some(3), "no member of dc1 is left");
+    assert_eq!(ranked(Some(1_999_999), 0, true).0, Some(1), "a switchover sends n1 the rest");
+}

@@ -117,7 +117,7 @@ impl ClusterState {
                     if carried_out
                         || request.candidate.is_none() && request.scheduled_at.is_none() =>
                 {
-                    s.failover = None;
+                    (s.failover, s.failover_site) = (None, None);
                 }
                 _ => {}
             }
@@ -152,10 +152,10 @@ impl ClusterState {
 
     /// Stores a switchover or failover request. Without a leader it takes effect immediately,
     /// because no member has to hand over first.
-    pub(super) fn set_failover(&mut self, request: FailoverRequest) -> Outcome {
+    pub(crate) fn set_failover(&mut self, request: FailoverRequest) -> Outcome {
         let is_immediate = request.leader.is_none() && request.scheduled_at.is_none();
         self.failover_in_force = is_immediate && self.lease.is_none();
-        self.failover = Some(request);
+        (self.failover, self.failover_site) = (Some(request), None);
         self.keep_lease();
         Outcome::Done
     }
@@ -201,6 +201,7 @@ impl ClusterState {
             !executed && request.scheduled_at.is_some() && request.leader == leader
         };
         self.failover = self.failover.take().filter(waits);
+        self.failover_site = self.failover_site.take().filter(|_| self.failover.is_some());
     }
 
     pub(super) fn clear_failover(&mut self, expected: Option<FailoverRequest>) -> Outcome {
@@ -208,6 +209,7 @@ impl ClusterState {
             return Outcome::refused("the request was replaced concurrently");
         }
         self.failover_in_force = false;
+        self.failover_site = None;
         self.keep_lease();
         match self.failover.take() {
             Some(_) => Outcome::Done,

@@ -244,3 +244,25 @@ fn paused_standby_follows_lease_holder_only_if_no_primary_needs_it() {
     let restarted = upstream_in_pause([streaming(), streaming(), primary()], true);
     assert_eq!(restarted, Some((String::from("c"), false)), "c has no slot for a");
 }
+
+/// a needs a copy, b leads, and c is tagged `clonefrom`.
+/// Spec: SIT-4.
+#[test]
+fn source_in_own_site_is_preferred() {
+    let first = |sites: [&str; 3]| {
+        let mut led = cluster(json!({}), Some(2));
+        let tagged = json!({"clonefrom": true});
+        let mut all = [facts(1, "a", json!({})), facts(2, "b", json!({})), facts(3, "c", tagged)];
+        for ((facts, member), site) in all.iter_mut().zip(led.members.values_mut()).zip(sites) {
+            facts.tags.set_site(Some(site));
+            facts.sql.iter_mut().for_each(|sql| sql.replication_state = Some("streaming".into()));
+            member.tags.set_site(Some(site));
+        }
+        let heard = all.iter().map(|facts| (facts.raft_id, facts)).collect();
+        let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
+        let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
+        situation.clone_offers[0].source.member.clone()
+    };
+    assert_eq!([first(["x", "x", "x"]), first(["x", "y", "x"])], ["c", "c"]);
+    assert_eq!([first(["x", "x", "y"]), first(["x", "y", "z"])], ["b", "c"]);
+}

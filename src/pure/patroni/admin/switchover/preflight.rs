@@ -15,7 +15,10 @@ pub fn members_to_check(snapshot: &Snapshot, accepted: &Accepted) -> Vec<String>
     // The position comes last, because the candidate receives all WAL before it is promoted.
     let ranked = verdicts(snapshot, request).into_iter().filter_map(|(name, verdict)| {
         let facts = &snapshot.heard(snapshot.id_of(name)?)?.facts;
-        Some(((facts.logical_slots_ready, facts.failover_priority(), verdict.ok()?), name))
+        let in_site =
+            facts.site().is_some() && facts.site() == snapshot.view.cluster.current_site();
+        let priority = facts.failover_priority();
+        Some(((facts.logical_slots_ready, in_site, priority, verdict.ok()?), name))
     });
     let mut ranked: Vec<_> = ranked.collect();
     ranked.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
