@@ -1,8 +1,10 @@
 //! Implements the arbiter, which exists while this node is the Raft leader. It monitors the lease
 //! and decides who holds it next.
+use raft::eraftpb::Entry;
+
 use super::context::Context;
 use super::election::stopwatch::Timing;
-use super::election::{Choice, Creation, Election, LeaderSeen};
+use super::election::{Choice, Creation, Election, LeaderSeen, handover};
 use super::io::Outbox;
 use super::lease;
 use super::membership::Membership;
@@ -60,6 +62,24 @@ impl Arbiter {
             (None, Initialize::Absent) => self.choose_creator(ctx, evidence, gossip),
             (None, Initialize::Done { .. }) => self.choose_leader(ctx, &evidence.seen, gossip, out),
         }
+    }
+
+    /// Collects positions if one of the `unapplied` entries hands the lease over. Returns true in
+    /// that case, in which nothing is due until the entry is applied.
+    pub(super) fn prepare_handover(
+        &mut self,
+        ctx: &Context,
+        unapplied: &[Entry],
+        gossip: &mut Gossip,
+        out: &mut Outbox,
+    ) -> bool {
+        // After an expiry, standbys may have to detach before their positions are final.
+        let is_pending = handover::is_pending(ctx.cluster, unapplied)
+            && !self.lease.is_ending(ctx.cluster.epoch);
+        if is_pending {
+            self.election.collect_early(ctx, gossip, out);
+        }
+        is_pending
     }
 
     /// Returns the command that records a leader change, if one is due. Called after every input.

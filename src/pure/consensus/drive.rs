@@ -154,8 +154,12 @@ impl Consensus {
             self.raft.record_quorum(ctx.now);
         }
         if ctx.role.is_settled {
+            let log = self.raft.group().map(Group::log);
+            let unapplied = log.map(|log| log.after(ctx.cluster.applied)).unwrap_or_default();
+            let waits = arbiter.prepare_handover(&ctx, unapplied, &mut self.gossip, &mut self.out);
             let evidence = (&mut self.evidence, &mut self.gossip);
-            let mut due = arbiter.arbitrate(&ctx, evidence, &mut self.out);
+            let mut due =
+                if waits { None } else { arbiter.arbitrate(&ctx, evidence, &mut self.out) };
             if let Some(command) = &mut due {
                 let sources = (&self.gossip, &self.evidence.seen);
                 ending::explain(&ctx, sources, self.agreed.ending(), command);

@@ -3,9 +3,11 @@
 //!
 //! `decide` ranks the collected positions, `leader_seen` tracks the last leader's position,
 //! `starting` waits for a member with more WAL, and `initializer` chooses a member while the
-//! cluster does not exist yet. `ending` records why the previous lease ended.
+//! cluster does not exist yet. `ending` records why the previous lease ended, and `handover`
+//! lets a switchover collect the positions early.
 mod decide;
 pub(super) mod ending;
+pub(super) mod handover;
 mod initializer;
 mod leader_seen;
 mod starting;
@@ -65,9 +67,18 @@ struct PositionRound {
     waits_for: BTreeSet<RaftId>,
     /// Members that have responded. Any facts that they sent later are even newer.
     answered: BTreeSet<RaftId>,
+    /// True until the release that this round overlaps has been applied.
+    is_early: bool,
 }
 
 impl PositionRound {
+    /// Records the responses. This must follow every input, because later facts replace them.
+    fn record_answers(&mut self, gossip: &Gossip) {
+        let round = self.round;
+        let answers = gossip.received().iter().filter(|(_, report)| report.facts.round == round);
+        self.answered.extend(answers.map(|(id, _)| *id));
+    }
+
     /// Returns true while a live standby has not responded although its last report was at least as
     /// far ahead as all responders. Deciding without it could lose WAL that only it has received.
     fn awaits_furthest_standby(&self, ctx: &Context, gossip: &Gossip) -> bool {
@@ -138,14 +149,23 @@ impl Election {
         self.asking = None;
     }
 
+    /// Collects positions while the release of a switchover is being committed.
+    pub(super) fn collect_early(&mut self, ctx: &Context, gossip: &mut Gossip, out: &mut Outbox) {
+        if self.asking.is_none() {
+            self.ask(ctx, gossip, out, reachable(ctx, gossip));
+        }
+        if let Some(asking) = &mut self.asking {
+            asking.is_early = true;
+            asking.record_answers(gossip);
+        }
+    }
+
     /// Returns true once the final positions of all connected members have arrived or the wait has
     /// timed out. Requests the positions if no round is in progress.
     pub fn has_collected(&mut self, ctx: &Context, gossip: &mut Gossip, out: &mut Outbox) -> bool {
-        let members = ctx.cluster.members.iter();
-        let reachable: BTreeSet<RaftId> = members
-            .filter(|(id, member)| !member.witness && gossip.is_reachable(ctx, **id))
-            .map(|(id, _)| *id)
-            .collect();
+        let reachable = reachable(ctx, gossip);
+        // If the release took long to commit, the early responses are outdated.
+        self.asking.take_if(|it| std::mem::take(&mut it.is_early) && ctx.now >= it.until);
         let Some(asking) = &mut self.asking else {
             let is_backing_off =
                 self.last_outcome.as_ref().is_some_and(|(_, at)| ctx.now < at + RETRY_DECISION_MS);
@@ -155,8 +175,7 @@ impl Election {
             return false;
         };
         let round = asking.round;
-        let answers = gossip.received().iter().filter(|(_, report)| report.facts.round == round);
-        asking.answered.extend(answers.map(|(id, _)| *id));
+        asking.record_answers(gossip);
         asking.waits_for.retain(|id| reachable.contains(id) && !asking.answered.contains(id));
         let named = named(ctx).filter(|id| !asking.answered.contains(id));
         if let Some(id) = named.filter(|id| !asking.waits_for.contains(id)) {
@@ -197,8 +216,8 @@ impl Election {
         self.round += 1;
         let (round, until) = (self.round, ctx.now + self.ask_ms);
         members.iter().for_each(|id| request_facts(ctx, gossip, out, (*id, round)));
-        let (since, answered) = (ctx.now, BTreeSet::new());
-        self.asking = Some(PositionRound { round, since, until, waits_for: members, answered });
+        let (since, waits_for, answered, is_early) = (ctx.now, members, BTreeSet::new(), false);
+        self.asking = Some(PositionRound { round, since, until, waits_for, answered, is_early });
     }
 
     /// Returns the best member among the responders, and the decision with its reasons. The next
@@ -228,6 +247,12 @@ impl Election {
         self.last_outcome = Some((found, ctx.now));
         (!repeats && !known).then_some(Command::NobodyEligible { decision })
     }
+}
+
+/// Returns the reachable members that have a PostgreSQL server.
+fn reachable(ctx: &Context, gossip: &Gossip) -> BTreeSet<RaftId> {
+    let members = ctx.cluster.members.iter().filter(|(_, member)| !member.witness);
+    members.map(|(id, _)| *id).filter(|id| gossip.is_reachable(ctx, *id)).collect()
 }
 
 /// Requests current facts from one member, which may be this node.

@@ -226,3 +226,22 @@ fn election_is_reset_while_lease_is_held() {
     election.clear_proposal();
     assert!(election.may_propose(5_002), "no proposal is in flight");
 }
+
+/// A release may take arbitrarily long to commit, and the members change in the meantime.
+#[test]
+fn early_positions_are_used_only_while_recent() {
+    let members = [(1, Member::default())].into();
+    let example = Example::of(ClusterState { members, ..ClusterState::default() });
+    let is_collected_at = |now| {
+        let (mut election, mut gossip) = (Election::new(0), Gossip::new(1));
+        let mut out = Outbox::default();
+        // The response is followed by an ordinary report.
+        for round in [0, 1, 0] {
+            let facts = Facts { raft_id: 1, round, ..Facts::default() };
+            gossip.receive(&example.at(1_000), &mut out, facts.into());
+            election.collect_early(&example.at(1_000), &mut gossip, &mut out);
+        }
+        election.has_collected(&example.at(now), &mut gossip, &mut out)
+    };
+    assert!(is_collected_at(1_399) && !is_collected_at(1_400));
+}

@@ -53,6 +53,11 @@ impl MemoryLog {
         self.offset.0 + 1
     }
 
+    /// Returns the retained entries that follow `index`.
+    pub(crate) fn after(&self, index: u64) -> &[Entry] {
+        self.entries.get(index.saturating_sub(self.offset.0) as usize..).unwrap_or_default()
+    }
+
     pub fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         assert!(
