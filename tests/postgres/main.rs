@@ -1,6 +1,7 @@
 //! Tests `host::postgres` against a real PostgreSQL.
 #[path = "../common/contract.rs"]
 mod contract;
+mod control_file;
 mod datadir;
 mod delta;
 #[path = "../common/disk.rs"]

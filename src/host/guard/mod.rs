@@ -50,6 +50,8 @@ const PIPE_FD: i32 = 4;
 /// Heartbeat age at which a guard is considered hung. The guard polls at least twice a second.
 const HEARTBEAT_MAX_MS: Millis = 2_000;
 const ACKNOWLEDGE_MAX: Duration = Duration::from_secs(1);
+/// Maximum time for which an asynchronous wait for an acknowledgment blocks its thread.
+const PROMPT_ACK_MAX: Duration = Duration::from_micros(500);
 /// Interval between asynchronous checks for an acknowledgment.
 const ACK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Maximum number of asynchronous checks, equal to three seconds of daemon run time. No checks are
@@ -194,6 +196,8 @@ impl Guard {
     /// Returns an error if the guard has exited or is hung.
     pub async fn wait_for_ack_async(&self) -> io::Result<()> {
         let sequence = self.page.notify();
+        // The guard normally responds sooner than the runtime's timer can fire.
+        wait_until(PROMPT_ACK_MAX, || self.page.has_acknowledged(sequence));
         for _ in 0..ACK_POLLS_MAX {
             if self.is_exited() {
                 break;
@@ -388,7 +392,8 @@ fn wait_until(timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
         if started.elapsed() > timeout {
             return false;
         }
-        std::thread::sleep(Duration::from_millis(1));
+        let pause = started.elapsed().clamp(Duration::from_micros(50), Duration::from_millis(1));
+        std::thread::sleep(pause);
     }
     true
 }

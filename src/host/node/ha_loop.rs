@@ -76,6 +76,7 @@ fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>)
     callbacks::adopted(context);
     callbacks::lost_leadership(context);
     watchdog::maintain_watchdog(context, false);
+    guard::start_guard_early(context);
     node.do_send(SituationChanged(Arc::new(situation(context))));
 }
 

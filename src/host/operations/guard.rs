@@ -15,6 +15,7 @@ use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::process::pidfd::ProcessHandle;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Phase;
+use surus_pure::flow::node::State;
 use surus_pure::guard::{awaits_lease, covers};
 use surus_pure::operation::{Report, StopMode};
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -99,6 +100,26 @@ async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
     *context.guarding.process.borrow_mut() = Some(guard.clone());
     context.guarding.changed.notify_one();
     Ok(guard)
+}
+
+/// Starts a disarmed guard on a candidate as soon as a switchover is requested, so that clients do
+/// not wait for that process to start. A failure is ignored, because arming starts the guard too.
+pub(crate) fn start_guard_early(context: &Rc<NodeContext>) {
+    let view = context.view();
+    let Some(request) = &view.cluster.failover else { return };
+    let is_candidate = request.candidate.as_ref().is_none_or(|name| *name == view.own_name);
+    let is_following = context.seen.borrow().node_state == Some(State::Following);
+    let guarding = &context.guarding;
+    // A start clears `knows_guard` until it succeeds, so a failed start is not repeated here.
+    let has_no_guard = guarding.process.borrow().is_none() && lock(&guarding.deadline).knows_guard;
+    if is_candidate && is_following && has_no_guard {
+        let context = context.clone();
+        actix::spawn(async move {
+            if ensure_guard(&context).await.is_ok() {
+                lock(&context.guarding.deadline).knows_guard = true;
+            }
+        });
+    }
 }
 
 /// Arms the guard for `epoch`, starting it if needed. Waits without a timeout until the lease has a

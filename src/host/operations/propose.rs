@@ -1,4 +1,5 @@
 //! Proposes commands to the Raft log and waits for other members.
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ use surus_pure::problem::Problem;
 
 const PROPOSE_MAX: Duration = Duration::from_millis(PROPOSE_MS_MAX);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval between requests for the candidate's position while the primary shuts down.
+const EARLY_ASK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Proposes `command` until it is applied or rejected. There is no timeout; the flow's delay
 /// cancels the operation. The command may be appended to the Raft log more than once.
@@ -73,6 +76,27 @@ pub async fn await_received(
             context.feed_consensus(Input::AskMember { id });
         }
         context.until_view_changes(POLL_INTERVAL).await;
+    }
+}
+
+/// Requests the positions of the candidates of a switchover until the future is dropped. A shutdown
+/// lasts until the standbys have confirmed the last WAL, so a report that satisfies
+/// [`await_received`] arrives at about the same time instead of one round trip later.
+pub(super) async fn keep_asking_candidates(context: &NodeContext) -> Infallible {
+    loop {
+        ask_candidates(context);
+        tokio::time::sleep(EARLY_ASK_INTERVAL).await;
+    }
+}
+
+/// Requests the position of the named candidate, or of all other members if none is named.
+pub(super) fn ask_candidates(context: &NodeContext) {
+    let view = context.view();
+    let named = view.cluster.failover.as_ref().and_then(|request| request.candidate.as_deref());
+    for id in wal_received::awaited(&view.cluster, named) {
+        if id != context.id {
+            context.feed_consensus(Input::AskMember { id });
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use crate::node::source;
 use crate::node::standby::restore_command;
 use crate::node::{NodeContext, config_files};
 use crate::operations::replica::catch_up::missing_segment;
-use crate::operations::{bootstrap, guard, rewind};
+use crate::operations::{bootstrap, guard, propose, rewind};
 use crate::os::procfs::{blocking, is_pg_ctl_stopping};
 use crate::postgres::Server;
 use crate::postgres::postmaster::start::Ready;
@@ -263,7 +263,15 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     };
     let _doing = context.override_state(doing);
     context.seen.borrow_mut().shown.rest = rest;
-    let stopped = server.stop(mode, Some(limit(context))).await?;
+    let hands_over = context.seen.borrow().node_state == Some(State::SwitchingOver);
+    let stopped = tokio::select! {
+        stopped = server.stop(mode, Some(limit(context))) => stopped?,
+        never = propose::keep_asking_candidates(context), if hands_over => match never {},
+    };
+    if hands_over {
+        // The response arrives while the guard is being disarmed.
+        propose::ask_candidates(context);
+    }
     restore_command::reset_restore_override(context); // pg_rewind may need the archive next
     let role = role_before_stop(context);
     {

@@ -6,8 +6,7 @@ use crate::node::testing::{FakeNode, within};
 use crate::node::watchdog::maintain_watchdog;
 use crate::postgres::testing::Process;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::state::Pause;
-use surus_pure::flow::node::State;
+use surus_pure::cluster::state::{FailoverRequest, Pause};
 
 /// A flow that promotes or stops the server manages the guard itself.
 #[actix::test]
@@ -332,5 +331,23 @@ mod slow {
             running.pid().unsigned_abs(),
             "the guard needs the PID because the data directory may be moved"
         );
+    }
+}
+
+/// The program exits immediately, so an attempt to start it leaves `knows_guard` cleared.
+#[actix::test]
+async fn guard_is_started_early_only_on_candidate() {
+    for (candidate, expected) in [(Some("n2"), false), (Some("n1"), true), (None, true)] {
+        let node = FakeNode::new("");
+        node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
+        node.context.seen.borrow_mut().node_state = Some(State::Following);
+        lock(&node.context.guarding.deadline).knows_guard = true;
+        let candidate = candidate.map(str::to_owned);
+        let request = FailoverRequest { candidate, ..FailoverRequest::default() };
+        node.update_view(|view| view.cluster.failover = Some(request));
+        start_guard_early(&node.context);
+        let has_begun = || !lock(&node.context.guarding.deadline).knows_guard;
+        let limit = Duration::from_millis(if expected { 30_000 } else { 50 });
+        assert_eq!(within(limit, has_begun).await, expected);
     }
 }

@@ -9,6 +9,7 @@ use crate::postgres::process::backends::{DirId, DirMatcher};
 use crate::postgres::process::command::quoted;
 use crate::postgres::{Server, TOOL_TIMEOUT};
 use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::postgres::delta::control_file;
 use surus_pure::postgres::format::backup_label::{self, BackupLabel};
 use surus_pure::postgres::format::controldata::{self, Control};
 use surus_pure::postgres::format::postmaster_pid::{self, PostmasterPid};
@@ -112,6 +113,22 @@ impl Server {
     /// Returns the parsed output of `pg_controldata` for the data directory.
     pub async fn control(&self) -> Result<Control, Problem> {
         self.read_control().await?
+    }
+
+    /// Like [`Server::control`], but the result may contain only the fields that
+    /// [`control_file::summary`] reads. It normally starts no process, which would take several
+    /// milliseconds while clients wait for a new primary.
+    pub(crate) async fn control_summary(&self) -> Result<Control, Problem> {
+        let (server, path) = (self.clone(), self.data_dir.join(control_file::PATH));
+        let read = blocking(move || server.files().read_bytes(&path));
+        let Ok(read) = tokio::time::timeout(TOOL_TIMEOUT, read).await else {
+            return Err(problem!("timed out reading pg_control in {}", self.data_dir.display()));
+        };
+        // pg_controldata handles every other case, and explains what is wrong.
+        match read?.ok().flatten().as_deref().and_then(control_file::summary) {
+            Some(control) => Ok(control),
+            None => self.control().await,
+        }
     }
 
     /// Returns the parsed control file or, as the inner error, the reason why it is invalid.

@@ -84,7 +84,7 @@ impl Server {
             }
         }
         // If the cluster is broken there is no state to report, but the stop has succeeded.
-        let control = self.control().await.unwrap_or_default();
+        let control = self.control_summary().await.unwrap_or_default();
         Ok(Stopped {
             timeline: control.timeline,
             checkpoint: control.checkpoint,
@@ -271,6 +271,13 @@ impl Server {
     /// # Errors
     /// Returns an error if this cannot be determined.
     pub async fn cannot_write(&self) -> Result<bool, Problem> {
+        // One process scan is enough for a stopped server. Clients of a switchover are waiting.
+        let server = self.clone();
+        if self.held.alive().is_none()
+            && blocking(move || server.presence()).await?? == Presence::default()
+        {
+            return Ok(true);
+        }
         self.postmaster_handle().await?;
         let server = self.clone();
         blocking(move || {

@@ -138,14 +138,14 @@ impl Server {
         self.skip_timelines_by(session.as_deref(), &control, wanted).await.map(|()| session)
     }
 
-    /// Returns a session and the control file. The session is `open` or a new one, or `None` if the
-    /// server refuses the connection.
+    /// Returns a session and the identity, state and positions in the control file. The session is
+    /// `open` or a new one, or `None` if the server refuses the connection.
     pub async fn before_promotion(
         &self,
         open: Option<Arc<Session>>,
     ) -> Result<(Option<Arc<Session>>, Control), Problem> {
         let session = async { if open.is_some() { open } else { self.promotion_session().await } };
-        let (session, control) = tokio::join!(session, self.control());
+        let (session, control) = tokio::join!(session, self.control_summary());
         Ok((session, control?))
     }
 

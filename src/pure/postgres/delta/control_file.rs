@@ -1,5 +1,8 @@
-//! Checks a `pg_control` file that was read while its server may have been writing it.
+//! Checks and decodes a `pg_control` file that was read while its server may have been writing it.
 use crc::{CRC_32_ISCSI, Crc};
+
+use crate::postgres::format::controldata::Control;
+use crate::postgres::wal::lsn::Lsn;
 
 /// The file's path in the data directory.
 pub const PATH: &str = "global/pg_control";
@@ -24,9 +27,53 @@ pub fn logs_hints(file: &[u8]) -> bool {
     cfg!(target_pointer_width = "64") && file.get(WAL_LOG_HINTS_AT) == Some(&1)
 }
 
+/// Returns the system identifier, the state, the last checkpoint and the minimum recovery point of
+/// a cleanly stopped primary or a running standby. All other fields have their defaults.
+///
+/// Returns `None` for any other state, a damaged file, or an unknown layout. The offsets are those
+/// of `ControlFileData` in `pg_control.h` of PostgreSQL 13 to 18 on 64-bit platforms.
+pub fn summary(file: &[u8]) -> Option<Control> {
+    let word = |at: usize| Some(u32::from_ne_bytes(*file.get(at..)?.first_chunk()?));
+    let long = |at: usize| Some(u64::from_ne_bytes(*file.get(at..)?.first_chunk()?));
+    let is_known = cfg!(target_pointer_width = "64") && matches!(word(8)?, 1300 | 1700 | 1800);
+    if !is_known || !is_intact(file) {
+        return None;
+    }
+    let state = match word(16)? {
+        1 => "shut down",
+        5 => "in archive recovery",
+        _ => return None,
+    };
+    Some(Control {
+        system_identifier: long(0)?.to_string(),
+        state: state.to_owned(),
+        checkpoint: Lsn(long(32)?),
+        timeline: word(48)?,
+        min_recovery_end: Lsn(long(136)?),
+        min_recovery_timeline: word(144)?,
+        ..Control::default()
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_intact_file_of_known_version_and_state_is_decoded() {
+        let file = |version: u32, state: u32| {
+            let mut file = vec![0; 288];
+            file[8..12].copy_from_slice(&version.to_ne_bytes());
+            file[16..20].copy_from_slice(&state.to_ne_bytes());
+            file.extend(Crc::<u32>::new(&CRC_32_ISCSI).checksum(&file).to_ne_bytes());
+            file
+        };
+        assert!(summary(&file(1300, 1)).is_some_and(|control| control.clean()));
+        assert_eq!([summary(&file(1900, 1)), summary(&file(1300, 3))], [None, None]);
+        let mut damaged = file(1300, 1);
+        damaged[32] += 1;
+        assert_eq!([summary(&damaged), summary(&[])], [None, None]);
+    }
 
     /// Spec: CPY-9.
     #[test]

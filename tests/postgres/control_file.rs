@@ -1,0 +1,38 @@
+//! Compares the direct decoding of `pg_control` with the output of pg_controldata.
+use surus::host::postgres::Server;
+use surus::pure::operation::StopMode;
+use surus::pure::postgres::delta::control_file::{PATH, summary};
+use surus::pure::postgres::format::controldata::Control;
+
+use super::harness::{Fixture, LONG};
+
+async fn assert_same_as_pg_controldata(server: &Server) {
+    let read = || std::fs::read(server.data_dir.join(PATH)).expect("the control file exists");
+    // A running standby may update the file between the two readings.
+    let (file, all) = loop {
+        let (file, all) = (read(), server.control().await);
+        if file == read() {
+            break (file, all.expect("pg_controldata succeeds"));
+        }
+    };
+    let expected = Control {
+        system_identifier: all.system_identifier,
+        state: all.state,
+        checkpoint: all.checkpoint,
+        timeline: all.timeline,
+        min_recovery_end: all.min_recovery_end,
+        min_recovery_timeline: all.min_recovery_timeline,
+        ..Control::default()
+    };
+    assert_eq!(summary(&file), Some(expected));
+}
+
+#[tokio::test]
+async fn summary_of_standby_and_stopped_primary_matches_pg_controldata() {
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    let standby = fixture.replica("two", &primary).await;
+    primary.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
+    assert_same_as_pg_controldata(&primary).await;
+    assert_same_as_pg_controldata(&standby).await;
+}
