@@ -14,6 +14,7 @@ mod disk;
 #[path = "../common/failing_disk.rs"]
 mod failing_disk;
 mod golden;
+mod growth;
 mod guard;
 mod init;
 #[path = "../common/ports.rs"]

@@ -35,6 +35,10 @@ fn five_thousand_entries_reach_returning_members() {
     assert_eq!(world.missing(), None, "{}", world.describe_state());
     let clusters = world.hosts.iter().filter_map(|host| Some(host.daemon.as_ref()?.core.cluster()));
     let known: Vec<_> = clusters.map(|cluster| (cluster.applied, cluster.config.clone())).collect();
+    for daemon in world.hosts.iter().filter_map(|host| host.daemon.as_ref()) {
+        let log = daemon.core.group().expect("the node is a member").log();
+        assert!(log.last().0 - log.first() < 1_100, "the Raft log is compacted");
+    }
     assert!(known[0].0 > 4_500 && known.iter().all(|other| *other == known[0]), "{known:?}");
 }
 

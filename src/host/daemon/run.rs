@@ -32,6 +32,7 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs the daemon in the foreground and returns its exit code.
 pub fn run(path: &Path) -> i32 {
+    crate::os::allocator::limit_retained_memory();
     if let Err(problem) = drop_root_privileges(path) {
         eprintln!("{problem}");
         return 1;

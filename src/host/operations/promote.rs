@@ -107,6 +107,7 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     let (timeline, _) = leave_recovery(context, (&server, session), timeline).await?;
     let server = context.server()?; // a restart may have changed its port
     let history = server.own_history(timeline)?.unwrap_or_default();
+    let history = context.view().cluster.timelines.abbreviate(history);
     context.seen.borrow_mut().shown.role = Role::Primary;
     monitor::poll(context, 0).await;
     if let Some(first) = first {

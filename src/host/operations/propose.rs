@@ -29,7 +29,10 @@ const EARLY_ASK_INTERVAL: Duration = Duration::from_millis(20);
 /// # Errors
 /// Returns the reason for the rejection.
 pub async fn propose(context: &Rc<NodeContext>, command: Command) -> Result<Report, Problem> {
-    let command = release::with_cause(context, with_wall_clock(command)).await;
+    let mut command = release::with_cause(context, with_wall_clock(command)).await;
+    if let Command::AddHistory { way, .. } = &mut command {
+        *way = context.view().cluster.timelines.expand(std::mem::take(way));
+    }
     loop {
         let (reply, answer) = oneshot::channel();
         context.consensus.do_send(Propose(command.clone(), reply));

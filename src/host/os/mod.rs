@@ -1,5 +1,6 @@
 //! Operating system services: files, processes, OS users, clocks, sockets and systemd.
 pub mod account;
+pub(crate) mod allocator;
 pub mod clock;
 pub mod environment;
 pub mod fs;

@@ -33,7 +33,7 @@ pub struct Promote {
     /// The new timeline, or 0 before the promotion.
     pub timeline: u32,
     /// The history of the new timeline, oldest switch first. It is empty before the promotion and
-    /// if the timeline has no parent.
+    /// if the timeline has no parent. Older switches that the replicated state has may be omitted.
     #[serde(default)]
     pub way: Vec<Switch>,
 }

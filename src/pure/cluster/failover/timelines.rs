@@ -11,6 +11,8 @@ use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
 const TIMELINES_MAX: usize = 10_000;
+/// Number of switch points in an abbreviated timeline history.
+const ABBREVIATED_SWITCHES: usize = 16;
 
 /// The parent and the switch point of every timeline that a leader of this cluster started or had
 /// as an ancestor.
@@ -77,6 +79,21 @@ impl Timelines {
         Some((on, end.min(first.at)))
     }
 
+    /// Removes the older switch points of a timeline history if [`Timelines::expand`] restores them.
+    /// A history grows with every promotion, and the journal keeps a hundred copies of it.
+    pub fn abbreviate(&self, history: Vec<Switch>) -> Vec<Switch> {
+        let recent = &history[history.len().saturating_sub(ABBREVIATED_SWITCHES)..];
+        if self.expand(recent.to_vec()) == history { recent.to_vec() } else { history }
+    }
+
+    /// Restores a timeline history that [`Timelines::abbreviate`] returned.
+    pub fn expand(&self, history: Vec<Switch>) -> Vec<Switch> {
+        if history.len() != ABBREVIATED_SWITCHES {
+            return history;
+        }
+        self.switch_points(history[0].timeline).into_iter().rev().chain(history).collect()
+    }
+
     /// Returns the recorded switch points in the history of `timeline`, newest first.
     fn switch_points(&self, timeline: u32) -> Vec<Switch> {
         let before = |switch: &Switch| {
@@ -92,6 +109,21 @@ mod tests {
 
     fn switch_points(switches: &[(u32, u64)]) -> Vec<Switch> {
         switches.iter().map(|(timeline, at)| Switch { timeline: *timeline, at: Lsn(*at) }).collect()
+    }
+
+    #[test]
+    fn history_is_abbreviated_only_if_it_can_be_restored() {
+        let switch = |timeline| Switch { timeline, at: Lsn(u64::from(timeline) * 100) };
+        let mut timelines = Timelines::default();
+        for newest in 2..=100 {
+            let history: Vec<Switch> = (1..newest).map(switch).collect();
+            assert_eq!(Timelines::default().abbreviate(history.clone()), history);
+            let short = timelines.abbreviate(history.clone());
+            assert!(short.len() <= ABBREVIATED_SWITCHES && short.last() == history.last());
+            assert_eq!(timelines.expand(short.clone()), history);
+            timelines.record(newest, &history);
+            assert_eq!(timelines.expand(short), history, "the proposal may be repeated");
+        }
     }
 
     /// Timelines 3 and 4 were reserved for leaders that failed. Timeline 5 branched off timeline 2,

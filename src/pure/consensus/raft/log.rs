@@ -11,11 +11,12 @@ use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 /// The most entries retained behind a snapshot, so that a slow follower can catch up from the log.
 const KEEP_ENTRIES: usize = 500;
 /// The maximum total data size of the retained entries, in bytes.
-const KEEP_BYTES: usize = 8 << 20;
-/// The number of applied entries after which a new snapshot is taken.
-pub const SNAPSHOT_EVERY: u64 = 2000;
+const KEEP_BYTES: usize = 1 << 20;
+/// The number of applied entries after which a new snapshot is taken. The limits are low because
+/// each entry is in memory twice, here and in sled's cache, and takes several times its size on disk.
+pub const SNAPSHOT_EVERY: u64 = 500;
 /// A new snapshot is taken after this many bytes of applied entries. One entry may be up to 4 MB.
-pub const SNAPSHOT_EVERY_BYTES: usize = 16 << 20;
+pub const SNAPSHOT_EVERY_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Default)]
 pub struct MemoryLog {
