@@ -21,6 +21,8 @@ mod prerequisite;
 mod alone;
 mod compare;
 mod cost;
+mod growth;
+mod latency;
 mod load;
 mod patroni;
 mod quorum;
@@ -73,8 +75,12 @@ struct Arguments {
     traffic: bool,
     /// Scenarios to run (default: all): bring_up, switchover, switchover_loaded, postmaster_kill,
     /// daemon_kill, node_death, node_death_loaded, daemon_freeze, idle, full_load, replica_build,
-    /// quorum, postgresql_alone
+    /// quorum, postgresql_alone; latency and growth run only if they are the only scenario
     scenarios: Vec<String>,
+    #[command(flatten)]
+    latency: latency::Options,
+    #[command(flatten)]
+    growth: growth::Options,
     #[arg(long, hide = true)]
     bench: bool,
 }
@@ -90,6 +96,11 @@ fn main() {
     }
     if arguments.traffic {
         return traffic::run(&arguments);
+    }
+    match arguments.scenarios.as_slice() {
+        [only] if only == "latency" => return latency::run(&arguments),
+        [only] if only == "growth" => return growth::run(&arguments),
+        _ => {}
     }
     let wanted = |name: &str| {
         arguments.scenarios.is_empty() || arguments.scenarios.iter().any(|wanted| wanted == name)
