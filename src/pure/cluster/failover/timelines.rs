@@ -79,7 +79,7 @@ impl Timelines {
         Some((on, end.min(first.at)))
     }
 
-    /// Removes the older switch points of a timeline history if [`Timelines::expand`] restores them.
+    /// Removes the older switch points of a history if [`Timelines::expand`] restores them.
     /// A history grows with every promotion, and the journal keeps a hundred copies of it.
     pub fn abbreviate(&self, history: Vec<Switch>) -> Vec<Switch> {
         let recent = &history[history.len().saturating_sub(ABBREVIATED_SWITCHES)..];

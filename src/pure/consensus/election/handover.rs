@@ -13,7 +13,7 @@ use crate::consensus::raft::entry::payload;
 /// Size in bytes above which an entry is not decoded. A release is much smaller.
 const RELEASE_BYTES_MAX: usize = 4096;
 
-/// Returns true if one of the `unapplied` entries releases the current lease after a clean shutdown.
+/// Returns true if one of the `unapplied` entries releases the lease after a clean shutdown.
 pub(crate) fn is_pending(cluster: &ClusterState, unapplied: &[Entry]) -> bool {
     let (Some(lease), Some(_)) = (&cluster.lease, &cluster.failover) else { return false };
     let small = unapplied.iter().filter_map(payload).filter(|data| data.len() <= RELEASE_BYTES_MAX);

@@ -13,7 +13,7 @@ const KEEP_ENTRIES: usize = 500;
 /// The maximum total data size of the retained entries, in bytes.
 const KEEP_BYTES: usize = 1 << 20;
 /// The number of applied entries after which a new snapshot is taken. The limits are low because
-/// each entry is in memory twice, here and in sled's cache, and takes several times its size on disk.
+/// each entry is in memory twice, here and in sled's cache, and takes even more space on disk.
 pub const SNAPSHOT_EVERY: u64 = 500;
 /// A new snapshot is taken after this many bytes of applied entries. One entry may be up to 4 MB.
 pub const SNAPSHOT_EVERY_BYTES: usize = 1 << 20;
