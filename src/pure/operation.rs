@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Millis;
+use super::cluster::pooler::Drain;
 use super::cluster::state::command::Command;
 use super::postgres::wal::lsn::Lsn;
 
@@ -186,6 +187,9 @@ pub enum Operation {
         /// The timeline and LSN of the checkpoint before the shutdown, or `None` if it failed.
         checkpoint: Option<(u32, Lsn)>,
     },
+    /// Announces a hold, and waits until no member's pooler has an open transaction. Fails if that
+    /// is not reached within the timeout. The hold lasts until a leader is in service again.
+    HoldClients { drain: Drain },
     /// Shows why the bootstrap of a restored cluster is blocked, and waits until the next attempt
     /// is due. Fails if the operator has removed the data or changed the method.
     AwaitRepair {

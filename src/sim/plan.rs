@@ -77,6 +77,8 @@ pub struct Plan {
     pub has_tool: bool,
     /// Whether every host has a watchdog device. The device is used if `ttl` is long enough.
     pub watchdog: bool,
+    /// Whether every member drives a pooler.
+    pub poolers: bool,
     /// Whether the permanent logical slots have consumers. Otherwise no server has such slots.
     pub has_consumer: bool,
     /// Whether the state and data directories share one disk. If that disk is stuck, commits wait
@@ -155,6 +157,7 @@ impl Plan {
             pre_promote: false,
             has_tool: false,
             watchdog: false,
+            poolers: false,
             has_consumer: false,
             one_disk: false,
             silent_power_cuts: false,

@@ -23,6 +23,10 @@ pub struct Switchover {
     /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
+    /// Cancel the switchover if a transaction is still open in a PgBouncer after
+    /// pooler_drain_timeout
+    #[arg(long, conflicts_with = "dry_run")]
+    pub only_if_drained: bool,
     /// Only check whether the switchover would be accepted; exits with status 1 if it would not
     #[arg(long)]
     pub dry_run: bool,

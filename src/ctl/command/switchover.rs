@@ -24,6 +24,7 @@ struct SwitchRequest {
     replace: bool,
     /// Whether to proceed even if consumers of logical slots would lose their position.
     force: bool,
+    only_if_drained: bool,
     /// The leader that the operator has confirmed to be down.
     leader_is_down: Option<String>,
 }
@@ -95,6 +96,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
         scheduled_at: at,
         replace,
         force,
+        only_if_drained: task.only_if_drained,
         ..SwitchRequest::default()
     };
     send_request(client, &scope, &request)
@@ -298,7 +300,11 @@ fn send_request(client: &Client, scope: &str, request: &SwitchRequest) -> Outcom
             body[key] = value.as_str().into();
         }
     }
-    for (key, is_set) in [("replace", request.replace), ("force", request.force)] {
+    for (key, is_set) in [
+        ("replace", request.replace),
+        ("force", request.force),
+        ("only_if_drained", request.only_if_drained),
+    ] {
         if is_set {
             body[key] = true.into();
         }

@@ -95,6 +95,9 @@ impl Batch<'_> {
             SetConfig { .. } | PatchConfig { .. } => self.config_change()?,
             SetFailover { request } => info(requested(request)),
             SwitchToSite { request, site } => info(format!("{} (site {site})", requested(request))),
+            SetDrainedSwitchover { request, .. } => {
+                info(format!("{} (only if drained)", requested(request)))
+            }
             ClearFailover { .. } => info("the switchover or failover request was removed"),
             SetSync { sync, .. } if *sync != self.before.cluster.sync => {
                 info(sync.as_ref().map_or("synchronous mode is off".into(), synchronous))

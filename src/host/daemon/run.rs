@@ -19,7 +19,7 @@ use crate::node::health::{
 use crate::node::hooks::callbacks;
 use crate::node::maintenance::daily_snapshot;
 use crate::node::standby::{foreign_history, stalled_replay, torn_record};
-use crate::node::{NodeContext, ha_loop};
+use crate::node::{NodeContext, ha_loop, pooler};
 use crate::operations::{guard, inspect, propose};
 use crate::os::systemd::Notifier;
 use crate::{config, log};
@@ -113,7 +113,11 @@ async fn serve(config: Config, mut signals: Signals) -> Result<(), Problem> {
     };
     let rest = built.context.rest.clone();
     signals.spawn_handlers(&built.context, notifier);
+    let (running, stopped) = tokio::sync::oneshot::channel();
+    let pooler = actix::spawn(pooler::drive(built.context.clone(), stopped));
     run_node(built).await;
+    drop(running);
+    pooler.await.ok();
     rest.close().await;
     Ok(())
 }

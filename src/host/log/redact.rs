@@ -36,6 +36,7 @@ fn secrets_of(config: &Config) -> Vec<String> {
         vec![config.raft.password.as_ref(), config.raft.password_previous.as_ref()];
     all.extend(rest.into_iter().flatten().map(|credentials| credentials.password.as_ref()));
     all.extend(config.restapi.users.iter().map(|user| user.login.password.as_ref()));
+    all.extend(config.pgbouncer.iter().map(|pooler| pooler.password.as_ref()));
     let server = config.restapi.tls.as_ref().and_then(|tls| tls.keyfile_password.as_ref());
     let raft = config.raft.tls.as_ref().and_then(|tls| tls.keyfile_password.as_ref());
     all.extend([server, raft, config.ctl.tls.keyfile_password.as_ref()]);

@@ -21,6 +21,7 @@ use crate::os::clock;
 use crate::os::rng::random_id;
 use flow_log::{FlowLog, Transition};
 use ledger::{Ledger, exit_on_write_error, last_record};
+use surus_pure::cluster::pooler::Drain;
 use surus_pure::flow::any::{self as flows, Creation, Local};
 use surus_pure::flow::cluster_init::ClusterInit;
 use surus_pure::machine::Machine;
@@ -281,6 +282,9 @@ fn flow_local(context: &NodeContext, input: &FlowInput) -> Local {
     let config = context.config();
     let creation = config.bootstrap.as_ref().map(Creation::of).unwrap_or_default();
     let creation = Creation { dcs: context.first_config().unwrap_or_default(), ..creation };
+    let view = context.view();
+    let reports = context.reports(&view);
+    let drain = Drain::plan(context.id, (&view.cluster, &context.dynamic()), |id| reports.get(id));
     let mut seen = context.seen.borrow_mut();
     let is_restart = matches!(input, FlowInput::Restart { .. });
     Local {
@@ -289,6 +293,7 @@ fn flow_local(context: &NodeContext, input: &FlowInput) -> Local {
         creation,
         primary_start_timeout_ms: context.dynamic().primary_start_timeout_ms,
         fast_stop_ms: context.dynamic().fast_stop_ms(true, true),
+        drain,
         restart_timeout_ms: is_restart.then(|| seen.restart_timeout_ms.take()).flatten(),
     }
 }

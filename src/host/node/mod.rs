@@ -12,6 +12,7 @@ pub mod ha_loop;
 pub mod health;
 pub mod hooks;
 pub mod maintenance;
+pub(crate) mod pooler;
 pub mod provision;
 pub mod slots;
 pub mod source;

@@ -68,6 +68,7 @@ impl NodeContext {
             sql: seen.server.sql.clone(),
             sql_failure: seen.server.sql_failure.clone(),
             proxy_url: config.postgresql.as_ref().and_then(local_member::proxy_url),
+            pooler: seen.pooler.published(),
             tags: config.tags.clone(),
             pending_restart: seen.settings.pending_restart.clone(),
             watchdog_failed: watchdog_device::unusable_reason(

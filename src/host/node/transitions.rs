@@ -61,6 +61,9 @@ fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) 
     let Some(to) = State::from_text(to) else { return };
     let from = State::from_text(from);
     context.seen.borrow_mut().node_state = Some(to);
+    if from != Some(to) {
+        context.seen.borrow_mut().pooler.node_moved(to == State::SwitchingOver);
+    }
     if to != State::Initialising {
         context.seen.borrow_mut().creation.recovery = None;
     }

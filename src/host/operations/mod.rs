@@ -10,6 +10,7 @@ pub mod data_directory;
 pub mod guard;
 pub mod inspect;
 pub mod pg_rewind;
+mod pooler;
 pub mod promote;
 pub mod propose;
 pub mod recovery_target;
@@ -84,6 +85,7 @@ fn begin(node: &Rc<NodeContext>, operation: Op) -> LocalBoxFuture<'_, Result<Rep
         Op::StartPostgres { start_as } => Box::pin(start(node, start_as)),
         Op::StopPostgres { mode } => Box::pin(start_stop::stop(node, mode)),
         Op::Checkpoint => Box::pin(start_stop::checkpoint(node)),
+        Op::HoldClients { drain } => Box::pin(pooler::hold_clients(node, drain)),
         Op::ShipWal { timeline, lsn } => Box::pin(start_stop::ship_wal(node, timeline, lsn)),
 
         Op::CheckMethod { method, source } => {

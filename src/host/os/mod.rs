@@ -14,6 +14,7 @@ pub mod procfs;
 pub(crate) mod pulse;
 pub mod rlimit;
 pub mod rng;
+pub(crate) mod shared_file;
 pub(crate) mod systemd;
 pub mod ticker;
 pub(crate) mod timer_slack;

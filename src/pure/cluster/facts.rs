@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::failover::last_leader::LastLeader;
+use super::pooler::PoolerFacts;
 use super::state::CopyId;
 use super::{Millis, RaftId};
 use crate::config::Tags;
@@ -50,6 +51,9 @@ pub struct Facts {
     /// Patroni's `proxy_url`: the connection pooler in front of this PostgreSQL, if there is one.
     #[serde(default)]
     pub proxy_url: Option<String>,
+    /// The member's PgBouncer and the leader's hold. `None` if there is neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pooler: Option<Box<PoolerFacts>>,
     /// The effective tags (`nofailover`, `failover_priority`, `clonefrom`, …).
     pub tags: Tags,
     /// Settings that are pending a restart, by name, with their old and new values.

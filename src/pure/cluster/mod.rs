@@ -2,6 +2,7 @@
 pub mod facts;
 pub mod failover;
 pub mod membership;
+pub mod pooler;
 mod sites;
 pub mod slots;
 pub mod standby;

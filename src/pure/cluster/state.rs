@@ -74,6 +74,9 @@ pub struct ClusterState {
     /// False for a request that is waiting for its scheduled time, or whose leader failed first.
     #[serde(default)]
     pub failover_in_force: bool,
+    /// True if the requested switchover is abandoned unless all poolers are drained.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_if_drained: bool,
     /// The most recent decisions, newest last, at most [`DECISIONS_MAX`]. Always includes the last
     /// decision that chose a leader.
     pub decisions: Vec<Decision>,

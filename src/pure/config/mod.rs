@@ -33,6 +33,8 @@ pub use section::by_role::RoleSettings;
 pub use section::daemon::{REST_PORT, overlap};
 pub use section::delta::DeltaSettings;
 pub use section::log_format::{LogField, LogFormat};
+pub(crate) use section::pgbouncer::PROBE_DATABASE;
+pub use section::pgbouncer::Pgbouncer;
 pub use section::postgresql::{
     BinNames, Callbacks, DELTA, PgUser, PostgresSettings, Postgresql, ReplicaMethod, SERVER_NAMES,
     is_server_name,
@@ -81,6 +83,9 @@ pub struct Config {
     pub bootstrap: Option<Bootstrap>,
     /// Section `postgresql`. A node without it is a witness.
     pub postgresql: Option<Postgresql>,
+    /// Section `pgbouncer`. A node without it drives no pooler.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pgbouncer: Option<Pgbouncer>,
     pub tags: Tags,
     pub watchdog: Watchdog,
     /// True if `security.remote_commands` is `refuse`, so that the dynamic configuration cannot run

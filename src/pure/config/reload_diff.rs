@@ -137,6 +137,7 @@ pub fn change(old: &Config, mut new: Config) -> (Config, Change) {
         raft "raft" Inside,
         bootstrap "bootstrap" AtCreation,
         postgresql "postgresql" Inside,
+        pgbouncer "pgbouncer" Now,
         tags "tags" Now,
         watchdog "watchdog" Inside,
         refuses_commands "security.remote_commands" RestartSurus,

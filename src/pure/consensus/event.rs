@@ -180,7 +180,9 @@ impl fmt::Display for Summary<'_> {
             }
             SetConfig { .. } => f.write_str("configuration replaced"),
             PatchConfig { .. } => f.write_str("configuration patched"),
-            SetFailover { request } | SwitchToSite { request, .. } => failover(f, request),
+            SetFailover { request }
+            | SwitchToSite { request, .. }
+            | SetDrainedSwitchover { request, .. } => failover(f, request),
             ClearFailover { .. } => f.write_str("failover request cleared"),
             SetSync { sync: None, .. } => f.write_str("synchronous mode is off"),
             SetSync { sync: Some(sync), .. } => synchronous(f, sync),

@@ -19,6 +19,7 @@ mod logical_slots;
 mod member;
 mod memory;
 mod order;
+mod pooler;
 pub mod preflight;
 pub mod prerequisites;
 mod service;
@@ -93,6 +94,7 @@ pub fn findings(
     found.extend(member::findings(snapshot));
     found.extend(logical_slots::findings(snapshot));
     found.extend(sites::findings(snapshot));
+    found.extend(pooler::findings(snapshot));
     found.extend(local::findings(snapshot));
     let mut host_findings = host::findings(host_facts);
     host_findings.extend(

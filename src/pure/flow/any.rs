@@ -15,6 +15,7 @@ use super::standby_leader::StandbyLeader;
 use super::switchover::Switchover;
 use crate::chart::{Name, Names};
 use crate::cluster::Millis;
+use crate::cluster::pooler::Drain;
 use crate::config;
 use crate::machine::any::{self, AnyEffect, AnyJournal, AnyMachine};
 use crate::machine::{Flow, FollowsSituation};
@@ -92,6 +93,8 @@ pub struct Local {
     pub restart_timeout_ms: Option<Millis>,
     /// The maximum duration of a fast shutdown of PostgreSQL on this node, in ms.
     pub fast_stop_ms: Millis,
+    /// How to drain the poolers before a planned stop, or `None` if there is nothing to drain.
+    pub drain: Option<Drain>,
 }
 
 /// The cluster creation settings from the configuration file.
@@ -198,15 +201,17 @@ pub fn start(
             any::start(flow, journal)
         }
         FlowInput::Demote { mode, release } => {
-            any::start(Demote::new(mode, release, local.fast_stop_ms), journal)
+            let is_planned = mode == StopMode::Fast && release.is_some();
+            let drain = local.drain.filter(|_| is_planned).map(Drain::optional);
+            any::start(Demote { drain, ..Demote::new(mode, release, local.fast_stop_ms) }, journal)
         }
         FlowInput::StepDown { epoch } => {
             let stop = Demote::new(StopMode::Fast, None, local.fast_stop_ms);
             any::start(Demote { hands_over: Some(epoch), ..stop }, journal)
         }
         FlowInput::Switchover { epoch, candidate } => {
-            let stop_ms = local.fast_stop_ms;
-            any::start(Switchover { stop_ms, ..Switchover::new(epoch, candidate) }, journal)
+            let (stop_ms, drain) = (local.fast_stop_ms, local.drain);
+            any::start(Switchover { stop_ms, drain, ..Switchover::new(epoch, candidate) }, journal)
         }
         FlowInput::Restart { start_as, crashed } => {
             any::start(restart(start_as, crashed, &local), journal)
@@ -222,7 +227,7 @@ fn restart(start_as: StartAs, crashed: bool, local: &Local) -> Restart {
     let default_ms = if is_primary { local.primary_start_timeout_ms } else { REPLICA_START_MS };
     let requested = local.restart_timeout_ms.filter(|_| !crashed);
     let flow = Restart::new(start_as, crashed, requested.unwrap_or(default_ms));
-    Restart { stop_ms: local.fast_stop_ms, ..flow }
+    Restart { stop_ms: local.fast_stop_ms, drain: local.drain.map(Drain::optional), ..flow }
 }
 
 /// Resumes a flow from its last journal record, or returns `None` if no current chart knows it.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
 use crate::cluster::Millis;
+use crate::cluster::pooler::Drain;
 use crate::cluster::state::Status;
 use crate::cluster::state::command::Command;
 use crate::machine::{Flow, FollowsSituation, Input};
@@ -29,12 +30,15 @@ pub struct Demote {
     /// The operation's clean shutdown timeout in ms, or 0 if an older version started the flow.
     #[serde(default)]
     pub stop_ms: Millis,
+    /// How to drain the poolers before the shutdown, or `None` if there is nothing to drain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain: Option<Drain>,
 }
 
 impl Demote {
     /// Creates a flow that stops a primary or a standby without changing the role of the cluster.
     pub fn new(mode: StopMode, release: Option<Release>, stop_ms: Millis) -> Demote {
-        Demote { mode, release, shutdown: None, hands_over: None, stop_ms }
+        Demote { mode, release, shutdown: None, hands_over: None, stop_ms, drain: None }
     }
 }
 
@@ -45,6 +49,7 @@ pub enum Event {}
 impl Implementation<Names, Input<Demote>> for Demote {
     fn allows(&self, guard: Guard, _input: &Input<Self>) -> bool {
         match guard {
+            Guard::HasPoolers => self.drain.is_some(),
             Guard::GivesLeaseBack => self.release.is_some(),
             Guard::HandsClusterOver => self.hands_over.is_some(),
             Guard::HasShutdownCheckpoint => self.hands_over.is_some() && self.shutdown.is_some(),
@@ -72,6 +77,9 @@ impl Flow for Demote {
 
     fn operation(&self, activity: Activity) -> Operation {
         match activity {
+            Activity::HoldClients => {
+                Operation::HoldClients { drain: self.drain.unwrap_or_default() }
+            }
             Activity::StopPostgres => Operation::StopPostgres { mode: self.mode },
             Activity::StopPostgresAtOnce => Operation::StopPostgres { mode: StopMode::Immediate },
             Activity::DisarmGuard => Operation::DisarmGuard,
@@ -107,6 +115,7 @@ impl Flow for Demote {
 
     fn delay(&self, delay: Delay) -> Millis {
         match delay {
+            Delay::HoldTimeout => Drain::delay_ms(self.drain),
             Delay::StopTimeout => (self.stop_ms + 15_000).max(60_000),
             Delay::GuardTimeout => 10_000,
             Delay::ShipTimeout => 60_000,

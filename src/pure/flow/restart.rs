@@ -3,6 +3,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
 use crate::cluster::Millis;
+use crate::cluster::pooler::Drain;
 use crate::machine::any::Occurrence;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::operation::{Operation, StartAs, StopMode};
@@ -31,6 +32,9 @@ pub struct Restart {
     /// The operation's clean shutdown timeout in ms, or 0 if an older version started the flow.
     #[serde(default)]
     pub stop_ms: Millis,
+    /// How to drain the poolers before the shutdown, or `None` if there is nothing to drain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain: Option<Drain>,
 }
 
 /// The events of the restart flow, other than the results of its operations.
@@ -43,6 +47,7 @@ pub enum Event {
 impl Implementation<Names, Input<Restart>> for Restart {
     fn allows(&self, guard: Guard, input: &Input<Self>) -> bool {
         match guard {
+            Guard::HasPoolers => self.drain.is_some(),
             Guard::HasDied => self.crashed,
             Guard::IsStandby => matches!(self.start_as, StartAs::Standby { .. }),
             Guard::IsToGiveWay => self.timed_out && another_can_lead_event(input),
@@ -73,6 +78,7 @@ impl Restart {
             timed_out: false,
             another_can_lead: false,
             stop_ms: 0,
+            drain: None,
         }
     }
 
@@ -94,6 +100,9 @@ impl Flow for Restart {
 
     fn operation(&self, activity: Activity) -> Operation {
         match activity {
+            Activity::HoldClients => {
+                Operation::HoldClients { drain: self.drain.unwrap_or_default() }
+            }
             Activity::LeaveSynchronousSet => Operation::LeaveSynchronousSet,
             Activity::StopPostgres => Operation::StopPostgres { mode: StopMode::Fast },
             Activity::ArmGuard => match &self.start_as {
@@ -108,6 +117,7 @@ impl Flow for Restart {
 
     fn delay(&self, delay: Delay) -> Millis {
         match delay {
+            Delay::HoldTimeout => Drain::delay_ms(self.drain),
             Delay::LeaveDelay => LEAVE_MS,
             Delay::StopTimeout => (self.stop_ms + 15_000).max(120_000),
             Delay::GuardTimeout => 10_000,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::chart::Implementation;
 use crate::cluster::Millis;
 use crate::cluster::failover::readiness;
+use crate::cluster::pooler::Drain;
 use crate::cluster::state::Status;
 use crate::cluster::state::command::Command;
 use crate::machine::{Flow, FollowsSituation, Input};
@@ -29,6 +30,9 @@ pub struct Switchover {
     /// The operation's clean shutdown timeout in ms, or 0 if an older version started the flow.
     #[serde(default)]
     pub stop_ms: Millis,
+    /// How to drain the poolers before the shutdown, or `None` if there is nothing to drain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain: Option<Drain>,
 }
 
 /// This flow has no events. Only its operations and delays advance it.
@@ -38,6 +42,8 @@ pub enum Event {}
 impl Implementation<Names, Input<Switchover>> for Switchover {
     fn allows(&self, guard: Guard, input: &Input<Self>) -> bool {
         match guard {
+            Guard::HasPoolers => self.drain.is_some(),
+            Guard::MustDrain => self.drain.is_some_and(|drain| drain.required),
             Guard::StoppedCleanly => {
                 matches!(input, Input::Done { report: Report::At { .. }, .. })
             }
@@ -75,6 +81,9 @@ impl Flow for Switchover {
 
     fn operation(&self, activity: Activity) -> Operation {
         match activity {
+            Activity::HoldClients => {
+                Operation::HoldClients { drain: self.drain.unwrap_or_default() }
+            }
             Activity::Checkpoint => Operation::Checkpoint,
             Activity::ClearRequest => {
                 Operation::Propose { command: Command::ClearFailover { expected: None } }
@@ -98,6 +107,7 @@ impl Flow for Switchover {
 
     fn delay(&self, delay: Delay) -> Millis {
         match delay {
+            Delay::HoldTimeout => Drain::delay_ms(self.drain),
             Delay::AwaitAnyTimeout => 1_000,
             Delay::CheckpointTimeout => 120_000,
             Delay::StopTimeout => (self.stop_ms + 15_000).max(60_000),
@@ -113,7 +123,7 @@ impl FollowsSituation for Switchover {}
 impl Switchover {
     /// Creates the initial knowledge for a switchover of the lease `epoch`.
     pub fn new(epoch: u64, candidate: Option<String>) -> Switchover {
-        Switchover { epoch, candidate, checkpoint: None, shutdown: None, stop_ms: 0 }
+        Switchover { epoch, candidate, checkpoint: None, shutdown: None, stop_ms: 0, drain: None }
     }
 
     fn await_ready(&self) -> Operation {
@@ -186,6 +196,23 @@ mod tests {
         machine.handle(Input::Done { visit, report });
         assert_eq!(machine.state(), State::Stopping);
         assert_eq!(machine.knowledge().candidate.as_deref(), Some("c"));
+    }
+
+    /// Spec: POO-2, POO-3.
+    #[test]
+    fn undrained_poolers_cancel_only_a_switchover_that_requires_draining() {
+        for (required, next) in [(false, State::Stopping), (true, State::Clearing)] {
+            let drain = Some(Drain { timeout_ms: 2_000, required });
+            let (_, step) = Machine::start(Switchover { drain, ..Switchover::new(3, None) });
+            let record = Record { to: "awaiting_candidate".into(), ..step.record };
+            let (mut machine, _) = Machine::resume(record);
+            let (visit, report) = (machine.visit(), Report::Received { by: "b".into() });
+            machine.handle(Input::Done { visit, report });
+            assert_eq!(machine.state(), State::Holding);
+            let visit = machine.visit();
+            machine.handle(Input::Failed { visit, problem: "a transaction is open".into() });
+            assert_eq!(machine.state(), next);
+        }
     }
 
     /// During a pause the arbiter does not choose a leader, so the member that has received all WAL

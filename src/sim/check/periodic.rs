@@ -2,7 +2,7 @@
 //! and changes that have no cause.
 use super::active_faults;
 use super::liveness::{
-    commit_progress, idle_log, lease_grant, quiescence, silent_standby, successor, votes,
+    commit_progress, idle_log, lease_grant, poolers, quiescence, silent_standby, successor, votes,
 };
 use super::safety::health_checks;
 use crate::engine::world::World;
@@ -12,6 +12,8 @@ pub fn check(world: &mut World) {
     let finding = idle_log::written(world);
     world.checks.record("HA-4", finding);
     let finding = quiescence::first_busy_node(world);
+    world.checks.record("P5", finding);
+    let finding = poolers::wrong_pooler(world);
     world.checks.record("P5", finding);
     let finding = successor::is_missing(world);
     world.checks.record("P7", finding);

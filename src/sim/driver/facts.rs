@@ -37,6 +37,7 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         data: postgres.data_directory(),
         copy: postgres.cluster().map_or(0, |cluster| cluster.copy),
         sql,
+        pooler: host.daemon.as_ref().and_then(|daemon| daemon.pooler_facts.published()),
         tags: host.member.tags.clone(),
         node_state: host.state().map_or("starting", Name::text).to_owned(),
         phase: host.state().map(status::phase).unwrap_or_default(),

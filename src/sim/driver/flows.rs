@@ -2,8 +2,8 @@
 //! makes no decisions.
 use std::io;
 
-use super::situation;
 use super::situation_inputs::IdleSituation;
+use super::{pooler, situation};
 use crate::check::Checks;
 use crate::check::liveness::{flow_termination, no_spurious_stop, recovery};
 use crate::check::safety::{pause, write_ahead};
@@ -16,6 +16,7 @@ use crate::model::network::Network;
 use crate::plan::OPERATION_MS_MAX;
 use crate::runner::coverage::coverage_point;
 use surus_pure::chart::Name;
+use surus_pure::cluster::pooler::Drain;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::flow::any::{self as flows, Local};
 use surus_pure::flow::node::{Node as NodeFlow, State};
@@ -169,6 +170,9 @@ impl FlowDriver<'_> {
         let Some(daemon) = &mut self.host.daemon else { return };
         if let (Some(from), Some(to)) = (State::from_text(from), State::from_text(to)) {
             requests::clear_after_transition(&mut daemon.requests, from, to);
+            if from != to {
+                daemon.pooler_facts.node_moved(to == State::SwitchingOver);
+            }
             self.checks.calm.node_moved(daemon.core.dynamic(), to);
             recovery::upstream_is_forgotten(self.checks, self.host, (from, to));
         }
@@ -246,12 +250,17 @@ impl FlowDriver<'_> {
 
     fn local(&self) -> Local {
         let dynamic = self.host.daemon.as_ref().map(|daemon| daemon.core.dynamic());
+        let drain = self.host.daemon.as_ref().map(|daemon| &daemon.core).and_then(|core| {
+            let reports = core.reports(self.host.local(self.ctx));
+            Drain::plan(core.id(), (core.cluster(), core.dynamic()), |id| reports.get(id))
+        });
         Local {
             node: self.host.name.clone(),
             postgres_runs: self.host.postgres.runs(),
             creation: self.ctx.plan.creation(),
             primary_start_timeout_ms: dynamic.map_or(0, |d| d.primary_start_timeout_ms),
             restart_timeout_ms: None,
+            drain,
             fast_stop_ms: dynamic.map_or(FAST_STOP_MS_MAX, |d| d.fast_stop_ms(true, true)),
         }
     }
@@ -262,6 +271,7 @@ impl FlowDriver<'_> {
         let Some(level) = daemon.level(serial) else { return };
         if level == 0 {
             recovery::check_stop_was_requested(self.checks, self.host);
+            pooler::release(self.host, self.ctx);
             self.host.kill_daemon("a stop was requested", self.network, self.ctx);
             // The start is ignored if the daemon must stay down.
             return self.ctx.on_host(self.host.at, 100, HostEvent::StartDaemon);

@@ -3,6 +3,7 @@ pub mod consensus;
 pub(crate) mod facts;
 pub mod flows;
 pub(crate) mod monitor;
+pub(crate) mod pooler;
 pub(crate) mod rest;
 pub(crate) mod situation;
 pub(crate) mod situation_inputs;

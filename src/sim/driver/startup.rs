@@ -1,5 +1,5 @@
 //! Starts a daemon, which reads its disk and finds an earlier incarnation's server and guard.
-use super::monitor;
+use super::{monitor, pooler};
 use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
 use crate::model::daemon::Daemon;
@@ -37,6 +37,7 @@ pub fn start_daemon(world: &mut World, at: usize) {
     });
     host.daemon = Some(Daemon::new(core));
     ctx.log(at, "the daemon starts");
+    pooler::start(host, ctx);
     world.network.reset_connections(at, ctx);
     ctx.for_daemon(at, 0, DaemonEvent::Tick);
     monitor::poll(world, at, 0);

@@ -6,7 +6,7 @@ use super::event::{DaemonEvent, Event, HostEvent};
 use super::world::World;
 use crate::check::safety::watchdog_reset;
 use crate::check::{Violation, per_event, periodic};
-use crate::driver::{consensus, monitor, slot_maintenance, standby_maintenance, startup};
+use crate::driver::{consensus, monitor, pooler, slot_maintenance, standby_maintenance, startup};
 use crate::fault::Fault;
 use crate::inject::{self, operator, sites};
 use crate::operations;
@@ -122,6 +122,10 @@ fn handle_daemon_event(world: &mut World, node: usize, what: DaemonEvent) -> boo
             let wait = world.ctx.until_local(host.clock, host.loop_wait_ms(&world.ctx));
             world.ctx.for_daemon(node, wait, DaemonEvent::LoopWait);
             return is_idle && !has_acted;
+        }
+        DaemonEvent::Pooler => {
+            pooler::round(&mut world.hosts[node], &mut world.ctx);
+            return true;
         }
         DaemonEvent::GuardFound => world.hosts[node].find_guard(&mut world.ctx),
         DaemonEvent::PostgresDied => monitor::postgres_died(world, node),

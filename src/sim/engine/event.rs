@@ -56,6 +56,8 @@ pub enum DaemonEvent {
     Wake { serial: u64, visit: u64, delay: usize },
     /// A canceled operation still reports a result.
     Late { serial: u64, visit: u64 },
+    /// The next round of the pooler's driver.
+    Pooler,
 }
 
 #[derive(Clone, Debug)]
@@ -108,6 +110,7 @@ impl DaemonEvent {
             DaemonEvent::Notify => (6, 0),
             DaemonEvent::LoopWait => (7, 0),
             DaemonEvent::GuardFound => (7, 1),
+            DaemonEvent::Pooler => (7, 2),
             DaemonEvent::PostgresDied => (8, 0),
             DaemonEvent::Work { token, .. } => (9, *token),
             DaemonEvent::Wake { visit, .. } => (10, *visit),

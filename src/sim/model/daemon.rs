@@ -6,6 +6,8 @@ use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::readiness::CandidateWait;
+use surus_pure::cluster::pooler::PoolerFacts;
+use surus_pure::cluster::pooler::driver::Driver;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::consensus::Consensus;
@@ -112,6 +114,8 @@ pub struct Daemon {
     pub restarts: Restarts,
     /// The bypass of a hanging restore_command.
     pub(crate) archive_bypass: ArchiveBypass,
+    pub(crate) pooler: Driver,
+    pub(crate) pooler_facts: PoolerFacts,
 }
 
 impl Daemon {
@@ -133,6 +137,8 @@ impl Daemon {
             unclaimed: BTreeMap::new(),
             restarts: Restarts::default(),
             archive_bypass: ArchiveBypass::default(),
+            pooler: Driver::default(),
+            pooler_facts: PoolerFacts::default(),
         }
     }
 

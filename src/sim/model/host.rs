@@ -8,6 +8,7 @@ use super::daemon::{Daemon, RunningFlow};
 use super::disk::Disk;
 use super::guard::Guard;
 use super::network::{Network, addr_of};
+use super::pooler::Pooler;
 use crate::engine::context::Context;
 use crate::engine::event::{DaemonEvent, Event, HostEvent};
 use crate::engine::rng::{Clock, Rng};
@@ -52,6 +53,8 @@ pub struct Host {
     pub postgres: Postgres,
     /// The guard of that server.
     pub guard: Guard,
+    /// The host's pooler, which is used only if the plan has poolers.
+    pub(crate) pooler: Pooler,
     /// The daemon, or `None` if it is not running.
     pub daemon: Option<Daemon>,
     /// The number of boots so far.
@@ -117,6 +120,7 @@ impl Host {
             disk: Disk::new(),
             postgres: Postgres::new(),
             guard: Guard::new(at, clock),
+            pooler: Pooler::default(),
             daemon: None,
             boot: 0,
             powered: true,

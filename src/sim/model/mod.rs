@@ -7,6 +7,7 @@ pub mod guard;
 pub mod host;
 pub mod link;
 pub mod network;
+pub(crate) mod pooler;
 pub(crate) mod power_loss;
 pub mod remote_site;
 pub mod watchdog;

@@ -8,6 +8,7 @@ pub mod data_directory;
 mod guard;
 mod inspect;
 mod pg_rewind;
+mod pooler;
 mod promote;
 mod propose;
 mod recovery_target;
@@ -145,6 +146,7 @@ fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
         Operation::StopPostgres { mode } => start_stop::stop(host, work, mode, ctx),
         Operation::Checkpoint => start_stop::checkpoint(host, work, ctx),
         Operation::ShipWal { .. } => start_stop::ship_wal(),
+        Operation::HoldClients { drain } => pooler::hold_clients(host, work, drain, ctx),
         Operation::Promote { timeline } => promote::promote(host, work, timeline, ctx),
         Operation::RunPrePromote => promote::run_pre_promote(host, ctx),
         Operation::CheckMethod { method, source } => {

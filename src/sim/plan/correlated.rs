@@ -70,6 +70,7 @@ pub fn plan(seed: u64, wanted: &PlanConstraints) -> Plan {
     let mut rng = Rng::new(seed.wrapping_mul(0x9E37_79B9) ^ 0xDE45_E000);
     let nodes = wanted.nodes.unwrap_or(3);
     let mut plan = Plan::quiet(seed, nodes);
+    plan.poolers = seed % 7 == 3;
     let theme = THEMES[rng.below(THEMES.len())];
     let sites = ["sites_change", "section_slips"].map(String::from);
     let involves_sites = wanted.kinds.iter().any(|kind| sites.contains(kind));

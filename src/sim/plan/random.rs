@@ -30,6 +30,7 @@ impl Plan {
         let nodes = if rng.in_thousand(250) { 5 } else { 3 };
         let mut plan = Plan::quiet(seed, wanted.nodes.unwrap_or(nodes));
         plan.generate_settings(&mut rng);
+        plan.poolers = seed % 7 == 3;
         plan.generate_quality(&mut rng);
         plan.generate_faults(&mut rng, &wanted.kinds);
         let methods: &[&str] = [&["initdb"][..], &["pitr"], &["pitr", "initdb"]][rng.below(3)];

@@ -237,6 +237,8 @@ fn dynamic() -> Dynamic {
         synchronous_node_count: 1,
         maximum_lag_on_syncnode: -1,
         member_slots_ttl_ms: 1_800_000,
+        pooler_drain_timeout_ms: 2_000,
+        pooler_hold_max_ms: 30_000,
         voters_max: None,
         dead_voter_timeout_ms: 120_000,
         join_requires_token: false,
@@ -277,6 +279,7 @@ fn config(number: u64) -> Config {
         postgresql: None,
         tags: Tags::default(),
         watchdog: Watchdog::default(),
+        pgbouncer: None,
         refuses_commands: false,
         warnings: Vec::new(),
     }

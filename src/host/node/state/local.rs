@@ -19,6 +19,7 @@ use surus_pure::cluster::facts::poll_sequence::PollSequence;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::facts::{DataDirectory, Phase, RemoteFacts};
 use surus_pure::cluster::failover::reception::Reception;
+use surus_pure::cluster::pooler::PoolerFacts;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::cluster::slots::restarts::Restarts;
@@ -51,6 +52,8 @@ pub struct LocalState {
     /// The identity and flush state of the data directory's contents.
     pub local_copy: LocalCopy,
     pub upkeep: HousekeepingState,
+    /// The state of this node's pooler, and its hold as the leader.
+    pub(crate) pooler: PoolerFacts,
     /// The bypass of a hanging restore_command.
     pub archive_bypass: ArchiveBypass,
     /// Versions of the replicated configuration.

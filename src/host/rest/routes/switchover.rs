@@ -36,6 +36,10 @@ pub async fn post(handle: &Handle, body: Body<'_>, action: Action) -> Reply {
         Err(answer) => return answer.into(),
     };
     let site = switchover::site::requested(&body);
+    let drained = match snapshot(handle, |it| switchover::requires_drain(it, &accepted, &body)) {
+        Ok(drained) => drained,
+        Err(answer) => return answer.into(),
+    };
     // A failover request never waits for the preflight check, even if it names the leader.
     if action == Action::Switchover
         && let Some(answer) = refusal(&check_candidates(handle, &mut accepted, site).await)
@@ -46,6 +50,9 @@ pub async fn post(handle: &Handle, body: Body<'_>, action: Action) -> Reply {
     let request = accepted.request.clone();
     let command = match (accepted.replaces.zip(request.candidate.clone()), site) {
         (Some((epoch, candidate)), _) => Command::ReplaceLeader { epoch, candidate },
+        (None, site) if drained => {
+            Command::SetDrainedSwitchover { request, site: site.map(str::to_owned) }
+        }
         (None, Some(site)) => Command::SwitchToSite { request, site: site.to_owned() },
         (None, None) => Command::SetFailover { request },
     };

@@ -69,6 +69,9 @@ impl ClusterState {
             Command::PatchConfig { patch } => self.patch_config(index, patch),
             Command::SetFailover { request } => self.set_failover(request),
             Command::SwitchToSite { request, site } => self.switch_to_site(request, site),
+            Command::SetDrainedSwitchover { request, site } => {
+                self.set_drained_switchover(request, site)
+            }
             Command::ClearFailover { expected } => self.clear_failover(expected),
             Command::SetSync { epoch, sync, expected } => {
                 self.set_sync(index, epoch, sync, expected)

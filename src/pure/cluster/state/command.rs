@@ -169,6 +169,8 @@ pub enum Command {
     SetFailover { request: FailoverRequest },
     /// Like [`Command::SetFailover`], for a switchover to a member of `site`.
     SwitchToSite { request: FailoverRequest, site: String },
+    /// Like [`Command::SetFailover`], for a switchover that requires all poolers to be drained.
+    SetDrainedSwitchover { request: FailoverRequest, site: Option<String> },
     /// Cancels the requested switchover or failover.
     ClearFailover {
         /// The request to cancel, or `None` for any request.

@@ -26,6 +26,8 @@ const LIVE_REMOVALS: Version = [0, 2, 0];
 const PROBES: Version = [0, 3, 0];
 /// The first version that applies `site` and `synchronous_cross_site`.
 const SITES: Version = [0, 4, 0];
+/// The first version that can make a switchover depend on drained poolers.
+const POOLERS: Version = [0, 4, 0];
 
 impl Command {
     /// Returns the first version that can read this command, or `None` if all can. A new command
@@ -35,6 +37,7 @@ impl Command {
             Command::SetMember { member, .. } => member.key.map(|_| KEYS),
             Command::SwitchToSite { .. } => Some(SITES),
             Command::NotePhases { .. } => Some(PHASES),
+            Command::SetDrainedSwitchover { .. } => Some(POOLERS),
             Command::ReplaceLeader { .. } => Some(REPLACEMENTS),
             Command::NoteLoss { .. }
             | Command::NoteDeadVoter { .. }
@@ -179,7 +182,8 @@ impl ClusterState {
         let removes = (!self.removing_alive.is_empty()).then_some(LIVE_REMOVALS);
         let keys = self.has_keys().then_some(KEYS);
         let keys = keys.max(self.failover_site.as_ref().map(|_| SITES));
-        keys.max(phases).max(events).max(joins).max(replaces).max(removes)
+        let drains = self.only_if_drained.then_some(POOLERS);
+        keys.max(drains).max(phases).max(events).max(joins).max(replaces).max(removes)
     }
 
     fn check_member_versions(&self, since: Version) -> Result<(), Problem> {

@@ -52,6 +52,10 @@ pub struct Dynamic {
     pub join_requires_token: bool,
     /// Age at which a member's key is rotated. Zero means only on request.
     pub rekey_after_ms: u64,
+    /// Time for which a leader waits for open transactions in the poolers before it stops.
+    pub pooler_drain_timeout_ms: u64,
+    /// Maximum time for which a member keeps its pooler paused.
+    pub pooler_hold_max_ms: u64,
     /// The cluster-wide part of `postgresql`.
     pub postgresql: PostgresSettings,
     /// The configured permanent slots, both physical and logical.

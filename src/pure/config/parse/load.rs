@@ -10,7 +10,9 @@ use super::reader::Section;
 use super::tree::{Kind, Node};
 use super::yaml;
 use super::{env, patroni_forms, unknown_keys};
-use crate::config::section::{bootstrap_parse, daemon, log, postgresql_parse, site, tags};
+use crate::config::section::{
+    bootstrap_parse, daemon, log, pgbouncer, postgresql_parse, site, tags,
+};
 use crate::config::value::password_file;
 use crate::config::{Config, hba_check};
 use crate::postgres::slot;
@@ -213,6 +215,7 @@ fn read(path: &Path, top: &Section, env: &BTreeMap<String, String>) -> Config {
         hba_check::warn(top, postgresql);
     }
     let bootstrap = top.child("bootstrap");
+    let pooler = top.child("pgbouncer");
     Config {
         path: path.to_path_buf(),
         scope: top.required_text("scope", "batman"),
@@ -224,6 +227,7 @@ fn read(path: &Path, top: &Section, env: &BTreeMap<String, String>) -> Config {
         raft,
         bootstrap: top.mentions("bootstrap").then(|| bootstrap_parse::read(&bootstrap)),
         postgresql,
+        pgbouncer: pooler.present().then(|| pgbouncer::read(&pooler)),
         tags: site::add_to(tags::read(&top.child("tags")), top),
         watchdog: daemon::watchdog(&top.child("watchdog")),
         refuses_commands: refuses_commands(&top.child("security")),

@@ -31,6 +31,9 @@ const ROWS: &[(&str, Use, &str)] = &[
         "scope namespace name log restapi ctl raft bootstrap postgresql tags watchdog security",
     ),
     ("", Use::Read, "site"),
+    ("", Use::Read, "pgbouncer"),
+    ("pgbouncer", Use::Read, "admin password file"),
+    ("pgbouncer", Use::Open, "databases"),
     ("log", Use::Read, "level type dir file_size file_num mode format dateformat"),
     ("log", Use::Open, "static_fields"),
     (

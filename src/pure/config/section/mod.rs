@@ -10,6 +10,7 @@ pub(crate) mod delta;
 pub(crate) mod log;
 pub(crate) mod log_format;
 pub(crate) mod log_mode;
+pub(crate) mod pgbouncer;
 pub(crate) mod postgresql;
 pub(crate) mod postgresql_parse;
 pub(crate) mod raft_access;

@@ -11,8 +11,9 @@ use crate::config::parse::diagnostics::{Fault, Report};
 use crate::config::parse::tree::{Kind, Node, join};
 
 /// Sections with passwords.
-const SECTIONS: [&str; 7] = [
+const SECTIONS: [&str; 8] = [
     "raft",
+    "pgbouncer",
     "restapi.authentication",
     "restapi.users",
     "ctl.authentication",

@@ -135,6 +135,7 @@ pub(crate) fn reduce_to_single_member(
     cluster.members = [(id, Member { left: false, ..own })].into();
     cluster.sync = None;
     (cluster.failover, cluster.failover_site) = (None, None);
+    cluster.only_if_drained = false;
     cluster.failsafe = None;
     end_pause(cluster);
     cluster.record_decision(Decision {

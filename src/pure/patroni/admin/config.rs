@@ -132,8 +132,10 @@ fn check_key(key: &str, value: &Value) -> Result<(), Answer> {
             let long = parse_int(value, Some("s")).filter(|s| *s >= 2).map(|_| ());
             long.ok_or("an integer of at least 2 (seconds)")
         }
-        "loop_wait" | "retry_timeout" => at_least(1, value, Some("s"))
-            .ok_or("a positive integer (seconds) or a value with a unit (\"10s\")"),
+        "loop_wait" | "retry_timeout" | "pooler_drain_timeout" | "pooler_hold_max" => {
+            at_least(1, value, Some("s"))
+                .ok_or("a positive integer (seconds) or a value with a unit (\"10s\")")
+        }
         "max_timelines_history" => at_least(0, value, None).ok_or("a non-negative integer"),
         "maximum_lag_on_failover" => at_least(0, value, Some("B"))
             .ok_or("a non-negative integer (bytes) or a value with a unit (\"1MB\")"),

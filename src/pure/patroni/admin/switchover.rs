@@ -16,16 +16,27 @@ use crate::problem::{Problem, problem};
 mod candidates;
 mod consumers;
 mod outcome;
+mod poolers;
 pub mod preflight;
 mod replacement;
 pub mod site;
 
 pub use candidates::has_permanent_obstacle;
 pub use outcome::{outcome, unknown, wait_timeout_s};
+pub use poolers::requires_drain;
 
 /// The keys of a request. `member` is an older name of `candidate`.
-const KEYS: [&str; 8] =
-    ["leader", "candidate", "member", "site", "scheduled_at", "force", "replace", "leader_is_down"];
+const KEYS: [&str; 9] = [
+    "leader",
+    "candidate",
+    "member",
+    "site",
+    "scheduled_at",
+    "force",
+    "replace",
+    "leader_is_down",
+    poolers::KEY,
+];
 
 /// The endpoint that was called. A failover that names the leader is treated as a switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,6 +5,7 @@ pub mod idle_log;
 pub mod lease_grant;
 pub mod lease_stability;
 pub mod no_spurious_stop;
+pub(crate) mod poolers;
 pub mod quiescence;
 pub mod recovery;
 pub(crate) mod silent_standby;

@@ -156,8 +156,22 @@ impl ClusterState {
         let is_immediate = request.leader.is_none() && request.scheduled_at.is_none();
         self.failover_in_force = is_immediate && self.lease.is_none();
         (self.failover, self.failover_site) = (Some(request), None);
+        self.only_if_drained = false;
         self.keep_lease();
         Outcome::Done
+    }
+
+    pub(super) fn set_drained_switchover(
+        &mut self,
+        request: FailoverRequest,
+        site: Option<String>,
+    ) -> Outcome {
+        let outcome = match site {
+            Some(site) => self.switch_to_site(request, site),
+            None => self.set_failover(request),
+        };
+        self.only_if_drained = true;
+        outcome
     }
 
     /// Handles the removal of the request that declared the leader down. The pause now preserves
@@ -202,6 +216,7 @@ impl ClusterState {
         };
         self.failover = self.failover.take().filter(waits);
         self.failover_site = self.failover_site.take().filter(|_| self.failover.is_some());
+        self.only_if_drained &= self.failover.is_some();
     }
 
     pub(super) fn clear_failover(&mut self, expected: Option<FailoverRequest>) -> Outcome {
@@ -210,6 +225,7 @@ impl ClusterState {
         }
         self.failover_in_force = false;
         self.failover_site = None;
+        self.only_if_drained = false;
         self.keep_lease();
         match self.failover.take() {
             Some(_) => Outcome::Done,

@@ -1,5 +1,5 @@
 //! Determines the outcome of an accepted request for the client that waits for it.
-use super::{Accepted, Action, candidates};
+use super::{Accepted, Action, candidates, poolers};
 use crate::patroni::Answer;
 use crate::view::View;
 
@@ -22,16 +22,20 @@ pub fn outcome(
     let cluster = &view.cluster;
     let (noun, verb) = (accepted.action.noun(), accepted.action.verb());
     let wanted = accepted.request.candidate.as_deref();
+    let undrained = poolers::undrained(view, accepted.request.leader.as_deref());
+    let note = undrained.map(|why| format!("; clients may have seen errors, because {why}"));
+    let note = note.unwrap_or_default();
+    let cancellation = || candidates::cancellation(view, &accepted.request);
     match cluster.leader() {
         Some(now) if leader_before != Some(now) && !is_serving(view, now) => None,
         Some(now) if leader_before != Some(now) => Some(match wanted {
             Some(wanted) if wanted != now => {
                 let verb = capitalized(verb);
-                Answer::new(200, format!("{verb} over to \"{now}\" instead of \"{wanted}\""))
+                Answer::new(200, format!("{verb} over to \"{now}\" instead of \"{wanted}\"{note}"))
             }
-            _ => Answer::new(200, format!("Successfully {verb} over to \"{now}\"")),
+            _ => Answer::new(200, format!("Successfully {verb} over to \"{now}\"{note}")),
         }),
-        Some(_) if settled => Some(match candidates::cancellation(view, &accepted.request) {
+        Some(_) if settled => Some(match undrained.map(str::to_owned).or_else(cancellation) {
             Some(reason) => Answer::new(503, format!("{noun} failed: {reason}")),
             None => Answer::new(503, format!("{noun} failed")),
         }),

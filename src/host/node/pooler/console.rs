@@ -1,0 +1,84 @@
+//! Runs commands in PgBouncer's admin console, which accepts only simple queries.
+use std::time::Duration;
+
+use tokio_postgres::{SimpleQueryMessage, SimpleQueryRow};
+
+use crate::postgres::Connection;
+use crate::postgres::client::session::Session;
+use surus_pure::cluster::pooler::pgbouncer::{CONSOLE, Inspection, Row};
+use surus_pure::config::Pgbouncer;
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// Timeout for a login, and for every command except `PAUSE`.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A session in the admin console.
+pub struct Console(Session);
+
+impl Console {
+    pub async fn open(settings: &Pgbouncer) -> Result<Console, Problem> {
+        let to = Connection {
+            host: settings.admin.host.clone(),
+            port: settings.admin.port,
+            user: settings.user.clone(),
+            password: settings.password.clone(),
+            database: CONSOLE.into(),
+            ..Connection::default()
+        };
+        let session = Session::open_within(&to, "surus", TIMEOUT).await.map_err(Problem::from);
+        session.map(Console).context("could not connect to PgBouncer")
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.0.is_closed()
+    }
+
+    /// Runs `PAUSE`, which returns when no transaction is open. Returns false if the pooler was
+    /// already paused.
+    pub async fn pause(self) -> Result<bool, Problem> {
+        Ok(self.query("PAUSE").await?.is_some())
+    }
+
+    /// Runs a command. Returns false if the pooler's pause state made it inapplicable.
+    pub async fn run(&self, command: &str) -> Result<bool, Problem> {
+        Ok(self.query_in_time(command).await?.is_some())
+    }
+
+    pub async fn show(&self, what: &str) -> Result<Vec<Row>, Problem> {
+        Ok(self.query_in_time(&format!("SHOW {what}")).await?.unwrap_or_default())
+    }
+
+    pub async fn inspect(&self) -> Result<Inspection, Problem> {
+        Ok(Inspection {
+            databases: self.show("DATABASES").await?,
+            pools: self.show("POOLS").await?,
+            config: self.show("CONFIG").await?,
+        })
+    }
+
+    async fn query_in_time(&self, command: &str) -> Result<Option<Vec<Row>>, Problem> {
+        let answered = tokio::time::timeout(TIMEOUT, self.query(command)).await;
+        answered.map_err(|_| problem!("PgBouncer did not respond to {command} in time"))?
+    }
+
+    async fn query(&self, command: &str) -> Result<Option<Vec<Row>>, Problem> {
+        // PgBouncer uses one SQLSTATE for all errors.
+        const INAPPLICABLE: [&str; 3] = ["already suspended", "not paused", "no such database"];
+        let error = match self.0.client().simple_query(command).await {
+            Ok(messages) => return Ok(Some(messages.iter().filter_map(row).collect())),
+            Err(error) => error,
+        };
+        let why = error.as_db_error().map_or_else(|| error.to_string(), |it| it.message().into());
+        match INAPPLICABLE.iter().any(|text| why.contains(text)) {
+            true => Ok(None),
+            false => Err(problem!("could not run {command} in PgBouncer: {why}")),
+        }
+    }
+}
+
+fn row(message: &SimpleQueryMessage) -> Option<Row> {
+    let SimpleQueryMessage::Row(row) = message else { return None };
+    let cell = |row: &SimpleQueryRow, at: usize| Some(row.try_get(at).ok()??.to_owned());
+    let columns = row.columns().iter().enumerate();
+    Some(columns.filter_map(|(at, it)| Some((it.name().to_owned(), cell(row, at)?))).collect())
+}
