@@ -1,6 +1,7 @@
 //! Tests of routine operation: pause, restarts, shutdown and rolling upgrades.
 pub(crate) mod doctor;
 pub(crate) mod pause;
+pub(crate) mod pooler;
 pub(crate) mod repeated_requests;
 pub(crate) mod rolling;
 pub(crate) mod scripts;

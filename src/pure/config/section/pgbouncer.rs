@@ -26,7 +26,7 @@ pub struct Pgbouncer {
 }
 
 pub(crate) fn read(section: &Section) -> Pgbouncer {
-    let file = PathBuf::from(section.required_text("file", "/etc/pgbouncer/leader.ini"));
+    let file = PathBuf::from(section.required_text("file", "/etc/pgbouncer/surus/leader.ini"));
     if !file.as_os_str().is_empty() && !(file.is_absolute() && file.file_name().is_some()) {
         section.fault("file", "must be the absolute path of a file");
     }
