@@ -132,6 +132,8 @@ fn perform(arguments: &Arguments) -> Outcome {
         Task::Wait(task) => command::wait::wait(&client, task),
         Task::Switchover(task) => command::switchover::switchover(&client, task),
         Task::Failover(task) => command::switchover::failover(&client, task),
+        Task::Restart(task) if task.cancel => command::rollout::cancel(&client, task),
+        Task::Restart(task) if task.rolling => command::rollout::start(&client, task),
         Task::Restart(task) => command::restart::restart(&client, task),
         Task::Reinit(task) => command::reinit::reinit(&client, task),
         Task::Reload(task) => command::restart::reload(&client, task),

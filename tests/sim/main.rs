@@ -9,6 +9,7 @@ mod fuzz;
 mod linearizability;
 mod operations;
 mod replay;
+mod rollout;
 mod round_trips;
 mod scenarios;
 mod silent_hosts;

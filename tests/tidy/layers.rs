@@ -22,7 +22,7 @@ const SHARED: &[&str] =
     &["pure/input", "pure/problem", "host/log", "host/os", "host/tls", "host/node/state"];
 
 const FLOWS: &str = "bootstrap cluster_init demote node promote rejoin replica_build restart \
-                     standby_leader switchover";
+                     rollout standby_leader switchover";
 
 const PURE: Rows = &[
     ("postgres", "config keepalive"),

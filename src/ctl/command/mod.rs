@@ -14,6 +14,7 @@ pub(crate) mod reinit;
 pub(crate) mod remove;
 pub mod replay;
 pub(crate) mod restart;
+pub(crate) mod rollout;
 pub(crate) mod show;
 pub(crate) mod standby;
 pub(crate) mod switchover;

@@ -13,6 +13,7 @@ pub fn footers(body: &Value) -> Vec<String> {
     lines.extend(scheduled(&body["scheduled_switchover"]));
     let surus = &body["surus"];
     lines.extend(leader_change(&surus["switchover"]));
+    lines.extend(rolling_restart(&surus["rollout"]));
     lines.extend(surus["no_leader"].as_str().map(|reason| format!(" No leader: {reason}")));
     lines.extend(surus["no_leader_members"].as_array().into_iter().flatten().filter_map(obstacle));
     lines.extend(surus["no_leader_remedy"].as_str().map(|remedy| format!(" Remedy: {remedy}")));
@@ -84,6 +85,26 @@ fn leader_change(switchover: &Value) -> Option<String> {
     let step = switchover["phase"].as_str()?;
     let since = switchover["since"].as_str().map(|ago| format!(" (started {ago})"));
     Some(format!(" Leader change: {step}{}", since.unwrap_or_default()))
+}
+
+/// Formats a rolling restart that is not over, for example ` Rolling restart: draining pg2`.
+fn rolling_restart(restart: &Value) -> Option<String> {
+    let text = |key: &str| restart[key].as_str();
+    let progress = [text("step"), text("waiting_for")].into_iter().flatten().collect::<Vec<_>>();
+    Some(match text("state")? {
+        "scheduled" => {
+            format!(
+                " Rolling restart scheduled at: {}",
+                restart["options"]["scheduled_at"].as_str()?
+            )
+        }
+        "running" if progress.is_empty() => " Rolling restart: in progress".to_owned(),
+        "running" if text("step").is_none() => format!(" Rolling restart waits: {}", progress[0]),
+        "running" => format!(" Rolling restart: {}", progress.join("; ")),
+        "cancelling" => format!(" Rolling restart, cancelled: {}", progress.join("; ")),
+        "halted" => format!(" Rolling restart halted: {}", text("reason")?),
+        _ => return None,
+    })
 }
 
 /// Formats the time of a scheduled switchover, with the old and new leader right-aligned below it.

@@ -85,6 +85,12 @@ impl FlowActor {
         actor
     }
 
+    /// Creates the actor for the `rollout` flow, and writes the flow's first record.
+    pub(crate) fn rollout(context: Rc<NodeContext>, on_end: OnEnd) -> FlowActor {
+        let begin = |journal: &mut Ledger<'_>| Frame::rollout(fresh_id(), journal);
+        FlowActor::with(context, Rc::default(), on_end, begin)
+    }
+
     fn child(&self, input: FlowInput, child_of: ChildOf, on_end: OnEnd) -> FlowActor {
         let context = self.context.clone();
         let last = last_record(&context, flows::id_of(&input));

@@ -1,5 +1,6 @@
 //! The HA loop. Computes the situation on every change and at least once per `loop_wait`, and sends
 //! it to the `node` flow. Also runs housekeeping once per `loop_wait`.
+mod rollout;
 pub(crate) mod status_log;
 
 use std::collections::BTreeMap;
@@ -77,7 +78,9 @@ fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>)
     callbacks::lost_leadership(context);
     watchdog::maintain_watchdog(context, false);
     guard::start_guard_early(context);
-    node.do_send(SituationChanged(Arc::new(situation(context))));
+    let mut current = situation(context);
+    rollout::attend(context, &mut current);
+    node.do_send(SituationChanged(Arc::new(current)));
 }
 
 /// Sends the situation for each new view while housekeeping is blocked on PostgreSQL or a disk, so

@@ -70,7 +70,8 @@ impl NodeContext {
             proxy_url: config.postgresql.as_ref().and_then(local_member::proxy_url),
             pooler: seen.pooler.published(),
             tags: config.tags.clone(),
-            pending_restart: seen.settings.pending_restart.clone(),
+            pending_restart: seen.pending_restart(),
+            config_version: seen.versions.applied.unwrap_or_default(),
             watchdog_failed: watchdog_device::unusable_reason(
                 &config.watchdog,
                 self.dynamic().ttl_ms,

@@ -14,6 +14,7 @@ use surus_pure::cluster::failover::schedule::is_stale;
 use surus_pure::config::{CreateMethod, Dynamic};
 use surus_pure::flow::cluster_init::{self, ClusterInit};
 use surus_pure::flow::node::{Node, State};
+use surus_pure::flow::rollout::{self, Rollout};
 use surus_pure::flow::standby_leader::{self, StandbyLeader};
 use surus_pure::flow::switchover::{self, Switchover};
 use surus_pure::machine::Flow;
@@ -32,6 +33,9 @@ pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, ca
     }
     if flow == Switchover::ID {
         return on_switchover_transition(context, from, to);
+    }
+    if flow == Rollout::ID && rollout::State::from_text(to) == Some(rollout::State::Halted) {
+        return log_rollout_halt(context);
     }
     let follows = standby_leader::State::from_text(to).filter(|_| flow == StandbyLeader::ID);
     if follows == Some(standby_leader::State::RejectingSwitchover) {
@@ -100,6 +104,13 @@ fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) 
         log_why_blocked(context);
     }
     context.wake.poll.notify_one();
+}
+
+fn log_rollout_halt(context: &NodeContext) {
+    let view = context.view();
+    if let Some(reason) = view.cluster.rollout.as_ref().and_then(|restart| restart.halt_reason()) {
+        tracing::error!("the rolling restart has halted: {reason}; see `surus ctl doctor`");
+    }
 }
 
 fn log_role_change(context: &NodeContext, from: State, to: State) {

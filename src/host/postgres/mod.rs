@@ -202,15 +202,24 @@ impl Server {
     }
 
     pub async fn major(&self) -> Result<u32, Problem> {
+        self.installed().await.map(|(major, _)| major)
+    }
+
+    /// Returns the version of the binaries with the minor release, or `None` if it is unknown.
+    pub(crate) async fn installed_release(&self) -> Option<Version> {
+        self.installed().await.ok()?.1
+    }
+
+    async fn installed(&self) -> Result<Installed, Problem> {
         let program = self.program("postgres");
         let changed = std::fs::metadata(&program).and_then(|meta| meta.modified()).ok();
         let key = changed.map(|at| (program, at));
-        if let Some(known) = key.as_ref().and_then(|key| major_version_cache().get(key).copied()) {
+        if let Some(known) = key.as_ref().and_then(|key| version_cache().get(key).copied()) {
             return Ok(known);
         }
-        let major = self.query_major().await?;
-        key.map(|key| major_version_cache().insert(key, major));
-        Ok(major)
+        let installed = self.query_version().await?;
+        key.map(|key| version_cache().insert(key, installed));
+        Ok(installed)
     }
 
     /// Returns the reason why the binaries cannot read data of version `major`, or `None` if they
@@ -229,11 +238,12 @@ impl Server {
         self.major().await.map(Version::major_release)
     }
 
-    async fn query_major(&self) -> Result<u32, Problem> {
+    async fn query_version(&self) -> Result<Installed, Problem> {
         let output = self.tool("postgres").arg("--version").timeout(TOOL_TIMEOUT).run().await?;
-        parse_major(&output.stdout).ok_or_else(|| {
+        let major = parse_major(&output.stdout).ok_or_else(|| {
             problem!("unexpected output from `postgres --version`: `{}`", output.stdout.trim())
-        })
+        })?;
+        Ok((major, Version::of_program(&output.stdout)))
     }
 
     /// Returns the directory of the server's configuration files.
@@ -242,11 +252,14 @@ impl Server {
     }
 }
 
-/// Cache of major versions, keyed by the path and modification time of the binary.
-type Majors = BTreeMap<(PathBuf, SystemTime), u32>;
+/// The major version of a binary, and its full version if that could be parsed.
+type Installed = (u32, Option<Version>);
 
-fn major_version_cache() -> MutexGuard<'static, Majors> {
-    static KNOWN: Mutex<Majors> = Mutex::new(Majors::new());
+/// Cache of versions, keyed by the path and modification time of the binary.
+type Versions = BTreeMap<(PathBuf, SystemTime), Installed>;
+
+fn version_cache() -> MutexGuard<'static, Versions> {
+    static KNOWN: Mutex<Versions> = Mutex::new(Versions::new());
     KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -58,6 +58,9 @@ pub struct Facts {
     pub tags: Tags,
     /// Settings that are pending a restart, by name, with their old and new values.
     pub pending_restart: Map<String, Value>,
+    /// The version of the dynamic configuration that `pending_restart` reflects, or 0 if unknown.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub config_version: u64,
     /// Whether the watchdog is required but unusable.
     pub watchdog_failed: bool,
     /// The ttl of the `bootstrap` section in ms, or `None` if this node cannot create a cluster.
@@ -167,6 +170,10 @@ impl Facts {
         let (on, at, left) = writes.map(position).unwrap_or_default();
         LastLeader { epoch, on, at, left }
     }
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// A node's activity, as far as it affects the decisions of other nodes.

@@ -3,6 +3,7 @@ pub mod facts;
 pub mod failover;
 pub mod membership;
 pub mod pooler;
+pub mod rollout;
 mod sites;
 pub mod slots;
 pub mod standby;

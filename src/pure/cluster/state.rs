@@ -14,6 +14,7 @@ use super::standby::handover::Token;
 use crate::postgres::wal::lsn::Lsn;
 use crate::shared::Shared;
 use events::Event;
+use rollout::RollingRestart;
 
 pub mod apply;
 pub mod command;
@@ -26,6 +27,7 @@ mod leadership;
 pub(crate) mod legacy;
 mod member;
 pub mod nesting;
+pub(crate) mod rollout;
 pub(crate) mod size_limits;
 
 pub use leadership::{CopyId, Decision, FailoverRequest, Failsafe, Lease, Purpose, Sync, Verdict};
@@ -139,6 +141,9 @@ pub struct ClusterState {
     /// Members that remain non-voting until the operator promotes them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub without_vote: BTreeSet<RaftId>,
+    /// The current or last rolling restart. `None` if there has never been one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<Box<RollingRestart>>,
 }
 
 fn is_zero<N: Default + PartialEq>(number: &N) -> bool {

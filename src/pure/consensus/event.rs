@@ -207,6 +207,7 @@ impl fmt::Display for Summary<'_> {
                 write!(f, "member {id:016x} was unreachable for {silent_s} s and loses its vote")
             }
             DateEvents { at } => write!(f, "membership changed at {at}"),
+            Rollout { change } => write!(f, "rolling restart: {change}"),
             PromoteCluster { order } => promotion(f, order),
             LeaveStandby { .. } => f.write_str("this cluster is now a primary cluster"),
             Demoted { shutdown, .. } => {

@@ -22,6 +22,7 @@ mod order;
 mod pooler;
 pub mod preflight;
 pub mod prerequisites;
+mod rollout;
 mod service;
 #[cfg(test)]
 mod service_tests;
@@ -92,6 +93,7 @@ pub fn findings(
     let of_cluster = cluster::findings(snapshot).into_iter();
     let mut found: Vec<_> = of_cluster.map(|one| service::soften(snapshot, one)).collect();
     found.extend(member::findings(snapshot));
+    found.extend(rollout::halted(snapshot));
     found.extend(logical_slots::findings(snapshot));
     found.extend(sites::findings(snapshot));
     found.extend(pooler::findings(snapshot));

@@ -11,6 +11,7 @@ use super::promote::Promote;
 use super::rejoin::Rejoin;
 use super::replica_build::ReplicaBuild;
 use super::restart::Restart;
+use super::rollout::Rollout;
 use super::standby_leader::StandbyLeader;
 use super::switchover::Switchover;
 use crate::chart::{Name, Names};
@@ -56,6 +57,7 @@ flows!(
     Switchover,
     Restart,
     StandbyLeader,
+    Rollout,
 );
 
 /// The ID of the node flow, which is the parent of all other flows.
@@ -157,6 +159,11 @@ pub type StartedMachine = (Box<dyn AnyMachine>, Vec<AnyEffect>);
 /// Returns an error if the journal cannot be written.
 pub fn start_node(journal: &mut dyn AnyJournal) -> io::Result<StartedMachine> {
     any::start(Node::default(), journal)
+}
+
+/// Starts the rollout flow from its initial state.
+pub(crate) fn start_rollout(journal: &mut dyn AnyJournal) -> io::Result<StartedMachine> {
+    any::start(Rollout::default(), journal)
 }
 
 /// Starts the flow for `input` and writes its first journal record.

@@ -13,6 +13,7 @@ pub mod promote;
 pub mod rejoin;
 pub mod replica_build;
 pub mod restart;
+pub mod rollout;
 pub mod standby_leader;
 pub mod switchover;
 

@@ -148,6 +148,15 @@ impl Frame {
         }
     }
 
+    /// Creates the frame of the rollout flow, which has neither a parent nor children. It is not
+    /// resumed from the journal, because its progress is in the Raft log.
+    ///
+    /// # Errors
+    /// Returns an error if the journal cannot be written.
+    pub fn rollout(id: String, journal: &mut dyn AnyJournal) -> io::Result<(Frame, Vec<Order>)> {
+        Frame::started(Run { id, ..Run::default() }, journal, flows::start_rollout)
+    }
+
     /// Creates the frame of a child flow. It resumes from the flow's last record if rule 2 allows
     /// it, and otherwise starts from the input under the new `id`.
     ///

@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::facts::Facts;
+use crate::cluster::rollout::Cue;
 use crate::cluster::standby::remote::RemoteRelation;
 use crate::cluster::state::{ClusterState, CopyId, FailoverRequest, Sync};
 use crate::cluster::sync::SyncStep;
@@ -17,6 +18,7 @@ use crate::config::{Dynamic, PostgresSettings};
 use crate::operation::{Method, Offer, ReinitOptions, RejoinRules, Remote, Source};
 
 mod compute;
+mod rollout;
 mod standby;
 mod upstream;
 
@@ -50,6 +52,27 @@ pub struct Situation {
     pub standby: StandbyStatus,
     /// The effective settings.
     pub policy: Policy,
+    /// This node's part in a rolling restart. It is not journaled, because the `node` flow does not
+    /// read it and the `rollout` flow records its own event.
+    #[serde(skip)]
+    pub rollout: RolloutStatus,
+}
+
+/// This node's part in a rolling restart.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RolloutStatus {
+    /// What the rolling restart must do next. `None` unless this node holds the lease.
+    pub cue: Option<Box<Cue>>,
+    /// The version of the record that tells this node to restart now, if it does.
+    /// [`OperatorRequests::restart`] is then set.
+    pub own_turn: Option<u64>,
+}
+
+impl RolloutStatus {
+    /// Returns true if the driver must start the `rollout` flow, unless it is running.
+    pub fn has_work(&self) -> bool {
+        self.cue.as_ref().is_some_and(|cue| cue.has_work())
+    }
 }
 
 /// The part of the replicated state that the flows need.

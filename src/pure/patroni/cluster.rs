@@ -1,7 +1,7 @@
 //! Builds the responses of `GET /cluster` and `GET /history` from each member's latest known facts.
 use serde_json::{Map, Value, json};
 
-use super::admin::pause;
+use super::admin::{pause, rollout};
 use super::format::units::ago;
 use super::snapshot::{Snapshot, valid_sql_facts};
 use super::why::outage;
@@ -238,6 +238,9 @@ fn own(snapshot: &Snapshot) -> Value {
     }
     if let Some(text) = snapshot.without_synchronous() {
         own["no_synchronous"] = text.into();
+    }
+    if let Some(restart) = rollout::body(snapshot) {
+        own["rollout"] = restart;
     }
     if let Some(waiting) = &snapshot.view.joining {
         own["joining"] = waiting.as_str().into();

@@ -83,6 +83,7 @@ fn is_replica(snapshot: &Snapshot, query: &Query) -> bool {
         && snapshot.role() == Role::Replica
         && !(snapshot.lease() && snapshot.in_standby_cluster())
         && !snapshot.facts().is_some_and(|facts| facts.tags.noloadbalance())
+        && !snapshot.is_draining()
         && !is_lagging(snapshot, query)
         && replication_state_matches(snapshot, query)
 }

@@ -118,6 +118,13 @@ impl<'a> Snapshot<'a> {
         seen > 0 && seen.saturating_add(self.dynamic.ttl_ms) > self.now
     }
 
+    /// Returns true if a rolling restart is about to stop this replica. Without a quorum it cannot
+    /// proceed, so the replica stays in service.
+    pub(crate) fn is_draining(&self) -> bool {
+        let restart = self.view.cluster.rollout.as_ref();
+        restart.is_some_and(|it| it.drains(self.view.own_id)) && self.leader().is_some()
+    }
+
     /// Returns the leader if a majority has confirmed it within the last ttl. A leader known only
     /// from older information may have been replaced.
     pub fn leader(&self) -> Option<&'a str> {

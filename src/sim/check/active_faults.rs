@@ -62,7 +62,8 @@ fn holder_is_gone(world: &World) -> bool {
 /// Returns true if a cluster-wide operator request is pending or in progress.
 fn has_pending_requests(cluster: &ClusterState) -> bool {
     let changes = cluster.failover.is_some() || !cluster.removing.is_empty();
-    changes || cluster.is_paused() || cluster.standby.is_some()
+    let restarts = cluster.rollout.as_ref().is_some_and(|restart| restart.is_active());
+    changes || restarts || cluster.is_paused() || cluster.standby.is_some()
 }
 
 /// Returns true if this host has a current or pending fault, or an unfinished operator request.

@@ -31,7 +31,8 @@ use surus_pure::consensus::lease::Promise;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The violated rule: `P1` to `P7`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
-    /// `I-WD`), a rule of the specification (`HA-4`), a scenario expectation or an assertion.
+    /// `I-WD`, `I-ROL`), a rule of the specification (`HA-4`), a scenario expectation or an
+    /// assertion.
     pub promise: &'static str,
     pub what: String,
 }
@@ -110,6 +111,8 @@ pub struct Checks {
     pub first_waiting: Option<(u64, Millis)>,
     /// Conditions that must be transient, each with the real time in ms since which it has held.
     pub lasting: BTreeMap<&'static str, Millis>,
+    /// The servers that are down, and those that a rolling restart has stopped.
+    pub(crate) rollout: safety::rollout::Stops,
     /// The first violation during the current event.
     found: Option<Violation>,
 }

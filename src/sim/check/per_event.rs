@@ -1,7 +1,7 @@
 //! Checks the promises that must hold at every instant and those that concern a new Raft log entry.
 use super::liveness::flow_termination;
 use super::safety::{
-    durability, leader_completeness, second_primary, single_bootstrap, single_writer,
+    durability, leader_completeness, rollout, second_primary, single_bootstrap, single_writer,
     state_agreement, watchdog_reset,
 };
 use super::{Violation, operator_overrides};
@@ -33,6 +33,7 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
         ("P1", single_writer::lease_outlives_guard(world).filter(|_| !has_failsafe(world))),
         ("P5", flow_termination::stalled_flow(&world.hosts)),
         ("I-PA", second_primary::check_reported(world)),
+        ("I-ROL", rollout::second_server_down(world)),
     ];
     findings.into_iter().for_each(|(promise, finding)| world.checks.record(promise, finding));
     world.checks.end_event()

@@ -7,7 +7,7 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use jiff::SignedDuration;
 
-use crate::fault::random::{ADDED_KINDS, BASIC_KINDS};
+use crate::fault::random::{ADDED_KINDS, BASIC_KINDS, ROLLOUT_KINDS};
 use crate::plan::sites::{SITE_KINDS, SiteLayout};
 use surus_pure::problem::{Problem, problem};
 
@@ -93,6 +93,7 @@ fn kinds() -> impl TypedValueParser<Value = String> {
         .iter()
         .chain(&ADDED_KINDS)
         .chain(&SITE_KINDS)
+        .chain(&ROLLOUT_KINDS)
         .map(|name| PossibleValue::new(*name));
     let former = RENAMED.map(|(name, _)| PossibleValue::new(name).hide(true));
     PossibleValuesParser::new(current.chain(former)).map(|name| {

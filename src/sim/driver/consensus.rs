@@ -201,12 +201,11 @@ fn execute(world: &mut World, at: usize, output: Output) {
 /// Delivers the outcome of a proposal to the flow that waits for it. Without a quorum there is no
 /// outcome, and the command is proposed again.
 fn receive(world: &mut World, at: usize, ticket: u64, outcome: Result<Outcome, Problem>) {
-    let flows = world.hosts[at].daemon.iter().flat_map(|daemon| &daemon.flows);
-    let mut waiting = flows.filter_map(|flow| {
+    let waiting = world.hosts[at].daemon.iter().flat_map(|it| it.all_flows()).find_map(|flow| {
         let work = flow.work.as_ref().filter(|work| work.ticket == Some(ticket))?;
         Some((flow.serial, work.visit))
     });
-    let Some((serial, visit)) = waiting.next() else {
+    let Some((serial, visit)) = waiting else {
         return world.client.receipts.push((ticket, outcome));
     };
     let answer = match outcome {

@@ -39,6 +39,7 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         sql,
         pooler: host.daemon.as_ref().and_then(|daemon| daemon.pooler_facts.published()),
         tags: host.member.tags.clone(),
+        config_version: host.daemon.as_ref().map_or(0, |it| it.core.cluster().config_version),
         node_state: host.state().map_or("starting", Name::text).to_owned(),
         phase: host.state().map(status::phase).unwrap_or_default(),
         paused: host.daemon.as_ref().is_some_and(|daemon| daemon.core.cluster().pause_is_active()),
@@ -97,6 +98,7 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
     let mut sql = SqlFacts {
         in_recovery: recovers,
         system_identifier: cluster.system_identifier.to_string(),
+        postmaster_start_time: server.generation.to_string(),
         timeline: cluster.wal.timeline(),
         left: cluster.wal.history().last().copied(),
         flush_lsn: if recovers { Default::default() } else { end },

@@ -21,10 +21,12 @@ use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::flow::any::{self as flows, Local};
 use surus_pure::flow::node::{Node as NodeFlow, State};
 use surus_pure::flow::restart::Restart;
+use surus_pure::flow::rollout::Rollout;
 use surus_pure::machine::Flow;
 use surus_pure::machine::any::{Answer, Occurrence};
 use surus_pure::machine::stack::{ChildOf, Frame, Moved, Order, Outcome};
 use surus_pure::node::requests;
+use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Operation, Report};
 use surus_pure::problem::Problem;
 
@@ -60,8 +62,7 @@ impl FlowDriver<'_> {
     /// Delivers the result of an operation, child flow or delay to its flow.
     pub fn answer(&mut self, serial: u64, answer: Answer) {
         let Some(daemon) = &mut self.host.daemon else { return };
-        let Some(level) = daemon.level(serial) else { return };
-        let flow = &mut daemon.flows[level];
+        let Some(flow) = daemon.flow_mut(serial) else { return };
         let (asked, now) = (answer.visit(), flow.frame.machine().visit());
         if asked == now && !matches!(answer, Answer::Elapsed { .. }) {
             flow.work = None;
@@ -98,6 +99,7 @@ impl FlowDriver<'_> {
         let situation = situation::of(self.host, daemon, self.ctx, &basis);
         if rest.is_none_or(|rest| rest.situation != situation) {
             self.occurred(Occurrence::Situation(&situation));
+            self.notify_rollout(&situation);
             if self.host.daemon.as_ref().is_none_or(|daemon| daemon.steps != steps) {
                 return false;
             }
@@ -121,6 +123,22 @@ impl FlowDriver<'_> {
         }
     }
 
+    /// Delivers the situation to the rollout flow, or starts that flow if it has work.
+    fn notify_rollout(&mut self, situation: &Situation) {
+        let Some(daemon) = &mut self.host.daemon else { return };
+        if let Some(flow) = &mut daemon.rollout {
+            let serial = flow.serial;
+            let outcome =
+                flow.frame.occurred(Occurrence::Situation(situation), &mut self.host.disk);
+            self.moved(serial, outcome);
+        } else if situation.rollout.has_work() {
+            let serial = self.ctx.next_serial();
+            let begun = Frame::rollout(serial.to_string(), &mut self.host.disk);
+            self.push(serial, begun);
+            self.host.notify_soon(self.ctx);
+        }
+    }
+
     // ---- commands from flows
 
     fn push(&mut self, serial: u64, begun: io::Result<(Frame, Vec<Order>)>) {
@@ -133,7 +151,11 @@ impl FlowDriver<'_> {
         let text = format!("{} {what} in {}", machine.flow(), machine.state());
         self.ctx.log(self.host.at, &text);
         let Some(daemon) = &mut self.host.daemon else { return };
-        daemon.flows.push(RunningFlow { serial, frame, work: None });
+        let flow = RunningFlow { serial, frame, work: None };
+        match flow.frame.machine().flow() {
+            Rollout::ID => daemon.rollout = Some(flow),
+            _ => daemon.flows.push(flow),
+        }
         daemon.steps += 1;
         self.execute(serial, orders, resumed);
     }
@@ -167,8 +189,9 @@ impl FlowDriver<'_> {
 
     /// Clears the operator requests whose work has started, so that they are not repeated.
     fn fulfill_requests(&mut self, from: &str, to: &str) {
-        let Some(daemon) = &mut self.host.daemon else { return };
         if let (Some(from), Some(to)) = (State::from_text(from), State::from_text(to)) {
+            self.checks.rollout.node_moved(self.host, (from, to));
+            let Some(daemon) = &mut self.host.daemon else { return };
             requests::clear_after_transition(&mut daemon.requests, from, to);
             if from != to {
                 daemon.pooler_facts.node_moved(to == State::SwitchingOver);
@@ -228,9 +251,10 @@ impl FlowDriver<'_> {
     /// Cancels the operation of a flow's state and terminates its child flows.
     fn cancel(&mut self, serial: u64) {
         let Some(daemon) = &mut self.host.daemon else { return };
-        let Some(level) = daemon.level(serial) else { return };
-        daemon.flows.truncate(level + 1);
-        let left = daemon.flows[level].work.take();
+        if let Some(level) = daemon.level(serial) {
+            daemon.flows.truncate(level + 1);
+        }
+        let left = daemon.flow_mut(serial).and_then(|flow| flow.work.take());
         if let Some(work) = left.filter(|work| work.token % LATE_ANSWERS == 0) {
             let wait = LATE_MS[work.token as usize / 7 % LATE_MS.len()];
             let event = DaemonEvent::Late { serial, visit: work.visit };
@@ -268,6 +292,7 @@ impl FlowDriver<'_> {
     /// Removes a finished flow and passes its result to the parent. Without one, the daemon exits.
     fn end(&mut self, serial: u64, result: Result<Report, Problem>) {
         let Some(daemon) = &mut self.host.daemon else { return };
+        daemon.rollout.take_if(|flow| flow.serial == serial);
         let Some(level) = daemon.level(serial) else { return };
         if level == 0 {
             recovery::check_stop_was_requested(self.checks, self.host);

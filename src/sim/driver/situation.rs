@@ -54,7 +54,8 @@ fn depends_on_positions(core: &Consensus, leads: bool, ctx: &Context) -> bool {
     let is_asynchronous = dynamic.synchronous_mode == SynchronousMode::Off;
     let is_steady =
         if leads { is_asynchronous && core.cluster().failover.is_none() } else { streams };
-    !is_steady || dynamic.standby_cluster.is_some()
+    let is_rolling = core.cluster().rollout.as_ref().is_some_and(|restart| restart.is_active());
+    !is_steady || is_rolling || dynamic.standby_cluster.is_some()
 }
 
 /// Returns the configuration that this node applies. Before the cluster exists, the founder uses

@@ -174,7 +174,7 @@ impl World {
 fn describe_state(host: &Host) -> String {
     let Some(daemon) = &host.daemon else { return String::from("no daemon") };
     let mut text = String::new();
-    for machine in daemon.flows.iter().map(|flow| flow.frame.machine()) {
+    for machine in daemon.all_flows().map(|flow| flow.frame.machine()) {
         let waits = machine.waiting_for();
         text.push_str(&format!("{} is {} ({waits}); ", machine.flow(), machine.state()));
     }

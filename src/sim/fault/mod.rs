@@ -133,6 +133,9 @@ pub enum Fault {
     MoveNode { target: Target },
     /// The operator gives the other members the new address until the Raft log records it.
     MemberMoved { node: usize },
+    /// The operator starts a rolling restart, or continues a halted one. Generated only on request.
+    RollingRestart { #[serde(default)] in_place: bool, #[serde(default)] switch_back: bool },
+    CancelRollingRestart,
     /// Every run of restore_command that starts in this period never returns, even after the other
     /// faults have ended. Only scenario files use this fault.
     HangRestoreCommand { target: Target, ms: Millis },

@@ -60,6 +60,9 @@ pub const ADDED_KINDS: [&str; 24] = [
     "move_node",
 ];
 
+/// The requests for a rolling restart, which are generated only on request.
+pub(crate) const ROLLOUT_KINDS: [&str; 2] = ["rolling_restart", "cancel_rolling_restart"];
+
 /// Generates one fault. Long faults outlast the lease.
 pub fn generate(rng: &mut Rng, nodes: usize, ttl_ms: Millis) -> Fault {
     let ms = match rng.below(4) {

@@ -47,6 +47,8 @@ impl Fault {
             Fault::Reinitialize { target } => format!("reinitializes {target}"),
             Fault::CancelBuild { target } => format!("cancels the replica build on {target}"),
             Fault::Restart { target } => format!("restarts PostgreSQL on {target}"),
+            Fault::RollingRestart { .. } => "starts or continues a rolling restart".into(),
+            Fault::CancelRollingRestart => "cancels the rolling restart".into(),
             Fault::RemoveAlive { target, .. } => format!("removes {target} while it is running"),
             Fault::MoveNode { target } => {
                 format!("gives {target} a new address and informs the other members")

@@ -5,6 +5,7 @@ mod manual_start;
 mod members;
 pub mod operator;
 mod resume;
+mod rollout;
 pub mod sites;
 
 use super::engine::event::{Event, HostEvent};
@@ -81,6 +82,8 @@ pub fn inject(world: &mut World, fault: Fault) {
         | Fault::Stop { .. }
         | Fault::Reinitialize { .. }
         | Fault::CancelBuild { .. }
+        | Fault::RollingRestart { .. }
+        | Fault::CancelRollingRestart
         | Fault::Restart { .. } => operate(world, fault),
     }
 }
@@ -304,6 +307,10 @@ fn operate(world: &mut World, fault: Fault) {
                 requests.restart = true
             });
         }
+        Fault::RollingRestart { in_place, switch_back } => {
+            rollout::start(world, in_place, switch_back)
+        }
+        Fault::CancelRollingRestart => rollout::cancel(world),
         Fault::CancelBuild { target } => {
             let node = resolve_target(world, target);
             let builds =

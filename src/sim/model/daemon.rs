@@ -85,6 +85,8 @@ pub struct Daemon {
     pub core: Consensus,
     /// The running flows: the node flow first, and each child after its parent.
     pub flows: Vec<RunningFlow>,
+    /// The rollout flow, which runs next to those flows while this node leads a rolling restart.
+    pub rollout: Option<RunningFlow>,
     /// The most recently published facts, or `None` before the first.
     pub published: Option<Shared<Facts>>,
     pub requests: OperatorRequests,
@@ -123,6 +125,7 @@ impl Daemon {
         Daemon {
             core,
             flows: Vec::new(),
+            rollout: None,
             published: None,
             requests: OperatorRequests::default(),
             steps: 0,
@@ -140,6 +143,15 @@ impl Daemon {
             pooler: Driver::default(),
             pooler_facts: PoolerFacts::default(),
         }
+    }
+
+    /// Returns the running flows, including the rollout flow.
+    pub(crate) fn all_flows(&self) -> impl Iterator<Item = &RunningFlow> {
+        self.flows.iter().chain(&self.rollout)
+    }
+
+    pub(crate) fn flow_mut(&mut self, serial: u64) -> Option<&mut RunningFlow> {
+        self.flows.iter_mut().chain(&mut self.rollout).find(|flow| flow.serial == serial)
     }
 
     /// Returns the index of a flow, or `None` if it has finished.

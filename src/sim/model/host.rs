@@ -198,7 +198,7 @@ impl Host {
 
     /// Returns one of the daemon's flows, or `None` if it has finished.
     pub fn flow(&mut self, serial: u64) -> Option<&mut RunningFlow> {
-        self.daemon.as_mut()?.flows.iter_mut().find(|flow| flow.serial == serial)
+        self.daemon.as_mut()?.flow_mut(serial)
     }
 
     /// Schedules delivery of the situation to the flows, coalescing several changes into one.

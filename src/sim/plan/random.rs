@@ -50,6 +50,7 @@ impl Plan {
         plan.lose_witnesses();
         if !wanted.kinds.is_empty() {
             plan.change_members();
+            plan.restart_rolling();
         }
         plan.faults.retain(|(_, fault)| fault.is_one_of(&wanted.kinds));
         plan

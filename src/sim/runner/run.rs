@@ -145,6 +145,11 @@ fn assertion(panic: &(dyn std::any::Any + Send)) -> Violation {
     Violation { promise: "assertion", what: text.unwrap_or_default() }
 }
 
+fn is_rolling(world: &World) -> bool {
+    let restart = world.checks.state.as_ref().and_then(|state| state.rollout.as_ref());
+    restart.is_some_and(|restart| restart.is_active())
+}
+
 fn run_to_completion(world: &mut World, mut watch: Option<Watch>) -> Result<Millis, Violation> {
     let mut step = |world: &mut World| {
         let watch_is_done = match &mut watch {
@@ -167,6 +172,7 @@ fn run_to_completion(world: &mut World, mut watch: Option<Watch>) -> Result<Mill
             healthy_since = None;
         } else if world.ctx.now >= *healthy_since.get_or_insert(world.ctx.now) + HEALTHY_MS
             && watch_is_done
+            && !is_rolling(world)
         {
             let recovered_in_ms = world.ctx.now - HEALTHY_MS - healed_at;
             let is_extended = world.ctx.plan.seed.is_multiple_of(EXTENDED_RUN_ONE_IN);
@@ -176,6 +182,10 @@ fn run_to_completion(world: &mut World, mut watch: Option<Watch>) -> Result<Mill
             }
             return Ok(recovered_in_ms);
         }
+    }
+    if is_rolling(world) && world.is_healthy() {
+        let what = String::from("the rolling restart has neither ended nor halted");
+        return Err(Violation { promise: "P5", what });
     }
     let missing = world
         .missing()

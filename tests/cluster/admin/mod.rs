@@ -4,6 +4,7 @@ pub(crate) mod pause;
 pub(crate) mod pooler;
 pub(crate) mod repeated_requests;
 pub(crate) mod rolling;
+pub(crate) mod rolling_restart;
 pub(crate) mod scripts;
 pub(crate) mod second_adoption;
 pub(crate) mod shutdown;

@@ -5,7 +5,8 @@ use serde_json::Value;
 
 use super::condition::Condition;
 use crate::ctl::render::units;
-use surus_pure::config::{Dynamic, SynchronousMode, Tags};
+use surus_pure::cluster::rollout::readiness::{self, Replica};
+use surus_pure::config::{Dynamic, Tags};
 
 /// The responses that one poll has collected.
 #[derive(Debug, Default)]
@@ -107,10 +108,7 @@ fn may_stop(seen: &Observation, name: &str) -> Checked {
     missing.extend(others.iter().filter_map(|other| check_replica(seen, other, status).err()));
     missing.extend(blocked_commits(seen));
     if seen.is_strict() && !others.iter().any(|other| can_be_synchronous(seen, other, status)) {
-        missing.push(format!(
-            "without {name}, synchronous_mode_strict would block commits, because no other \
-             replica could be the synchronous standby"
-        ));
+        missing.push(readiness::last_standby(name));
     }
     Ok(missing)
 }
@@ -141,20 +139,8 @@ fn check_replica(seen: &Observation, name: &str, leader: &Status) -> Result<(), 
     if seen.member(name)?["build"].is_object() {
         return Err(format!("{name} is being built"));
     }
-    // Such a replica reads only the WAL archive.
-    if Tags::from(&seen.running(name)?.body["tags"]).nostream() {
-        return Ok(());
-    }
-    seen.check_streaming(name, leader)?;
-    let row = list(&seen.cluster["members"]).find(|row| row["name"] == name);
-    let lag = row.map_or(&Value::Null, |row| &row["lag"]);
-    match lag.as_u64().zip(units::size(lag)) {
-        None => Err(format!("the lag of {name} is unknown")),
-        Some((bytes, size)) if bytes > seen.dynamic.maximum_lag_on_failover => {
-            Err(format!("{name} is {size} behind, which exceeds maximum_lag_on_failover"))
-        }
-        Some(_) => Ok(()),
-    }
+    let size = |bytes: u64| units::size(&bytes.into()).unwrap_or_default();
+    seen.replica(name, leader)?.check(seen.dynamic.maximum_lag_on_failover, size)
 }
 
 /// Returns true if the replica streams directly from the leader and no tag excludes it.
@@ -186,9 +172,7 @@ impl Observation {
     }
 
     fn is_strict(&self) -> bool {
-        self.dynamic.synchronous_mode_strict
-            && self.dynamic.synchronous_mode != SynchronousMode::Off
-            && self.dynamic.standby_cluster.is_none()
+        readiness::is_strict(&self.dynamic)
     }
 
     /// Returns the status of a member whose PostgreSQL is running.
@@ -220,15 +204,20 @@ impl Observation {
         }
     }
 
-    fn check_streaming(&self, name: &str, leader: &Status) -> Result<(), String> {
+    fn replica<'a>(&self, name: &'a str, leader: &Status) -> Result<Replica<'a>, String> {
         let body = &self.running(name)?.body;
-        if body["replication_state"] != "streaming" {
-            return Err(format!("{name} is not streaming"));
-        }
-        match body["timeline"] == leader.body["timeline"] {
-            true => Ok(()),
-            false => Err(format!("{name} is not on the leader's timeline yet")),
-        }
+        let row = list(&self.cluster["members"]).find(|row| row["name"] == name);
+        Ok(Replica {
+            name,
+            nostream: Tags::from(&body["tags"]).nostream(),
+            streams: body["replication_state"] == "streaming",
+            is_on_leaders_timeline: body["timeline"] == leader.body["timeline"],
+            lag: row.and_then(|row| row["lag"].as_u64()),
+        })
+    }
+
+    fn check_streaming(&self, name: &str, leader: &Status) -> Result<(), String> {
+        self.replica(name, leader)?.check_streaming()
     }
 }
 

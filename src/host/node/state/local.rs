@@ -32,6 +32,7 @@ use surus_pure::node::status;
 use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
 use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::postgres::version::Version;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
@@ -48,6 +49,9 @@ pub struct LocalState {
     /// Progress of a bootstrap method that restores a cluster.
     pub creation: Creation,
     pub(crate) adoption: Adoption,
+    pub(crate) rollout: RolloutState,
+    /// The version of the installed `postgres`; `None` if it is unknown.
+    pub(crate) installed: Option<Version>,
     pub settings: SettingsState,
     /// The identity and flush state of the data directory's contents.
     pub local_copy: LocalCopy,
@@ -82,6 +86,17 @@ pub struct LocalState {
     pub node_state: Option<State>,
     /// Facts from the remote server's last inspection; `None` unless this node is a standby leader.
     pub remote: Option<RemoteFacts>,
+}
+
+/// This node's part in a rolling restart.
+#[derive(Default)]
+pub(crate) struct RolloutState {
+    /// True while the `rollout` flow is running.
+    pub(crate) flow_runs: bool,
+    /// The last version of the record for which the preflight check was started, or 0.
+    pub(crate) checked: u64,
+    /// The last version for which that check passed, or 0.
+    pub(crate) passed: u64,
 }
 
 /// PostgreSQL and its data directory, as of the latest polls.
@@ -307,6 +322,22 @@ pub struct Versions {
 }
 
 impl LocalState {
+    /// Returns the reasons for a restart: changed settings, and as `server_version` another minor
+    /// release that has been installed.
+    pub(crate) fn pending_restart(&self) -> serde_json::Map<String, serde_json::Value> {
+        let mut pending = self.settings.pending_restart.clone();
+        let running = self.server.sql.as_ref().map(|sql| Version(sql.server_version));
+        if let Some((old, new)) = running.zip(self.installed)
+            && old != new
+            && old.major() == new.major()
+        {
+            let change =
+                serde_json::json!({"old_value": old.to_string(), "new_value": new.to_string()});
+            pending.insert("server_version".into(), change);
+        }
+        pending
+    }
+
     /// Returns this node's phase, derived from the state of its flow.
     pub fn phase(&self) -> Phase {
         self.node_state.map(status::phase).unwrap_or_default()

@@ -5,6 +5,7 @@ pub(crate) mod failsafe;
 pub(crate) mod members;
 pub(crate) mod preflight;
 pub(crate) mod read;
+pub(crate) mod rollout;
 pub(crate) mod switchover;
 mod time_zone;
 pub(crate) mod tokens;

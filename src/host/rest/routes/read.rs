@@ -16,7 +16,7 @@ use surus_pure::config::redact::redacted;
 use surus_pure::consensus::recovery::snapshot_file::Saved;
 use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::Flow;
-use surus_pure::patroni::admin::config;
+use surus_pure::patroni::admin::{config, rollout};
 use surus_pure::patroni::auth::tokens;
 use surus_pure::patroni::format::strip_output;
 use surus_pure::patroni::health::{self, probe};
@@ -71,6 +71,10 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
                 "liveness" => probe(probe::liveness(snapshot)),
                 "readiness" => health_check(probe(probe::readiness(snapshot, &query))),
                 "replica-build" => Reply::json(200, &replica_build(snapshot)),
+                "rollout" => match rollout::body(snapshot) {
+                    Some(restart) => Reply::json(200, &restart),
+                    None => Reply::text(404, "there has been no rolling restart"),
+                },
                 "failsafe" => match keys::failsafe(snapshot) {
                     Some(map) => Reply::json(200, &map.into()),
                     None => Reply::error(502, "failsafe_mode is off"),

@@ -10,11 +10,13 @@ use super::{
 };
 use crate::cluster::RaftId;
 use crate::cluster::failover::timelines::Timelines;
+use crate::cluster::state::rollout::Change;
 use crate::config::HISTORY_MAX;
 use crate::postgres::slot::names_collide;
 use crate::postgres::wal::timeline_history::Switch;
 
 mod lease;
+mod rollout;
 
 impl ClusterState {
     /// Applies one command that was committed at `index`.
@@ -86,6 +88,7 @@ impl ClusterState {
             Command::NoteEvent { event } => self.record_event(event),
             Command::NoteDeadVoter { id, silent_s } => self.record_dead_voter(id, silent_s),
             Command::DateEvents { at } => self.date_events(&at),
+            Command::Rollout { change } => self.change_rollout(index, change),
             Command::PromoteCluster { order } => self.promote_cluster(index, order),
             Command::LeaveStandby { epoch, timeline, config_version } => {
                 self.leave_standby((index, epoch), timeline, config_version)
@@ -123,6 +126,7 @@ impl ClusterState {
             | Command::InitialiseFailed { epoch, .. }
             | Command::SetSync { epoch, .. }
             | Command::SetFailsafe { epoch, .. }
+            | Command::Rollout { change: Change::Step { epoch, .. } }
             | Command::LeaveStandby { epoch, .. }
             | Command::Demoted { epoch, .. } => {
                 let other = |lease: &Lease| lease.epoch == *epoch && lease.holder != origin;

@@ -13,6 +13,7 @@ use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::membership::tokens::IssuedToken;
+use crate::cluster::state::rollout::Change;
 use crate::postgres::wal::timeline_history::Switch;
 use crate::problem::Problem;
 
@@ -235,6 +236,8 @@ pub enum Command {
         /// Wall-clock time in ISO 8601.
         at: String,
     },
+    /// Starts, advances or ends a rolling restart.
+    Rollout { change: Change },
     /// The operator requests the promotion of a standby cluster.
     PromoteCluster {
         /// The conditions for the promotion.

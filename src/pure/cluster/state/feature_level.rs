@@ -28,6 +28,8 @@ const PROBES: Version = [0, 3, 0];
 const SITES: Version = [0, 4, 0];
 /// The first version that can make a switchover depend on drained poolers.
 const POOLERS: Version = [0, 4, 0];
+/// The first version that reads rolling restarts.
+const ROLLOUTS: Version = [0, 4, 0];
 
 impl Command {
     /// Returns the first version that can read this command, or `None` if all can. A new command
@@ -39,6 +41,7 @@ impl Command {
             Command::NotePhases { .. } => Some(PHASES),
             Command::SetDrainedSwitchover { .. } => Some(POOLERS),
             Command::ReplaceLeader { .. } => Some(REPLACEMENTS),
+            Command::Rollout { .. } => Some(ROLLOUTS),
             Command::NoteLoss { .. }
             | Command::NoteDeadVoter { .. }
             | Command::NoteEvent { .. }
@@ -183,6 +186,7 @@ impl ClusterState {
         let keys = self.has_keys().then_some(KEYS);
         let keys = keys.max(self.failover_site.as_ref().map(|_| SITES));
         let drains = self.only_if_drained.then_some(POOLERS);
+        let keys = keys.max(self.rollout.as_ref().map(|_| ROLLOUTS));
         keys.max(drains).max(phases).max(events).max(joins).max(replaces).max(removes)
     }
 

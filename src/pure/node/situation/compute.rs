@@ -1,6 +1,7 @@
 //! Computes the situation from its sources.
 use jiff::Timestamp;
 
+use super::rollout::rollout_status;
 use super::standby::standby_status;
 use super::upstream::{clone_offers, timeline_behind_since, timeline_diverged_from, upstream};
 use super::{
@@ -31,6 +32,7 @@ impl Situation {
         let upstream = upstream(&s, &lease, &standby.remote);
         let leader_has_begun = standby.remote.is_some() || leader_is_writable(&s, &lease);
         let sync_step = sync_step(&s, &lease, own);
+        let rollout = rollout_status(&s, &lease);
         Situation {
             hand_over: hand_over(&s, &lease),
             timeline_behind_since: timeline_behind_since(&s, &lease),
@@ -47,6 +49,7 @@ impl Situation {
                 is_returning: s.is_returning,
             },
             requests: OperatorRequests {
+                restart: s.requests.restart || rollout.own_turn.is_some(),
                 reinitialize: s.requests.reinitialize && leader_has_begun,
                 ..s.requests
             },
@@ -59,6 +62,7 @@ impl Situation {
             lease,
             upstream,
             standby,
+            rollout,
         }
     }
 }

@@ -5,6 +5,7 @@ pub mod hba_check;
 pub mod pause;
 pub mod reinit;
 pub mod restart;
+pub mod rollout;
 pub mod schedule;
 pub mod switchover;
 pub mod upgrade;

@@ -27,6 +27,7 @@ pub fn required_role(method: &str, segment: &str) -> Option<RestRole> {
         ("PATCH", "config") => RestRole::Operator,
         ("POST", "reload" | "failover" | "leader-is-down") => RestRole::Operator,
         ("POST", "arbiter") => RestRole::Operator,
+        ("POST" | "DELETE", "rollout") => RestRole::Operator,
         ("POST" | "DELETE", "reinitialize" | "restart" | "switchover") => RestRole::Operator,
         _ => return None,
     })
@@ -79,7 +80,7 @@ mod tests {
     fn each_change_requires_expected_role() {
         let of_operators = "PATCH config, POST reload, POST restart, DELETE restart, \
             POST switchover, DELETE switchover, POST failover, POST reinitialize, \
-            DELETE reinitialize, POST leader-is-down, POST arbiter";
+            DELETE reinitialize, POST leader-is-down, POST arbiter, POST rollout, DELETE rollout";
         let of_admins = "POST check-config, PUT config, POST tokens, DELETE tokens, PATCH members, DELETE members, \
             POST promote-cluster, POST failsafe, POST rekey, POST upgrade, POST sigterm";
         for (least, changes) in [(RestRole::Operator, of_operators), (RestRole::Admin, of_admins)] {

@@ -25,7 +25,7 @@ pub fn readiness(snapshot: &Snapshot, query: &Query) -> bool {
     if snapshot.lease() {
         return !standby::follows_foreign_cluster(snapshot);
     }
-    let Some(sql) = snapshot.sql() else {
+    let Some(sql) = snapshot.sql().filter(|_| !snapshot.is_draining()) else {
         return false;
     };
     let streaming = sql.replication_state.as_deref() == Some("streaming");

@@ -6,6 +6,7 @@ pub mod last_copy;
 pub mod leader_completeness;
 pub mod logical_continuity;
 pub mod pause;
+pub(crate) mod rollout;
 pub mod second_primary;
 pub mod single_bootstrap;
 pub mod single_writer;

@@ -14,7 +14,7 @@ pub fn operation_is_recorded(
     resumed: bool,
 ) {
     let daemon = host.daemon.as_ref();
-    let flow = daemon.and_then(|daemon| daemon.flows.get(daemon.level(serial)?));
+    let flow = daemon.and_then(|daemon| daemon.all_flows().find(|flow| flow.serial == serial));
     let Some(machine) = flow.map(|flow| flow.frame.machine()) else { return };
     let (flow, state) = (machine.flow(), machine.state());
     let Some(durable) = host.disk.journal.get(flow) else {

@@ -123,6 +123,21 @@ impl Plan {
         }
     }
 
+    /// Starts rolling restarts and cancels some. They are generated only on request,
+    /// so that known seeds keep their scenarios.
+    pub(super) fn restart_rolling(&mut self) {
+        let mut rng = Rng::new(self.seed ^ 0x2011_0075);
+        for _ in 0..rng.between(2, 6) {
+            let at = rng.between(6_000, self.heal_at.max(6_001));
+            let (in_place, switch_back) =
+                [(true, false), (false, true), (false, false)][rng.below(3)];
+            self.faults.push((at, Fault::RollingRestart { in_place, switch_back }));
+            if rng.in_thousand(200) {
+                self.faults.push((at + rng.between(0, 10_000), Fault::CancelRollingRestart));
+            }
+        }
+    }
+
     /// Removes running members and moves members to other addresses. These faults are generated
     /// only on request, so that known seeds keep their scenarios.
     pub(super) fn change_members(&mut self) {

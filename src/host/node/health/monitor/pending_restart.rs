@@ -34,8 +34,12 @@ pub async fn pending_restart(context: &Rc<NodeContext>, server: &Server, files: 
 
 /// Determines the pending-restart settings again after PostgreSQL has reloaded its files, or after
 /// a failed query. An operator may have used ALTER SYSTEM, or restarted the server during a pause.
+/// Also notices that another release of PostgreSQL has been installed.
 pub async fn refresh_pending_restart(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
+    if let Some(installed) = server.installed_release().await {
+        context.seen.borrow_mut().installed = Some(installed);
+    }
     let is_known = {
         let seen = context.seen.borrow();
         let Some(sql) = &seen.server.sql else { return };
