@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 
-use crate::ctl::command::{chart, dump, replay};
+use crate::ctl::command::{chart, dump, replay, view};
 use crate::ctl::config_file::{ConfigOption, DaemonConfig};
 use crate::tools::{barman, from_patroni, init, quorum_loss, rejoin, snapshot, wale};
 use crate::{ctl, demo};
@@ -44,6 +44,9 @@ pub(super) enum Task {
     Doctor(ctl::DoctorAlone),
     /// Show the complete state of a node, whether or not its daemon is running
     Dump(dump::Arguments),
+    /// Convert dumps or a simulation run into an HTML file that shows the cluster and its
+    /// statecharts
+    View(view::ViewArgs),
     /// Show what bootstrapping a cluster would do
     Bootstrap {
         // Accepts `-c` before the subcommand, which receives the value.

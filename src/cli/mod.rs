@@ -14,7 +14,7 @@ use clap::FromArgMatches;
 
 use self::args::{Arguments, Bootstrap, Task};
 use crate::ctl::command::bootstrap::{self, BootstrapCommand};
-use crate::ctl::command::{chart, dump, replay, validate};
+use crate::ctl::command::{chart, dump, replay, validate, view};
 use crate::ctl::{self, Outcome};
 use crate::demo;
 use crate::tools::snapshot::{self, SnapshotCommand};
@@ -89,6 +89,7 @@ fn perform(task: Task) -> Outcome<i32> {
         Task::Ctl(arguments) => ctl::execute(&arguments),
         Task::Doctor(task) => ctl::run_doctor(task),
         Task::Dump(arguments) => ctl::exit_code(dump::perform(&arguments)),
+        Task::View(args) => view::run(&args),
         Task::Bootstrap { command: Bootstrap::Plan(config), .. } => {
             bootstrap::run(&BootstrapCommand::Plan { config: config.find()? })
         }

@@ -100,11 +100,13 @@ impl Plan {
         format!(
             "Try:  psql \"host={hosts} port={} user=postgres password={} dbname=postgres \
              target_session_attrs=read-write\"\n      {} ctl -c {} list\n      \
+             open http://127.0.0.1:{}/ui/ in a browser\n      \
              and kill any process you like.",
             ports.join(","),
             self.passwords.superuser,
             program(),
             self.config("n1").display(),
+            self.ports_of(self.nodes.saturating_sub(1)).rest,
         )
     }
 

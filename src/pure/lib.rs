@@ -26,6 +26,7 @@ pub mod replay;
 pub mod shared;
 pub mod view;
 pub mod watchdog;
+pub mod web_view;
 
 pub use surus_statechart as chart;
 

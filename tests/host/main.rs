@@ -36,5 +36,6 @@ mod template;
 #[path = "../common/tracer.rs"]
 mod tracer;
 mod unreadable;
+mod view;
 mod wale;
 mod without_root;

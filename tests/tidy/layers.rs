@@ -50,6 +50,7 @@ const PURE: Rows = &[
     ("dump", "postgres cluster config view patroni"),
     ("doctor", "postgres cluster config view patroni watchdog"),
     ("replay", "flow machine"),
+    ("web_view", "chart machine flow cluster config view patroni dump doctor replay"),
 ];
 
 /// From the bottom up. An import from a higher layer is limited to one file.
@@ -104,7 +105,7 @@ const COMMANDS: Rows = &[
          host/postgres/Connection host/postgres/client/error/sqlstate \
          host/postgres/client/libpq_defaults host/postgres/client/session \
          host/postgres/datadir/bootstrap_marker host/postgres/provision/initdb host/rest_client \
-         host/postgres/provision/custom_method \
+         host/postgres/provision/custom_method host/rest/ui/document \
          host/guard/orphans host/os/input_file host/storage/decommission host/storage/offline_dump",
     ),
     ("demo", "pure host/config/bin_dir host/os/account host/os/private_file"),

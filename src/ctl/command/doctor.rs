@@ -3,8 +3,6 @@ pub(crate) mod balancers;
 mod text;
 pub(crate) mod untried_methods;
 
-use std::collections::BTreeMap;
-
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -13,7 +11,7 @@ use crate::ctl::args::{Doctor, Format};
 use crate::ctl::client::{Client, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::{Outcome, Stop, select};
-use surus_pure::doctor::{Finding, Severity, arrange};
+use surus_pure::doctor::{Finding, Severity, merged, query_failed};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The Nagios exit code for an unknown status.
@@ -91,19 +89,6 @@ fn parse_findings(answer: &Value) -> Result<Vec<Finding>, Problem> {
         .context("could not parse the member's findings")
 }
 
-/// Returns the finding for a member that could not be queried, so that it never appears healthy.
-fn query_failed(member: &str, error: &str) -> Finding {
-    let remedy = "fix the reported error; if the member does not respond, start its daemon or restore \
-         connectivity to restapi.connect_address";
-    Finding {
-        severity: Severity::Warning,
-        member: Some(member.into()),
-        id: "unasked".into(),
-        sentence: format!("could not get findings from the member's REST API: {error}"),
-        remedy: remedy.into(),
-    }
-}
-
 /// The offset of a member's wall clock from the local clock.
 struct Clock {
     name: String,
@@ -140,20 +125,6 @@ fn clock_skew(clocks: &[Clock]) -> Option<Finding> {
         ),
         remedy: "run `timedatectl set-ntp true` on both hosts, or fix their time servers".into(),
     })
-}
-
-/// Merges the members' reports, whose wording and numbers can differ. A rule can give several
-/// findings about one member, so all of them are taken from the report with the most severe one.
-fn merged(reports: &[Vec<Finding>]) -> Vec<Finding> {
-    let mut numbered: Vec<(usize, &Finding)> = (0..)
-        .zip(reports)
-        .flat_map(|(number, report)| report.iter().map(move |finding| (number, finding)))
-        .collect();
-    numbered.sort_by_key(|(number, finding)| (finding.severity, *number));
-    let mut chosen = BTreeMap::new();
-    numbered
-        .retain(|&(number, one)| *chosen.entry((&one.member, &one.id)).or_insert(number) == number);
-    arrange(&Vec::from_iter(numbered.into_iter().map(|(_, finding)| finding.clone())))
 }
 
 fn code(found: &[Finding]) -> i32 {

@@ -21,5 +21,6 @@ pub(crate) mod switchover;
 pub(crate) mod tokens;
 pub(crate) mod upgrade;
 pub mod validate;
+pub(crate) mod view;
 pub(crate) mod wait;
 pub(crate) mod why;

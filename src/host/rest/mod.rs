@@ -11,6 +11,7 @@ mod health_check_clients;
 mod reply;
 pub(crate) mod routes;
 pub(crate) mod server;
+pub mod ui;
 mod warning_headers;
 
 use std::io;
@@ -114,13 +115,18 @@ async fn route(request: &HttpRequest, payload: web::Payload, handle: &Handle) ->
 }
 
 async fn answer(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply {
-    if roles::depends_on_login("GET", segment) {
-        return read_authenticated(request, handle, segment).await;
+    match segment {
+        "ui" => ui::get(request, handle).await,
+        _ if roles::depends_on_login("GET", segment) => {
+            read_authenticated(request, handle, segment).await
+        }
+        _ => {
+            if let Some(balancers) = Balancers::of(request) {
+                balancers.record(request, segment);
+            }
+            routes::read::get(handle, segment, request.path(), request.query_string()).await
+        }
     }
-    if let Some(balancers) = Balancers::of(request) {
-        balancers.record(request, segment);
-    }
-    routes::read::get(handle, segment, request.path(), request.query_string()).await
 }
 
 /// Handles the reads whose response depends on the client's identity. All other reads ignore

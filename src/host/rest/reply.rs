@@ -3,6 +3,7 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{
     CONTENT_TYPE, ETAG, HeaderName, HeaderValue, SERVER, WARNING, WWW_AUTHENTICATE,
 };
+use actix_web::web::Bytes;
 use actix_web::{HttpResponse, HttpResponseBuilder};
 use serde_json::Value;
 
@@ -34,6 +35,8 @@ enum Content {
     Error(String),
     /// A 401 response with an authentication challenge.
     Challenge(String),
+    /// A body with its own headers, which take precedence over the configured ones.
+    Custom(Vec<(&'static str, String)>, Bytes),
 }
 
 impl Reply {
@@ -45,7 +48,7 @@ impl Reply {
     pub fn message(&self) -> &str {
         match &self.content {
             Content::Text(text) | Content::Error(text) | Content::Challenge(text) => text,
-            Content::Bare | Content::Json(_) | Content::Metrics(_) => "",
+            Content::Bare | Content::Json(_) | Content::Metrics(_) | Content::Custom(..) => "",
         }
     }
 
@@ -75,6 +78,12 @@ impl Reply {
         Reply::new(200, Content::Metrics(text))
     }
 
+    /// Returns a response with these headers, which must include the type of a nonempty body.
+    pub(super) fn with_headers(code: u16, headers: &[(&'static str, &str)], body: Bytes) -> Reply {
+        let headers = headers.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
+        Reply::new(code, Content::Custom(headers, body))
+    }
+
     pub fn challenge(text: &str) -> Reply {
         Reply::new(401, Content::Challenge(text.to_owned()))
     }
@@ -102,6 +111,13 @@ pub fn render(reply: Reply, restapi: &RestApi) -> HttpResponse {
         Content::Error(text) => {
             response.insert_header((CONTENT_TYPE, "text/html;charset=utf-8"));
             return response.body(page(reply.code, &text));
+        }
+        Content::Custom(headers, body) => {
+            extra_headers(&mut response, restapi);
+            for header in headers {
+                response.insert_header(header);
+            }
+            return response.body(body);
         }
         Content::Json(body) => ("application/json", body),
         Content::Text(body) => ("text/html", body),

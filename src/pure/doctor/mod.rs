@@ -18,6 +18,7 @@ mod local;
 mod logical_slots;
 mod member;
 mod memory;
+mod merge;
 mod order;
 mod pooler;
 pub mod preflight;
@@ -35,6 +36,7 @@ pub mod wal;
 pub use self::guard::GuardFacts;
 pub use self::host::{Disk, HostFacts, Postmaster, Service};
 pub use self::memory::Memory;
+pub use self::merge::{merged, query_failed};
 pub use self::order::arrange;
 pub use self::trend::Trend;
 use super::patroni::format::strip_output;
@@ -90,13 +92,7 @@ pub fn findings(
     host_facts: Option<&HostFacts>,
     trusted: bool,
 ) -> Vec<Finding> {
-    let of_cluster = cluster::findings(snapshot).into_iter();
-    let mut found: Vec<_> = of_cluster.map(|one| service::soften(snapshot, one)).collect();
-    found.extend(member::findings(snapshot));
-    found.extend(rollout::halted(snapshot));
-    found.extend(logical_slots::findings(snapshot));
-    found.extend(sites::findings(snapshot));
-    found.extend(pooler::findings(snapshot));
+    let mut found = cluster_findings(snapshot);
     found.extend(local::findings(snapshot));
     let mut host_findings = host::findings(host_facts);
     host_findings.extend(
@@ -121,6 +117,18 @@ pub fn findings(
         found.iter_mut().for_each(remove_output);
     }
     arrange(&found)
+}
+
+/// Returns the risks that follow from the view of the cluster alone, in no particular order.
+pub(crate) fn cluster_findings(snapshot: &Snapshot) -> Vec<Finding> {
+    let of_cluster = cluster::findings(snapshot).into_iter();
+    let mut found: Vec<_> = of_cluster.map(|one| service::soften(snapshot, one)).collect();
+    found.extend(member::findings(snapshot));
+    found.extend(rollout::halted(snapshot));
+    found.extend(logical_slots::findings(snapshot));
+    found.extend(sites::findings(snapshot));
+    found.extend(pooler::findings(snapshot));
+    found
 }
 
 /// Removes the output of PostgreSQL or of an external command from an error in the finding.

@@ -61,7 +61,7 @@ fn verdict(snapshot: &Snapshot) -> Value {
         "here": snapshot.is_writable(),
         "quorum": snapshot.fresh(),
         "waiting_for": waiting_for(snapshot),
-        "sentence": summary(snapshot),
+        "sentence": summary(snapshot, true),
     })
 }
 
@@ -112,12 +112,13 @@ fn waiting_for(snapshot: &Snapshot) -> Vec<String> {
     waits
 }
 
-fn summary(snapshot: &Snapshot) -> String {
+/// Describes the cluster in one line. With `shows_lease`, the primary adds the time left on its lease.
+pub(crate) fn summary(snapshot: &Snapshot, shows_lease: bool) -> String {
     let mut text = match writable(snapshot) {
         Some(name) => format!("{name} is writable"),
         None => "no member is known to be writable".to_owned(),
     };
-    if snapshot.is_writable() {
+    if shows_lease && snapshot.is_writable() {
         let deadline = snapshot.view.lease.deadline.unwrap_or(snapshot.now);
         let left_ms = deadline.saturating_sub(snapshot.now);
         text.push_str(&format!(

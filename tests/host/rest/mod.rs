@@ -19,4 +19,5 @@ mod proposals;
 mod targets;
 mod tls;
 mod typed_input;
+mod ui;
 mod unix_socket;

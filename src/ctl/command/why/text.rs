@@ -109,16 +109,7 @@ fn change(page: &mut Page, change: &Change) {
     }
     page.wrap("", &format!("Phases, in seconds after the last heartbeat of {old}:"));
     for phase in &change.phases {
-        let text = match phase.name.as_str() {
-            "noticed" => "connection closed",
-            "lease_over" => "lease ended",
-            "positions" => "WAL positions collected",
-            "granted" => "new primary chosen",
-            "promoted" => "promotion finished",
-            "writable" => "accepting commits",
-            other => other,
-        };
-        page.wrap(&format!("{:8.2}  ", phase.ms as f64 / 1000.0), text);
+        page.wrap(&format!("{:8.2}  ", phase.ms as f64 / 1000.0), phase.label());
     }
 }
 

@@ -30,8 +30,8 @@ const REFUSED: &str =
 
 /// First path segments that operators and monitoring systems read, but load balancers do not. Reads
 /// that depend on authentication are classified separately.
-const DATA_SEGMENTS: [&str; 7] =
-    ["cluster", "history", "leader-changes", "members", "metrics", "replica-build", "tokens"];
+const DATA_SEGMENTS: [&str; 8] =
+    ["cluster", "history", "leader-changes", "members", "metrics", "replica-build", "tokens", "ui"];
 
 #[derive(Default)]
 struct Counted {

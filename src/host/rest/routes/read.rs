@@ -169,15 +169,19 @@ pub async fn dump(handle: &Handle, trusted: bool) -> Reply {
 /// `wall`, `balancers` (the clients that check whether this member is the leader) and
 /// `untried_methods` are for `surus ctl`, which compares the members.
 pub async fn doctor(handle: &Handle, trusted: bool, balancers: Value) -> Reply {
-    let host_facts =
-        request_from_node(handle, &HOST_REQUESTS, |reply| Request::HostFacts { reply });
-    let host_facts = timeout(HOST_WAIT, host_facts).await.ok().flatten();
+    let host_facts = host_facts(handle).await;
     let mut body =
         snapshot(handle, |snapshot| doctor::body(snapshot, host_facts.as_ref(), trusted));
     body["wall"] = clock::wall().into();
     body["balancers"] = balancers;
     body["untried_methods"] = host_facts.map(|host_facts| host_facts.untried_methods).into();
     Reply::json(200, &body)
+}
+
+/// Returns the facts about this host, or `None` if the node does not collect them in time.
+pub(crate) async fn host_facts(handle: &Handle) -> Option<doctor::HostFacts> {
+    let requested = request_from_node(handle, &HOST_REQUESTS, |reply| Request::HostFacts { reply });
+    timeout(HOST_WAIT, requested).await.ok().flatten()
 }
 
 fn key(handle: &Handle, path: &str) -> Reply {

@@ -30,6 +30,7 @@ use crate::rest::auth::lockout::Guesses;
 use crate::rest::auth::rate_limit::Rates;
 use crate::rest::handle::Handle;
 use crate::rest::health_check_clients::Balancers;
+use crate::rest::ui::WebView;
 use crate::rest::{current, dispatch};
 use crate::tls::libpq::fingerprint;
 
@@ -53,6 +54,7 @@ struct ListenerState {
     rates: web::Data<Rates>,
     balancers: web::Data<Balancers>,
     refused: web::Data<AuditFile>,
+    web_view: web::Data<WebView>,
     handle: Handle,
 }
 
@@ -147,7 +149,8 @@ impl ListenerState {
         let guesses = web::Data::new(Guesses::default());
         let rates = web::Data::new(Rates::default());
         let balancers = web::Data::new(Balancers::default());
-        ListenerState { slots, guesses, rates, balancers, refused, handle }
+        let web_view = web::Data::new(WebView::default());
+        ListenerState { slots, guesses, rates, balancers, refused, web_view, handle }
     }
 
     fn app(
@@ -164,7 +167,7 @@ impl ListenerState {
         let app = App::new().app_data(web::Data::new(self.handle.clone()));
         let app = app.app_data(self.guesses.clone()).app_data(self.refused.clone());
         let app = app.app_data(self.rates.clone()).app_data(self.balancers.clone());
-        let app = app.default_service(web::to(dispatch));
+        let app = app.app_data(self.web_view.clone()).default_service(web::to(dispatch));
         let app = app.into_factory().map_err(|error| error.error_response());
         map_config(app, |()| AppConfig::default())
     }

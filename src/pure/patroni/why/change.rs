@@ -74,6 +74,21 @@ pub struct Phase {
     pub ms: u64,
 }
 
+impl Phase {
+    /// Returns the event that ends the phase, in words.
+    pub fn label(&self) -> &str {
+        match self.name.as_str() {
+            "noticed" => "connection closed",
+            "lease_over" => "lease ended",
+            "positions" => "WAL positions collected",
+            "granted" => "new primary chosen",
+            "promoted" => "promotion finished",
+            "writable" => "accepting commits",
+            other => other,
+        }
+    }
+}
+
 /// Returns the last change of primary. A grant that created no cluster is not a change.
 pub(crate) fn last(snapshot: &Snapshot, trusted: bool) -> Option<Change> {
     let cluster = &snapshot.view.cluster;

@@ -1,0 +1,208 @@
+//! Reads dumps, or the history of a simulated run, for the web view.
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::flows::{self, Machine, NodeReport, Reported, Transition, millis};
+use super::member::MemberData;
+use super::{Data, Reports, published};
+use crate::config::{self, Dynamic};
+use crate::doctor::{self, Finding, Severity};
+use crate::dump::SCHEMA;
+use crate::patroni::snapshot::Snapshot;
+use crate::problem::{Problem, ResultExt, problem};
+use crate::replay::history::History;
+use crate::view::{LocalView, View};
+
+/// Stands in for the configuration file, which cannot be restored from a dump. The rules that
+/// describe the cluster use only its scope and name.
+const CONFIG: &str = "{scope: s, name: n, raft: {data_dir: /raft, self_addr: '127.0.0.1:2380'}, \
+                      restapi: {listen: 127.0.0.1}}";
+
+/// The contents of the files that one page shows.
+#[derive(Default)]
+pub struct Recording {
+    /// The latest dump of each node.
+    dumps: BTreeMap<String, Dump>,
+    /// The reason why `surus dump --all` got no dump, by member.
+    unreachable: BTreeMap<String, String>,
+    simulation: Option<Data>,
+    notices: Vec<String>,
+}
+
+struct Dump {
+    report: NodeReport,
+    scope: String,
+    view: View,
+    had_quorum: bool,
+}
+
+impl Recording {
+    /// Adds the text of one file.
+    ///
+    /// # Errors
+    /// Returns an error if the text is neither a dump nor a history, or does not belong together
+    /// with the earlier files.
+    pub fn add(&mut self, text: &str) -> Result<(), Problem> {
+        let file: Value = serde_json::from_str(text)
+            .context("invalid or truncated JSON; create the file with `surus dump -f json`")?;
+        let is_simulation = file.get("surus_history").is_some();
+        if self.simulation.is_some() || (is_simulation && !self.dumps.is_empty()) {
+            return Err("the history of a simulated run cannot be combined with other files".into());
+        }
+        if is_simulation {
+            self.simulation = Some(simulation(&History::parse(text)?, &file)?);
+            return Ok(());
+        }
+        for (name, error) in file["unreachable"].as_object().into_iter().flatten() {
+            self.unreachable.insert(name.clone(), error.as_str().unwrap_or_default().into());
+        }
+        let dumps = file["dumps"].as_array().map_or(std::slice::from_ref(&file), Vec::as_slice);
+        dumps.iter().try_for_each(|dump| self.add_dump(Dump::read(dump)?))
+    }
+
+    fn add_dump(&mut self, dump: Dump) -> Result<(), Problem> {
+        let name = dump.report.node.clone();
+        if let Some(other) = self.dumps.values().next().filter(|other| other.scope != dump.scope) {
+            let (own, other) = (&dump.scope, &other.scope);
+            return Err(problem!(
+                "{name} belongs to the cluster {own}, but another dump to {other}"
+            ));
+        }
+        match self.dumps.entry(name.clone()) {
+            Entry::Vacant(entry) => drop(entry.insert(dump)),
+            Entry::Occupied(mut entry) => {
+                if dump.at_ms() > entry.get().at_ms() {
+                    entry.insert(dump);
+                }
+                self.notices.push(format!("Only the latest of the dumps of {name} is shown."));
+                self.notices.dedup();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the data of the page. The cluster is described by the best-informed dump.
+    ///
+    /// # Errors
+    /// Returns an error if the files contain no dump.
+    pub fn data(&self) -> Result<Value, Problem> {
+        if let Some(simulation) = &self.simulation {
+            return Ok(published(simulation));
+        }
+        let rank = |dump: &&Dump| (!dump.report.is_journal, dump.had_quorum, dump.at_ms());
+        let best = self.dumps.values().max_by_key(rank).ok_or("the list of dumps is empty")?;
+        let failed =
+            |error: &String| Reported { problem: Some(error.clone()), ..Reported::default() };
+        let mut reports: Reports =
+            self.unreachable.iter().map(|(name, error)| (name.clone(), failed(error))).collect();
+        for (name, dump) in &self.dumps {
+            let report = Some(dump.report.clone());
+            reports.insert(name.clone(), Reported { report, ..Reported::default() });
+        }
+        let mut data = best.data(&reports)?;
+        let stopped = self.dumps.iter().filter(|(_, dump)| dump.report.is_journal);
+        data.notices.extend(stopped.map(|(name, _)| {
+            format!("The daemon of {name} was stopped: its dump shows what it had last stored.")
+        }));
+        data.notices.extend(self.notices.iter().cloned());
+        Ok(published(&data))
+    }
+}
+
+impl Dump {
+    fn read(dump: &Value) -> Result<Dump, Problem> {
+        let (Some(name), Some(schema)) = (dump["node"].as_str(), dump["schema"].as_u64()) else {
+            return Err("the file is neither a dump nor the history of a simulated run".into());
+        };
+        if schema != u64::from(SCHEMA) {
+            return Err(problem!("the dump has schema {schema}; use the version that wrote it"));
+        }
+        let invalid = |key: &str| format!("could not read `{key}` in the dump of {name}");
+        let mut report = NodeReport::deserialize(dump).context(invalid("machines"))?;
+        report.is_journal = dump["verdict"]["running"] == false;
+        let mut view = View { now: report.now_ms, own_name: name.into(), ..View::default() };
+        view.cluster = Deserialize::deserialize(&dump["cluster"]).context(invalid("cluster"))?;
+        if report.is_journal {
+            view.raft.voters =
+                Deserialize::deserialize(&dump["raft"]["voters"]).unwrap_or_default();
+        } else {
+            view.raft = Deserialize::deserialize(&dump["raft"]).context(invalid("raft"))?;
+            view.lease = Deserialize::deserialize(&dump["lease"]).context(invalid("lease"))?;
+            view.facts = Deserialize::deserialize(&dump["facts"]).context(invalid("facts"))?;
+            view.joining = dump["joining"].as_str().map(str::to_owned);
+            view.own_id = view.raft.id;
+        }
+        let scope = dump["config"]["scope"].as_str().unwrap_or_default().to_owned();
+        Ok(Dump { report, scope, view, had_quorum: dump["verdict"]["quorum"] == true })
+    }
+
+    fn at_ms(&self) -> Option<i64> {
+        millis(&self.report.wall)
+    }
+
+    /// Applies the rules of a running daemon to the recorded view.
+    fn data(&self, reports: &Reports) -> Result<Data, Problem> {
+        let loaded = config::load("dump".as_ref(), CONFIG, &Default::default());
+        let mut config = loaded.map_err(|_| "the built-in configuration is invalid")?;
+        (config.scope, config.name) = (self.scope.clone(), self.report.node.clone());
+        let (view, local) = (&self.view, &LocalView::default());
+        let dynamic = &Dynamic::from_value(view.cluster.config.as_ref());
+        let snapshot = Snapshot { view, local, dynamic, config: &config, now: view.now };
+        let mut data = Data::of("dump", &snapshot, &self.report.wall, reports);
+        if self.report.is_journal {
+            return Ok(without_observations(data, view.cluster.leader()));
+        }
+        data.findings = doctor::arrange(&doctor::cluster_findings(&snapshot));
+        data.findings.push(Finding {
+            severity: Severity::Info,
+            member: None,
+            id: "hosts_not_recorded".into(),
+            sentence: "a dump does not contain the checks of hosts and configuration files".into(),
+            remedy: "run `surus doctor` on the cluster".into(),
+        });
+        Ok(data)
+    }
+}
+
+/// Removes the conclusions that need gossip, which a stopped daemon does not store.
+fn without_observations(mut data: Data, leader: Option<&str>) -> Data {
+    data.summary = format!("{} last held the lease", leader.unwrap_or("no member"));
+    (data.quorum, data.votes) = (None, Value::Null);
+    data.sites.clear();
+    for member in &mut data.members {
+        (member.responsive, member.state) = (None, "unknown".into());
+    }
+    if let Some(why) = &mut data.why {
+        (why.primary, why.no_primary) = (leader.map(str::to_owned), None);
+        why.members.clear();
+        why.last_change.iter_mut().for_each(|change| change.remedy = None);
+    }
+    data
+}
+
+fn simulation(recorded: &History, file: &Value) -> Result<Data, Problem> {
+    let mut reports = Reports::new();
+    for row in &recorded.transitions {
+        let transition = Transition::deserialize(&row.record).context("could not read a record")?;
+        let report = reports.entry(row.node.clone()).or_default().report.get_or_insert_with(|| {
+            NodeReport { node: row.node.clone(), is_journal: true, ..NodeReport::default() }
+        });
+        // One entry for each transition keeps the order of transitions with the same timestamp.
+        let transitions = vec![Transition { at_wall: row.at.clone(), ..transition }];
+        report.machines.push(Machine { flow: row.flow.clone(), transitions, ..Machine::default() });
+    }
+    let history = flows::history(&reports);
+    let members = reports.keys().map(|name| MemberData::with_flows(name, &reports, &history));
+    Ok(Data {
+        source: "simulation",
+        scope: "simulation".into(),
+        at_ms: history.last().map_or(0, |step| step.at_ms),
+        summary: file["ended"].as_str().unwrap_or_default().to_owned(),
+        members: members.collect(),
+        history,
+        ..Data::default()
+    })
+}
