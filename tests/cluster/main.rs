@@ -27,6 +27,7 @@ mod stopwatch;
 mod storage;
 #[path = "../common/tracer.rs"]
 mod tracer;
+mod ui;
 
 mod differential;
 mod torture;

@@ -1,0 +1,3 @@
+//! Tests the web view in Chromium.
+mod browser;
+mod web_view;
