@@ -11,7 +11,8 @@ fn run_full_tier(without: &str) -> (Option<i32>, String) {
     let stubs = "bin/cargo bin/promtool bin/shellcheck target/lint/bin/ruff target/lint/bin/mypy \
                  target/lint-js/node_modules/.bin/eslint target/lint-js/node_modules/.bin/tsc \
                  scripts/install-postgresql scripts/install-wale scripts/mutations \
-                 scripts/install-patroni target/patroni/bin/python tests/package/run.py";
+                 scripts/install-patroni scripts/unpack-package target/patroni/bin/python \
+                 tests/package/run.py";
     for stub in stubs.split(' ').map(path) {
         fs::create_dir_all(stub.parent().expect("a parent")).expect("mkdir succeeds");
         symlink("/bin/true", stub).expect("symlink succeeds");
