@@ -5,7 +5,7 @@
 //! from its creator. Work still wakes such a thread immediately. Source: PR_SET_TIMERSLACK(2const).
 use std::num::NonZeroU64;
 
-use rustix::thread::{current_timer_slack, set_current_timer_slack};
+use rustix::thread::set_current_timer_slack;
 
 /// 30 seconds.
 const SLACK_NS: Option<NonZeroU64> = NonZeroU64::new(30_000_000_000);
@@ -13,16 +13,22 @@ const SLACK_NS: Option<NonZeroU64> = NonZeroU64::new(30_000_000_000);
 /// Runs `work` with a long timer slack. Neither `work` nor a thread that it starts may depend on a
 /// timeout or a sleep. If the kernel refuses the setting, the threads merely wake up more often.
 pub(crate) fn with_long_slack<T>(work: impl FnOnce() -> T) -> T {
-    let Ok(usual) = current_timer_slack() else { return work() };
     set_current_timer_slack(SLACK_NS).ok();
     let result = work();
-    set_current_timer_slack(NonZeroU64::new(usual)).ok();
+    // This restores the slack that the thread inherited.
+    set_current_timer_slack(None).ok();
     result
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// rustix reads the value as 32 bits, which are too few.
+    fn current_timer_slack() -> libc::c_long {
+        // SAFETY: a system call without pointers.
+        unsafe { libc::syscall(libc::SYS_prctl, libc::PR_GET_TIMERSLACK) }
+    }
 
     #[test]
     fn only_started_threads_keep_long_slack() {
