@@ -2,14 +2,8 @@
 use super::RaftId;
 use super::state::command::Outcome;
 use super::state::{ClusterState, FailoverRequest, Member};
-use crate::config::CrossSite;
 
 impl ClusterState {
-    /// Returns `synchronous_cross_site`.
-    pub(crate) fn cross_site(&self) -> CrossSite {
-        CrossSite::of(self.config.as_ref())
-    }
-
     pub(crate) fn site_of(&self, id: RaftId) -> Option<&str> {
         self.members.get(&id)?.site()
     }

@@ -110,7 +110,6 @@ fn parse(node: &Node, path: &str) -> (Dynamic, Vec<Fault>, Vec<Unusable>) {
     let top = Section::at(node, path, &report);
     let mut dynamic = read(&top, &findings);
     parameters::check(&top.child("postgresql"), &findings);
-    CrossSite::check(&top);
     fit_timings_to_ttl(&top, &mut dynamic);
     warn_unknown_top_level_keys(&top);
     let (mut problems, warnings) = report.finish();
@@ -150,6 +149,7 @@ fn read(top: &Section, findings: &Findings) -> Dynamic {
         synchronous_node_count: top
             .integer("synchronous_node_count", None, 1)
             .map_or(1, |count| u32::try_from(count).unwrap_or(u32::MAX)),
+        synchronous_cross_site: CrossSite::read(top),
         maximum_lag_on_syncnode: top
             .integer("maximum_lag_on_syncnode", Some("B"), i64::MIN)
             .unwrap_or(-1),

@@ -44,7 +44,7 @@ pub use section::raft_access::PeerAccess;
 pub use section::raft_tls::RaftTls;
 pub use section::rest_tls::{ClientTls, ServerTls, VerifyClient, fingerprint};
 pub use section::rest_users::{RestRole, RestUser};
-pub(crate) use section::site::CrossSite;
+pub use section::site::CrossSite;
 pub use section::tags::Tags;
 pub use value::host_port::{HostPort, NotAnAddress, is_loopback};
 pub use value::join_token::JoinToken;

@@ -19,7 +19,7 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
             found.push(warning("site_case", text, "use one spelling, and restart the daemons"));
         }
     }
-    let rule = snapshot.view.cluster.cross_site();
+    let rule = snapshot.dynamic.synchronous_cross_site;
     if !rule.is_any() && snapshot.dynamic.synchronous_mode == SynchronousMode::Off {
         let text = format!("synchronous_cross_site: {rule} has no effect without synchronous_mode");
         found.push(warning("cross_site_unused", text, "set synchronous_mode, or remove the key"));
@@ -61,7 +61,7 @@ const MORE_STANDBYS: &str = "add a replica that synchronous_cross_site permits i
 /// Reports a member that would ignore `synchronous_cross_site` as the leader, or that has no site
 /// although others have one.
 fn of_member(snapshot: &Snapshot, member: &Member) -> Option<Finding> {
-    let (cluster, rule) = (&snapshot.view.cluster, snapshot.view.cluster.cross_site());
+    let (cluster, rule) = (&snapshot.view.cluster, snapshot.dynamic.synchronous_cross_site);
     let leads = cluster.leader() == Some(member.name.as_str());
     let could_lead = leads || !member.witness && !member.tags.nofailover();
     let set_site = "set `site` in its configuration file, and restart its daemon";

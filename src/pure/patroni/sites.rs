@@ -136,7 +136,7 @@ impl<'a> Survivors<'a> {
 
     /// Returns false if strict mode would find no synchronous standby for `leader`.
     fn can_commit(&self, snapshot: &Snapshot, leader: &Survivor) -> bool {
-        let (dynamic, rule) = (snapshot.dynamic, snapshot.view.cluster.cross_site());
+        let (dynamic, rule) = (snapshot.dynamic, snapshot.dynamic.synchronous_cross_site);
         let is_standby = |other: &Survivor| {
             other.id != leader.id
                 && other.facts.sql.is_some()

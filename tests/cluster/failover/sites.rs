@@ -42,6 +42,7 @@ fn loss_of_leaders_site_loses_no_commit() {
         cluster.edit(k, &json!({ "site": site }));
         cluster.start(k);
     }
+    cluster.wait_writable(120);
     let other_site = if SITES[wait_survivable(&cluster)] == "dc1" { "dc2" } else { "dc1" };
     cluster.make_table();
     let (_, text) = cluster.ctl(WITNESS, &["switchover", "--site", other_site, "--force"]);

@@ -235,6 +235,7 @@ fn dynamic() -> Dynamic {
         synchronous_mode: SynchronousMode::Off,
         synchronous_mode_strict: false,
         synchronous_node_count: 1,
+        synchronous_cross_site: Default::default(),
         maximum_lag_on_syncnode: -1,
         member_slots_ttl_ms: 1_800_000,
         pooler_drain_timeout_ms: 2_000,

@@ -24,7 +24,7 @@ impl SyncInputs<'_> {
 
     /// Returns true if commits may wait for this member, as far as its site is concerned.
     pub(super) fn is_in_permitted_site(&self, name: &str) -> bool {
-        self.cluster.cross_site().permits(self.site_of(self.leader), self.site_of(name))
+        self.dynamic.synchronous_cross_site.permits(self.site_of(self.leader), self.site_of(name))
     }
 
     /// Returns the standbys that commits should wait for. `able` is in order of preference, and
@@ -32,7 +32,7 @@ impl SyncInputs<'_> {
     /// may be returned.
     pub(super) fn choose(&self, able: Vec<(bool, String)>, is_quorum: bool) -> BTreeSet<String> {
         let local = self.site_of(self.leader);
-        let rule = local.map_or(CrossSite::Any, |_| self.cluster.cross_site());
+        let rule = local.map_or(CrossSite::Any, |_| self.dynamic.synchronous_cross_site);
         let count = self.dynamic.synchronous_node_count.max(1) as usize;
         let able = able.into_iter().filter(|(_, name)| self.is_in_permitted_site(name));
         let standby = |(is_promotable, name): (bool, String)| {

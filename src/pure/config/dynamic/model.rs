@@ -3,7 +3,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::config::value::scalar::parse_bool;
-use crate::config::{HostPort, IgnoredSlot, PostgresSettings};
+use crate::config::{CrossSite, HostPort, IgnoredSlot, PostgresSettings};
 
 /// Maximum number of history rows that are retained.
 pub const HISTORY_MAX: usize = 10_000;
@@ -38,6 +38,9 @@ pub struct Dynamic {
     pub synchronous_mode_strict: bool,
     /// Desired number of synchronous standbys. At least 1.
     pub synchronous_node_count: u32,
+    /// The sites from which synchronous standbys are chosen.
+    #[serde(skip_serializing_if = "CrossSite::is_any")]
+    pub synchronous_cross_site: CrossSite,
     /// Maximum lag in bytes of a synchronous standby behind the most advanced standby. Zero or less
     /// means no limit.
     pub maximum_lag_on_syncnode: i64,

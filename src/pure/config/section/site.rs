@@ -1,14 +1,16 @@
 //! Parses the node's `site` and the cluster's `synchronous_cross_site`.
 use std::fmt;
 
-use serde_json::Value;
+use serde::Serialize;
 
 use super::tags::Tags;
 use crate::config::parse::reader::Section;
 
 /// Patroni's `synchronous_cross_site`: the sites from which synchronous standbys are chosen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CrossSite {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CrossSite {
+    #[default]
     Any,
     LocalOnly,
     RemoteOnly,
@@ -17,7 +19,6 @@ pub(crate) enum CrossSite {
     Balanced,
 }
 
-const KEY: &str = "synchronous_cross_site";
 const VALUES: [(&str, CrossSite); 6] = [
     ("any", CrossSite::Any),
     ("local_only", CrossSite::LocalOnly),
@@ -38,20 +39,17 @@ impl CrossSite {
         }
     }
 
-    pub(crate) fn is_any(self) -> bool {
-        self == CrossSite::Any
+    pub(crate) fn is_any(&self) -> bool {
+        *self == CrossSite::Any
     }
 
-    /// Reports an invalid value in the dynamic configuration `top`.
-    pub(crate) fn check(top: &Section) {
-        top.word(KEY, &VALUES.map(|(name, _)| name));
+    pub(crate) fn parse(word: &str) -> Option<CrossSite> {
+        VALUES.iter().find(|(name, _)| name.eq_ignore_ascii_case(word)).map(|(_, value)| *value)
     }
 
-    /// Returns the value in a dynamic configuration. An invalid value means `any`.
-    pub(crate) fn of(config: Option<&Value>) -> CrossSite {
-        let word = config.and_then(|config| config[KEY].as_str()).unwrap_or_default();
-        let found = VALUES.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
-        found.map_or(CrossSite::Any, |(_, value)| *value)
+    pub(crate) fn read(top: &Section) -> CrossSite {
+        let word = top.word("synchronous_cross_site", &VALUES.map(|(name, _)| name));
+        word.as_deref().and_then(CrossSite::parse).unwrap_or_default()
     }
 }
 
@@ -143,14 +141,14 @@ mod tests {
     fn unknown_cross_site_value_is_refused_unless_stored() {
         for (name, value) in VALUES {
             let config = json!({ "synchronous_cross_site": name });
-            let warnings = Dynamic::from_value(Some(&config)).warnings;
-            assert_eq!((CrossSite::of(Some(&config)), warnings.len()), (value, 0));
+            let dynamic = Dynamic::from_value(Some(&config));
+            assert_eq!((dynamic.synchronous_cross_site, dynamic.warnings.len()), (value, 0));
         }
         for wrong in [json!("remote"), json!(true), json!(["balanced"])] {
             let config = json!({ "synchronous_cross_site": wrong });
             let answer = check_values(Some(&json!({})), &config).expect_err("an unknown value");
             assert_eq!(answer.code, 400);
-            assert_eq!(CrossSite::of(Some(&config)), CrossSite::Any);
+            assert_eq!(Dynamic::from_value(Some(&config)).synchronous_cross_site, CrossSite::Any);
         }
     }
 }

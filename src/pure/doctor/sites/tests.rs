@@ -20,7 +20,6 @@ fn placed(sites: [&str; 3], config: &Value) -> Fixture {
     }
     made.config.tags.set_site(Some(sites[0]));
     made.dynamic = Dynamic::from_value(Some(config));
-    made.view.cluster.config = Some(config.clone());
     made
 }
 

@@ -12,7 +12,7 @@ use crate::config::dynamic::unusable::{Unusable, value_at};
 use crate::config::redact::{HIDDEN, redacted_text};
 use crate::config::section::by_role::{holds_parameters, without_role};
 use crate::config::value::scalar::{parse_bool, parse_int};
-use crate::config::{Dynamic, SynchronousMode};
+use crate::config::{CrossSite, Dynamic, SynchronousMode};
 use crate::patroni::Answer;
 use crate::postgres::hba::unreadable;
 use crate::postgres::slot::slot_name;
@@ -160,6 +160,10 @@ fn check_key(key: &str, value: &Value) -> Result<(), Answer> {
         | "join_requires_token" => boolean(value),
         "synchronous_mode" => {
             SynchronousMode::parse(value).map(|_| ()).ok_or("true, false or \"quorum\"")
+        }
+        "synchronous_cross_site" => {
+            let known = value.as_str().and_then(CrossSite::parse).map(|_| ());
+            known.ok_or("any, local_only, remote_only, prefer_local, prefer_remote or balanced")
         }
         "postgresql" | "standby_cluster" => object(value),
         "slots" | "permanent_slots" | "permanent_replication_slots" => slots(value),

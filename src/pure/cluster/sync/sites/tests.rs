@@ -24,7 +24,6 @@ fn config(mode: &str, value: &str, count: u32) -> Value {
 /// Runs the steps of a leader in `site` until none is left, and returns its setting.
 fn settle(cluster: &mut ClusterState, config: &Value, site: &str, standbys: &[Standby]) -> String {
     let dynamic = Dynamic::from_value(Some(config));
-    cluster.config = Some(config.clone());
     let known = cluster.sync.iter().flat_map(|sync| sync.sync_standby.clone()).collect();
     let mut setting = sync_standby_names::first_names(1, &known);
     for _ in 0..10 {
