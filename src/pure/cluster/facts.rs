@@ -2,13 +2,13 @@
 //! stored in the Raft log.
 mod data_directory;
 pub mod poll_sequence;
+pub(super) mod pooler;
 pub mod sql;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::failover::last_leader::LastLeader;
-use super::pooler::PoolerFacts;
 use super::state::CopyId;
 use super::{Millis, RaftId};
 use crate::config::Tags;
@@ -16,6 +16,7 @@ use crate::postgres::guc::recovery_target::RecoveryProgress;
 use crate::postgres::state::{PgState, Role};
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::Problem;
+use pooler::PoolerFacts;
 use sql::{SqlFacts, SqlFailure};
 
 pub use data_directory::DataDirectory;
