@@ -81,7 +81,7 @@ fn snapshot_is_taken_for_long_log_or_new_member() {
         }
         group.compact(applied, Vec::new).is_some()
     };
-    assert!(!takes_snapshot(2_000, false) && takes_snapshot(2_001, false));
+    assert!(!takes_snapshot(500, false) && takes_snapshot(501, false));
     assert!(!takes_snapshot(1, true) && takes_snapshot(2, true));
 }
 

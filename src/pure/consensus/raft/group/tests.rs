@@ -20,14 +20,14 @@ fn large_entries_are_compacted_while_writes_are_pending() {
     let mut group = leader();
     let (mut pending_write, mut applied, mut snapshots) = (0, group.commit(), 0);
     for _ in 0..60 {
-        assert!(group.propose(vec![b' '; 1 << 20]));
+        assert!(group.propose(vec![b' '; 1 << 16]));
         let round = group.round(0);
         applied = round.committed.last().map_or(applied, |entry| entry.index);
         let number = round.writes.last().expect("the entry").number;
         group.persisted(std::mem::replace(&mut pending_write, number));
         snapshots += usize::from(group.compact(applied, Vec::new).is_some());
         let kept = group.log().last().0 - group.log().first();
-        assert!(group.stuck_since().is_some() && kept < 30, "{kept} MiB");
+        assert!(group.stuck_since().is_some() && kept < 36, "{kept} entries of 64 KiB");
     }
     assert!((2..5).contains(&snapshots), "{snapshots}");
 }
