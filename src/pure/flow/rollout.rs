@@ -2,7 +2,7 @@
 //!
 //! This flow runs on the lease holder next to the `node` flow, not as its child, because it must
 //! outlast the leader's own restart. It only changes the record in the Raft log, and the `node`
-//! flows carry out what the record says. A new leader or daemon therefore starts it from `choosing`.
+//! flows act on the record. A new leader or daemon therefore starts it from `choosing`.
 use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;

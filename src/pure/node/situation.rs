@@ -63,7 +63,7 @@ pub struct Situation {
 pub struct RolloutStatus {
     /// What the rolling restart must do next. `None` unless this node holds the lease.
     pub cue: Option<Box<Cue>>,
-    /// The version of the record that tells this node to restart now, if it does.
+    /// The version of the record that requires this node to restart now, if it does.
     /// [`OperatorRequests::restart`] is then set.
     pub own_turn: Option<u64>,
 }

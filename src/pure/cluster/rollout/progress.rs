@@ -231,7 +231,7 @@ fn successor(
     Some((best.id, request_for(&best.member.name)))
 }
 
-/// Follows a member that has been told to restart or to hand over.
+/// Follows a member that must restart or hand over.
 fn ordered(survey: &Survey, restart: &RollingRestart, turn: &Turn) -> Decided {
     let (name, facts) = (&turn.name, survey.facts.get(&turn.member));
     let sql = facts.and_then(|facts| facts.sql.as_ref());

@@ -11,7 +11,7 @@ pub(super) fn rollout_status(s: &Sources, lease: &LeaseStatus) -> RolloutStatus 
     else {
         return RolloutStatus::default();
     };
-    // The leader has checked its own connections. A replica needs none to another replica.
+    // Only the leader must be connected to every member.
     let is_reachable = |id: &&RaftId| **id == s.own || !leads || !s.disconnected.contains(id);
     let reachable = s.heard.keys().filter(is_reachable);
     let facts = reachable.filter_map(|id| Some((*id, s.fresh(*id)?))).collect();
