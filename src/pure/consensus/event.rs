@@ -165,12 +165,7 @@ impl fmt::Display for Summary<'_> {
             EndPause { .. } => {
                 f.write_str("the pause has ended: the leader's guard has a deadline again")
             }
-            LeaderIsDown { epoch } => {
-                write!(
-                    f,
-                    "the operator declared the leader of epoch {epoch} down; the pause has ended"
-                )
-            }
+            LeaderIsDown { epoch } => declaration(f, *epoch),
             ReplaceLeader { epoch, candidate } => replacement(f, *epoch, candidate),
             Initialised { system_identifier, .. } => {
                 write!(f, "cluster initialized, system identifier {system_identifier}")
@@ -231,6 +226,10 @@ fn synchronous(f: &mut fmt::Formatter<'_>, sync: &Sync) -> fmt::Result {
         0 => write!(f, "synchronous with {leader}: {standbys}"),
         lacking => write!(f, "synchronous with {leader}: all but {lacking} of {standbys}"),
     }
+}
+
+fn declaration(f: &mut fmt::Formatter<'_>, epoch: u64) -> fmt::Result {
+    write!(f, "the operator declared the leader of epoch {epoch} down; the pause has ended")
 }
 
 fn phases(f: &mut fmt::Formatter<'_>, change: &LeaderChange) -> fmt::Result {

@@ -18,6 +18,10 @@ use crate::postgres::wal::timeline_history::Switch;
 mod lease;
 mod rollout;
 
+const OUTDATED_GRANT: &str = "the configuration has changed since the candidates were evaluated";
+const OBSOLETE_EXPIRY: &str =
+    "the cluster is paused, or has been paused since the lease was found to be expired";
+
 impl ClusterState {
     /// Applies one command that was committed at `index`.
     pub fn apply(&mut self, index: u64, command: Command) -> Outcome {
@@ -32,9 +36,7 @@ impl ClusterState {
             Command::Grant { config_version: Some(version), .. }
                 if self.config.is_some() && version != self.config_version =>
             {
-                Outcome::refused(
-                    "the configuration has changed since the candidates were evaluated",
-                )
+                Outcome::refused(OUTDATED_GRANT)
             }
             Command::Grant { epoch, holder, ttl_ms, purpose, decision, timeline, copy, .. } => {
                 self.timeline = self.timeline.max(timeline);
@@ -44,10 +46,7 @@ impl ClusterState {
             Command::LeaseOver { epoch, judged_at, .. }
                 if self.is_expiry_obsolete(epoch, judged_at) =>
             {
-                Outcome::refused(
-                    "the cluster is paused, or has been paused since the lease was found to be \
-                     expired",
-                )
+                Outcome::refused(OBSOLETE_EXPIRY)
             }
             Command::LeaseOver { epoch, last, .. } => self.end_lease(epoch, last),
             Command::EndPause { epoch, resumed } => self.end_pause(epoch, resumed),
