@@ -50,7 +50,7 @@ pub fn start(client: &Client, task: &Restart) -> Outcome {
 }
 
 fn request(task: &Restart, at: Option<&str>, dry_run: bool) -> Value {
-    json!({
+    let mut body = json!({
         "restart_pending": task.pending,
         "postgres_version": task.pg_version.as_ref().filter(|version| !version.is_empty()),
         "schedule": at,
@@ -60,7 +60,12 @@ fn request(task: &Restart, at: Option<&str>, dry_run: bool) -> Value {
         "switch_back": task.switch_back,
         "allow_waiting_commits": task.allow_waiting_commits,
         "dry_run": dry_run,
-    })
+    });
+    // The request is shown in `surus ctl events`, where the defaults would be noise.
+    if let Some(keys) = body.as_object_mut() {
+        keys.retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
+    }
+    body
 }
 
 fn accepted(response: Response) -> Outcome<Response> {

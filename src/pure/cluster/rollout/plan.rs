@@ -105,7 +105,8 @@ fn is_due(survey: &Survey, restart: &RollingRestart, id: RaftId) -> bool {
 fn meets_conditions(survey: &Survey, restart: &RollingRestart, id: RaftId) -> bool {
     let Ok((facts, sql)) = survey.running(id) else { return true };
     let options = &restart.options;
-    (!options.pending || !facts.pending_restart.is_empty())
+    let is_outdated = facts.config_version < survey.cluster.config_version;
+    (!options.pending || is_outdated || !facts.pending_restart.is_empty())
         && options.older_than.is_none_or(|version| sql.server_version < version)
 }
 

@@ -47,7 +47,7 @@ impl<'a> Survey<'a> {
             return Err(format!("PostgreSQL on {name} is in the state \"{}\"", facts.state.text()));
         }
         if let Some(task) = facts.phase.task() {
-            return Err(format!("{name} is busy with a {task}"));
+            return Err(format!("{name} has a task in progress ({task})"));
         }
         let sql = facts.sql.as_ref().filter(|_| !facts.hangs());
         let sql = sql.ok_or_else(|| format!("PostgreSQL on {name} does not respond"))?;
