@@ -7,6 +7,7 @@ use std::fmt;
 
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::Loss;
+use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::state::Order;
 use crate::cluster::state::command::Command;
@@ -190,10 +191,7 @@ impl fmt::Display for Summary<'_> {
                 write!(f, "timeline {timeline} branched off timeline {parent} at {lsn}")
             }
             NotePhases { change } => phases(f, change),
-            NoteLoss { loss } => {
-                let member = loss.found.as_ref().map_or("no member", |found| &found.member);
-                write!(f, "{member} has compared its WAL with the leader's")
-            }
+            NoteLoss { loss } => comparison(f, loss),
             NoteEvent { event } => {
                 let by = event.operator.as_ref().map_or("an unknown user", |operator| &operator.by);
                 write!(f, "{} by {by}", event.what)
@@ -226,6 +224,11 @@ fn synchronous(f: &mut fmt::Formatter<'_>, sync: &Sync) -> fmt::Result {
         0 => write!(f, "synchronous with {leader}: {standbys}"),
         lacking => write!(f, "synchronous with {leader}: all but {lacking} of {standbys}"),
     }
+}
+
+fn comparison(f: &mut fmt::Formatter<'_>, loss: &Loss) -> fmt::Result {
+    let member = loss.found.as_ref().map_or("no member", |found| &found.member);
+    write!(f, "{member} has compared its WAL with the leader's")
 }
 
 fn declaration(f: &mut fmt::Formatter<'_>, epoch: u64) -> fmt::Result {

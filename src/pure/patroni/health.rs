@@ -79,9 +79,10 @@ fn leads(snapshot: &Snapshot) -> bool {
 }
 
 fn is_replica(snapshot: &Snapshot, query: &Query) -> bool {
+    let leads_standby_cluster = snapshot.lease() && snapshot.in_standby_cluster();
     snapshot.state_text() == "running"
         && snapshot.role() == Role::Replica
-        && !(snapshot.lease() && snapshot.in_standby_cluster())
+        && !leads_standby_cluster
         && !snapshot.facts().is_some_and(|facts| facts.tags.noloadbalance())
         && !snapshot.is_draining()
         && !is_lagging(snapshot, query)

@@ -27,7 +27,8 @@ pub struct Pgbouncer {
 
 pub(crate) fn read(section: &Section) -> Pgbouncer {
     let file = PathBuf::from(section.required_text("file", "/etc/pgbouncer/surus/leader.ini"));
-    if !file.as_os_str().is_empty() && !(file.is_absolute() && file.file_name().is_some()) {
+    let is_valid = file.is_absolute() && file.file_name().is_some();
+    if !file.as_os_str().is_empty() && !is_valid {
         section.fault("file", "must be the absolute path of a file");
     }
     let mut settings = Pgbouncer {
