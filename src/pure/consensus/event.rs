@@ -7,7 +7,6 @@ use std::fmt;
 
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::Loss;
-use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::state::Order;
 use crate::cluster::state::command::Command;
