@@ -2,6 +2,7 @@
 import { byId, html, patch, svg } from "./dom.js";
 import { formatBytes, formatCount, formatDuration } from "./format.js";
 
+const LEADER_ROLES = ["primary", "standby_leader"];
 const ROLES = {
   primary: "Primary",
   standby_leader: "Standby leader",
@@ -15,7 +16,7 @@ const ROLES = {
  * @param {Member} member
  */
 export function isLeader({ role, responsive }) {
-  return (role === "primary" || role === "standby_leader") && responsive !== false;
+  return LEADER_ROLES.includes(role) && responsive !== false;
 }
 
 /**
@@ -84,12 +85,14 @@ function memberCard(member, depth, silenceMs) {
       html("h3.name", {}, name),
       html("span.badge", { class: isLeader(member) && "leader" },
         isLeader(member) && "★ ", ROLES[role],
-        member.responsive === false && role !== "unknown" && " (last known)"),
+        member.responsive === false && LEADER_ROLES.includes(role) && " (last known)"),
       sync && html("span.badge.sync", {}, sync === "sync" ? "Synchronous" : "Quorum standby"),
       html("span.vote", {}, member.arbiter ? "arbiter" : member.voter ? "voter" : "no vote")),
     age && html("p.age", {}, `▲ ${age}`),
     html("p.facts", {}, facts.filter(Boolean).join(" · ")),
-    member.build ? buildProgress(member.build) : html("p.sentence", {}, member.sentence));
+    member.build
+      ? buildProgress(member.build)
+      : html("p.sentence", {}, age && member.sentence && "Last report: ", member.sentence));
 }
 
 /** @param {Site} site */

@@ -50,9 +50,17 @@ function outageNotice(outage) {
     remedyLine(outage.remedy));
 }
 
+/**
+ * Turns the parts of a message that are in backquotes into code elements.
+ * @param {string} text
+ */
+function withCode(text) {
+  return text.split(/`([^`]+)`/).map((part, at) => (at % 2 ? html("code", {}, part) : part));
+}
+
 /** @param {string} remedy */
 function remedyLine(remedy) {
-  return remedy && html("p.remedy", {}, html("b", {}, "To do: "), remedy);
+  return remedy && html("p.remedy", {}, html("b", {}, "To do: "), ...withCode(remedy));
 }
 
 /** @param {Finding} finding */
@@ -60,7 +68,7 @@ function findingItem({ severity, id, member, sentence, remedy }) {
   return html("li.finding", { "data-key": `${id} ${member}`, "data-severity": severity },
     html("span.severity", {}, SEVERITIES[severity]),
     html("div", {},
-      html("p", {}, member && !sentence.includes(member) && `${member}: `, sentence),
+      html("p", {}, member && !sentence.includes(member) && `${member}: `, ...withCode(sentence)),
       remedyLine(remedy)));
 }
 
