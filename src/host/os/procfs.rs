@@ -127,7 +127,7 @@ pub(crate) fn interpret_read<T>(
         Err(error) if is_gone(&error) => Ok(None),
         Err(error)
             if error.kind() == io::ErrorKind::PermissionDenied
-                && (is_zombie(pid) || is_foreign(pid)) =>
+                && (is_zombie(pid) || is_foreign(pid, file)) =>
         {
             Ok(None)
         }
@@ -155,14 +155,22 @@ fn is_zombie(pid: i32) -> bool {
 
 /// Returns true if this daemon cannot have started the process, because it has more capabilities
 /// or, unless the daemon runs as root, belongs to another OS user.
-fn is_foreign(pid: i32) -> bool {
+fn is_foreign(pid: i32, file: &str) -> bool {
     let own = rustix::process::geteuid();
-    let owner = fs::metadata(format!("/proc/{pid}")).map(|meta| meta.uid());
-    if !own.is_root() && owner.is_ok_and(|owner| owner != own.as_raw()) {
+    if !own.is_root() && owner(pid, file).is_ok_and(|owner| owner != own.as_raw()) {
         return true;
     }
     let (its, ours) = (capabilities(&pid.to_string()), capabilities("self"));
     its.zip(ours).is_some_and(|(its, ours)| its & !ours != 0)
+}
+
+/// Returns the OS user that counts as the owner of a process when `file` is read.
+///
+/// The environment of a process that gave up root without an exec, such as `pgbouncer -u postgres`,
+/// still belongs to root. This daemon starts every program with an exec, so it is not one of them.
+fn owner(pid: i32, file: &str) -> io::Result<u32> {
+    let entry = if file == "environ" { file } else { "" };
+    Ok(fs::metadata(format!("/proc/{pid}/{entry}"))?.uid())
 }
 
 fn capabilities(process: &str) -> Option<u64> {

@@ -212,8 +212,23 @@ mod slow {
         }
         let mut child = std::process::Command::new("sleep");
         let mut child = child.arg("60").uid(65534).spawn().expect("sleep starts");
-        let is_foreign = is_foreign(child.id().cast_signed());
+        let is_foreign = is_foreign(child.id().cast_signed(), "environ");
         child.kill().and_then(|()| child.wait()).expect("sleep exits");
         assert!(!is_foreign);
     }
+}
+
+/// Otherwise a pooler that root started as PostgreSQL's OS user would block the node forever.
+#[test]
+fn environment_of_process_that_dropped_root_belongs_to_root() {
+    use std::process::{Command, Stdio};
+    let own = rustix::process::geteuid().as_raw();
+    let user = if own == 0 { 65534 } else { own };
+    let script = format!("$< = $> = {user}; close STDOUT; sleep 60");
+    let mut perl = Command::new("perl");
+    let mut child = perl.args(["-e", &script]).stdout(Stdio::piped()).spawn().expect("perl starts");
+    child.stdout.take().expect("a pipe").read_to_end(&mut Vec::new()).expect("perl closes it");
+    let owners = ["environ", "cwd"].map(|file| owner(child.id() as i32, file).ok());
+    child.kill().and_then(|()| child.wait()).expect("the process is killed");
+    assert_eq!(owners, [Some(own), Some(user)]);
 }
