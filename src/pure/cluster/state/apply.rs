@@ -24,7 +24,6 @@ const OBSOLETE_EXPIRY: &str =
 
 impl ClusterState {
     /// Applies one command that was committed at `index`.
-    #[expect(clippy::too_many_lines, reason = "one exhaustive match with an arm per command")]
     pub fn apply(&mut self, index: u64, command: Command) -> Outcome {
         self.applied = index;
         match command {
