@@ -112,7 +112,7 @@ pub struct Checks {
     /// Conditions that must be transient, each with the real time in ms since which it has held.
     pub lasting: BTreeMap<&'static str, Millis>,
     /// The servers that are down, and those that a rolling restart has stopped.
-    pub(crate) rollout: safety::rollout::Stops,
+    pub(crate) rollout: safety::rollout_stops::Stops,
     /// The first violation during the current event.
     found: Option<Violation>,
 }

@@ -7,6 +7,7 @@ pub mod leader_completeness;
 pub mod logical_continuity;
 pub mod pause;
 pub(crate) mod rollout;
+pub(crate) mod rollout_stops;
 pub mod second_primary;
 pub mod single_bootstrap;
 pub mod single_writer;

@@ -2,41 +2,13 @@
 //!
 //! A server that the rolling restart has stopped must be back first, without exception. A server
 //! that a fault has stopped is excused for as long as the cluster may need to notice.
-use std::collections::{BTreeMap, BTreeSet};
-
 use crate::engine::world::World;
-use crate::model::host::Host;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::rollout::Stage;
 use surus_pure::flow::node::State;
 
 /// The time in ms, in addition to `ttl`, within which a report of a server's failure has arrived or
 /// its last report has expired.
 const NOTICE_MS: Millis = 5_000;
-
-#[derive(Debug, Default)]
-pub(crate) struct Stops {
-    /// The node that has begun its turn during the current event.
-    begun: Option<usize>,
-    /// The nodes that have begun a turn and have not been in service since.
-    in_turn: BTreeSet<usize>,
-    /// The real time in ms since which each server has been down.
-    down_since: BTreeMap<usize, Millis>,
-}
-
-impl Stops {
-    /// Records a transition of the node flow, before the operator's requests are cleared.
-    pub(crate) fn node_moved(&mut self, host: &Host, (from, to): (State, State)) {
-        let Some(daemon) = host.daemon.as_ref().filter(|_| from != to) else { return };
-        let turn = daemon.core.cluster().rollout.as_ref().and_then(|it| it.turn.as_ref());
-        let has_turn =
-            turn.is_some_and(|it| it.member == host.raft_id && it.stage == Stage::Ordered);
-        let restarts = to == State::Restarting && !daemon.requests.restart;
-        if has_turn && (restarts || to == State::SwitchingOver) {
-            self.begun = Some(host.at);
-        }
-    }
-}
 
 /// Reports a turn that began during this event although another server was down.
 pub(crate) fn second_server_down(world: &mut World) -> Option<String> {
