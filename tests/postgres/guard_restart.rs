@@ -2,6 +2,8 @@
 use std::fs::File;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use rustix::fs::{CWD, mkfifoat};
@@ -16,7 +18,8 @@ use surus::host::operations::{execute, guard};
 use surus::host::os::clock;
 use surus::pure::cluster::state::command::Command;
 use surus::pure::consensus::io::Input;
-use surus::pure::operation::{Operation, Source, StopMode};
+use surus::pure::operation::{Operation, Report, Source, StopMode};
+use surus::pure::problem::Problem;
 
 use crate::contract::Site;
 use crate::guard_arming::{armed, kill_guard};
@@ -182,23 +185,26 @@ async fn server_does_not_become_writable_if_guard_just_died() {
     execute_ok(&mut daemon, stop(StopMode::Fast)).await;
     let epoch = daemon.epoch();
     let hold = block_control_reads(&daemon, &fixture);
-    for (before, request) in
-        [(None, primary(&daemon)), (Some(standby()), Operation::Promote { timeline: 0 })]
-    {
-        let request_name = format!("{request:?}");
-        for operation in before.into_iter().chain([Operation::ArmGuard { epoch }]) {
-            daemon.execute(operation).await.expect("done");
-        }
-        std::fs::write(&hold, "").expect("written");
-        let guard_exit = async {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            kill_guard(&daemon).await;
-            std::fs::remove_file(&hold).expect("the hold file exists");
-        };
-        let (done, ()) = tokio::join!(execute(daemon.0.clone(), request), guard_exit);
+    let assert_refused = |done: Result<Report, Problem>| {
         let refused = done.expect_err("the server has no guard");
-        assert!(refused.says("the guard is not armed"), "{request_name}: {refused}");
-    }
+        assert!(refused.says("the guard is not armed"), "{refused}");
+    };
+    execute_ok(&mut daemon, Operation::ArmGuard { epoch }).await;
+    std::fs::write(&hold, "").expect("written");
+    let guard_exit = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        kill_guard(&daemon).await;
+        std::fs::remove_file(&hold).expect("the hold file exists");
+    };
+    assert_refused(tokio::join!(execute(daemon.0.clone(), primary(&daemon)), guard_exit).0);
+
+    execute_ok(&mut daemon, standby()).await;
+    execute_ok(&mut daemon, Operation::ArmGuard { epoch }).await;
+    // A promotion runs no pg_controldata. One poll takes it past the first guard check.
+    let mut promotion = pin!(execute(daemon.0.clone(), Operation::Promote { timeline: 0 }));
+    assert!(promotion.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    kill_guard(&daemon).await;
+    assert_refused(promotion.await);
     execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }
 

@@ -136,7 +136,9 @@ fn loss_is_counted_when_old_primary_returns_before_the_election() {
     (0..3).for_each(|k| cluster.start(k));
     assert_eq!(cluster.wait_settled(120), 0);
     cluster.nodes[0].kill();
-    wait_until("a failed election", 60, || explanation(&cluster, 1)["no_primary"].is_object());
+    wait_until("a failed election", 60, || {
+        explanation(&cluster, 1)["no_primary"]["cause"].is_string()
+    });
     cluster.edit(0, &nofailover(true));
     cluster.start(0);
     wait_until("the old primary to be a standby", 60, || {
