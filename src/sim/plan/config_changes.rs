@@ -137,7 +137,7 @@ mod tests {
     use surus_pure::config::Dynamic;
 
     /// The dynamic configuration keys that are not changed here, each with the reason.
-    const EXCLUDED: [(&str, &str); 15] = [
+    const EXCLUDED: [(&str, &str); 16] = [
         ("pause", "has a separate fault"),
         ("standby_cluster", "has separate faults: `sites_change` and `section_slips`"),
         ("postgresql", "the plan contains the settings of all servers"),
@@ -151,6 +151,7 @@ mod tests {
         ("master_start_timeout", "alias of `primary_start_timeout`"),
         ("master_stop_timeout", "alias of `primary_stop_timeout`"),
         ("primary_race_backoff", "has no effect"),
+        ("synchronous_cross_site", "a plan with sites chooses the value"),
         ("pooler_drain_timeout", "simulated transactions end both before and after the default"),
         ("pooler_hold_max", "simulated outages end both before and after the default"),
     ];
