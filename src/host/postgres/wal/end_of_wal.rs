@@ -34,7 +34,7 @@ impl Server {
     /// Returns an error if the WAL at `begin` has been removed or pg_waldump cannot be run.
     pub async fn wal_from(&self, timeline: u32, begin: Lsn) -> Result<(Lsn, u64), Problem> {
         let server = self.clone();
-        let last = blocking(move || server.last_segment()).await??;
+        let last = blocking(move || server.last_segment(timeline)).await??;
         // pg_waldump would wait five seconds for the next file, which PostgreSQL has not created.
         if last.is_some_and(|(_, last)| (last.timeline, last.end) == (timeline, begin)) {
             return Ok((begin, 0));
@@ -56,7 +56,7 @@ impl Server {
     /// the last segment.
     pub async fn end_of_received_wal(&self, replayed: Lsn) -> Result<Lsn, Problem> {
         let server = self.clone();
-        let found = blocking(move || server.last_segment()).await??;
+        let found = blocking(move || server.last_segment(u32::MAX)).await??;
         let Some((before, last)) = found.filter(|(_, last)| last.end > replayed) else {
             return Ok(replayed);
         };
@@ -105,10 +105,12 @@ impl Server {
     }
 
     /// Returns the last segment in pg_wal that is at least partly written, and the LSN at which to
-    /// start reading, which may be in the previous segment. This call blocks.
-    fn last_segment(&self) -> Result<Option<(Lsn, Segment)>, Problem> {
+    /// start reading, which may be in the previous segment. Timelines after `timeline_max` are
+    /// ignored. This call blocks.
+    fn last_segment(&self, timeline_max: u32) -> Result<Option<(Lsn, Segment)>, Problem> {
         let files = self.files().entries(&self.data_dir.join("pg_wal"))?;
-        let mut written = files.iter().rev().filter_map(|path| self.segment(path).transpose());
+        let written = files.iter().rev().filter_map(|path| self.segment(path).transpose());
+        let mut written = written.filter(|it| !matches!(it, Ok(it) if it.timeline > timeline_max));
         let Some(last) = written.next().transpose()? else { return Ok(None) };
         let before = written.next().transpose()?;
         let is_next = before.is_some_and(|it| (it.timeline, it.end) == (last.timeline, last.begin));

@@ -168,6 +168,19 @@ mod tests {
         );
     }
 
+    /// A former primary that needs no rewind streams the next timeline while its loss is counted.
+    #[actix::test]
+    async fn commit_search_ignores_segments_of_later_timelines() {
+        let (node, end, mut head) = (node(), Lsn(0x400_0000), [0; 40]);
+        node.install("pg_waldump", "exit 1");
+        head[8..16].copy_from_slice(&end.0.to_ne_bytes());
+        head[32..36].copy_from_slice(&(16_u32 << 20).to_ne_bytes());
+        let streamed = node.dir.path().join("data/pg_wal/000000020000000000000004");
+        std::fs::write(streamed, head).expect("written");
+        let server = node.context.server().expect("the node has a server");
+        assert_eq!(server.wal_from(1, end).await, Ok((end, 0)));
+    }
+
     #[actix::test]
     async fn wal_end_is_reported_unknown_until_found() {
         let node = node();
