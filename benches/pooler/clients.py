@@ -109,6 +109,7 @@ class Sample:
 
     # The number of transactions that failed at least once.
     errors: int = 0
+    first_error: str = ""
     # The longest time from the first attempt of a transaction to its commit.
     wait: float = 0
     # The longest time in which no client committed.
@@ -140,7 +141,8 @@ class Clients:
                     await connection.query(f"BEGIN; INSERT INTO acknowledged VALUES ({row})")
                     await connection.query("COMMIT")
                     break
-                except ERRORS:
+                except ERRORS as error:
+                    self.sample.first_error = self.sample.first_error or repr(error)
                     connection, has_failed = None, True
             self.acknowledged.add(row)
             now, sample = time.monotonic(), self.sample

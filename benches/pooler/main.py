@@ -164,6 +164,7 @@ async def measure(nodes: list[Node], route: Route, count: int, switchovers: int)
         if number:
             samples.append(sample)
             progress = f"{number} of {switchovers}: {sample.errors} errors, {sample.wait:.3f} s"
+            progress = f"{progress} {sample.first_error}".rstrip()
             print(f"[{time.monotonic() - START:4.0f} s] {progress}", file=sys.stderr)
     await clients.stop()
     stored = {row[0] for row in leader.sql("SELECT id FROM acknowledged")}
