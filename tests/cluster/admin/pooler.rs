@@ -301,3 +301,38 @@ fn broken_pooler_is_reported_and_does_not_prevent_restart() {
     let shown = cluster.nodes[0].log_text() + &cluster.nodes[0].dump().expect("a dump").to_string();
     assert!(!shown.contains("geheim"));
 }
+
+/// `PAUSE` closes a server connection that is still logging in. PgBouncer counts that as a failed
+/// login, and rejects clients after `RESUME`.
+#[test]
+fn hold_does_not_interrupt_a_server_login() {
+    let Some((cluster, poolers)) = start(Spec { nodes: 1, ..Spec::steady() }) else { return };
+    let (node, pooler) = (&cluster.nodes[0], &poolers[0]);
+    let read = |name: &str| fs::read_to_string(pooler.dir.join(name)).expect("read the file");
+    let slow_retry = read("pgbouncer.ini").replace("login_retry = 1", "login_retry = 60");
+    fs::write(pooler.dir.join("pgbouncer.ini"), slow_retry).expect("write the file");
+    let blocked_login = "connect_query='SELECT pg_advisory_lock_shared(1)'";
+    cluster.edit(0, &json!({"pgbouncer": {"databases": {"*": blocked_login}}}));
+    http::post(&node.rest(), "/reload", "").expect("a response");
+    wait_until("the new entry", 60, || read("leader.ini").contains(blocked_login));
+    pooler.admin("RELOAD").expect("PgBouncer reloads");
+
+    let locker =
+        Sql::connect("127.0.0.1", cluster.address(0).postgresql, LIMIT).expect("a session");
+    locker.column("SELECT pg_advisory_lock(1)").expect("the lock is free");
+    let (port, at) = (pooler.port, node.rest());
+    let query = move || Sql::connect("127.0.0.1", port, LIMIT)?.value("SELECT 1");
+    let early = std::thread::spawn(query);
+    wait_until("the login to block", 60, || {
+        node.sql("SELECT count(*) FROM pg_locks WHERE NOT granted").as_deref() == Some("1")
+    });
+    let restart = std::thread::spawn(move || http::post(&at, "/restart", "{}"));
+    wait_until("the hold", 60, || node.log_count("pausing PgBouncer") > 0);
+    std::thread::sleep(Duration::from_millis(300));
+    drop(locker);
+
+    assert_eq!(restart.join().expect("the request ends").map(|it| it.0), Some(200));
+    wait_until("the end of the hold", 60, || node.log_count("resumed PgBouncer") > 0);
+    query().expect("a new client sees no error");
+    early.join().expect("the client ends").expect("the waiting client sees no error");
+}

@@ -1,16 +1,18 @@
 //! Runs commands in PgBouncer's admin console, which accepts only simple queries.
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio_postgres::{SimpleQueryMessage, SimpleQueryRow};
 
 use crate::postgres::Connection;
 use crate::postgres::client::session::Session;
-use surus_pure::cluster::pooler::pgbouncer::{CONSOLE, Inspection, Row};
+use surus_pure::cluster::pooler::pgbouncer::{self, CONSOLE, Inspection, Row};
 use surus_pure::config::Pgbouncer;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Timeout for a login, and for every command except `PAUSE`.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval between checks whether a server login is in progress.
+const LOGIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A session in the admin console.
 pub struct Console(Session);
@@ -35,7 +37,17 @@ impl Console {
 
     /// Runs `PAUSE`, which returns when no transaction is open. Returns false if the pooler was
     /// already paused.
-    pub async fn pause(self) -> Result<bool, Problem> {
+    ///
+    /// `PAUSE` closes the server connections that are still logging in. PgBouncer counts them as
+    /// failed logins and rejects clients after `RESUME`. This function therefore first waits up to
+    /// `login_timeout` for a moment without a login.
+    pub async fn pause(self, login_timeout: Duration) -> Result<bool, Problem> {
+        let started = Instant::now();
+        while pgbouncer::has_server_login(&self.show("POOLS").await?)
+            && started.elapsed() < login_timeout
+        {
+            tokio::time::sleep(LOGIN_POLL_INTERVAL).await;
+        }
         Ok(self.query("PAUSE").await?.is_some())
     }
 

@@ -76,6 +76,8 @@ struct Task {
 struct State {
     console: Option<Rc<Console>>,
     pausing: Pausing,
+    /// How long a pause waits for server logins. The rest of the drain is left for transactions.
+    login_timeout: Duration,
     /// The time of the next round, unless the hold or the leader changes earlier.
     due_at: Millis,
     health: Health,
@@ -89,6 +91,8 @@ impl Task {
         let (view, now) = (context.view(), clock::now());
         let facts = |id| view.facts.get(&id).map(|report| &*report.facts);
         let limits = (now, context.dynamic().pooler_hold_max_ms);
+        self.state.login_timeout =
+            Duration::from_millis(context.dynamic().pooler_drain_timeout_ms / 2);
         let has_changed = self.driver.observe(limits, &view.cluster, facts);
         if exit_at.is_some_and(|at| now >= at) {
             self.driver.end_hold();
@@ -162,7 +166,8 @@ impl Task {
             Step::Pause => {
                 // The other session reveals a restart of the pooler, and later runs `RESUME`.
                 self.console(settings).await?;
-                self.state.pausing = Some(Box::pin(Console::open(settings).await?.pause()));
+                let pause = Console::open(settings).await?.pause(self.state.login_timeout);
+                self.state.pausing = Some(Box::pin(pause));
                 tracing::info!("pausing PgBouncer");
             }
             Step::Point(leader) => self.point(settings, leader).await?,

@@ -53,6 +53,11 @@ pub fn connections(databases: &[Row]) -> u64 {
     databases.iter().map(|row| number(row, "current_connections")).fold(0, u64::saturating_add)
 }
 
+/// Returns true if `SHOW POOLS` lists a server connection that is logging in.
+pub fn has_server_login(pools: &[Row]) -> bool {
+    pools.iter().any(|pool| number(pool, "sv_login") > 0)
+}
+
 /// Returns the databases that need `KILL`, given `SHOW DATABASES` before and after a reload.
 ///
 /// `KILL` also disconnects waiting clients, so it spares a database that a hold has drained. It
