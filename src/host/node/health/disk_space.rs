@@ -20,13 +20,16 @@ use surus_pure::doctor::{Disk, Trend};
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval is short because the daemon may exit soon after raft.data_dir is full.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval while every disk has [`AMPLE_BYTES`] free, which takes about as long to write.
+const RELAXED_INTERVAL: Duration = Duration::from_secs(10);
+const AMPLE_BYTES: u64 = 10 << 30;
 
 /// Records the free space once per minute, and publishes a notice while a disk is full.
 pub async fn watch_free_space(context: Rc<NodeContext>) {
-    let mut sampled_at = Instant::now();
+    let (mut sampled_at, mut interval) = (Instant::now(), CHECK_INTERVAL);
     loop {
-        pulse::wait(CHECK_INTERVAL).await;
-        publish_full_disks(&context).await;
+        pulse::wait(interval).await;
+        interval = publish_full_disks(&context).await;
         if sampled_at.elapsed() >= SAMPLE_INTERVAL {
             sampled_at = Instant::now();
             record_free_space(&context).await;
@@ -34,18 +37,27 @@ pub async fn watch_free_space(context: Rc<NodeContext>) {
     }
 }
 
-async fn publish_full_disks(context: &NodeContext) {
+/// Publishes or withdraws the notice, and returns the interval until the next check.
+async fn publish_full_disks(context: &NodeContext) -> Duration {
     let (config, server) = (context.config(), context.server().ok());
     let check = move || {
         let found = Vec::from_iter(disks(&config, server.as_ref()).into_values());
-        full_notice(&config, &found)
+        (full_notice(&config, &found), check_interval(&found))
     };
-    let Ok(notice) = blocking(check).await else { return };
+    let Ok((notice, interval)) = blocking(check).await else { return CHECK_INTERVAL };
     let remarks = &mut context.seen.borrow_mut().remarks;
     if remarks.full_disk.is_some() != notice.is_some() {
         context.wake.poll.notify_one();
     }
     remarks.full_disk = notice;
+    interval
+}
+
+fn check_interval(disks: &[Disk]) -> Duration {
+    match disks.iter().map(|disk| disk.free).min() {
+        Some(AMPLE_BYTES..) => RELAXED_INTERVAL,
+        _ => CHECK_INTERVAL,
+    }
 }
 
 /// Records the free space only while PostgreSQL is running. A base backup also fills the disk, but
@@ -94,6 +106,14 @@ mod tests {
     use super::*;
     use crate::node::diagnostics::host;
     use crate::node::testing::FakeNode;
+
+    #[test]
+    fn checks_are_less_frequent_only_while_every_disk_has_ample_space() {
+        let disks = [AMPLE_BYTES, AMPLE_BYTES - 1].map(|free| Disk { free, ..Disk::default() });
+        assert_eq!(check_interval(&disks[..1]), RELAXED_INTERVAL);
+        assert_eq!(check_interval(&disks), CHECK_INTERVAL);
+        assert_eq!(check_interval(&[]), CHECK_INTERVAL, "no disk could be checked");
+    }
 
     /// Spec: CON-18.
     #[actix::test]

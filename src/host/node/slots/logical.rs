@@ -99,7 +99,7 @@ pub async fn mark_slots_unready(context: &NodeContext, server: &Server) {
 /// may take a long time to create or advance a slot.
 pub fn maintain_logical_slots(context: &Rc<NodeContext>) {
     let idle = wanted(&context.dynamic()).is_empty()
-        && known(context) == Ok(LogicalSlotTracker::default())
+        && known(context).is_ok_and(|known| known.is_empty())
         && unusable_slots(context).is_empty()
         && synchronization::superseded(context).is_empty();
     if idle || context.seen.borrow().upkeep.logical.is_busy {

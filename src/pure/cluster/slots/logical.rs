@@ -211,6 +211,11 @@ impl LogicalSlotTracker {
         self.slots.get(name).is_some_and(|state| state.ready)
     }
 
+    /// Returns true if no slot is recorded.
+    pub fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
     /// Returns the number of `wanted` slots from which a consumer could resume here.
     pub fn count_ready(&self, wanted: &[(String, Decoding)]) -> usize {
         wanted.iter().filter(|(name, _)| self.is_ready(name)).count()

@@ -152,6 +152,17 @@ async fn leader_creates_slots_and_eligible_replica_copies_them() {
     assert!(!has_work(&leader, SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() }).await);
 }
 
+/// Each run polls PostgreSQL, which is a large part of an idle daemon's CPU time.
+#[actix::test]
+async fn replica_without_logical_slots_starts_no_maintenance() {
+    let node = FakeNode::new("");
+    let server = node.context.server().expect("the node has a server");
+    mark_slots_unready(&node.context, &server).await;
+    node.set_sql_facts(standby(vec![]));
+    maintain_logical_slots(&node.context);
+    assert!(!node.context.seen.borrow().upkeep.logical.is_busy);
+}
+
 /// The slot retains WAL, and no consumer can resume from it.
 #[actix::test]
 async fn former_leader_slot_is_dropped_unless_paused() {
