@@ -13,7 +13,8 @@ const REACTION_MS: Millis = 2_000;
 pub(crate) fn stays_synchronous(world: &mut World) -> Option<String> {
     let (now, name) = (world.ctx.now, silent_standby(world));
     let lasted = world.checks.duration_of("a silent standby is synchronous", name.is_some(), now);
-    let name = name.filter(|_| lasted > REACTION_MS)?;
+    // After a start of PostgreSQL, the primary needs the poll that follows the one in progress.
+    let name = name.filter(|_| lasted > REACTION_MS + 2 * world.ctx.plan.look_ms_max)?;
     Some(format!("{name} is still a synchronous standby {lasted} ms after its report expired"))
 }
 
