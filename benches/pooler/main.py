@@ -41,7 +41,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/benchmark pooler", description=__doc__)
     for name, default, what in [
         ("switchovers", 100, "switchovers of Surus with poolers"),
-        ("direct-switchovers", 20, "switchovers of Surus without poolers"),
+        ("direct-switchovers", 100, "switchovers of Surus without poolers"),
         ("patroni-switchovers", 5, "switchovers of Patroni"),
         ("clients", 200, "clients"),
     ]:

@@ -302,20 +302,76 @@ fn broken_pooler_is_reported_and_does_not_prevent_restart() {
     assert!(!shown.contains("geheim"));
 }
 
+/// Sets the options of all databases in the first node's pooler. After one failed login, the pooler
+/// rejects clients for a minute.
+fn set_database_options(cluster: &Cluster, pooler: &Pooler, options: &str) {
+    let read = |name: &str| fs::read_to_string(pooler.dir.join(name)).expect("read the file");
+    let settings = "login_retry = 60\ndefault_pool_size = 50";
+    let settings = read("pgbouncer.ini").replace("login_retry = 1", settings);
+    fs::write(pooler.dir.join("pgbouncer.ini"), settings).expect("write the file");
+    let reloads = || cluster.nodes[0].log_count("reloaded PgBouncer");
+    let before = reloads();
+    cluster.edit(0, &json!({"pgbouncer": {"databases": {"*": options}}}));
+    http::post(&cluster.nodes[0].rest(), "/reload", "").expect("a response");
+    wait_until("the new entry", 60, || read("leader.ini").contains(options) && reloads() > before);
+}
+
+fn has_configured_pool_sizes(pooler: &Pooler) -> bool {
+    let config = pooler.admin("SHOW CONFIG").expect("the settings");
+    config.contains("default_pool_size|50|") && config.contains("max_db_connections|0|")
+}
+
+/// A pool with waiting clients starts the next login as soon as the previous one has finished.
+#[test]
+fn hold_does_not_interrupt_a_growing_pool() {
+    for size in ["", "pool_size=45 "] {
+        let Some((cluster, poolers)) = start(Spec { nodes: 1, ..Spec::steady() }) else { return };
+        let (node, pooler) = (&cluster.nodes[0], &poolers[0]);
+        let options = format!("{size}connect_query='SELECT pg_sleep(1)'");
+        set_database_options(&cluster, pooler, &options);
+        let stopped = AtomicBool::new(false);
+        let run = |client: Sql| {
+            while !stopped.load(Ordering::Relaxed) {
+                client.column("SELECT pg_sleep(0.1)").expect("no client sees an error");
+            }
+        };
+        std::thread::scope(|scope| {
+            let _stop = Stop(&stopped);
+            for client in (0..45).map(|_| pooler.client()).collect::<Vec<_>>() {
+                scope.spawn(move || run(client));
+            }
+            let resumes = node.log_count("resumed PgBouncer");
+            assert_eq!(http::post(&node.rest(), "/restart", "{}").map(|it| it.0), Some(200));
+            wait_until("the end of the hold", 60, || node.log_count("resumed PgBouncer") > resumes);
+            pooler.client().column("SELECT 1").expect("a new client sees no error");
+        });
+        assert!(has_configured_pool_sizes(pooler));
+    }
+}
+
+/// Spec: POO-5.
+#[test]
+fn restarted_daemon_restores_pool_sizes() {
+    let Some((mut cluster, poolers)) = start(Spec { nodes: 1, ..Spec::steady() }) else { return };
+    let pooler = &poolers[0];
+    set_database_options(&cluster, pooler, "connect_query='SELECT pg_sleep(10)'");
+    let (port, at) = (pooler.port, cluster.nodes[0].rest());
+    std::thread::spawn(move || Sql::connect("127.0.0.1", port, LIMIT).is_ok());
+    wait_until("a login", 60, || pooler.admin("SHOW SERVERS").is_some_and(|it| !it.is_empty()));
+    std::thread::spawn(move || http::post(&at, "/restart", "{}"));
+    wait_until("the reduced sizes", 60, || !has_configured_pool_sizes(pooler));
+    cluster.nodes[0].kill_daemon();
+    cluster.start(0);
+    wait_until("the configured sizes", 120, || has_configured_pool_sizes(pooler));
+}
+
 /// `PAUSE` closes a server connection that is still logging in. PgBouncer counts that as a failed
 /// login, and rejects clients after `RESUME`.
 #[test]
 fn hold_does_not_interrupt_a_server_login() {
     let Some((cluster, poolers)) = start(Spec { nodes: 1, ..Spec::steady() }) else { return };
     let (node, pooler) = (&cluster.nodes[0], &poolers[0]);
-    let read = |name: &str| fs::read_to_string(pooler.dir.join(name)).expect("read the file");
-    let slow_retry = read("pgbouncer.ini").replace("login_retry = 1", "login_retry = 60");
-    fs::write(pooler.dir.join("pgbouncer.ini"), slow_retry).expect("write the file");
-    let blocked_login = "connect_query='SELECT pg_advisory_lock_shared(1)'";
-    cluster.edit(0, &json!({"pgbouncer": {"databases": {"*": blocked_login}}}));
-    http::post(&node.rest(), "/reload", "").expect("a response");
-    wait_until("the new entry", 60, || read("leader.ini").contains(blocked_login));
-    pooler.admin("RELOAD").expect("PgBouncer reloads");
+    set_database_options(&cluster, pooler, "connect_query='SELECT pg_advisory_lock_shared(1)'");
 
     let locker =
         Sql::connect("127.0.0.1", cluster.address(0).postgresql, LIMIT).expect("a session");

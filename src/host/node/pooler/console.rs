@@ -1,6 +1,7 @@
 //! Runs commands in PgBouncer's admin console, which accepts only simple queries.
 use std::time::{Duration, Instant};
 
+use futures_util::future::{try_join, try_join_all};
 use tokio_postgres::{SimpleQueryMessage, SimpleQueryRow};
 
 use crate::postgres::Connection;
@@ -39,16 +40,28 @@ impl Console {
     /// already paused.
     ///
     /// `PAUSE` closes the server connections that are still logging in. PgBouncer counts them as
-    /// failed logins and rejects clients after `RESUME`. This function therefore first waits up to
-    /// `login_timeout` for a moment without a login.
+    /// failed logins and rejects clients after `RESUME`. This function therefore stops the pools
+    /// from growing, and waits up to `login_timeout` for the logins in progress. If it fails or is
+    /// canceled, the caller must restore the pool sizes with `RELOAD`.
     pub async fn pause(self, login_timeout: Duration) -> Result<bool, Problem> {
+        let (config, pools) = try_join(self.show("CONFIG"), self.show("POOLS")).await?;
+        let limits = pgbouncer::growth_limits(&config, &pools);
+        try_join_all(limits.iter().map(|(key, _)| self.set(key, 1))).await?;
         let started = Instant::now();
         while pgbouncer::has_server_login(&self.show("POOLS").await?)
             && started.elapsed() < login_timeout
         {
             tokio::time::sleep(LOGIN_POLL_INTERVAL).await;
         }
-        Ok(self.query("PAUSE").await?.is_some())
+        // These commands are sent in one write. PgBouncer executes all of them before it opens
+        // another connection.
+        let restore = try_join_all(limits.iter().map(|(key, value)| self.set(key, *value)));
+        let (_, paused) = try_join(restore, self.query("PAUSE")).await?;
+        Ok(paused.is_some())
+    }
+
+    async fn set(&self, key: &str, value: u64) -> Result<(), Problem> {
+        self.run(&format!("SET {key} = {value}")).await.map(drop)
     }
 
     /// Runs a command. Returns false if the pooler's pause state made it inapplicable.

@@ -176,6 +176,9 @@ impl Task {
                 let resumed = self.console(settings).await?.run("RESUME").await?;
                 if resumed {
                     tracing::info!("resumed PgBouncer");
+                } else {
+                    // The hold may have ended while the pool sizes were reduced.
+                    self.console(settings).await?.run("RELOAD").await?;
                 }
                 // `RESUME` may have overtaken a `PAUSE` that was sent over the other session.
                 return Ok(resumed || !may_arrive_later);

@@ -1,5 +1,5 @@
 //! Generates PgBouncer's included file and evaluates the output of its admin console.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Health;
 use crate::config::{HostPort, PROBE_DATABASE, Pgbouncer};
@@ -56,6 +56,21 @@ pub fn connections(databases: &[Row]) -> u64 {
 /// Returns true if `SHOW POOLS` lists a server connection that is logging in.
 pub fn has_server_login(pools: &[Row]) -> bool {
     pools.iter().any(|pool| number(pool, "sv_login") > 0)
+}
+
+/// Returns the settings, with their current values, that stop the pools from growing when they are
+/// set to 1. The arguments are the rows of `SHOW CONFIG` and `SHOW POOLS`.
+///
+/// `max_db_connections` also limits a database that has its own `pool_size`. It is omitted if a
+/// database has several pools, because they would evict each other's connections and log in again.
+pub fn growth_limits(config: &[Row], pools: &[Row]) -> Vec<(&'static str, u64)> {
+    let databases: BTreeSet<_> = pools.iter().map(|pool| text(pool, "database")).collect();
+    let per_database = (databases.len() == pools.len()).then_some("max_db_connections");
+    let with_value = |key| {
+        let row = config.iter().find(|row| text(row, "key") == key)?;
+        Some((key, text(row, "value").parse().ok()?))
+    };
+    ["default_pool_size"].into_iter().chain(per_database).filter_map(with_value).collect()
 }
 
 /// Returns the databases that need `KILL`, given `SHOW DATABASES` before and after a reload.

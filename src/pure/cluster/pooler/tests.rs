@@ -242,3 +242,15 @@ fn inspection_finds_each_fault() {
     let defaults = health("", "", "session", "15");
     assert!(defaults.session_mode && defaults.slow_retry && defaults.misdirected.is_some());
 }
+
+#[test]
+fn database_with_several_pools_gets_no_connection_limit() {
+    let config = [("default_pool_size", "20"), ("max_db_connections", "0")]
+        .map(|(key, value)| [("key".into(), key.into()), ("value".into(), value.into())].into());
+    let limits = |databases: [&str; 2]| {
+        let pools = databases.map(|name| [("database".into(), name.into())].into());
+        pgbouncer::growth_limits(&config, &pools)
+    };
+    assert_eq!(limits(["a", "b"]), [("default_pool_size", 20), ("max_db_connections", 0)]);
+    assert_eq!(limits(["a", "a"]), [("default_pool_size", 20)]);
+}
