@@ -63,7 +63,7 @@ pub struct Guard {
     page: Arc<Memory>,
     exit_signal: Arc<ExitSignal>,
     pid: u32,
-    pidfd: OwnedFd,
+    pidfd: Arc<OwnedFd>,
     /// The child process to reap, if this daemon started the guard.
     child: Mutex<Option<Child>>,
     pid_file: PathBuf,
@@ -74,22 +74,32 @@ pub struct Guard {
 /// A handle for moving the deadline from any thread. It makes a system call only if the deadline
 /// moves earlier or a pause begins.
 #[derive(Clone)]
-pub struct GuardHandle(Arc<Memory>, Arc<ExitSignal>);
+pub struct GuardHandle {
+    page: Arc<Memory>,
+    exit_signal: Arc<ExitSignal>,
+    /// `None` only in tests without a guard process.
+    pidfd: Option<Arc<OwnedFd>>,
+}
 
 impl GuardHandle {
     /// Moves the deadline (CLOCK_BOOTTIME, ms) of `epoch` earlier or later. Does nothing and
     /// returns `false` if the guard is not armed for that epoch.
     pub fn set_deadline(&self, epoch: u64, deadline: Millis) -> bool {
-        let is_moved = self.0.move_deadline(epoch, deadline);
-        if self.1.sync_with_grant(&self.0) {
-            self.0.notify();
+        let is_earlier = self.deadline().is_some_and(|before| deadline < before);
+        let is_moved = self.page.move_deadline(epoch, deadline);
+        if self.exit_signal.sync_with_grant(&self.page) {
+            self.page.notify();
+        }
+        // The resume timer of a stopped guard is still set for the previous deadline.
+        if let Some(pidfd) = self.pidfd.as_ref().filter(|_| is_moved && is_earlier) {
+            pidfd_send_signal(pidfd, Signal::CONT).ok();
         }
         is_moved
     }
 
     /// Returns until when PostgreSQL may write (CLOCK_BOOTTIME, ms), or `None` if disarmed.
     pub fn deadline(&self) -> Option<Millis> {
-        let grant = self.0.grant();
+        let grant = self.page.grant();
         grant.is_armed().then(|| grant.deadline())
     }
 }
@@ -98,7 +108,8 @@ impl GuardHandle {
 impl GuardHandle {
     /// Returns a handle to a disarmed page that no guard process reads.
     pub fn without_process() -> GuardHandle {
-        GuardHandle(Arc::new(Memory::create(b"/nowhere").expect("a page").0), Arc::default())
+        let page = Arc::new(Memory::create(b"/nowhere").expect("a page").0);
+        GuardHandle { page, exit_signal: Arc::default(), pidfd: None }
     }
 }
 
@@ -224,7 +235,8 @@ impl Guard {
 
     /// Returns a handle for moving the deadline from any thread.
     pub fn handle(&self) -> GuardHandle {
-        GuardHandle(self.page.clone(), self.exit_signal.clone())
+        let (page, exit_signal) = (self.page.clone(), self.exit_signal.clone());
+        GuardHandle { page, exit_signal, pidfd: Some(self.pidfd.clone()) }
     }
 
     /// Disarms the guard. Call this only when no local server can write any more. The guard still

@@ -29,9 +29,10 @@ const QUIT_MS: Millis = 300;
 const FENCING_INTERVAL: Duration = Duration::from_millis(20);
 /// Poll interval once everything is stopped and no daemon is left that could start a server.
 const FENCED_INTERVAL: Duration = Duration::from_millis(100);
-/// Poll interval while armed. This is also the longest delay before a moved deadline is noticed.
+/// Poll interval while armed without a resume timer. A sleep does not count the time during which
+/// the host is suspended, so this bounds the delay after the host resumes.
 const ARMED_INTERVAL_MS: Millis = 100;
-/// Poll interval while disarmed. A change to the page wakes the guard earlier.
+/// Poll interval otherwise. The guard also wakes up at its deadline and when the page changes.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between searches for a postmaster to watch, in ms.
 const SEARCH_MS: Millis = 1_000;
@@ -214,7 +215,11 @@ impl Guard {
         }
         self.fence = None;
         self.watch_postmaster(now);
-        Duration::from_millis((grant.deadline() - now).min(ARMED_INTERVAL_MS))
+        let interval = match self.page.has_resume_timer.load(SeqCst) {
+            0 => Duration::from_millis(ARMED_INTERVAL_MS),
+            _ => IDLE_INTERVAL,
+        };
+        Duration::from_millis(grant.deadline() - now).min(interval)
     }
 
     /// Stops PostgreSQL with an immediate shutdown, then SIGKILL. Processes that appear later are

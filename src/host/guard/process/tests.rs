@@ -37,6 +37,8 @@ fn guard_wakes_up_in_time_for_deadline() {
     assert_eq!(guard.check_deadline(Grant::NONE, 1_000), IDLE_INTERVAL);
     let grant = Grant::new(7, 1_950);
     assert_eq!(guard.check_deadline(grant, 1_000), Duration::from_millis(ARMED_INTERVAL_MS));
+    guard.page.has_resume_timer.store(1, SeqCst);
+    assert_eq!(guard.check_deadline(grant, 1_000), IDLE_INTERVAL);
     assert_eq!(guard.check_deadline(grant, 1_920), Duration::from_millis(30));
     assert_eq!(guard.search_at, 1_000 + SEARCH_MS, "the guard scans once a second");
     assert_eq!(counters(&guard), (0, 0, 0), "there was no server");
