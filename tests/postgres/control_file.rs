@@ -8,7 +8,7 @@ use super::harness::{Fixture, LONG};
 
 async fn assert_same_as_pg_controldata(server: &Server) {
     let read = || std::fs::read(server.data_dir.join(PATH)).expect("the control file exists");
-    // A running standby may update the file between the two readings.
+    // A running server may update the file between the two readings.
     let (file, all) = loop {
         let (file, all) = (read(), server.control().await);
         if file == read() {
@@ -28,10 +28,11 @@ async fn assert_same_as_pg_controldata(server: &Server) {
 }
 
 #[tokio::test]
-async fn summary_of_standby_and_stopped_primary_matches_pg_controldata() {
+async fn summary_of_standby_and_primary_matches_pg_controldata() {
     let Some(mut fixture) = Fixture::new() else { return };
     let primary = fixture.primary("one").await;
     let standby = fixture.replica("two", &primary).await;
+    assert_same_as_pg_controldata(&primary).await;
     primary.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     assert_same_as_pg_controldata(&primary).await;
     assert_same_as_pg_controldata(&standby).await;

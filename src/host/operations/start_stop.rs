@@ -183,7 +183,7 @@ pub async fn ensure_same_cluster(context: &NodeContext, server: &Server) -> Resu
     if context.view().cluster.system_identifier().is_none() {
         return Ok(());
     }
-    ensure_same_cluster_with(context, server, &server.control().await?).await
+    ensure_same_cluster_with(context, server, &server.control_summary().await?).await
 }
 
 /// Like [`ensure_same_cluster`], but uses a control file that has just been read.

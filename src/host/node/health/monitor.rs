@@ -1,12 +1,11 @@
 //! Polls PostgreSQL and publishes the facts.
+mod connection;
 mod held_wal;
 mod pending_restart;
 mod postmaster;
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -17,8 +16,6 @@ use crate::node::health::second_primary;
 use crate::os::procfs::blocking;
 use crate::os::{clock, pulse};
 use crate::postgres::client::error::Refusal;
-use crate::postgres::client::session::Session;
-use crate::postgres::replication::status::Monitor;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::failover::reception::shared_position;
 use surus_pure::config::POLL_MS_MAX;
@@ -27,19 +24,10 @@ use surus_pure::postgres::guc::session_options::status_query_timeout_ms;
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
+pub use connection::session;
+pub(crate) use connection::session_after_poll;
 pub use pending_restart::{pending_restart, refresh_pending_restart};
 pub use postmaster::{PostgresDied, watch_data, watch_postmaster};
-
-thread_local! {
-    /// This thread's single monitoring connection; taken out of the cell while in use.
-    static MONITOR: RefCell<Option<Monitor>> = const { RefCell::new(None) };
-}
-
-/// Returns the monitoring connection, for short queries that cannot wait for a login. Returns
-/// `None` if there is no connection or a poll is using it.
-pub fn session() -> Option<Arc<Session>> {
-    MONITOR.with_borrow(|monitor| monitor.as_ref()?.session())
-}
 
 /// Polls once per `loop_wait` or [`POLL_MS_MAX`], whichever is shorter, on each request from
 /// consensus, and after each change.
@@ -218,10 +206,7 @@ async fn query(context: &NodeContext) -> PollResult {
     let Ok(mut server) = context.server() else { return Err((None, None)) };
     server.connection.statement_ms =
         Some(status_query_timeout_ms(context.dynamic().retry_timeout_ms));
-    let mut monitor = MONITOR.with_borrow_mut(Option::take).unwrap_or_default();
-    let facts = monitor.facts(&server.connection).await;
-    MONITOR.with_borrow_mut(|cell| *cell = Some(monitor));
-    match facts {
+    match connection::facts(&server.connection).await {
         Ok(facts) => Ok(facts),
         Err(Refusal::Denied(problem)) => {
             // A server that asks for a password has finished recovery or is in hot standby, so the

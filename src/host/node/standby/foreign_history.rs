@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
+use crate::node::health::monitor;
 use crate::os::procfs::blocking;
 use crate::os::{clock, pulse};
 use crate::postgres::Server;
@@ -77,7 +78,7 @@ async fn find_target(
     if known(context, u32::MAX).is_none() {
         return Ok(None);
     }
-    let control = server.control().await?;
+    let control = server.control_summary().await?;
     let own = control.timeline.max(control.min_recovery_timeline);
     let found = server.histories_from(own, command, timeout).await?;
     let reader = server.clone();
@@ -160,7 +161,10 @@ async fn check(
     sql: &SqlFacts,
 ) -> Result<Option<(Option<u32>, Target)>, Problem> {
     let server = context.server()?;
-    let rows = server.session("Surus timelines").await?.rows(SETTINGS_QUERY).await?;
+    let rows = match monitor::session_after_poll().await {
+        Some(session) => session.rows(SETTINGS_QUERY).await?,
+        None => server.session("Surus timelines").await?.rows(SETTINGS_QUERY).await?,
+    };
     let row = rows.first().ok_or("PostgreSQL did not report its recovery settings")?;
     let running = row.get(0).and_then(|text| text.parse().ok());
     let command = match sql.in_recovery {

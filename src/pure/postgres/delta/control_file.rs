@@ -28,7 +28,7 @@ pub fn logs_hints(file: &[u8]) -> bool {
 }
 
 /// Returns the system identifier, the state, the last checkpoint and the minimum recovery point of
-/// a cleanly stopped primary or a running standby. All other fields have their defaults.
+/// a running server or a cleanly stopped primary. All other fields have their defaults.
 ///
 /// Returns `None` for any other state, a damaged file, or an unknown layout. The offsets are those
 /// of `ControlFileData` in `pg_control.h` of PostgreSQL 13 to 18 on 64-bit platforms.
@@ -42,6 +42,7 @@ pub fn summary(file: &[u8]) -> Option<Control> {
     let state = match word(16)? {
         1 => "shut down",
         5 => "in archive recovery",
+        6 => "in production",
         _ => return None,
     };
     Some(Control {
