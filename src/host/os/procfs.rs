@@ -3,6 +3,7 @@
 //! A process is treated as absent only if the kernel reports that it does not exist. Any other read
 //! failure is an error. These functions block for about a millisecond, so call them through
 //! [`blocking`] from a reactor.
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -190,7 +191,7 @@ fn mask(process: &str, name: &str) -> Option<u64> {
     u64::from_str_radix(line.trim(), 16).ok()
 }
 
-/// Returns the PIDs of all processes.
+/// Returns the PIDs of all processes. Kernel threads, which are often the majority, may be omitted.
 pub(crate) fn pids() -> Result<Vec<i32>, Problem> {
     let failed = |error: io::Error| format!("could not read /proc: {error}");
     let mut pids = Vec::new();
@@ -199,7 +200,18 @@ pub(crate) fn pids() -> Result<Vec<i32>, Problem> {
         let name = entry.map_err(failed)?.file_name();
         pids.extend(name.to_str().and_then(|name| name.parse::<i32>().ok()));
     }
+    // This list is read last, so that it cannot hide a process that has reused a thread's PID.
+    let kernel_threads = kernel_threads().unwrap_or_default();
+    pids.retain(|pid| !kernel_threads.contains(pid));
     Ok(pids)
+}
+
+/// Returns the children of kthreadd, or `None` if they are not visible. In a container, PID 2 is an
+/// ordinary process.
+fn kernel_threads() -> Option<BTreeSet<i32>> {
+    stat_field::<u32>(2, 9).ok()?.filter(|flags| flags & libc::PF_KTHREAD as u32 != 0)?;
+    let children = String::from_utf8(read(2, "task/2/children").ok()??).ok()?;
+    children.split_whitespace().map(|pid| pid.parse().ok()).collect()
 }
 
 /// Returns a unique ID for this run of the daemon.

@@ -198,10 +198,10 @@ fn daemon_is_not_an_orphan_of_its_previous_run() {
     assert!(output.contains("left=Ok([])"), "{output}");
 }
 
-/// This test needs root.
+/// These tests need root.
 mod slow {
     use super::*;
-    use crate::testing::prerequisite::has_root;
+    use crate::testing::prerequisite::{has_root, require};
 
     /// Root could have started a process of any other user, unless that process has more capabilities.
     #[test]
@@ -215,6 +215,34 @@ mod slow {
         let is_foreign = is_foreign(child.id().cast_signed(), "environ");
         child.kill().and_then(|()| child.wait()).expect("sleep exits");
         assert!(!is_foreign);
+    }
+
+    #[test]
+    #[ignore = "a helper process, not a test"]
+    fn child_of_pid_2() {
+        let own = std::process::id() as i32;
+        assert_eq!(parent(own), Ok(Some(2)));
+        assert!(pids().expect("/proc is readable").contains(&own));
+    }
+
+    /// In a container, PID 2 may be the postmaster or the process that started it (P1).
+    #[test]
+    fn children_of_ordinary_pid_2_are_listed() {
+        let unshare = || {
+            let mut command = std::process::Command::new("unshare");
+            command.args(["--pid", "--fork", "--mount-proc"]);
+            command
+        };
+        let works = unshare().arg("true").status().is_ok_and(|status| status.success());
+        let works = works.then_some(()).ok_or("could not create a PID namespace");
+        let Some(()) = require("namespaces", works) else { return };
+        let mut command = unshare();
+        command.args(["timeout", "60", "timeout", "60"]);
+        command.arg(std::env::current_exe().expect("the test binary has a path"));
+        command.args(crate::testing::only_test(module_path!(), "child_of_pid_2")).arg("--ignored");
+        let output = command.output().expect("the helper runs");
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(text.contains("1 passed"), "{text}");
     }
 }
 

@@ -209,6 +209,12 @@ impl PostmasterTracker {
         self.tracked.subscribe().changed().await.ok();
     }
 
+    /// Waits until a running postmaster is tracked.
+    pub(crate) async fn until_alive(&self) {
+        let mut tracked = self.tracked.subscribe();
+        tracked.wait_for(|it| it.as_ref().is_some_and(|it| !it.handle.has_exited())).await.ok();
+    }
+
     /// Stops tracking a postmaster that has exited. Call it after a complete process scan has found
     /// none of its children.
     pub fn forget_exited(&self) {

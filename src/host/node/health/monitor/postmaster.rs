@@ -7,6 +7,7 @@ use tokio::sync::Mutex;
 
 use crate::node::NodeContext;
 use crate::os::procfs::{blocking, blocking_serialized};
+use surus_pure::postgres::state::PgState;
 
 /// Retry interval after a failed search for the postmaster.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -41,7 +42,12 @@ pub async fn watch_postmaster(context: Rc<NodeContext>, node: Recipient<Postgres
                     && !held.exited_within(RETRY_INTERVAL).await
                 {}
                 held.exited().await;
+                let is_stopping = context.pg_state() == PgState::Stopping;
                 died(&context, &node);
+                // The stop operation is scanning the processes, and a second scan would slow it.
+                if is_stopping {
+                    tokio::time::timeout(RETRY_INTERVAL, server.held.until_alive()).await.ok();
+                }
             }
             Err(problem) => {
                 context.warn_once(&format!(
