@@ -24,7 +24,7 @@ use surus_pure::node::status::{self, why_blocked};
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::problem::error_in;
-use surus_pure::view::{LocalView, WatchdogView};
+use surus_pure::view::{LocalView, MachineView, WatchdogView};
 
 /// Returns the wall-clock time of the last `pre_promote` failure, as long as that failure prevents
 /// this node from leading.
@@ -170,8 +170,13 @@ impl NodeContext {
         if view.flow == "node" {
             self.seen.borrow_mut().node_state = State::from_text(&view.state);
         }
-        self.machines.borrow_mut().insert(view.flow.clone(), (by, view));
-        self.publish();
+        self.machines.borrow_mut().insert(view.flow.clone(), (by, view.clone()));
+        self.publish_with(|machines| {
+            match machines.binary_search_by(|machine| machine.flow.cmp(&view.flow)) {
+                Ok(at) => machines[at] = view,
+                Err(at) => machines.insert(at, view),
+            }
+        });
     }
 
     /// Removes the view of a cancelled flow, unless a successor has already replaced it.
@@ -181,24 +186,33 @@ impl NodeContext {
             machines.remove(flow);
             self.flows.borrow_mut().forget(flow);
             drop(machines);
-            self.publish();
+            self.publish_with(|machines| machines.retain(|machine| machine.flow != flow));
         }
     }
 
-    /// Publishes the state of the flows and the guard to the REST API.
+    /// Publishes the state of the node and the guard to the REST API.
     pub fn publish(&self) {
-        let machines = self.machines.borrow();
+        self.publish_with(|_| ());
+    }
+
+    /// Like [`NodeContext::publish`], and applies `change` to the published flows. They are updated
+    /// in place, because each contains its recent transitions.
+    fn publish_with(&self, change: impl FnOnce(&mut Vec<MachineView>)) {
         let guard = self.guarding.process.borrow().as_ref().map(|g| g.view()).unwrap_or_default();
         let seen = self.seen.borrow();
         let local = LocalView {
-            machines: machines.values().map(|(_, view)| view.clone()).collect(),
+            machines: Vec::new(),
             sentence: self.status_message(&seen),
             guard,
             watchdog: self.watchdog(),
             busy: seen.phase().task().map(str::to_string),
             rest_certificate_ends_at: self.rest.certificate_expires_at(),
         };
-        self.local.send_replace(Arc::new(local));
+        self.local.send_modify(|published| {
+            let published = Arc::make_mut(published);
+            *published = LocalView { machines: std::mem::take(&mut published.machines), ..local };
+            change(&mut published.machines);
+        });
     }
 
     fn watchdog(&self) -> WatchdogView {

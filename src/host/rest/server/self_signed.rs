@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P256_SHA256, date_time_ymd};
@@ -22,7 +22,7 @@ use rustls::sign::CertifiedKey;
 
 use crate::os::rng::random_id;
 use crate::os::{clock, private_file};
-use crate::tls::libpq::{check_validity, fingerprint};
+use crate::tls::libpq::{check_validity, expires_at, fingerprint};
 use surus_pure::config::Config;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -38,9 +38,24 @@ const RENEWAL_S: u64 = 365 * DAY_S;
 pub struct OwnCertificate {
     path: PathBuf,
     names: Vec<ServerName<'static>>,
-    cached: Mutex<Arc<CertifiedKey>>,
+    cached: Mutex<Cached>,
     /// Held while a new certificate is generated.
     renewal: Mutex<()>,
+}
+
+/// A certificate and the properties that the node publishes in every HA loop iteration.
+#[derive(Debug)]
+struct Cached {
+    key: Arc<CertifiedKey>,
+    fingerprint: Option<String>,
+    expires_at: Option<i64>,
+}
+
+impl Cached {
+    fn new(key: Arc<CertifiedKey>) -> Cached {
+        let first = key.cert.first();
+        Cached { fingerprint: first.map(fingerprint), expires_at: first.and_then(expires_at), key }
+    }
 }
 
 impl OwnCertificate {
@@ -54,17 +69,22 @@ impl OwnCertificate {
             return Ok(None);
         }
         let (path, names) = (dir.join(NAME), names(config));
-        let cached = Mutex::new(load_or_generate(&path, &names, clock::epoch_s())?);
+        let cached = Mutex::new(Cached::new(load_or_generate(&path, &names, clock::epoch_s())?));
         Ok(Some(OwnCertificate { path, names, cached, renewal: Mutex::default() }))
     }
 
     /// Returns the fingerprint by which the other members identify this node's REST API.
     pub fn fingerprint(&self) -> Option<String> {
-        self.cached().cert.first().map(fingerprint)
+        self.cached().fingerprint.clone()
+    }
+
+    /// Returns the last second (Unix time) at which the certificate is valid.
+    pub(crate) fn expires_at(&self) -> Option<i64> {
+        self.cached().expires_at
     }
 
     fn current(&self, now_s: u64) -> Arc<CertifiedKey> {
-        let cached = self.cached();
+        let cached = self.cached().key.clone();
         if is_fresh(&cached, now_s) {
             return cached;
         }
@@ -72,7 +92,7 @@ impl OwnCertificate {
         let _lock = self.renewal.lock().unwrap_or_else(PoisonError::into_inner);
         match load_or_generate(&self.path, &self.names, now_s) {
             Ok(fresh) => {
-                *self.cached.lock().unwrap_or_else(PoisonError::into_inner) = fresh.clone();
+                *self.cached() = Cached::new(fresh.clone());
                 fresh
             }
             Err(problem) => {
@@ -84,8 +104,8 @@ impl OwnCertificate {
 
     /// Returns the cached certificate. This lock is never held during disk I/O, because the node
     /// reads the fingerprint whenever it collects its facts.
-    pub(crate) fn cached(&self) -> Arc<CertifiedKey> {
-        self.cached.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    fn cached(&self) -> MutexGuard<'_, Cached> {
+        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -97,7 +97,7 @@ impl Tls {
     pub fn ends_at(&self) -> Option<i64> {
         let protocols = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let configured = protocols.configured.as_ref().and_then(|configured| configured.ends_at());
-        configured.or_else(|| earliest_expiry(&protocols.own.as_ref()?.cached()))
+        configured.or_else(|| protocols.own.as_ref()?.expires_at())
     }
 
     /// Reloads changed `restapi` certificate files, as the next connection would. This call blocks.

@@ -25,8 +25,8 @@ fn certificate_is_kept_until_last_year_or_new_name() {
     let mode = std::fs::metadata(&path).expect("the file exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 
-    let held =
-        Mutex::new(load_or_generate(&path, &names, NOW_S).expect("the first certificate loads"));
+    let held = load_or_generate(&path, &names, NOW_S).expect("the first certificate loads");
+    let held = Mutex::new(Cached::new(held));
     let renewal = Mutex::default();
     let running =
         OwnCertificate { path: path.clone(), names: names.clone(), cached: held, renewal };
@@ -42,6 +42,8 @@ fn certificate_is_kept_until_last_year_or_new_name() {
         second
     });
     assert_ne!(second, first, "the certificate is renewed without a restart");
+    assert_eq!(running.fingerprint(), second.first().map(fingerprint));
+    assert_eq!(running.expires_at(), second.first().and_then(expires_at));
     assert_eq!(certificate_for(&names, NOW_S + 3600 * DAY_S), second);
     assert_ne!(certificate_for(&server_names(&["pg2"]), NOW_S + 3600 * DAY_S), second);
 }
@@ -61,7 +63,7 @@ fn certificate_covers_all_node_addresses() {
         .expect("a certificate is generated")
         .expect("the directory exists");
     for name in ["pg1.example", "10.0.0.11", "localhost", "127.0.0.1", "::1"] {
-        assert!(has_names(&own.cached(), &server_names(&[name])), "{name}");
+        assert!(has_names(&own.cached().key, &server_names(&[name])), "{name}");
     }
 }
 
