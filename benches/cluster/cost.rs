@@ -97,7 +97,7 @@ fn manager_processes(cluster: &Cluster, k: usize) -> Vec<i32> {
     let is_manager = |name: &str| {
         ["surus", "disk-probe", "patroni", "etcd"].iter().any(|prefix| name.starts_with(prefix))
     };
-    all.into_iter().filter(|pid| is_manager(&name(*pid))).collect()
+    all.into_iter().filter(|pid| *pid == node.daemon() || is_manager(&name(*pid))).collect()
 }
 
 fn children(parent: i32) -> impl Iterator<Item = i32> {

@@ -12,6 +12,7 @@ mod repeated_report;
 pub mod snapshot_key;
 pub(crate) mod start;
 pub(crate) mod state_dir_advice;
+mod ticks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -293,11 +294,16 @@ impl Consensus {
     }
 
     fn publish(&mut self) {
-        self.view.send_replace(Arc::new(self.current_view()));
+        self.view.send_modify(|published| self.update_view(published));
     }
 
-    fn current_view(&self) -> View {
-        let mut view = self.core.view(clock::now());
+    /// Updates the view in place, or replaces it if a reader still holds it.
+    fn update_view(&self, published: &mut Arc<View>) {
+        if Arc::get_mut(published).is_none() {
+            *published = Arc::default();
+        }
+        let view = Arc::make_mut(published);
+        self.core.update_view(clock::now(), view);
         let ago_s = view.now.saturating_sub(view.raft.quorum_at) / 1000;
         if view.raft.quorum_at != 0 {
             view.raft.quorum_at_epoch_s = clock::epoch_s().saturating_sub(ago_s);
@@ -306,7 +312,6 @@ impl Consensus {
         view.raft.fsync_last_us = self.disk.last_us;
         view.raft.fsync_max_us = self.disk.max_us;
         view.raft.certificate_ends_at = self.peers.certificate_expires_at();
-        view
     }
 
     fn ticket(&mut self, reply: oneshot::Sender<Result<Outcome, Problem>>) -> u64 {

@@ -67,7 +67,8 @@ impl Handler<Tick> for Consensus {
     }
 }
 
-/// Sends ticks at the interval that consensus requests, until its actor stops.
+/// Sends ticks at the interval that consensus requests, until its actor stops. The daemon does not
+/// use this function, which is part of the released API.
 pub async fn run_ticker(consensus: Recipient<Tick>, mut ticker: Ticker) {
     while consensus.connected() {
         let ticked = ticker.tick().await;

@@ -4,7 +4,6 @@
 //! view is still replaced, so readers see the new arrival time. The node's own report always wakes
 //! them, at least once per second.
 use std::mem::swap;
-use std::sync::Arc;
 
 use super::Consensus;
 use crate::os::clock;
@@ -29,11 +28,10 @@ impl Consensus {
         if !is_repeated || !matches!(outputs[..], [Output::Changed]) {
             return self.execute_outputs(outputs);
         }
-        let view = self.current_view();
         self.view.send_if_modified(|published| {
-            let must_wake = !is_steady(&view) || timed_state(&view) != timed_state(published);
-            *published = Arc::new(view);
-            must_wake
+            let before = timed_state(published);
+            self.update_view(published);
+            !is_steady(published) || timed_state(published) != before
         });
     }
 }

@@ -9,9 +9,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::keyring::Keyring;
 use super::state_dir_advice;
-use super::{
-    Consensus, FOUNDING_WRITE_BASE, NodeRequest, PeerNotification, WriteStats, Written, run_ticker,
-};
+use super::ticks::Ticks;
+use super::{Consensus, FOUNDING_WRITE_BASE, NodeRequest, PeerNotification, WriteStats, Written};
 use crate::config::local_member::member_of;
 use crate::config::raft_pki_at_start;
 use crate::guard::deadline::SharedDeadline;
@@ -118,8 +117,10 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
     };
     let ticker = Ticker::new(Duration::from_millis(actor.core.tick_every()))
         .context("could not create the consensus timer")?;
-    let address = actor.start();
-    actix::spawn(run_ticker(address.clone().recipient(), ticker));
+    let address = Consensus::create(|context| {
+        context.spawn(Ticks::new(ticker, actor.core.tick_every()));
+        actor
+    });
     feed(&address, events, written);
     Ok(address)
 }

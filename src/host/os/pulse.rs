@@ -2,13 +2,17 @@
 //!
 //! The idle CPU time of a daemon depends mostly on how often its threads wake up. A task that
 //! sleeps for its interval drifts away from all other tasks, and each of its timers wakes the
-//! thread about twice. A pulse is a multiple of the interval since one instant of this process, so
-//! a task with an interval of two seconds runs together with every task that has an interval of one
-//! second.
+//! thread about twice. A pulse is a multiple of the interval since the Unix epoch, so a task with
+//! an interval of two seconds runs together with every task that has an interval of one second. On
+//! hosts with synchronized clocks, the peers' reports arrive at the same pulse.
+//!
+//! The wall clock is read once and determines only the phase, so setting it delays no task.
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+/// An instant, and the time since the Unix epoch at that instant.
+static ORIGIN: LazyLock<(Instant, Duration)> =
+    LazyLock::new(|| (Instant::now(), UNIX_EPOCH.elapsed().unwrap_or_default()));
 
 /// Waits until the next pulse of `interval`. The wait may be much shorter than `interval`.
 pub(crate) async fn wait(interval: Duration) {
@@ -21,7 +25,8 @@ pub(crate) fn remaining(interval: Duration) -> Duration {
 }
 
 fn next(interval: Duration) -> Instant {
-    *ORIGIN + next_multiple(ORIGIN.elapsed(), interval)
+    let (origin, since_epoch) = *ORIGIN;
+    origin + (next_multiple(since_epoch + origin.elapsed(), interval) - since_epoch)
 }
 
 /// Returns the first multiple of `interval` after `elapsed`.

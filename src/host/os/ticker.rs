@@ -5,6 +5,7 @@
 //! little besides ticking, so this accounts for a quarter of its cost.
 use std::io;
 use std::os::fd::OwnedFd;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use rustix::time::{
@@ -58,14 +59,28 @@ impl Ticker {
     /// # Errors
     /// Returns an error if the reactor is shutting down.
     pub async fn tick(&self) -> io::Result<()> {
+        std::future::poll_fn(|task| self.poll_tick(task)).await
+    }
+
+    /// Replaces the periodic ticks by a single tick at `at_ms` on CLOCK_BOOTTIME.
+    pub(crate) fn set_once(&mut self, at_ms: u64) -> io::Result<()> {
+        let it_value = Duration::from_millis(at_ms).try_into().map_err(io::Error::other)?;
+        let wanted = Itimerspec { it_interval: Timespec::default(), it_value };
+        timerfd_settime(self.fd.get_ref(), TimerfdTimerFlags::ABSTIME, &wanted)?;
+        self.every = Duration::ZERO;
+        Ok(())
+    }
+
+    /// Like [`Ticker::tick`], for use in a `poll` method.
+    pub(crate) fn poll_tick(&self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
-            let mut ready = self.fd.readable().await?;
+            let mut ready = ready!(self.fd.poll_read_ready(task))?;
             let mut count = [0; 8];
             let read = ready.try_io(|fd| Ok(rustix::io::read(fd.get_ref(), &mut count)?));
             if let Ok(read) = read {
                 // One read consumes all expirations, so the next call need not try another.
                 ready.clear_ready();
-                return read.map(|_| ());
+                return Poll::Ready(read.map(|_| ()));
             }
         }
     }

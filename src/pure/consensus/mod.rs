@@ -20,6 +20,7 @@ pub mod message;
 pub mod peers;
 pub mod raft;
 pub mod recovery;
+pub mod tick_schedule;
 mod view;
 
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ use peers::dial_targets::Targets;
 use peers::gossip::Gossip;
 use peers::relayed::Relayed;
 use raft::group::Group;
+use tick_schedule::Idle;
 use view::ViewSources;
 
 use self::raft::Raft;
@@ -167,6 +169,15 @@ impl Consensus {
         if end > self.clock.now { every.min(end - self.clock.now) } else { every }
     }
 
+    /// Returns the period in which ticks would only advance the election timer, or `None` unless
+    /// this node follows an arbiter. It is empty unless a lease is held and all members report.
+    pub fn idle(&self) -> Option<Idle> {
+        let (ctx, heartbeat_at) = (self.context(), self.raft.heartbeat_at()?);
+        let lease = ctx.cluster.lease.as_ref().filter(|_| self.relayed.is_idle(&ctx, &self.gossip));
+        let work_at = lease.map_or(0, |lease| self.holder.needs_ticks_at(lease.renewal_ttl_ms()));
+        Some(Idle { heartbeat_at, work_at })
+    }
+
     pub fn ttl_ms(&self) -> Millis {
         self.context().ttl_ms()
     }
@@ -279,9 +290,21 @@ impl Consensus {
         election::next_leader(&self.context(), &self.evidence.seen, fresh)
     }
 
-    /// Returns a view of this node's consensus state at `now`. It is cheap enough to call after
-    /// every change.
+    /// Returns a view of this node's consensus state at `now`.
     pub fn view(&self, now: Millis) -> View {
+        self.view_with(now, self.cluster().clone())
+    }
+
+    /// Replaces `view` by the view at `now`. This is cheaper than [`Consensus::view`], because an
+    /// unchanged replicated state is not copied.
+    pub fn update_view(&self, now: Millis, view: &mut View) {
+        *view = match view.cluster == *self.cluster() {
+            true => self.view_with(now, std::mem::take(&mut view.cluster)),
+            false => self.view(now),
+        };
+    }
+
+    fn view_with(&self, now: Millis, cluster: ClusterState) -> View {
         let shown = ViewSources {
             ctx: self.context(),
             now,
@@ -292,7 +315,7 @@ impl Consensus {
             holder: &self.holder,
             arbiter: self.arbiter.as_ref().map(|arbiter| &arbiter.lease),
         };
-        shown.view(self.another_can_lead(), self.is_returning(now))
+        shown.view(cluster, self.another_can_lead(), self.is_returning(now))
     }
 
     fn context(&self) -> Context<'_> {

@@ -7,7 +7,7 @@ pub mod message_filter;
 pub(crate) mod unknown_entry;
 pub(crate) mod unpersisted;
 
-use raft::eraftpb::{ConfChangeType, Message};
+use raft::eraftpb::{ConfChangeType, Message, MessageType};
 
 use super::context::{Context, Role, TICKS_PER_WAKEUP};
 use super::io::Proposal;
@@ -25,6 +25,8 @@ pub struct Raft {
     last_arbiter: RaftId,
     /// The last local time at which a majority was known to be reachable, or 0 if there was none.
     quorum_at: Millis,
+    /// The term and arrival time of the last heartbeat, which reset the election timer.
+    heartbeat: Option<(u64, Millis)>,
 }
 
 impl Raft {
@@ -66,6 +68,12 @@ impl Raft {
         self.group.as_ref().and_then(Group::stuck_since)
     }
 
+    /// Returns the arrival time of the last heartbeat, if this node still follows its sender.
+    pub(crate) fn heartbeat_at(&self) -> Option<Millis> {
+        let (group, (term, at)) = self.group.as_ref().zip(self.heartbeat)?;
+        (term == group.term() && group.leader() != 0 && !group.is_leader()).then_some(at)
+    }
+
     pub fn quorum_at(&self) -> Millis {
         self.quorum_at
     }
@@ -103,7 +111,11 @@ impl Raft {
     pub fn step(&mut self, now: Millis, from: RaftId, message: Message) -> Result<(), Problem> {
         let Some(group) = self.group_mut() else { return Ok(()) };
         let is_from_leader = from == group.leader();
+        let (term, kind) = (message.term, message.get_msg_type());
         group.step(message)?;
+        if kind == MessageType::MsgHeartbeat && term == group.term() {
+            self.heartbeat = Some((term, now));
+        }
         if is_from_leader {
             self.quorum_at = now;
         }
@@ -187,7 +199,7 @@ impl Raft {
 
 #[cfg(test)]
 mod tests {
-    use raft::eraftpb::{Entry, MessageType};
+    use raft::eraftpb::Entry;
 
     use super::*;
     use crate::cluster::membership::node_key::NodeKey;

@@ -7,7 +7,7 @@ use super::peers::relayed::Relayed;
 use super::raft::Raft;
 use crate::cluster::Millis;
 use crate::cluster::RaftId;
-use crate::cluster::state::Member;
+use crate::cluster::state::{ClusterState, Member};
 use crate::view::{LeaseView, PeerView, RaftView, View};
 
 /// The components from which the view is built.
@@ -30,12 +30,12 @@ pub struct ViewSources<'a> {
 }
 
 impl ViewSources<'_> {
-    pub fn view(&self, another_can_lead: bool, is_returning: bool) -> View {
+    pub fn view(&self, cluster: ClusterState, another_can_lead: bool, is_returning: bool) -> View {
         View {
             now: self.now,
             own_id: self.ctx.own.id,
             own_name: self.ctx.own.member.name.clone(),
-            cluster: self.ctx.cluster.clone(),
+            cluster,
             raft: self.raft_view(),
             lease: self.lease_view(),
             facts: self.relayed.merged_with(self.gossip.received()),

@@ -150,13 +150,18 @@ impl HeldLease {
     /// from the one last sent. After the ttl is raised, the shorter interval applies until a
     /// renewal with the longer ttl is acknowledged.
     pub fn is_due(&self, now: Millis, ttl_ms: Millis) -> bool {
-        let Some(last) = self.last_sent else { return true };
+        now >= self.due_at(ttl_ms)
+    }
+
+    /// Returns the time from which [`HeldLease::is_due`] is true.
+    pub(super) fn due_at(&self, ttl_ms: Millis) -> Millis {
+        let Some(last) = self.last_sent.filter(|_| self.sent_ttl_ms == ttl_ms) else { return 0 };
         let shortest = self.acked_ttl_ms.map_or(ttl_ms, |acknowledged| acknowledged.min(ttl_ms));
         let every = match self.reserve_ms {
             0 => renew_every(shortest),
             _ => renew_every_with_watchdog(shortest),
         };
-        self.sent_ttl_ms != ttl_ms || now >= last + every
+        last + every
     }
 
     /// Removes the deadline because the cluster is paused, until a later acknowledgment sets one

@@ -121,6 +121,15 @@ impl Holder {
         })
     }
 
+    /// Returns the time from which the holder needs ticks, for a renewal or an expiring promise.
+    pub(crate) fn needs_ticks_at(&self, ttl_ms: Millis) -> Millis {
+        match &self.held {
+            _ if self.promised.record().is_some() => 0,
+            Some(held) => held.due_at(ttl_ms),
+            None => NEVER,
+        }
+    }
+
     /// Drops the lease because this node no longer holds it or must not rely on it.
     pub fn drop_lease(&mut self, out: &mut Outbox) {
         if let Some(old) = self.held.take() {

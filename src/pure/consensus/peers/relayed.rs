@@ -39,6 +39,12 @@ impl Relayed {
         overdue
     }
 
+    /// Returns true if there is no report to request or to discard.
+    pub(crate) fn is_idle(&self, ctx: &Context, gossip: &Gossip) -> bool {
+        self.reports.is_empty()
+            && !ctx.cluster.members.keys().any(|id| is_overdue(ctx, gossip, *id))
+    }
+
     /// Stores a relayed report. Returns false if the member's direct report makes it unnecessary.
     pub fn receive(&mut self, ctx: &Context, gossip: &Gossip, facts: Shared<Facts>) -> bool {
         let id = facts.raft_id;
