@@ -12,3 +12,12 @@ pub(crate) fn limit_retained_memory() {
         unsafe { libc::mallopt(parameter, value) };
     }
 }
+
+/// Returns free pages to the kernel. By itself, glibc returns only those at the end of an arena.
+pub(crate) fn release_free_memory() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: malloc_trim takes no pointers and is thread-safe.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}

@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::{LogStore, LogWrite};
+use crate::os::allocator::release_free_memory;
 
 /// Sequence numbers and submission times of the pending writes, oldest first.
 type Pending = Arc<Mutex<VecDeque<(u64, Instant)>>>;
@@ -65,9 +66,13 @@ fn write_loop(
     mut on_complete: impl FnMut(u64, io::Result<Duration>),
 ) {
     for (number, write) in jobs {
+        let compacts = write.compact_to.is_some();
         let result = store.write(write);
         lock(&pending).pop_front();
         on_complete(number, result);
+        if compacts {
+            release_free_memory();
+        }
     }
 }
 
