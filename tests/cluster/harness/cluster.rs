@@ -481,6 +481,7 @@ impl Drop for Cluster {
             self.nodes.iter().for_each(Node::print_log);
         }
         let temp_dir = self.temp_dir.path().canonicalize().unwrap_or_default();
+        process::release_shared_memory(&temp_dir);
         process::kill_all(&temp_dir);
         for node in &mut self.nodes {
             if let Some(mut child) = node.child.take() {

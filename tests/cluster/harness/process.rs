@@ -66,3 +66,21 @@ pub fn kill_all(dir: &Path) {
         std::thread::sleep(Duration::from_millis(10));
     }
 }
+
+/// Marks the shared memory of the servers in `dir` for removal. A killed server leaves it behind,
+/// and a long test run would use up the machine's System V identifiers.
+pub fn release_shared_memory(dir: &Path) {
+    for pid in of(dir) {
+        let maps = fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default();
+        for line in maps.lines() {
+            let mut fields = line.split_whitespace().skip(4);
+            let (Some(inode), Some(path)) = (fields.next(), fields.next()) else { continue };
+            if path.starts_with("/dev/shm/PostgreSQL.") {
+                fs::remove_file(path).ok();
+            } else if let (true, Ok(id)) = (path.starts_with("/SYSV"), inode.parse()) {
+                // SAFETY: IPC_RMID does not use the buffer.
+                unsafe { libc::shmctl(id, libc::IPC_RMID, std::ptr::null_mut()) };
+            }
+        }
+    }
+}
