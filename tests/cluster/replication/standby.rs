@@ -471,3 +471,22 @@ fn new_standby_leader_streams_without_slot_while_it_is_in_use() {
     assert_eq!(wait_standby_leader(&local_site, 20), next);
     wait_until("the problem to clear", 20, || problems(&local_site, next) == "[]");
 }
+
+/// Spec: ROL-3.
+#[test]
+fn rolling_restart_restarts_every_member_of_standby_cluster() {
+    let Some(remote) = primary(json!({})) else { return };
+    let cluster = standby(3, &remote, "");
+    let leader = wait_standby_leader(&cluster, 120);
+    let before: Vec<_> = cluster.nodes.iter().map(|node| node.postmaster()).collect();
+    let command = ["restart", "--rolling", "--force", "--drain", "0", "--timeout", "60"];
+    let (code, output) = cluster.ctl(leader, &command);
+    assert_eq!(code, 0, "{output}");
+    remote.nodes[0].column("INSERT INTO acked VALUES (1, 0)").expect("the primary accepts writes");
+    for (node, before) in cluster.nodes.iter().zip(before) {
+        wait_until("the row", 60, || {
+            node.sql("SELECT count(*) FROM acked").as_deref() == Some("1")
+        });
+        assert_ne!(node.postmaster(), before, "{output}");
+    }
+}
