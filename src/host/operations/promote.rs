@@ -16,6 +16,7 @@ use crate::operations::{guard, start_stop};
 use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
+use crate::postgres::replication::shared_monitor::session_after_poll;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::failover::promotion_progress::{
     PromotionTimeouts, ReplayProgress, has_led_before,
@@ -88,7 +89,7 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     guard::must_be_armed(context, own_epoch(context).await)?;
     // Clients are waiting, so reuse the session and the control data. A login takes as long as the
     // promotion.
-    let (session, control) = server.before_promotion(monitor::session_after_poll().await).await?;
+    let (session, control) = server.before_promotion(session_after_poll().await).await?;
     start_stop::ensure_same_cluster_with(context, &server, &control).await?;
     if has_led(context, timeline) {
         tracing::info!(

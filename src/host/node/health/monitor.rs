@@ -1,5 +1,4 @@
 //! Polls PostgreSQL and publishes the facts.
-mod connection;
 mod held_wal;
 mod pending_restart;
 mod postmaster;
@@ -16,6 +15,7 @@ use crate::node::health::second_primary;
 use crate::os::procfs::blocking;
 use crate::os::{clock, pulse};
 use crate::postgres::client::error::Refusal;
+use crate::postgres::replication::shared_monitor;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::failover::reception::shared_position;
 use surus_pure::config::POLL_MS_MAX;
@@ -24,10 +24,9 @@ use surus_pure::postgres::guc::session_options::status_query_timeout_ms;
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
-pub use connection::session;
-pub(crate) use connection::session_after_poll;
 pub use pending_restart::{pending_restart, refresh_pending_restart};
 pub use postmaster::{PostgresDied, watch_data, watch_postmaster};
+pub use shared_monitor::session;
 
 /// Polls once per `loop_wait` or [`POLL_MS_MAX`], whichever is shorter, on each request from
 /// consensus, and after each change.
@@ -206,7 +205,7 @@ async fn query(context: &NodeContext) -> PollResult {
     let Ok(mut server) = context.server() else { return Err((None, None)) };
     server.connection.statement_ms =
         Some(status_query_timeout_ms(context.dynamic().retry_timeout_ms));
-    match connection::facts(&server.connection).await {
+    match shared_monitor::facts(&server.connection).await {
         Ok(facts) => Ok(facts),
         Err(Refusal::Denied(problem)) => {
             // A server that asks for a password has finished recovery or is in hot standby, so the

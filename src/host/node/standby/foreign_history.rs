@@ -4,12 +4,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::node::health::monitor;
 use crate::os::procfs::blocking;
 use crate::os::{clock, pulse};
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::recovery::timelines::name;
+use crate::postgres::replication::shared_monitor::session_after_poll;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::doctor::Finding;
@@ -161,7 +161,7 @@ async fn check(
     sql: &SqlFacts,
 ) -> Result<Option<(Option<u32>, Target)>, Problem> {
     let server = context.server()?;
-    let rows = match monitor::session_after_poll().await {
+    let rows = match session_after_poll().await {
         Some(session) => session.rows(SETTINGS_QUERY).await?,
         None => server.session("Surus timelines").await?.rows(SETTINGS_QUERY).await?,
     };

@@ -5,5 +5,6 @@ pub mod physical_slots;
 pub(crate) mod removed_wal;
 pub mod roles;
 pub(crate) mod scram;
+pub(crate) mod shared_monitor;
 pub mod status;
 pub mod sync_standby;

@@ -35,7 +35,7 @@ pub(crate) async fn session_after_poll() -> Option<Arc<Session>> {
 }
 
 /// Runs the monitoring query.
-pub(super) async fn facts(to: &Connection) -> Result<SqlFacts, Refusal> {
+pub(crate) async fn facts(to: &Connection) -> Result<SqlFacts, Refusal> {
     let monitor = MONITOR.with(Rc::clone);
     match timeout(BUSY_TIMEOUT, monitor.lock()).await {
         Ok(mut monitor) => monitor.facts(to).await,
