@@ -4,6 +4,7 @@
 //! promotion can skip IDs. Each skipped ID gets a placeholder history file without parents in
 //! pg_wal. A running recovery ignores it, and a replica that fetches histories one by one does not
 //! follow it.
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::os::fs::Files;
@@ -40,6 +41,13 @@ pub(crate) fn file(dir: &Path, timeline: u32) -> PathBuf {
     dir.join(name(timeline))
 }
 
+struct NewestHistories {
+    /// The IDs of the placeholders above `real`, highest first.
+    placeholders: Vec<u32>,
+    /// The ID and the contents of the newest history that is not a placeholder.
+    real: Option<(u32, String)>,
+}
+
 impl Server {
     pub(crate) fn wal_dir(&self) -> PathBuf {
         self.data_dir.join("pg_wal")
@@ -49,30 +57,38 @@ impl Server {
     /// IDs. PostgreSQL would otherwise treat the highest ID as the newest timeline and never start.
     /// Placeholders below a real history are kept. This call blocks.
     pub fn remove_skipped(&self) -> Result<Vec<u32>, Problem> {
-        let mut found = self.histories()?;
-        found.sort_unstable_by_key(|(number, _)| std::cmp::Reverse(*number));
-        let left: Vec<u32> =
-            found.iter().take_while(|(_, text)| is_placeholder(text)).map(|(n, _)| *n).collect();
+        let left = self.newest_histories()?.placeholders;
         for number in &left {
             self.files().remove(&file(&self.wal_dir(), *number))?;
         }
         Ok(left)
     }
 
-    fn histories(&self) -> Result<Vec<(u32, String)>, Problem> {
+    /// Reads the history files from the highest ID down to the first real history. Each file lists
+    /// all earlier timelines, so the size of all files is quadratic in the number of promotions.
+    fn newest_histories(&self) -> Result<NewestHistories, Problem> {
+        let mut placeholders = Vec::new();
+        for number in self.history_numbers()?.into_iter().rev() {
+            let text = self.files().read(&file(&self.wal_dir(), number))?.unwrap_or_default();
+            if !is_placeholder(&text) {
+                return Ok(NewestHistories { placeholders, real: Some((number, text)) });
+            }
+            placeholders.push(number);
+        }
+        Ok(NewestHistories { placeholders, real: None })
+    }
+
+    fn history_numbers(&self) -> Result<BTreeSet<u32>, Problem> {
         let dir = self.wal_dir();
         let read_error = |error| format!("could not read {}: {error}", dir.display());
-        let mut found = Vec::new();
+        let mut found = BTreeSet::new();
         let entries = match self.files().below(&dir, || std::fs::read_dir(&dir)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(found),
             entries => entries.map_err(read_error)?,
         };
         for entry in entries {
             let name = entry.map_err(read_error)?.file_name();
-            let Some(number) = name.to_str().and_then(timeline_history::file_number) else {
-                continue;
-            };
-            found.push((number, self.files().read(&file(&dir, number))?.unwrap_or_default()));
+            found.extend(name.to_str().and_then(timeline_history::file_number));
         }
         Ok(found)
     }
@@ -85,9 +101,8 @@ impl Server {
         control: &Control,
         label: Option<&BackupLabel>,
     ) -> Result<bool, Problem> {
-        let known = self.histories()?.into_iter().filter(|(_, text)| !is_placeholder(text));
         let own = control.timeline.max(control.min_recovery_timeline);
-        let newest = known.max_by_key(|(number, _)| *number).filter(|(number, _)| *number > own);
+        let newest = self.newest_histories()?.real.filter(|(number, _)| *number > own);
         let Some((timeline, text)) = newest else { return Ok(false) };
         let lineage =
             Lineage { timeline, history: timeline_history::parse(&text)?, ..Lineage::default() };

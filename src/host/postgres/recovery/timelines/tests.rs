@@ -60,3 +60,13 @@ fn copy_outside_newest_timeline_history_is_detected() {
     assert!(!diverges(0x900, 0, Some(0x4ff)), "recovery starts at the checkpoint in backup_label");
     assert!(diverges(0x900, 0, Some(0x500)));
 }
+
+/// After 1,000 promotions, the history files have more than 20 MB.
+#[test]
+fn start_reads_no_history_below_the_newest() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    std::fs::create_dir(file(&server.wal_dir(), 2)).expect("a directory makes the read fail");
+    std::fs::write(file(&server.wal_dir(), 3), "1\t0/5000000\tled\n").expect("write");
+    assert_eq!(server.remove_skipped(), Ok(Vec::new()));
+}
