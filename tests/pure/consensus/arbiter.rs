@@ -329,6 +329,27 @@ fn leader_with_hung_disk_yields_to_eligible_replica() {
     }
 }
 
+/// The guard ends a hang by stopping PostgreSQL, shortly before the lease expires at the arbiter.
+#[test]
+fn hung_leader_resumes_only_before_its_deadline() {
+    for ends_by_itself in [true, false] {
+        let mut net = Net::new(3);
+        let holder = net.create_cluster();
+        let epoch = net.cores[holder].cluster().epoch;
+        for i in 0..3 {
+            let observed = Facts { postmaster_hangs: i == holder, ..net.replica(i, 0) };
+            net.queue.push_back((i, Input::Local(Box::new(observed))));
+        }
+        net.run(500);
+        if !ends_by_itself {
+            net.run(net.deadlines[holder].expect("the guard has a deadline") - net.now);
+        }
+        net.queue.push_back((holder, Input::Local(Box::new(net.replica(holder, 0)))));
+        net.run(5000);
+        assert_eq!(net.cores[holder].cluster().epoch == epoch, ends_by_itself);
+    }
+}
+
 /// The leader yields only after its guard has a deadline again. Promise P1.
 /// Spec: PA-40.
 #[test]

@@ -81,6 +81,8 @@ pub struct HeldLease {
     /// The arbiter's applied index in the first acknowledgment sent after it applied the latest
     /// pause. Until that acknowledgment arrives, this is an earlier index.
     pub paused_at: Option<u64>,
+    /// Whether the last due renewal was withheld so that another member can take over.
+    pub(super) is_yielding: bool,
 }
 
 impl HeldLease {

@@ -121,6 +121,17 @@ impl Holder {
         })
     }
 
+    /// Records whether the due renewal is withheld so that another member can take over.
+    pub(super) fn set_yielding(&mut self, is_yielding: bool) {
+        self.held.iter_mut().for_each(|held| held.is_yielding = is_yielding);
+    }
+
+    /// Returns true if the deadline has passed while renewals were withheld.
+    pub(super) fn has_yielded(&self, now: Millis) -> bool {
+        let yielding = self.held.as_ref().filter(|held| held.is_yielding);
+        yielding.and_then(HeldLease::deadline).is_some_and(|deadline| deadline <= now)
+    }
+
     /// Returns the time from which the holder needs ticks, for a renewal or an expiring promise.
     pub(crate) fn needs_ticks_at(&self, ttl_ms: Millis) -> Millis {
         match &self.held {

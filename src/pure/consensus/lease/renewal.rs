@@ -12,7 +12,12 @@ use crate::consensus::{Consensus, context_of};
 impl Consensus {
     pub(crate) fn hold_lease(&mut self) {
         let renewal = self.holder.follow(&context_of!(self), &mut self.out);
-        if let Some(renewal) = renewal.filter(|_| !self.should_yield_lease()) {
+        let renewal = renewal.filter(|_| {
+            let is_yielding = self.should_yield_lease();
+            self.holder.set_yielding(is_yielding);
+            !is_yielding
+        });
+        if let Some(renewal) = renewal {
             let arbiter = self.raft.role().arbiter;
             let Renewal { epoch, serial, nonce } = renewal;
             if arbiter == self.own.id {
@@ -55,6 +60,9 @@ impl Consensus {
     /// PostgreSQL accepts no clients, and another member could become leader. The guard then stops
     /// PostgreSQL. Nothing here can stop it sooner, because its processes hang.
     ///
+    /// The decision is final at the deadline. Stopping PostgreSQL ends the hang, so a renewal would
+    /// otherwise race with the expiry at the arbiter.
+    ///
     /// A guard that has no deadline because of a pause would not stop PostgreSQL. In that case
     /// renewals continue until an acknowledgment sets a deadline.
     fn should_yield_lease(&self) -> bool {
@@ -62,7 +70,7 @@ impl Consensus {
             || self.gossip.facts_of(self.own.id).is_some_and(Facts::hangs);
         let can_end =
             !self.cluster().lease_expiry_is_suspended() && self.holder.deadline() != Some(NEVER);
-        hangs && can_end && self.another_can_lead()
+        can_end && (self.holder.has_yielded(self.clock.now) || hangs && self.another_can_lead())
     }
 
     /// Returns true if this node is a standby leader that keeps failing to start PostgreSQL. Its
