@@ -112,7 +112,7 @@ pub fn explain(
 /// Returns why the lease of `holder` expired. A holder that hangs lets it expire deliberately.
 fn expiry_cause(ctx: &Context, (gossip, seen): (&Gossip, &LeaderSeen), holder: RaftId) -> Cause {
     let facts = gossip.recent(ctx, holder).filter(|_| gossip.is_responsive(ctx, holder));
-    match (seen.hang(ctx), facts) {
+    match (seen.hang(ctx, facts.is_some()), facts) {
         _ if ctx.name_of(holder).is_none() => Cause::Recovery,
         _ if ctx.cluster.replaces_leader() => Cause::DeclaredDown,
         (Some(hang), _) => hang,
@@ -204,6 +204,26 @@ mod tests {
         assert_eq!(cause(1, Facts::default()), Cause::NotRenewed);
         assert_eq!(cause(2, Facts::default()), Cause::Unreachable);
         assert_eq!(cause(9, hung()), Cause::Recovery);
+    }
+
+    /// A new arbiter waits for a full ttl, so the lease can expire long after the last hang report.
+    #[test]
+    fn hang_is_the_cause_until_holder_serves_again() {
+        let cause = |holder, later: Facts| {
+            let (example, mut gossip) = (Example::of(cluster(holder)), Gossip::new(1));
+            let mut seen = LeaderSeen::default();
+            let hung = Facts { postmaster_hangs: true, ..Facts::default() };
+            for (now, facts) in [(1, hung), (7_000, later)] {
+                let facts = Facts { raft_id: holder, serial: now, ..facts };
+                seen.observe(&example.at(now), &facts);
+                gossip.receive(&example.at(now), &mut Outbox::default(), facts.into());
+            }
+            expiry_cause(&example.at(7_000), (&gossip, &seen), holder)
+        };
+        let serving = Facts { sql: Some(Default::default()), ..Facts::default() };
+        assert_eq!(cause(1, Facts::default()), Cause::ServerHung);
+        assert_eq!(cause(1, serving), Cause::NotRenewed);
+        assert_eq!(cause(2, Facts::default()), Cause::Unreachable);
     }
 
     #[test]

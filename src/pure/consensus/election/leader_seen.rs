@@ -39,10 +39,12 @@ impl LeaderSeen {
     /// Returns the hang for which the holder of the current lease stopped renewing it, if any.
     ///
     /// The holder stops reporting the hang when its guard stops PostgreSQL, shortly before the lease
-    /// expires. Every report within the last `ttl` therefore counts.
-    pub(crate) fn hang(&self, ctx: &Context) -> Option<Cause> {
+    /// expires. Every report within the last `ttl` therefore counts. A change of arbiter delays the
+    /// expiry, so an older report counts too if the holder is reachable and has not recovered.
+    pub(crate) fn hang(&self, ctx: &Context, is_reachable: bool) -> Option<Cause> {
         let (lease, (epoch, at, cause)) = (ctx.cluster.lease.as_ref()?, self.hang?);
-        (epoch == lease.epoch && ctx.now.saturating_sub(at) <= lease.ttl_ms).then_some(cause)
+        let is_recent = ctx.now.saturating_sub(at) <= lease.ttl_ms;
+        (epoch == lease.epoch && (is_recent || is_reachable)).then_some(cause)
     }
 
     /// Records the lease holder's position, so that the lag of candidates can be evaluated after it
@@ -55,6 +57,9 @@ impl LeaderSeen {
             if facts.hangs() {
                 let cause = if facts.disk_hangs { Cause::DiskHung } else { Cause::ServerHung };
                 self.hang = Some((ctx.cluster.epoch, ctx.now, cause));
+            } else if facts.sql.is_some() && self.hang(ctx, false).is_none() {
+                // The holder has recovered. SQL facts directly after a hang may be stale.
+                self.hang = None;
             }
             if facts.is_writable() {
                 self.recovering = None;
