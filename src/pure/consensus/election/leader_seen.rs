@@ -58,7 +58,8 @@ impl LeaderSeen {
                 let cause = if facts.disk_hangs { Cause::DiskHung } else { Cause::ServerHung };
                 self.hang = Some((ctx.cluster.epoch, ctx.now, cause));
             } else if facts.sql.is_some() && self.hang(ctx, false).is_none() {
-                // The holder has recovered. SQL facts directly after a hang may be stale.
+                // PostgreSQL responds more than one ttl after the hang, so it has recovered.
+                // An earlier report may still contain SQL facts from before the hang.
                 self.hang = None;
             }
             if facts.is_writable() {
