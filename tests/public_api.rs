@@ -1,9 +1,11 @@
-//! Names every public Rust path of release 0.2.0 (commit f9640382).
+//! Names every public Rust path of the releases 0.2.0 and 0.4.0.
 //!
-//! The test is that this file compiles. The lists were generated from rustdoc's JSON output for
-//! that commit and must not be edited: when an item moves, keep a re-export at its old path.
-//! Signatures and the members of traits are not checked.
+//! The test is that this file compiles. The lists were generated from rustdoc's JSON output and
+//! must not be edited: when an item moves, keep a re-export at its old path. The list of 0.4.0 also
+//! matches every struct and enum exhaustively, so a new field or variant is an error. Signatures
+//! and the members of traits are not checked.
 #![allow(dead_code, deprecated, unreachable_patterns, unused_imports)]
+use surus::pure::machine::{Flow, Input, Journal, Record};
 
 /// Imports a module and its items.
 macro_rules! items {
@@ -44,6 +46,58 @@ macro_rules! fields {
         };
     };
 }
+
+/// Destructures a struct. The pattern has no `..` if a program could construct the struct.
+macro_rules! structure {
+    ($($segment:ident)::+ $(<$argument:ty>)?; $($pattern:tt)?) => {
+        const _: fn(&$($segment)::+ $(<$argument>)?) = |$($segment)::+ $($pattern)?| ();
+    };
+}
+
+/// Matches an enum without a wildcard, unless the enum is `non_exhaustive`.
+macro_rules! enumeration {
+    (
+        $($segment:ident)::+ $(<$argument:ty>)?;
+        $($variant:ident $({$($named:tt)*})? $(($($unnamed:tt)*))?,)* $(; $wildcard:pat)?
+    ) => {
+        const _: () = {
+            use $($segment)::+ as Owner;
+            fn check(value: Owner $(<$argument>)?) {
+                match value {
+                    $(Owner::$variant $({$($named)*})? $(($($unnamed)*))? => {})*
+                    $($wildcard => {})?
+                }
+            }
+        };
+    };
+}
+
+/// Calls a generic method.
+macro_rules! call {
+    ($owner:ty; $($call:tt)+) => {
+        const _: fn() = || {
+            let _result = <$owner>::$($call)+;
+        };
+    };
+}
+
+struct ExampleJournal;
+
+impl<F: Flow> Journal<F> for ExampleJournal {
+    fn append(&mut self, _: Record<F>, _: Input<F>) -> std::io::Result<()> {
+        any()
+    }
+}
+
+/// Stands for an argument of any type.
+fn any<T>() -> T {
+    unreachable!("this file is only compiled")
+}
+
+#[cfg(feature = "sim")]
+#[rustfmt::skip]
+#[path = "golden/0.4.0/public_api.rs"]
+mod release_0_4_0;
 
 #[rustfmt::skip]
 #[path = "public_api/commands.rs"]

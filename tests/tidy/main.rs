@@ -41,7 +41,9 @@ fn entries(directory: &str) -> Vec<String> {
 
 /// Lists the Rust files of the product and its tests.
 fn rust_files() -> Vec<String> {
-    files_under(&["src", "statecharts", "tests"], ".rs")
+    let mut files = files_under(&["src", "statecharts", "tests"], ".rs");
+    files.retain(|path| !path.starts_with("tests/golden/"));
+    files
 }
 
 /// Lists the files in `directories` and their subdirectories whose names end in `suffix`.
