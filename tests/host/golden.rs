@@ -6,11 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
+use surus::host::node::state::method_history::TriedMethods;
+use surus::host::node::state::scheduled_restart::ScheduledRestart;
 use surus::host::peer::frame::{check_peer_message, check_raft_message};
 use surus::host::peer::{Hello, PeerEvent};
 use surus::host::storage::journal::Journal;
 use surus::host::storage::load::restored;
 use surus::host::storage::raft_log::SledLog;
+use surus::pure::cluster::slots::logical::LogicalSlotTracker;
 use surus::pure::cluster::state::ClusterState;
 use surus::pure::consensus::recovery::quorum_loss::last_state;
 use surus::pure::consensus::recovery::snapshot_file::Saved;
@@ -20,7 +23,7 @@ use tempfile::TempDir;
 use crate::consensus::peers::{hello, node_with};
 use crate::ports::free_ports;
 
-const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
+const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.4.0"];
 const NODES: [&str; 3] = ["n1", "n2", "witness"];
 /// Frame types.
 const HELLO: u8 = 1;
@@ -71,8 +74,8 @@ impl StateDir {
 
 /// A different digest would split a cluster during its rolling upgrade.
 #[test]
-fn state_of_0_2_0_has_the_digest_that_0_2_0_reported() {
-    for release in ["0.2.0", "0.1.0-then-0.2.0"] {
+fn state_has_the_digest_that_its_release_reported() {
+    for release in ["0.2.0", "0.1.0-then-0.2.0", "0.4.0"] {
         let digests = read_json(&sample(release, "digests.json"));
         for node in NODES {
             let state = StateDir::unpack(release, node).replay();
@@ -109,7 +112,7 @@ fn journals_match_dumped_transitions() {
 }
 
 #[test]
-fn dumps_of_both_releases_can_be_replayed() {
+fn dumps_of_all_releases_can_be_replayed() {
     for release in RELEASES {
         let dir = StateDir::unpack(release, "n1");
         for name in ["dump.json", "running-dump.json"] {
@@ -122,10 +125,22 @@ fn dumps_of_both_releases_can_be_replayed() {
 }
 
 #[test]
-fn saved_snapshot_of_0_2_0_is_read_without_loss() {
-    let path = sample("0.2.0", "saved-snapshot.json");
-    let text = fs::read_to_string(&path).expect("the file exists");
-    assert_eq!(Saved::read(&text).expect("a valid snapshot").sealed(), read_json(&path));
+fn saved_snapshots_are_read_without_loss() {
+    for release in ["0.2.0", "0.4.0"] {
+        let path = sample(release, "saved-snapshot.json");
+        let text = fs::read_to_string(&path).expect("the file exists");
+        assert_eq!(Saved::read(&text).expect("a valid snapshot").sealed(), read_json(&path));
+    }
+}
+
+#[test]
+fn small_state_files_of_0_4_0_are_read() {
+    let dir = sample("0.4.0", "markers");
+    let restart = ScheduledRestart::load(&dir);
+    assert_eq!(restart.get().expect("a schedule")["schedule"], "2099-01-01T00:00:00+00:00");
+    assert_eq!(TriedMethods::load(&dir).recent(1_798_508_642), ["basebackup"]);
+    let slots = serde_json::from_value(read_json(&dir.join("logical_slots")));
+    assert_eq!(slots.ok(), Some(LogicalSlotTracker::default()));
 }
 
 /// Returns the payloads of the recorded frames of one kind.
@@ -141,8 +156,8 @@ fn frames(release: &str, kind: u8) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn handshakes_of_both_releases_are_parsed() {
-    for (release, protocol) in [("0.1.0", 1), ("0.2.0", 3)] {
+fn handshakes_of_all_releases_are_parsed() {
+    for (release, protocol) in [("0.1.0", 1), ("0.2.0", 3), ("0.4.0", 4)] {
         let hello: Hello = serde_json::from_slice(&frames(release, HELLO)[0]).expect("a handshake");
         assert_eq!((hello.magic.as_str(), hello.version), ("surus", protocol));
     }

@@ -56,16 +56,18 @@ fn overlong_path_is_rejected() {
 }
 
 #[test]
-fn page_of_0_2_0_is_read() {
-    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/0.2.0/guard.page");
-    let fd = memfd_create(c"surus-guard", MemfdFlags::CLOEXEC).expect("a memfd");
-    rustix::io::write(&fd, &std::fs::read(sample).expect("the file exists")).expect("written");
-    let page = Memory::open_any(&fd).expect("a known layout");
-    assert_eq!(page.path(), b"/tmp/golden/c/node1/pg/data");
-    assert!(page.grant().is_of(page.epoch.load(SeqCst)));
-    assert_eq!(page.server().0, page.postmaster_pid.load(SeqCst));
-    let pid_file = include_str!("../../../../tests/golden/0.2.0/markers/guard.pid");
-    let lines: Vec<&str> = pid_file.lines().collect();
-    assert_eq!(lines[0], page.guard_pid.load(SeqCst).to_string());
-    assert_eq!(lines[2], format!("{:x}", page.nonce.load(SeqCst)));
+fn pages_of_earlier_releases_are_read() {
+    for release in ["0.2.0", "0.4.0"].map(crate::testing::golden) {
+        let sample = std::fs::read(release.join("guard.page")).expect("the file exists");
+        let fd = memfd_create(c"surus-guard", MemfdFlags::CLOEXEC).expect("a memfd");
+        rustix::io::write(&fd, &sample).expect("written");
+        let page = Memory::open_any(&fd).expect("a known layout");
+        assert_eq!(page.path(), b"/tmp/golden/c/node1/pg/data");
+        assert!(page.grant().is_of(page.epoch.load(SeqCst)));
+        assert_eq!(page.server().0, page.postmaster_pid.load(SeqCst));
+        let pid_file = std::fs::read_to_string(release.join("markers/guard.pid")).expect("read");
+        let lines: Vec<&str> = pid_file.lines().collect();
+        assert_eq!(lines[0], page.guard_pid.load(SeqCst).to_string());
+        assert_eq!(lines[2], format!("{:x}", page.nonce.load(SeqCst)));
+    }
 }

@@ -83,6 +83,14 @@ mod tests {
         assert!(load_marker(dir.path()).paused);
     }
 
+    /// An unreadable marker would also count as paused, so the test parses the file directly.
+    #[test]
+    fn marker_of_0_4_0_is_read() {
+        let text = fs::read(crate::testing::golden("0.4.0/markers").join(MARKER_FILE));
+        let stored: Stored = serde_json::from_slice(&text.expect("read")).expect("a valid marker");
+        assert_eq!(stored.marker, Marker { paused: true, killed: Vec::new() });
+    }
+
     #[tokio::test]
     async fn included_file_keeps_its_permissions() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -193,3 +193,28 @@ async fn older_peer_receives_full_reports() {
     let sizes = repeated_report_bytes(VERSION_MIN - 1).await;
     assert!(sizes.iter().all(|bytes| *bytes > 5_000), "{sizes:?}");
 }
+
+#[test]
+fn stream_of_0_4_0_is_decoded_and_accepted() {
+    use crate::peer::frame::{check_peer_message, check_raft_message};
+    const SENDER: u64 = 676_359_873_732_956_406;
+    const RECEIVER: u64 = 9_113_300_211_223_842_194;
+    let bytes = std::fs::read(crate::testing::golden("0.4.0/frames.bin")).expect("the file exists");
+    let (mut rest, mut last, mut deltas) = (&bytes[..], LastReport::default(), 0);
+    while let Some((length, tail)) = rest.split_first_chunk() {
+        let (frame, tail) = tail.split_at(u32::from_be_bytes(*length) as usize);
+        let wire = crate::peer::wire::parse(frame.into()).expect("a known kind");
+        deltas += usize::from(matches!(wire, Wire::ReportDelta(_)));
+        match last.decode(wire).expect("the delta fits the last report") {
+            Wire::Payload(Frame::Raft(it)) => {
+                check_raft_message(&it, SENDER, RECEIVER).expect("a valid Raft message");
+            }
+            Wire::Payload(Frame::Peer(it)) => {
+                check_peer_message(&it, SENDER).expect("a valid peer message");
+            }
+            _ => {}
+        }
+        rest = tail;
+    }
+    assert_eq!(deltas, 24);
+}

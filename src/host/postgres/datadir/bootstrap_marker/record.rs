@@ -145,6 +145,26 @@ mod tests {
         assert_eq!(fits("restore", conf("typo", "there")), Ok(true));
     }
 
+    /// The checksums cover the `Debug` text of the method, which is therefore a stored format.
+    #[test]
+    fn restore_that_0_4_0_began_is_continued() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (server, samples) =
+            (Server::example(dir.path()), crate::testing::golden("0.4.0/markers"));
+        let marker = dir.path().join("data.surus-incomplete");
+        std::fs::copy(samples.join("bootstrap.surus-incomplete"), marker).expect("copied");
+        std::fs::copy(samples.join(FILE_NAME), server.restore_record_path()).expect("copied");
+        let command = "cp -aT /tmp/golden/c/backup/base /tmp/golden/r/node1/pg/data";
+        let conf = json!({"restore_command": "cp /tmp/golden/c/archive/%f %p",
+            "recovery_target_name": "here", "recovery_target_action": "pause"});
+        let pitr = CustomMethod { name: "pitr".into(), no_params: true, ..method(command, conf) };
+        let expected = BootstrapMarker::of_method(&pitr).at(super::super::Phase::Recovering);
+        assert_eq!(server.bootstrap_marker(), Ok(Some(expected)));
+        let record = server.restore_record().expect("read").expect("a known version");
+        assert_eq!((record.command, record.destination), checksums(&pitr));
+        assert_eq!(record.limits["max_connections"], "50");
+    }
+
     #[test]
     fn recorded_limits_never_decrease() {
         let mut record = RestoreRecord::default();

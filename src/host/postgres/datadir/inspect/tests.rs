@@ -162,17 +162,17 @@ async fn interrupted_pg_controldata_does_not_mark_data_broken() {
 
 #[tokio::test]
 async fn markers_of_earlier_releases_are_read() {
-    for release in ["0.1.0", "0.2.0"] {
-        let samples = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
-            .join("tests/golden")
-            .join(release);
+    for (release, work) in
+        [("0.1.0", "basebackup"), ("0.2.0", "basebackup"), ("0.4.0", "built-in delta")]
+    {
+        let samples = crate::testing::golden(release);
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         for (name, to) in [("data.surus-incomplete", dir.path()), ("surus.copy", &server.data_dir)]
         {
             std::fs::copy(samples.join("markers").join(name), to.join(name)).expect("copied");
         }
-        assert_eq!(server.unfinished(), Ok(Some("basebackup".into())), "{release}");
+        assert_eq!(server.unfinished(), Ok(Some(work.into())), "{release}");
         let written = std::fs::read_to_string(server.data_dir.join("surus.copy")).expect("read");
         let id = server.copy_id().await.expect("the copy ID is read");
         assert_eq!(format!("{id:016x}\n"), written, "{release}");

@@ -91,3 +91,15 @@ async fn large_staged_base_backup_is_moved_into_place() {
     assert!(space.join("PG_16_1").exists() && !server.data_dir.join("pg_tblspc/7").is_symlink());
     assert!(server.data_dir.join("table").exists() && !target.path.exists());
 }
+
+#[test]
+fn record_of_0_4_0_is_read() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let data_dir = "/tmp/golden/c/node2/pg/data".into();
+    let server = Server { data_dir, ..Server::example(dir.path()) };
+    let sample = crate::testing::golden("0.4.0/markers").join(RECORD_FILE);
+    fs::create_dir_all(&server.state_dir).expect("mkdir");
+    fs::copy(sample, server.state_dir.join(RECORD_FILE)).expect("copied");
+    let baseline = server.read_delta_record().expect("the record is readable").baseline;
+    assert_eq!(baseline.map(|it| (it.timeline, it.bound.0)), Some((2, 50_333_240)));
+}
