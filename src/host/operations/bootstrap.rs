@@ -1,6 +1,7 @@
 //! Bootstraps a cluster: runs initdb or a custom restore, recovers, and creates the initial roles.
 pub(crate) mod repair;
 pub mod retry;
+mod roles;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,15 +16,16 @@ use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::postmaster::start::Ready;
 use crate::postgres::process::command::Output;
 use crate::postgres::provision::initdb::script_dsn;
-use crate::postgres::replication::roles::{Role as NewRole, RoleKind};
 use crate::postgres::{Connection, Server};
-use surus_pure::config::{Bootstrap, CustomMethod, PgUser, Postgresql};
+use surus_pure::config::{Bootstrap, CustomMethod, Postgresql};
 use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::operation::{Ran, Report, WipePermission};
 use surus_pure::postgres::conninfo::pgpass;
 use surus_pure::postgres::guc::settings::raised_arguments;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::problem::{Problem, problem};
+
+pub use roles::{create_roles, create_superuser};
 
 /// Timeout for the postmaster to write its lock file. Recovery may take longer.
 const LOCK_FILE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -92,6 +94,11 @@ async fn initdb(context: &Rc<NodeContext>, server: &Server) -> Result<Report, Pr
     let user = &own.superuser;
     let output = server.begin_initdb(&options, &user.username, user.password.as_ref()).await?;
     append_hba(context, &bootstrap.pg_hba).await?;
+    if let Some(password) = &user.password
+        && roles::needing_scram(context)?.contains(&user.username)
+    {
+        server.replace_md5_of_initdb(password).await?;
+    }
     Ok(ran(INITDB, output))
 }
 
@@ -273,38 +280,6 @@ async fn prepare_recovery(
     server.mark_bootstrap(&marker).await?;
     files.signal = Signal::Keep;
     Ok((files, record))
-}
-
-fn role(user: &PgUser, kind: RoleKind) -> NewRole {
-    NewRole { name: user.username.clone(), password: user.password.clone(), kind }
-}
-
-/// Sets the superuser's password from the configuration file. Precondition: recovery has finished.
-/// Does nothing if the file has no user name or no password.
-pub async fn create_superuser(context: &Rc<NodeContext>) -> Result<Report, Problem> {
-    let own = context.postgresql()?;
-    if own.superuser.username.is_empty() || own.superuser.password.is_none() {
-        return Ok(Report::Done);
-    }
-    let roles = [role(&own.superuser, RoleKind::Superuser)];
-    context.server()?.under_trusting_hba().create_roles(&roles).await.map(|()| Report::Done)
-}
-
-/// Creates or alters the replication and rewind roles. Precondition: PostgreSQL accepts writes. A
-/// role with the superuser's name gets only its own password, with `scram_iterations`.
-pub async fn create_roles(context: &Rc<NodeContext>) -> Result<Report, Problem> {
-    let Some(own) = &context.config().postgresql else { return Ok(Report::Done) };
-    let mut roles = Vec::new();
-    if own.replication.username != own.superuser.username {
-        roles.push(role(&own.replication, RoleKind::Replication));
-    }
-    if let Some(rewind) = own.rewind.as_ref().filter(|r| r.username != own.superuser.username) {
-        roles.push(role(rewind, RoleKind::Rewind));
-    }
-    let superuser = role(&own.superuser, RoleKind::Superuser);
-    let superuser = Some(&superuser).filter(|role| !role.name.is_empty());
-    context.server()?.create_roles_and_rehash(&roles, superuser).await?;
-    Ok(Report::Done)
 }
 
 /// Removes the marker file of an unfinished bootstrap. Precondition: all other steps are complete.

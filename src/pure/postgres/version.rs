@@ -30,6 +30,8 @@ impl Feature {
     pub const HBA_CONTINUED_LINES: Feature = Feature(14);
     /// `idle_session_timeout`, which terminates idle sessions.
     pub const IDLE_SESSION_TIMEOUT: Feature = Feature(14);
+    /// `password_encryption` defaults to `scram-sha-256` instead of `md5`.
+    pub const SCRAM_BY_DEFAULT: Feature = Feature(14);
     /// pg_rewind's `--config-file`, for a configuration outside the data directory.
     pub const REWIND_CONFIG_FILE: Feature = Feature(15);
     /// Server-side compression, which pg_basebackup decompresses.

@@ -11,8 +11,8 @@ mod output;
 mod passwd_entry;
 
 use std::ffi::OsString;
-use std::io::Write;
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
@@ -43,6 +43,8 @@ pub struct Program {
     /// processes may outlive the command.
     mark: Option<String>,
     secret: Option<Arc<OwnedFd>>,
+    /// An in-memory file with the standard input, which is otherwise empty.
+    input: Option<Arc<OwnedFd>>,
     /// User namespace mapping, if any, under which the command sees a different uid.
     uid_map: Option<String>,
 }
@@ -58,6 +60,7 @@ impl Program {
             timeout: None,
             mark: Some(mark.display().to_string()),
             secret: None,
+            input: None,
             uid_map: None,
         }
     }
@@ -99,6 +102,13 @@ impl Program {
         let mut program = self.arg(format!("--{name}=/proc/self/fd/{}", fd.as_raw_fd()));
         program.secret = Some(Arc::new(fd));
         Ok(program)
+    }
+
+    /// Sets the standard input, which may contain secrets.
+    pub(crate) fn input(mut self, text: &str) -> Result<Program, Problem> {
+        let fd = in_memory(text).context("could not create an in-memory file for the input")?;
+        self.input = Some(Arc::new(fd));
+        Ok(self)
     }
 
     /// Lets background processes keep running after the command has exited on its own. They are
@@ -207,6 +217,7 @@ impl Program {
         command.envs(self.env.iter().map(|(name, value)| (name, value)));
         let (run_as, parent) = (self.run_as.clone(), rustix::process::getpid());
         let (secret, uid_map) = (self.secret.clone(), self.uid_map.clone());
+        let input = self.input.clone();
         // SAFETY: only async-signal-safe system calls on memory prepared before the fork.
         unsafe {
             command.pre_exec(move || {
@@ -220,6 +231,9 @@ impl Program {
                 rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
                 if let Some(fd) = &secret {
                     rustix::io::fcntl_setfd(fd, rustix::io::FdFlags::empty())?;
+                }
+                if input.as_ref().is_some_and(|fd| libc::dup2(fd.as_raw_fd(), 0) < 0) {
+                    return Err(std::io::Error::last_os_error());
                 }
                 if rustix::process::getppid() != Some(parent) {
                     return Err(std::io::ErrorKind::Interrupted.into());
@@ -251,8 +265,8 @@ pub(crate) fn expand_option(option: &str, known: &std::collections::BTreeSet<Str
 /// Puts a secret into a memory file; any account that inherits the descriptor can read it.
 fn in_memory(secret: &str) -> std::io::Result<OwnedFd> {
     let fd = rustix::fs::memfd_create("surus-secret", rustix::fs::MemfdFlags::CLOEXEC)?;
-    let mut file = std::fs::File::from(fd);
-    file.write_all(secret.as_bytes())?;
+    let file = std::fs::File::from(fd);
+    file.write_all_at(secret.as_bytes(), 0)?;
     Ok(file.into())
 }
 

@@ -7,6 +7,8 @@ use super::scram;
 use crate::postgres::Server;
 use crate::postgres::client::session::{Session, identifier, literal};
 use surus_pure::config::Secret;
+use surus_pure::postgres::guc::recovery::setting_in;
+use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The desired state of a role.
@@ -47,6 +49,9 @@ const DISABLE_LOGGING: &str = "SET log_statement TO none; SET log_min_duration_s
     SET pg_stat_statements.track_utility TO off; SET pgaudit.log TO none; \
     SET synchronous_commit TO local";
 
+/// Makes a failed statement end single-user mode with an error, without printing the statement.
+const SINGLE_USER_OPTIONS: [&str; 2] = ["--exit_on_error=on", "--log_min_error_statement=panic"];
+
 /// Functions that pg_rewind calls on its source.
 const REWIND_FUNCTIONS: [&str; 4] = [
     "pg_ls_dir(text, boolean, boolean)",
@@ -58,30 +63,49 @@ const REWIND_FUNCTIONS: [&str; 4] = [
 impl Server {
     /// Creates or alters each role in order. Only password verifiers are sent to the server.
     pub async fn create_roles(&self, roles: &[Role]) -> Result<(), Problem> {
-        self.create_roles_and_rehash(roles, None).await
+        self.create_roles_with_scram(roles, &[]).await
     }
 
-    /// Like [`Server::create_roles`]. Also sets the password of `superuser` again if the server has
-    /// its own `scram_iterations`, which initdb did not know when it stored the password.
-    pub(crate) async fn create_roles_and_rehash(
+    /// Like [`Server::create_roles`], but the roles named in `scram` get a SCRAM verifier even if
+    /// `password_encryption` is `md5`.
+    pub(crate) async fn create_roles_with_scram(
         &self,
         roles: &[Role],
-        superuser: Option<&Role>,
+        scram: &[String],
     ) -> Result<(), Problem> {
         // Retry, so that one slow login does not abandon a restore that may have taken hours.
         let session = Session::open_with_retries(&self.connection, "Surus roles").await?;
         session.run(DISABLE_LOGGING).await?;
         let md5 = session.value("SHOW password_encryption").await?.as_deref() == Some("md5");
         let iterations = scram::iterations(session.value(ITERATIONS_QUERY).await?.as_deref());
-        let hashing = if md5 { Hashing::Md5 } else { Hashing::Scram { iterations } };
-        let is_custom = !md5 && iterations != scram::ITERATIONS_DEFAULT;
-        let superuser = superuser.filter(|role| is_custom && role.password.is_some());
-        for role in roles.iter().chain(superuser) {
+        for role in roles {
+            let hashing = match md5 && !scram.contains(&role.name) {
+                true => Hashing::Md5,
+                false => Hashing::Scram { iterations },
+            };
             create_or_alter(&session, role, hashing)
                 .await
                 .context(format_args!("role `{}`", role.name))?;
         }
         Ok(())
+    }
+
+    /// Stores the superuser's password as a SCRAM verifier if initdb has stored it as an MD5 hash.
+    /// This uses single-user mode, because no login may be possible before the change.
+    pub(crate) async fn replace_md5_of_initdb(&self, password: &Secret) -> Result<(), Problem> {
+        let conf = self.files().read(&self.data_dir.join("postgresql.conf"))?.unwrap_or_default();
+        let is_md5 = match setting_in(&conf, "password_encryption") {
+            Some(setting) => setting == "md5",
+            None => !self.version().await?.has(Feature::SCRAM_BY_DEFAULT),
+        };
+        if !is_md5 {
+            return Ok(());
+        }
+        let verifier = literal(&scram::verifier(&password.0, scram::ITERATIONS_DEFAULT)?);
+        let postgres = self.tool("postgres").with_account_name().args(["--single", "-D"]);
+        let postgres = postgres.arg(&self.data_dir).args(SINGLE_USER_OPTIONS).arg("template1");
+        let result = postgres.input(&format!("ALTER ROLE CURRENT_USER PASSWORD {verifier}\n"))?;
+        result.run().await.context("could not set the superuser's password").map(drop)
     }
 }
 
@@ -160,8 +184,7 @@ mod tests {
         let (name, password) = (String::from("rep"), Some(Secret("hunter2".into())));
         let role = Role { name, password, kind: RoleKind::Replication };
         let superuser = Role { kind: RoleKind::Superuser, ..role.clone() };
-        let created = server.create_roles_and_rehash(&[role], Some(&superuser)).await;
-        created.expect("the server responds");
+        server.create_roles(&[role, superuser]).await.expect("the server responds");
         let verifiers = queries.try_iter().filter(|query| query.contains("SCRAM-SHA-256$5000:"));
         assert_eq!(verifiers.count(), 2);
     }

@@ -89,6 +89,17 @@ pub fn refusal(rules: &[String], login: &Login) -> Option<String> {
     Some(String::from("no rule matches"))
 }
 
+/// Returns true if a rule in the text of a pg_hba.conf may ask `name` for SCRAM authentication,
+/// which always fails for a password that is stored as an MD5 hash.
+pub fn requires_scram(rules: &str, name: &str) -> bool {
+    let login = Login { way: Origin::Elsewhere, database: None, user: name };
+    rules.replace("\\\n", "").lines().any(|line| {
+        let is_scram = method_and_options(&fields(line)).is_some_and(|it| it.0 == "scram-sha-256");
+        let users = lists(line).into_iter().nth(2).unwrap_or_default();
+        is_scram && users.iter().any(|word| user(word, &login) != Match::No)
+    })
+}
+
 fn match_rule(kind: &str, rule: &[Vec<Token>], login: &Login) -> Match {
     let [_, databases, users, address @ ..] = rule else { return Match::No };
     let database = databases.iter().map(|word| database(word, login)).max();
@@ -249,6 +260,19 @@ mod tests {
                 let rules = [login.rule("scram-sha-256"), closed[0].clone(), closed[1].clone()];
                 assert_eq!(refusal(&rules, &login), None, "{rules:?}");
             }
+        }
+    }
+
+    #[test]
+    fn scram_is_required_by_rules_that_may_name_the_user() {
+        for (rules, expected) in [
+            ("local all all trust\nhost all all ::1/128 scram-sha-256", true),
+            ("host replication app,boss all \\\n scram-sha-256", true),
+            ("local all +admins scram-sha-256", true),
+            ("host all app all scram-sha-256\nhost all boss all md5", false),
+            ("# host all all all scram-sha-256", false),
+        ] {
+            assert_eq!(requires_scram(rules, "boss"), expected, "{rules}");
         }
     }
 }
