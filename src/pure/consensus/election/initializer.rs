@@ -46,7 +46,11 @@ impl Creation {
             ctx.cluster.members.iter().filter(|(_, m)| !m.witness).map(|(id, _)| *id).collect();
         let known =
             |id: &RaftId| gossip.recent(ctx, *id).is_some_and(|f| f.data != DataDirectory::Unknown);
-        if ctx.now < won_at + SURVEY_MS && !members.iter().all(known) {
+        // A majority forms the cluster, so the node with the newest data may still be joining it.
+        let mut joining = gossip.connected().filter(|id| !ctx.cluster.members.contains_key(id));
+        let has_reported =
+            members.iter().all(known) && joining.all(|id| gossip.recent(ctx, id).is_some());
+        if ctx.now < won_at + SURVEY_MS && !has_reported {
             return Choice::Wait;
         }
         let survey = Survey { ctx, gossip, failed_at: self.failed_at };
@@ -168,7 +172,10 @@ impl Survey<'_> {
                     "has a running PostgreSQL that Surus cannot connect to, so its role is unknown",
                 )
             }
-            DataDirectory::Present { timeline, lsn, was_primary: true, .. } => {
+            DataDirectory::Present {
+                system_identifier, timeline, lsn, was_primary: true, ..
+            } => {
+                self.check_no_newer_primary(system_identifier, (*timeline, *lsn))?;
                 Ok((true, (*timeline, *lsn)))
             }
             DataDirectory::Present { timeline, lsn, .. } if leads_standbys(facts) => {
@@ -223,6 +230,26 @@ impl Survey<'_> {
         }
     }
 
+    /// Checks that no node has or may have the data of a later primary than one that ends at `at`.
+    /// That node would be rewound, even if it cannot create the cluster yet (P2).
+    fn check_no_newer_primary(&self, cluster: &str, at: (u32, Lsn)) -> Result<(), Problem> {
+        if let Some(other) = self.uninspected_member() {
+            return Err(problem!(
+                "has data, and {other} has not inspected its data directory yet; if that \
+                 directory cannot be read, fix it or stop that daemon"
+            ));
+        }
+        let is_newer = |facts: &Facts| match &facts.data {
+            DataDirectory::Present { system_identifier, timeline, lsn, was_primary, .. } => {
+                *was_primary && system_identifier == cluster && (*timeline, *lsn) > at
+            }
+            _ => false,
+        };
+        self.member_with(is_newer).map_or(Ok(()), |other| {
+            Err(problem!("has the data of a former primary, and {other} has newer data"))
+        })
+    }
+
     /// Returns a member that has the data of an existing cluster. No new cluster is created while
     /// there is one.
     fn member_with_data(&self) -> Option<&str> {
@@ -235,10 +262,10 @@ impl Survey<'_> {
         self.member_with(|facts| facts.has_postgres && facts.data == DataDirectory::Unknown)
     }
 
+    /// Returns the name of a reachable node with matching facts, even if it is still joining.
     fn member_with(&self, predicate: impl Fn(&Facts) -> bool) -> Option<&str> {
-        let found = |id: &&RaftId| self.recent(**id).is_some_and(&predicate);
-        let member = self.ctx.cluster.members.keys().find(found)?;
-        self.ctx.cluster.name_of(*member)
+        let mut reported = self.gossip.received().keys().filter_map(|id| self.recent(*id));
+        reported.find(|facts| predicate(facts)).map(|facts| facts.name.as_str())
     }
 
     /// Returns true once the backoff after the last failed attempt has elapsed. It is 2, 4, 8 and

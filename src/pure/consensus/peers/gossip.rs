@@ -75,6 +75,10 @@ impl Gossip {
         self.greetings.get(&id)
     }
 
+    pub(crate) fn connected(&self) -> impl Iterator<Item = RaftId> {
+        self.greetings.keys().copied()
+    }
+
     pub fn is_connected(&self, id: RaftId) -> bool {
         self.greetings.contains_key(&id)
     }

@@ -29,6 +29,9 @@ fn new_arbiter_waits_for_data_directory_reports() {
     assert!(matches!(choice, Choice::Creator(..)), "all members have reported");
 }
 
+/// A node that is connected but not a member yet.
+const JOINING: RaftId = 9;
+
 fn holds(raft_id: RaftId, data: DataDirectory) -> Facts {
     let (name, bootstrap_ttl_ms) = (format!("n{raft_id}"), Some(2_000));
     Facts { raft_id, name, has_postgres: true, bootstrap_ttl_ms, data, ..Facts::default() }
@@ -41,7 +44,7 @@ fn present(was_primary: bool, lsn: u64) -> DataDirectory {
 
 /// Returns the member chosen `waited` ms after a failure, and whether it has data. n1 is arbiter.
 fn chosen(all: &[Facts], failures: u32, waited: Millis) -> Option<(RaftId, bool)> {
-    let members = all.iter().map(|facts| {
+    let members = all.iter().filter(|facts| facts.raft_id != JOINING).map(|facts| {
         let (name, raft_addr) = (facts.name.clone(), facts.name.clone());
         (facts.raft_id, Member { name, raft_addr, ..Member::default() })
     });
@@ -180,4 +183,18 @@ fn running_standby_is_adopted_only_if_it_follows_the_remote() {
     };
     assert_eq!(chosen(&[stopped, running(true)], 0, 0), Some((2, true)));
     assert_eq!(chosen(&[holds(1, DataDirectory::Empty), running(false)], 0, 0), None);
+}
+
+/// Patroni has switched over since the stopped server was the primary. Promise P2.
+#[test]
+fn former_primary_is_not_adopted_while_another_node_may_have_newer_data() {
+    let beside = |other: Facts| chosen(&[holds(1, present(true, 10)), other], 0, 0);
+    assert_eq!(beside(holds(JOINING, present(true, 20))), None);
+    assert_eq!(beside(holds(JOINING, DataDirectory::Unknown)), None);
+    assert_eq!(beside(holds(2, DataDirectory::Unknown)), None);
+    assert_eq!(beside(Facts { postmaster_alive: true, ..holds(2, present(true, 20)) }), None);
+    assert_eq!(beside(holds(JOINING, present(true, 5))), Some((1, true)));
+    assert_eq!(beside(holds(2, present(false, 20))), Some((1, true)), "its standby");
+    let empty = holds(1, DataDirectory::Empty);
+    assert_eq!(chosen(&[empty, holds(JOINING, present(true, 5))], 0, 0), None);
 }
