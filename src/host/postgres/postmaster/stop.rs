@@ -129,12 +129,15 @@ impl Server {
             let clients = self.clients(postmaster).await;
             signal(postmaster, Signal::INT)?;
             let Some(limit) = escalate_after else {
-                postmaster.exited().await;
-                return Ok(StoppedBy::Fast);
+                tokio::select! {
+                    () = postmaster.exited() => return Ok(StoppedBy::Fast),
+                    never = self.repeat_lost_shutdown_request(postmaster) => match never {},
+                }
             };
             let has_finished = tokio::select! {
                 has_finished = self.shuts_down_within(postmaster, clients, limit) => has_finished,
                 never = self.kill_slow_cleanups() => match never {},
+                never = self.repeat_lost_shutdown_request(postmaster) => match never {},
             };
             if !has_finished {
                 // Reading the control file blocks if the disk is hung.

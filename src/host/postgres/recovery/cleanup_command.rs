@@ -3,15 +3,25 @@
 //! The checkpointer waits for this command, and every checkpoint and shutdown waits for the
 //! checkpointer. If the command is killed, PostgreSQL only logs the failure and runs the command
 //! again after the next restartpoint.
+//!
+//! PostgreSQL 18 asks the checkpointer to shut down with SIGINT, which system(3) ignores while the
+//! command runs. The request is then lost, and the shutdown never finishes unless it is repeated.
 use std::convert::Infallible;
 use std::time::Duration;
 
-use crate::os::procfs::{blocking, kill_process_tree};
+use rustix::process::Signal;
+
+use crate::os::procfs::{blocking, kill_process_tree, read};
 use crate::postgres::Server;
+use crate::postgres::process::pidfd::ProcessHandle;
 use surus_pure::problem::Problem;
 
 /// Timeout for the command while an operation is waiting for the checkpointer.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time that the postmaster is given to send its own request to an idle checkpointer.
+const REPEAT_DELAY: Duration = Duration::from_secs(1);
+/// Parts of the titles of the processes that the postmaster stops only after the checkpointer.
+const STOPPED_LAST: [&str; 4] = [": io worker", ": walsender ", ": archiver", ": logger"];
 
 impl Server {
     /// Kills every archive_cleanup_command that runs longer than [`CLEANUP_TIMEOUT`], until the
@@ -32,6 +42,45 @@ impl Server {
                 tracing::warn!(%problem, child, "could not terminate archive_cleanup_command");
             }
         }
+    }
+
+    /// Repeats the shutdown request to the checkpointer of a standby that is shutting down, until the
+    /// future is dropped. The signal is harmless in earlier versions, and if the first has arrived.
+    pub(crate) async fn repeat_lost_shutdown_request(
+        &self,
+        postmaster: &ProcessHandle,
+    ) -> Infallible {
+        let mut previous = None;
+        loop {
+            tokio::time::sleep(REPEAT_DELAY).await;
+            let server = self.clone();
+            // If the processes cannot be inspected, the shutdown ends by its timeout.
+            let found = blocking(move || server.awaited_checkpointer()).await.and_then(|it| it);
+            let current = found.ok().flatten();
+            if let Some(pid) = current.filter(|_| current == previous)
+                && let Ok(Some(checkpointer)) = postmaster.child(pid)
+            {
+                checkpointer.signal(Signal::INT).ok();
+            }
+            previous = current;
+        }
+    }
+
+    /// Returns the checkpointer of a standby if every process that precedes it in a shutdown has
+    /// exited. An earlier request would write the last restartpoint too soon. This call blocks.
+    fn awaited_checkpointer(&self) -> Result<Option<i32>, Problem> {
+        let mut checkpointer = None;
+        for pid in self.presence()?.others {
+            let title =
+                String::from_utf8_lossy(&read(pid, "cmdline")?.unwrap_or_default()).into_owned();
+            if is_checkpointer(&title) {
+                checkpointer = Some(pid);
+            } else if !STOPPED_LAST.iter().any(|part| title.contains(part)) {
+                return Ok(None);
+            }
+        }
+        let is_standby = self.files().exists(&self.data_dir.join("standby.signal"))?;
+        Ok(checkpointer.filter(|_| is_standby))
     }
 
     fn kill_cleanup(&self, child: i32) -> Result<(), Problem> {
