@@ -19,7 +19,7 @@ use crate::node::health::{
 use crate::node::hooks::callbacks;
 use crate::node::maintenance::daily_snapshot;
 use crate::node::standby::{foreign_history, stalled_replay, torn_record};
-use crate::node::{NodeContext, ha_loop, pooler};
+use crate::node::{NodeContext, config_files, ha_loop, pooler};
 use crate::operations::{guard, inspect, propose};
 use crate::os::systemd::Notifier;
 use crate::{config, log};
@@ -27,7 +27,7 @@ use surus_pure::config::Config;
 use surus_pure::operation::VOTE_MS_MAX;
 use surus_pure::problem::Problem;
 
-/// Timeout for the last write of `patroni.dynamic.json`, so that a hung disk cannot block the exit.
+/// Timeout for the last writes to the data directory, so that a hung disk cannot block the exit.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs the daemon in the foreground and returns its exit code.
@@ -154,13 +154,22 @@ async fn run_node(built: Built) {
         });
         spawn_tasks(&context, FlowActor::node(context.clone(), on_end).start());
         end.await.ok();
-        // A return to Patroni stops the daemon right after the pause, a configuration change.
-        tokio::time::timeout(SAVE_TIMEOUT, ha_loop::save_for_patroni(&context)).await.ok();
+        context.is_over.set(true);
+        tokio::time::timeout(SAVE_TIMEOUT, prepare_for_patroni(&context)).await.ok();
     }
     context.is_over.set(true);
     send_leaving(&context).await;
     callbacks::finish(&context).await;
     tracing::info!("Surus has stopped");
+}
+
+/// Writes the files that Patroni finds if it takes over. A return to Patroni stops the daemon right
+/// after the pause, which is a configuration change.
+async fn prepare_for_patroni(context: &NodeContext) {
+    ha_loop::save_for_patroni(context).await;
+    if let Err(problem) = config_files::leave_conninfo_for_patroni(context).await {
+        tracing::warn!("could not prepare primary_conninfo for a return to Patroni: {problem}");
+    }
 }
 
 /// Spawns the tasks that run concurrently with the node's flow.
@@ -282,6 +291,7 @@ mod tests {
 
     /// Helper process, not a test. Acts as a starting daemon with a low descriptor limit.
     #[test]
+    #[ignore = "a helper process, not a test"]
     fn daemon() {
         let Some(file) = std::env::var_os(ROLE) else { return };
         let limit = getrlimit(Resource::Nofile);

@@ -1,6 +1,7 @@
 //! Renders PostgreSQL's configuration files for a given role.
 mod apply;
 mod first_start;
+mod for_patroni;
 mod former_archive;
 mod inherited;
 mod overrides;
@@ -40,6 +41,7 @@ use surus_pure::problem::Problem;
 pub(crate) use apply::try_apply_configuration;
 pub use apply::{apply_as_primary, apply_configuration};
 pub(crate) use first_start::prepare_first_start;
+pub(crate) use for_patroni::leave_conninfo_for_patroni;
 pub use former_archive::{former_archive_is_obsolete, needs_former_archive};
 pub(crate) use overrides::may_be_set;
 pub use proposed::check_settings;

@@ -152,6 +152,25 @@ impl PrimaryConninfo<'_> {
     }
 }
 
+/// The keywords of primary_conninfo in the order in which Patroni 4.1 writes them.
+const PATRONI_ORDER: &str = "dbname user passfile host port sslmode sslcompression sslcert sslkey \
+    sslpassword sslrootcert sslcrl sslcrldir application_name krbsrvname gssencmode \
+    channel_binding target_session_attrs sslnegotiation";
+
+/// Converts a result of [`PrimaryConninfo::text`] to the text that Patroni writes for the same
+/// upstream, which has no timeouts. Returns `None` for any other connection string.
+pub fn as_written_by_patroni(text: &str, version: Version) -> Option<String> {
+    let limits = keepalive::libpq_keywords();
+    let limits = conninfo(limits.iter().map(|(keyword, value)| (*keyword, value.as_str())));
+    let mut pairs = parse_conninfo(text.strip_suffix(&limits)?).ok()?;
+    let negotiation = "sslnegotiation";
+    if version.knows_keyword(negotiation) && pairs.iter().all(|(key, _)| key != negotiation) {
+        pairs.push((negotiation.into(), "postgres".into()));
+    }
+    pairs.sort_by_key(|(key, _)| PATRONI_ORDER.split(' ').position(|known| known == key));
+    Some(conninfo(pairs.iter().map(|(key, value)| (key.as_str(), value.as_str()))))
+}
+
 /// Returns the password file lines for `user` at `address`, one per host. A socket directory gets
 /// an additional line for `localhost`. The result is empty if the user has no password.
 pub fn pgpass(user: &PgUser, address: &HostPort) -> String {

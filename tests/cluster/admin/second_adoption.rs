@@ -4,6 +4,7 @@ use std::fs;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use super::shutdown::voters;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::node::Node;
 use crate::harness::{http, process};
@@ -76,13 +77,17 @@ fn outdated_state_is_moved_aside_only_after_patroni_managed_all_members() {
     let response = http::patch(&cluster.nodes[leader].rest(), "/config", &patch.to_string());
     assert_eq!(response.map(|(code, _)| code), Some(200));
     pause_and_stop(&mut cluster);
+    let others = cluster.others(leader);
+    let has_timeouts = |node: &Node| {
+        node.sql("SHOW primary_conninfo").map(|conninfo| conninfo.contains("keepalives"))
+    };
+    wait_until("Patroni's conninfo", 30, || has_timeouts(&cluster.nodes[others[1]]) == Some(false));
     for config in cluster.nodes.iter().map(cached_config) {
         assert_eq!((&config["pause"], &config["loop_wait"]), (&json!(true), &json!(1)));
         assert_eq!(config["postgresql"]["parameters"]["work_mem"], "6MB");
     }
 
     eprintln!("Patroni was started on one node by mistake");
-    let others = cluster.others(leader);
     write_patroni_files(&cluster.nodes[others[0]]);
     cluster.start(others[0]);
     wait_until("the node to wait", 30, || cluster.nodes[others[0]].log_count("outdated") > 0);
@@ -92,6 +97,7 @@ fn outdated_state_is_moved_aside_only_after_patroni_managed_all_members() {
         || cached_config(&cluster.nodes[others[0]]) == cached_config(&cluster.nodes[leader]);
     wait_until("the node to rejoin its cluster", 30, is_restored);
     assert!(!cluster.nodes.iter().any(has_moved_state));
+    wait_until("Surus's conninfo", 30, || has_timeouts(&cluster.nodes[others[1]]) == Some(true));
 
     eprintln!("Patroni has managed all nodes and moved the primary");
     for k in cluster.numbers() {
@@ -132,6 +138,8 @@ fn paused_standby_stays_with_primary_that_has_no_lease() {
     assert_eq!(fs::read_to_string(&conf).ok(), Some(before));
     assert!(cluster.streaming_from(primary).contains(&standby));
 
+    // The daemon that stopped last was the only voter, and the others need their votes back.
+    wait_until("three voters", 30, || voters(&cluster, leader) == 3);
     assert_eq!(cluster.nodes[leader].stop(20), Some(0));
     let [new, old] = [primary, leader].map(|k| cluster.nodes[k].name.clone());
     let failover =

@@ -153,6 +153,11 @@ class Cluster:
     def return_to_patroni(self) -> None:
         self.ctl("pause", "--wait")
         self.stop()
+        # Each daemon has left Patroni's primary_conninfo, with which its replica connects for the last time.
+        receiver = "SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND conninfo !~ 'keepalives'"
+        wait_until("the replicas have reconnected", lambda: all(node.sql(receiver) for node in self.replicas()))
+        senders = "SELECT pid FROM pg_stat_replication ORDER BY 1"
+        connections = self.primary.sql(senders)
         # patronictl asks for the leader's name only if the leader key has not expired yet.
         self.primary.patronictl("remove", SCOPE, answers=f"{SCOPE}\nYes I am aware\n{self.primary.name}\n")
         self.manager = "patroni"
@@ -165,6 +170,8 @@ class Cluster:
         self.primary.start("patroni")
         wait_until("the DCS has the paused cluster", lambda: "Maintenance mode: on" in self.primary.patronictl("list"))
         self.ctl("resume", "--wait")
+        self.wait_until_healthy()
+        check(self.primary.sql(senders) == connections, "a replica reconnected under Patroni")
         for node in self.nodes:
             node.surus("ctl", "remove", SCOPE, "--force")
 

@@ -154,3 +154,17 @@ fn keywords_unknown_to_libpq_are_omitted() {
         assert!(text(since).contains(keyword) && !text(since - 1).contains(keyword));
     }
 }
+
+#[test]
+fn primary_conninfo_is_converted_to_the_text_of_patroni() {
+    let user = user("rep", "geheim", &[("sslrootcert", "/c a"), ("sslcert", "/crt")]);
+    let (upstream, version) = (&address("a,b"), Version(170_002));
+    let (database, passfile, application_name) = ("postgres", Some("/pgpass"), "pg1");
+    let own =
+        PrimaryConninfo { upstream, user: &user, database, passfile, application_name, version };
+    let expected = "dbname=postgres user=rep passfile=/pgpass host=a,b port=5432 sslmode=prefer \
+                    sslcert=/crt sslrootcert=/c\\ a application_name=pg1 gssencmode=prefer \
+                    channel_binding=prefer target_session_attrs=read-write sslnegotiation=postgres";
+    assert_eq!(as_written_by_patroni(&own.text(), version).as_deref(), Some(expected));
+    assert_eq!(as_written_by_patroni("port=1 host=by-hand", version), None);
+}
