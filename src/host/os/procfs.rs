@@ -32,6 +32,8 @@ const READ_BUFFER_BYTES: usize = 8 << 10;
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
+    // The box limits the copies of tokio's task code in the binary to one per result type.
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     tokio::task::spawn_blocking(work).await.context("a blocking task failed")
 }
 
