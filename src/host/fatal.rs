@@ -50,6 +50,7 @@ mod tests {
 
     /// Not a real test: the other tests run it as a subprocess that plays the exiting daemon.
     #[test]
+    #[ignore = "a helper process, not a test"]
     fn daemon() {
         match std::env::var(ROLE).as_deref() {
             Ok("fence") => fence("the journal could not be written", &"no room"),

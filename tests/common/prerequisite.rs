@@ -3,7 +3,7 @@
 //! A machine opts out of a prerequisite by listing its name in `SURUS_WITHOUT`, separated by
 //! commas. The names are `postgresql`, `root`, `namespaces` (which includes mounting),
 //! `loop-devices`, `pgbackrest`, `barman`, `wal-e`, `promtool`, `previous-release`, `strace`,
-//! `pgbouncer`, `chromium` and `systemd`.
+//! `pgbouncer`, `chromium`, `systemd` and `git`.
 #![allow(dead_code)] // each test uses only a part
 use std::fmt::Display;
 

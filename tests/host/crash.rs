@@ -25,6 +25,7 @@ const AT_ONCE: &str = "SURUS_CRASH_AT_ONCE";
 
 /// Not a test: the child process that writes until it is killed or has made the requested writes.
 #[test]
+#[ignore = "a helper process, not a test"]
 fn writer() {
     let Some(home) = std::env::var_os(ROLE).map(PathBuf::from) else { return };
     let writes = std::env::var(WRITES).ok().map(|n| n.parse().expect("a number"));
@@ -70,7 +71,10 @@ fn start_writer(home: &Path) -> (Child, Pipe) {
 
 fn writer_in(home: &Path) -> Command {
     let mut writer = Command::new(std::env::current_exe().expect("the test binary has a path"));
-    writer.args(["crash::writer", "--exact", "--nocapture"]).env(ROLE, home).stdout(Stdio::null());
+    writer
+        .args(["crash::writer", "--exact", "--ignored", "--nocapture"])
+        .env(ROLE, home)
+        .stdout(Stdio::null());
     writer
 }
 
@@ -142,6 +146,7 @@ fn failed_syscall_during_reopen_loses_nothing() {
 
 /// Not a test: the child that writes to both stores concurrently, like the daemon, until one fails.
 #[test]
+#[ignore = "a helper process, not a test"]
 fn writer_at_once() {
     let Some(home) = std::env::var_os(AT_ONCE).map(PathBuf::from) else { return };
     let (mut log, _) = SledLog::open(&home.join("log")).expect("the log opens");
@@ -173,7 +178,7 @@ fn failed_write_does_not_deadlock_with_other_store() {
         let home = TempDir::new_in(dir.path()).expect("a directory");
         disk.fail_call(at, How::Fails);
         let mut writer = Command::new(std::env::current_exe().expect("the test binary has a path"));
-        writer.args(["crash::writer_at_once", "--exact"]).env(AT_ONCE, home.path());
+        writer.args(["crash::writer_at_once", "--exact", "--ignored"]).env(AT_ONCE, home.path());
         let writer = writer.envs(disk.variables(home.path())).stdout(Stdio::null());
         let mut child = writer.stderr(Stdio::null()).spawn().expect("the writer starts");
         let has_ended = || {

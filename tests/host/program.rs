@@ -193,6 +193,7 @@ async fn leftovers_of_an_earlier_life_are_killed_with_their_group() {
 
 /// Not a real test: the fake daemon that the next test kills.
 #[tokio::test]
+#[ignore = "a helper process, not a test"]
 async fn daemon_that_is_killed() {
     let Some(dir) = std::env::var_os("DAEMON_DIR") else { return };
     let pid_file = Path::new(&dir).join("pid");
@@ -205,7 +206,7 @@ async fn command_dies_when_daemon_is_killed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let own = std::env::current_exe().expect("the test binary has a path");
     let mut daemon = Command::new(own)
-        .args(["--exact", "program::daemon_that_is_killed"])
+        .args(["--exact", "--ignored", "program::daemon_that_is_killed"])
         .env("DAEMON_DIR", dir.path())
         .stdout(Stdio::null())
         .spawn()

@@ -47,6 +47,7 @@ fn server_in(home: &Path) -> Server {
 
 /// Not a real test: a process that is terminated just before a system call.
 #[test]
+#[ignore = "a helper process, not a test"]
 fn worker() {
     let Some(home) = std::env::var_os(HOME).map(PathBuf::from) else { return };
     let wanted = std::env::var(OPERATION).expect("the operation is specified");
@@ -55,6 +56,7 @@ fn worker() {
 
 /// Not a real test: the process that continues after each injected failure.
 #[test]
+#[ignore = "a helper process, not a test"]
 fn survivor() {
     let Ok(fault_name) = std::env::var(HOW) else { return };
     let how = ALL_FAILURE_MODES
@@ -243,7 +245,10 @@ fn process(home: &Path, name: &str) -> Command {
 fn reexec(test: &str, home: &Path) -> Command {
     let mut process = Command::new(std::env::current_exe().expect("the test binary has a path"));
     let test = format!("refused_calls::{test}");
-    process.args([test.as_str(), "--exact", "--nocapture"]).env(HOME, home).stdout(Stdio::null());
+    process
+        .args([test.as_str(), "--exact", "--ignored", "--nocapture"])
+        .env(HOME, home)
+        .stdout(Stdio::null());
     process
 }
 

@@ -25,8 +25,9 @@ use crate::template;
 
 /// A timeout that no step reaches, even on a machine that is several times slower than when idle.
 pub const LONG: Duration = Duration::from_secs(120);
-pub const HBA: &str = "local all all scram-sha-256\nhost all all 127.0.0.1/32 scram-sha-256\n\
-    host replication all 127.0.0.1/32 scram-sha-256\n";
+/// `md5` uses SCRAM where it can, and also accepts the hashes that PostgreSQL 13 stores by default.
+pub const HBA: &str = "local all all md5\nhost all all 127.0.0.1/32 md5\n\
+    host replication all 127.0.0.1/32 md5\n";
 
 /// A temporary directory with one or more servers, which are killed on drop.
 pub struct Fixture {

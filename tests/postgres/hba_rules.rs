@@ -16,11 +16,15 @@ async fn hba_rule_validation_matches_postgres() {
     let original = std::fs::read_to_string(&path).expect("read pg_hba.conf");
     for rule in RULES.lines().map(str::trim).filter(|rule| !rule.is_empty()) {
         std::fs::write(&path, format!("{original}\n{rule}\n")).expect("written");
-        let count = "SELECT count(*) FROM pg_hba_file_rules WHERE error IS NOT NULL";
-        let refused =
-            session.value(count).await.expect("the query succeeds").expect("a number") != "0";
-        let entries = [rule.to_owned()];
-        assert_eq!(!unreadable(&entries).is_empty(), refused, "{rule}");
+        // PostgreSQL 13 has no message for some rules that it cannot parse.
+        let query = "SELECT coalesce(error, '') FROM pg_hba_file_rules \
+                     WHERE error IS NOT NULL OR type IS NULL";
+        let error = session.value(query).await.expect("the query succeeds");
+        // Only the running server knows its build options. conda-forge's build has no PAM.
+        if !error.as_ref().is_some_and(|error| error.ends_with("not supported by this build")) {
+            let is_refused = !unreadable(&[rule.to_owned()]).is_empty();
+            assert_eq!(is_refused, error.is_some(), "{rule}: {error:?}");
+        }
     }
     std::fs::write(&path, original).expect("written");
 }

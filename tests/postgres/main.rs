@@ -45,6 +45,7 @@ use harness::*;
 
 /// Not a test: the helper that the next test kills. It starts the server given in its environment.
 #[tokio::test]
+#[ignore = "a helper process, not a test"]
 async fn daemon_that_is_killed() {
     let Some(home) = std::env::var_os("DAEMON_DIR") else { return };
     let mut fixture = Fixture::new().expect("PostgreSQL is installed");
@@ -67,7 +68,7 @@ async fn postgres_outlives_its_daemon() {
     let mut daemon = std::process::Command::new(
         std::env::current_exe().expect("the test executable has a path"),
     )
-    .args(["--exact", "daemon_that_is_killed"])
+    .args(["--exact", "--ignored", "daemon_that_is_killed"])
     .env("DAEMON_DIR", &server.state_dir)
     .env("DAEMON_PORT", server.connection.port.to_string())
     .env("TMPDIR", fixture.dir.path())

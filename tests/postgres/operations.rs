@@ -11,6 +11,7 @@ use surus::host::node::health::monitor;
 use surus::host::node::slots::logical;
 use surus::host::operations::{execute, inspect};
 use surus::host::os::account::Account;
+use surus::host::postgres::Server;
 use surus::host::postgres::datadir::remove::make_data_dir;
 use surus::pure::operation::{Operation, Report};
 use surus::pure::problem::Problem;
@@ -25,13 +26,15 @@ pub struct RealNode(pub Rc<NodeContext>);
 fn config(dir: &Path) -> String {
     let ports = free_ports(3);
     let (rest, raft, postgres) = (ports[0], ports[1], ports[2]);
-    let dir = dir.display();
+    // Surus would choose the newest installed version, which need not be the one under test.
+    let bin_dir = Server::find_bin_dir(None, None).expect("the binaries were found earlier");
+    let (dir, bin_dir) = (dir.display(), bin_dir.display());
     format!(
         "scope: contract\nname: n1\nbootstrap: {{dcs: {{ttl: 30}}, initdb: [no-sync]}}\n\
          restapi: {{listen: '127.0.0.1:{rest}'}}\n\
          raft: {{data_dir: {dir}/state, self_addr: '127.0.0.1:{raft}'}}\n\
          postgresql:\n  listen: 127.0.0.1:{postgres}\n  data_dir: {dir}/data\n  pgpass: {dir}/pgpass\n  \
-         authentication:\n    superuser: {{username: boss, password: a-secret}}\n    \
+         bin_dir: {bin_dir}\n  authentication:\n    superuser: {{username: boss, password: a-secret}}\n    \
          replication: {{username: rep, password: b-secret}}\n"
     )
 }

@@ -195,7 +195,9 @@ async fn hung_restore_command_is_detected_and_bypassed() {
     conf.push_str(&format!(
         "restore_command = '{command}'\nwal_retrieve_retry_interval = '100ms'\n"
     ));
-    replica.reload_with(&with_restore_command).await.expect("reloaded");
+    // PostgreSQL 13 does not apply this setting in a reload.
+    replica.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
+    replica.start(&with_restore_command, LONG, Ready::Accepting).await.expect("start");
     primary.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
     facts_when(&replica, |facts| facts.replication_state.as_deref() != Some("streaming")).await;
     std::fs::write(&stuck, "").expect("written");

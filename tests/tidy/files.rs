@@ -3,6 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::process::Command;
 
+use super::prerequisite::require;
 use super::{assert_none, entries, read, root, rust_files};
 
 const FILE_LINES_MAX: usize = 600;
@@ -73,9 +74,8 @@ fn tracked_files_contain_no_local_paths() {
             && !has_local_path(concat!("home/", "work/notes"))
     );
     let listing = Command::new("git").arg("ls-files").current_dir(root()).output();
-    let Some(listing) = listing.ok().filter(|listing| listing.status.success()) else {
-        return eprintln!("not applicable: not a git checkout");
-    };
+    let listing = listing.ok().filter(|listing| listing.status.success());
+    let Some(listing) = require("git", listing.ok_or("this is not a git checkout")) else { return };
     assert_none(String::from_utf8_lossy(&listing.stdout).lines().filter_map(|path| {
         let bytes = fs::read(root().join(path)).ok()?;
         has_local_path(&String::from_utf8_lossy(&bytes))

@@ -72,6 +72,7 @@ const ROLE: &str = "SURUS_TEST_PROMISE";
 
 /// Helper process, not a test: a daemon that must record that a cluster exists but cannot write.
 #[tokio::test]
+#[ignore = "a helper process, not a test"]
 async fn daemon() {
     if std::env::var_os(ROLE).is_some() {
         let (addr, hello) = ("n2:1".parse().expect("an address"), peer_hello());

@@ -266,6 +266,7 @@ const STILL_WAITING: i32 = 9;
 
 /// Helper process, not a test. Acts as a daemon that must exit.
 #[tokio::test]
+#[ignore = "a helper process, not a test"]
 async fn daemon() {
     let Ok(role) = std::env::var(ROLE) else { return };
     let mut node = node().await;

@@ -222,6 +222,7 @@ mod tests {
     use std::process::Child;
 
     use super::*;
+    use crate::testing::prerequisite::has_root;
     use surus_pure::config::load;
 
     /// Root-owned files in the state directory would lock the service out at its next start.
@@ -250,8 +251,8 @@ mod tests {
     /// start would still fail on the root-owned file (SEC-30).
     #[test]
     fn log_file_created_by_root_is_detected() {
-        let Ok(account) = Account::by_name("nobody") else { return };
-        if !rustix::process::geteuid().is_root() {
+        let account = Account::by_name("nobody").expect("the OS user exists");
+        if !has_root() {
             return;
         }
         let temp_dir = tempfile::tempdir().expect("a directory");
@@ -322,8 +323,8 @@ mod tests {
     /// Without root, the daemon would fail to start or would lead without its watchdog (SEC-30).
     #[test]
     fn daemon_that_needs_root_stays_root() {
-        let Ok(account) = Account::by_name("nobody") else { return };
-        if !rustix::process::geteuid().is_root() {
+        let account = Account::by_name("nobody").expect("the OS user exists");
+        if !has_root() {
             return;
         }
         let temp_dir = tempfile::tempdir().expect("a directory");

@@ -188,7 +188,7 @@ mod tests {
         if !rustix::process::geteuid().is_root() {
             return assert_eq!(Account::for_data_dir(&data), Ok(None));
         }
-        let Ok(nobody) = Account::by_name("nobody") else { return };
+        let nobody = Account::by_name("nobody").expect("the OS user exists");
         let user = |path: &Path| Account::for_data_dir(path).map(|found| found.map(|it| it.uid));
         assert_ne!(user(&data), Ok(Some(0)), "the directory is owned by root");
         nobody.own(&data).expect("chown");
@@ -296,7 +296,7 @@ mod tests {
         /// backup would keep running concurrently with that of the next daemon.
         #[tokio::test]
         async fn command_of_another_user_is_killed_with_daemon() {
-            let Ok(nobody) = Account::by_name("nobody") else { return };
+            let nobody = Account::by_name("nobody").expect("the OS user exists");
             if !has_root() {
                 return;
             }

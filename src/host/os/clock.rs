@@ -38,6 +38,7 @@ mod tests {
 
         /// Helper process, not a test. Prints the time on a host that has been suspended.
         #[test]
+        #[ignore = "a helper process, not a test"]
         fn sleeper() {
             if std::env::var_os(ROLE).is_some() {
                 eprintln!("now={}", now());

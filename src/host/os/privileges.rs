@@ -163,16 +163,13 @@ mod tests {
     use std::os::unix::fs::{PermissionsExt, chown, lchown, symlink};
 
     use super::*;
-
-    fn is_root() -> bool {
-        rustix::process::geteuid().is_root()
-    }
+    use crate::testing::prerequisite::has_root;
 
     /// Root privileges are not used if another user can modify the path.
     /// Spec: SEC-1.
     #[test]
     fn path_is_trusted_only_if_root_controls_every_directory() {
-        if !is_root() {
+        if !has_root() {
             return;
         }
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -218,7 +215,7 @@ mod tests {
     /// Spec: SEC-1.
     #[test]
     fn symlinks_and_group_permissions_in_path_are_checked() {
-        if !is_root() {
+        if !has_root() {
             return;
         }
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -263,8 +260,8 @@ mod tests {
     /// Spec: SEC-1.
     #[test]
     fn impersonation_has_only_the_users_access() {
-        let Ok(account) = Account::by_name("nobody") else { return };
-        if !is_root() {
+        let account = Account::by_name("nobody").expect("the OS user exists");
+        if !has_root() {
             return;
         }
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -285,8 +282,8 @@ mod tests {
     /// The kernel clears this signal on every identity change, so daemons would outlive the demo.
     #[test]
     fn parent_death_signal_is_restored_after_impersonation() {
-        let Ok(account) = Account::by_name("nobody") else { return };
-        if !is_root() {
+        let account = Account::by_name("nobody").expect("the OS user exists");
+        if !has_root() {
             return;
         }
         // Use a signal that does not terminate the test.

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use surus::host::config::bin_dir::program_version;
 use surus::host::os::account::Account;
 use surus::host::postgres::Server;
 
@@ -54,6 +55,11 @@ pub struct Cluster {
 /// Returns the directory of the PostgreSQL binaries, or `None` if the test must be skipped.
 pub fn bin_dir() -> Option<PathBuf> {
     require("postgresql", Server::find_bin_dir(None, None))
+}
+
+/// Returns the major version of the binaries in [`bin_dir`].
+pub fn major_version() -> Option<u32> {
+    Some(program_version(&bin_dir()?).expect("postgres prints its version").major())
 }
 
 /// Minimum timeout in seconds for waits whose duration is not under test. A busy machine is several
@@ -109,6 +115,7 @@ impl Cluster {
             dir: root.join(format!("n{}", k + 1)),
             prefix: prefix(k),
             program: Node::program(),
+            is_witness: false,
             child: None,
         };
         let nodes: Vec<Node> = (0..spec.nodes).map(node).collect();
@@ -233,6 +240,12 @@ impl Cluster {
         fs::write(path, file.to_string()).expect("write the configuration file");
     }
 
+    /// Turns a node that has not been started into a witness.
+    pub fn make_witness(&mut self, k: usize) {
+        self.remove_section(k, "postgresql");
+        self.nodes[k].is_witness = true;
+    }
+
     /// Wraps initdb so that every run appends the lines `begun` and `finished` to a file, and
     /// returns the path of that file.
     pub fn count_initdb(&self) -> PathBuf {
@@ -317,6 +330,11 @@ impl Cluster {
         (0..self.nodes.len()).collect()
     }
 
+    /// Returns the nodes that have PostgreSQL.
+    pub fn servers(&self) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|k| !self.nodes[*k].is_witness).collect()
+    }
+
     pub fn others(&self, k: usize) -> Vec<usize> {
         (0..self.nodes.len()).filter(|other| *other != k).collect()
     }
@@ -370,7 +388,7 @@ impl Cluster {
 
     /// Returns the leader if every running node streams from it and the REST API agrees.
     pub fn settled(&self) -> Option<usize> {
-        let running = || self.nodes.iter().filter(|n| n.child.is_some());
+        let running = || self.nodes.iter().filter(|node| node.is_active_server());
         let leader = self.writable()?;
         let all = self.streaming_from(leader).len() + 1 == running().count();
         // The leader may still report the state that a node had before it was killed and restarted.
@@ -389,12 +407,14 @@ impl Cluster {
             return false;
         };
         let members = cluster["members"].as_array().cloned().unwrap_or_default();
-        self.nodes.iter().enumerate().filter(|(_, node)| node.child.is_some()).all(|(k, node)| {
-            members.iter().any(|member| {
-                let wanted = if k == leader { "running" } else { "streaming" };
-                member["name"] == *node.name && member["state"] == wanted
-            })
-        })
+        self.nodes.iter().enumerate().filter(|(_, node)| node.is_active_server()).all(
+            |(k, node)| {
+                members.iter().any(|member| {
+                    let wanted = if k == leader { "running" } else { "streaming" };
+                    member["name"] == *node.name && member["state"] == wanted
+                })
+            },
+        )
     }
 
     pub fn make_table(&self) {
@@ -403,6 +423,15 @@ impl Cluster {
         wait_until("the table", 60, || {
             self.writable().is_some_and(|leader| self.nodes[leader].column(statement).is_some())
         });
+    }
+
+    /// Pauses the replay on a standby of `leader`, and waits until it has stopped.
+    pub fn pause_replay(&self, k: usize, leader: usize) {
+        self.nodes[k].sql("SELECT pg_wal_replay_pause()");
+        // PostgreSQL 13 pauses only when it has read another record.
+        self.nodes[leader].sql("SELECT txid_current()");
+        let is_paused = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'RecoveryPause'";
+        wait_until("replay to pause", 20, || self.nodes[k].sql(is_paused).is_some());
     }
 
     /// Returns the row IDs stored in this node's PostgreSQL.
@@ -422,7 +451,7 @@ impl Cluster {
     /// Asserts that every node has the rows, allowing time for replication.
     #[track_caller]
     pub fn wait_rows_on_all_nodes(&self, wanted: &BTreeSet<u64>) {
-        for k in self.numbers() {
+        for k in self.servers() {
             let started = Instant::now();
             let limit = Duration::from_secs(MIN_WAIT_TIMEOUT_S);
             while !wanted.is_subset(&self.stored(k)) && started.elapsed() < limit {
@@ -437,7 +466,7 @@ impl Cluster {
     pub fn wait_same_rows(&self) {
         wait_until("the same rows on all nodes", 60, || {
             let all: BTreeSet<BTreeSet<u64>> =
-                self.numbers().into_iter().map(|k| self.stored(k)).collect();
+                self.servers().into_iter().map(|k| self.stored(k)).collect();
             all.len() == 1
         });
     }
@@ -462,7 +491,7 @@ impl Cluster {
     }
 
     fn run_surus(&self, before: &[&str], k: usize, after: &[&str]) -> (i32, String) {
-        let output = Command::new(env!("CARGO_BIN_EXE_surus"))
+        let output = Command::new(&self.nodes[k].program)
             .args(before)
             .arg(self.nodes[k].config())
             .args(after)
@@ -495,7 +524,7 @@ impl Drop for Cluster {
     }
 }
 
-fn merge(into: &mut Value, change: &Value) {
+pub fn merge(into: &mut Value, change: &Value) {
     match (into, change) {
         (Value::Object(into), Value::Object(change)) => {
             for (key, value) in change {

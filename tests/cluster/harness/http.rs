@@ -26,6 +26,16 @@ pub fn delete(at: &str, path: &str) -> Option<(u16, String)> {
     status_and_body(agent(Duration::from_secs(30)).delete(format!("http://{at}{path}")).call())
 }
 
+/// Sends a request with any method. An empty `body` is omitted.
+pub fn request(at: &str, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
+    let request = ureq::http::Request::builder().method(method).uri(format!("http://{at}{path}"));
+    let agent = agent(Duration::from_secs(60));
+    status_and_body(match body.is_empty() && method != "POST" {
+        true => agent.run(request.body(()).expect("a valid request")),
+        false => agent.run(request.body(body).expect("a valid request")),
+    })
+}
+
 fn agent(limit: Duration) -> ureq::Agent {
     let config = ureq::Agent::config_builder()
         .timeout_global(Some(limit))

@@ -32,6 +32,7 @@ pub struct Node {
     /// Arguments that precede the daemon's command line, used to enter a network namespace.
     pub prefix: Vec<String>,
     pub program: PathBuf,
+    pub is_witness: bool,
     /// The daemon process, from its start until its exit has been observed.
     pub child: Option<Child>,
 }
@@ -108,6 +109,11 @@ impl Node {
             }
             None => false,
         }
+    }
+
+    /// Returns true if the node has PostgreSQL, and its daemon was started and not stopped.
+    pub fn is_active_server(&self) -> bool {
+        self.child.is_some() && !self.is_witness
     }
 
     pub fn daemon(&self) -> i32 {

@@ -8,7 +8,7 @@ use surus::host::os::account::Account;
 use super::origin::tool;
 use crate::admin::scripts::{lines, script, scripts};
 use crate::admin::single_node::{leads, single_node_spec};
-use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::cluster::{Cluster, Spec, major_version, wait_until};
 use crate::harness::http;
 use crate::harness::sql::PASSWORD;
 
@@ -232,7 +232,8 @@ fn broken_data_directory_is_left_unchanged() {
     let Some(mut cluster) = Cluster::plan(single_node_spec(json!({}))) else { return };
     let data = cluster.nodes[0].data();
     fs::create_dir(data.join("global")).expect("create the directory");
-    for (name, text) in [("global/pg_control", "junk"), ("PG_VERSION", "15\n")] {
+    let version = format!("{}\n", major_version().expect("PostgreSQL is installed"));
+    for (name, text) in [("global/pg_control", "junk"), ("PG_VERSION", &version)] {
         fs::write(data.join(name), text).expect("write the file");
     }
     if let Some(account) = Account::for_data_dir(&data).expect("an OS user") {

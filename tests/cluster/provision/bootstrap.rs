@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::origin::{Origin, succeeds_as_postgres};
 use crate::admin::scripts::{lines, script, scripts};
 use crate::admin::single_node::{leads, single_node_spec};
-use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
+use crate::harness::cluster::{Cluster, Spec, bin_dir, major_version, wait_until};
 use crate::harness::sql::PASSWORD;
 use crate::harness::{http, process};
 
@@ -366,9 +366,12 @@ fn misbehaving_bootstrap_methods_fall_through_to_initdb() {
     let hangs = script(dir.path(), "hangs", "sleep 1000");
     let child = format!("setsid sleep 1007 & echo $! > {}; exit 5", dir_of("child"));
     let leaves = script(dir.path(), "leaves", &child);
-    let half = "for w in \"$@\"; do case $w in --datadir=*) d=${w#--datadir=};; esac; done\n\
-        mkdir -p $d/global; echo 15 > $d/PG_VERSION; echo junk > $d/global/pg_control";
-    let half = script(dir.path(), "half", half);
+    let Some(major) = major_version() else { return };
+    let half = format!(
+        "for w in \"$@\"; do case $w in --datadir=*) d=${{w#--datadir=}};; esac; done\n\
+         mkdir -p $d/global; echo {major} > $d/PG_VERSION; echo junk > $d/global/pg_control"
+    );
+    let half = script(dir.path(), "half", &half);
     let method = |command: &String| json!({"command": command});
     let names = ["lies", "fails", "dies", "floods", "hangs", "leaves", "half", "nobody", "initdb"];
     let file = json!({"bootstrap": {"methods": names, "method_timeout": 10,

@@ -135,7 +135,9 @@ impl Origin {
         self.start();
         self.sql("ALTER ROLE postgres PASSWORD 'of long ago'");
         self.sql("CREATE TABLE t AS SELECT 1 AS x");
-        self.sql("CREATE ROLE app LOGIN PASSWORD 'of the app'");
+        self.sql(
+            "SET password_encryption = 'scram-sha-256'; CREATE ROLE app LOGIN PASSWORD 'of the app'",
+        );
         back_up(self);
         self.sql("INSERT INTO t VALUES (2)");
         self.sql("SELECT pg_create_restore_point('here')");

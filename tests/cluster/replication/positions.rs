@@ -14,9 +14,7 @@ fn standby_with_most_received_wal_wins_despite_replay_lag() {
     let leader = cluster.wait_settled(30);
     let [late, behind] = [0, 1].map(|nth| cluster.others(leader)[nth]);
     wait_until("the table", 10, || rows(&cluster, late) == "0");
-    cluster.nodes[late].sql("SELECT pg_wal_replay_pause()");
-    let pause = || cluster.nodes[late].sql("SELECT pg_get_wal_replay_pause_state()");
-    wait_until("replay to pause", 20, || pause().as_deref() == Some("paused"));
+    cluster.pause_replay(late, leader);
     cluster.nodes[leader].sql("INSERT INTO acked VALUES (1, 1)");
     wait_until("the first row on the replaying standby", 10, || rows(&cluster, behind) == "1");
     let receiver = process_of(&cluster, behind, "walreceiver");

@@ -19,9 +19,7 @@ fn standby_waiting_for_torn_record_follows_new_primary() {
     // The standbys must not replay the record while it is still complete.
     for k in &standbys {
         wait_until("the table", 30, || cluster.nodes[*k].column("TABLE acked").is_some());
-        cluster.nodes[*k].sql("SELECT pg_wal_replay_pause()");
-        let state = || cluster.nodes[*k].sql("SELECT pg_get_wal_replay_pause_state()");
-        wait_until("replay to pause", 20, || state().as_deref() == Some("paused"));
+        cluster.pause_replay(*k, old);
     }
     let last = cluster.nodes[old].sql(emit).expect("the primary accepts writes");
     wait_until("the record on both standbys", 30, || {

@@ -161,6 +161,7 @@ async fn guard_kills_server_started_after_deadline() {
 
 /// Not a real test: a fake daemon that arms a guard and extends its deadline until it is killed.
 #[test]
+#[ignore = "a helper process, not a test"]
 fn daemon() {
     let Some(home) = std::env::var_os(ROLE).map(PathBuf::from) else { return };
     let guard = guard(&home);
@@ -188,7 +189,7 @@ async fn start_daemon(home: &TestDir, arm: bool) -> Child {
         fs::write(home.path().join("arm"), "").expect("the file is writable");
     }
     let daemon = Command::new(std::env::current_exe().expect("the test binary has a path"))
-        .args(["guard::daemon", "--exact", "--nocapture"])
+        .args(["guard::daemon", "--exact", "--ignored", "--nocapture"])
         .env(ROLE, home.path())
         .env("PATRONI_RAFT_PASSWORD", "a-secret")
         .stdout(Stdio::null())

@@ -18,6 +18,7 @@ const HOW: &str = "SURUS_MOVED_HOW";
 
 /// Not a test: the helper process that moves the data directory and exits partway through.
 #[tokio::test]
+#[ignore = "a helper process, not a test"]
 async fn mover() {
     let Some(home) = std::env::var_os(HOME).map(PathBuf::from) else { return };
     let mut fixture = Fixture::new().expect("PostgreSQL is installed");
@@ -26,6 +27,7 @@ async fn mover() {
 
 /// Not a test: the helper process that repeats the move and survives each failed system call.
 #[tokio::test]
+#[ignore = "a helper process, not a test"]
 async fn survivor() {
     let Ok(mode_name) = std::env::var(HOW) else { return };
     let how = ALL_FAILURE_MODES
@@ -47,7 +49,7 @@ fn helper_command(test: &str, home: &Path, disk: &FailingDisk) -> Command {
     let mut process =
         Command::new(std::env::current_exe().expect("the test executable has a path"));
     let test = format!("datadir::move_aside::{test}");
-    process.args([test.as_str(), "--exact", "--nocapture"]).stdout(Stdio::null());
+    process.args([test.as_str(), "--exact", "--ignored", "--nocapture"]).stdout(Stdio::null());
     process.env(HOME, home).envs(disk.variables(home));
     process
 }
@@ -58,6 +60,7 @@ fn relocated(server: &Server, home: &Path) -> Server {
 
 /// Not a test: the helper process that removes the marker file.
 #[test]
+#[ignore = "a helper process, not a test"]
 fn finisher() {
     let Some(home) = std::env::var_os(FINISHED).map(PathBuf::from) else { return };
     let mut fixture = Fixture::new().expect("PostgreSQL is installed");
@@ -73,7 +76,7 @@ fn marker_removal_is_durable() {
     server.mark_unfinished("bootstrap").expect("marked");
     disk.fail_call(0, How::Fails);
     let finisher = Command::new(std::env::current_exe().expect("the test executable has a path"))
-        .args(["datadir::move_aside::finisher", "--exact"])
+        .args(["datadir::move_aside::finisher", "--exact", "--ignored"])
         .env(FINISHED, &server.state_dir)
         .envs(disk.variables(&server.state_dir))
         .stdout(Stdio::null())
@@ -89,6 +92,7 @@ fn marker_removal_is_durable() {
 
 /// Not a test: the helper process that creates the marker file.
 #[test]
+#[ignore = "a helper process, not a test"]
 fn beginner() {
     let Some(home) = std::env::var_os(BEGUN).map(PathBuf::from) else { return };
     let mut fixture = Fixture::new().expect("PostgreSQL is installed");
@@ -103,7 +107,7 @@ fn marker_creation_is_durable() {
     let server = fixture.server("one");
     disk.fail_call(0, How::Fails);
     let beginner = Command::new(std::env::current_exe().expect("the test executable has a path"))
-        .args(["datadir::move_aside::beginner", "--exact"])
+        .args(["datadir::move_aside::beginner", "--exact", "--ignored"])
         .env(BEGUN, &server.state_dir)
         .envs(disk.variables(&server.state_dir))
         .stdout(Stdio::null())

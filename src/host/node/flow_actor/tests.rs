@@ -106,6 +106,7 @@ const ROLE: &str = "SURUS_TEST_JOURNAL";
 /// Helper process, not a test. Acts as a daemon whose journal record exceeds the JSON nesting
 /// limit, or whose journal rejects writes.
 #[actix::test]
+#[ignore = "a helper process, not a test"]
 async fn daemon() {
     let node = FakeNode::new("");
     match std::env::var(ROLE).as_deref() {

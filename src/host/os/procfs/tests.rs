@@ -179,6 +179,7 @@ const ROLE: &str = "SURUS_TEST_STARTED_BY_LEFTOVER";
 
 /// Not a real test. Acts as a daemon that was started by a command of its previous run.
 #[test]
+#[ignore = "a helper process, not a test"]
 fn daemon() {
     if let Ok(mark) = std::env::var(ROLE) {
         eprintln!("left={:?}", orphaned_processes(&mark, &run_id()));
@@ -239,7 +240,7 @@ mod slow {
         let mut command = unshare();
         command.args(["timeout", "60", "timeout", "60"]);
         command.arg(std::env::current_exe().expect("the test binary has a path"));
-        command.args(crate::testing::only_test(module_path!(), "child_of_pid_2")).arg("--ignored");
+        command.args(crate::testing::only_test(module_path!(), "child_of_pid_2"));
         let output = command.output().expect("the helper runs");
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(text.contains("1 passed"), "{text}");

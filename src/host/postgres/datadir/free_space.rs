@@ -159,8 +159,8 @@ impl Server {
         let space = self.files().at(dir, || Ok(statvfs(dir)?));
         let space = space
             .context(format_args!("could not determine the free space in {}", dir.display()))?;
-        let reserved = if is_own { 0 } else { space.f_blocks / 10 };
-        let free = space.f_bavail.saturating_sub(reserved).saturating_mul(space.f_frsize);
+        let free = usable_blocks(space.f_bavail, space.f_blocks, is_own);
+        let free = free.saturating_mul(space.f_frsize);
         let needed = size.saturating_add(FREE_SPACE_MIN);
         match free >= needed {
             true => Ok(()),
@@ -283,6 +283,11 @@ async fn measure(to: &Connection, query: &str) -> Vec<SimpleQueryRow> {
     }
 }
 
+/// Returns the blocks that Surus may fill. A tenth of another file system remains free.
+fn usable_blocks(available: u64, total: u64, is_own: bool) -> u64 {
+    available.saturating_sub(if is_own { 0 } else { total / 10 })
+}
+
 #[cfg(test)]
 mod tests {
     use tokio::io::AsyncReadExt;
@@ -331,18 +336,9 @@ mod tests {
 
     #[test]
     fn other_file_system_keeps_ten_percent_reserved() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let server = Server::example(dir.path());
-        let space = statvfs(dir.path()).expect("statvfs succeeds");
-        let tenth = space.f_blocks / 10 * space.f_frsize;
-        let free = (space.f_bavail * space.f_frsize).saturating_sub(FREE_SPACE_MIN);
-        if tenth < 16 * FREE_SPACE_MIN || free < 2 * tenth {
-            return eprintln!("not applicable: the disk is too small or too full");
-        }
-        let fits =
-            |size: u64, is_own: bool| server.check_free_space_in(dir.path(), size, is_own).is_ok();
-        assert!(fits(free - tenth / 2, true) && !fits(free - tenth / 2, false));
-        assert!(fits(free - tenth * 3 / 2, false));
+        assert_eq!(usable_blocks(300, 1000, true), 300);
+        assert_eq!(usable_blocks(300, 1000, false), 200);
+        assert_eq!(usable_blocks(50, 1000, false), 0);
     }
 
     /// /proc has no free space.

@@ -147,8 +147,8 @@ mod tests {
     /// Returns a server in a directory owned by an unprivileged user, or `None` unless the test
     /// runs as root.
     fn server() -> Option<(TempDir, Server)> {
-        let account = Account::by_name("nobody").ok()?;
-        if !rustix::process::geteuid().is_root() {
+        let account = Account::by_name("nobody").expect("the OS user exists");
+        if !crate::testing::prerequisite::has_root() {
             return None;
         }
         let dir = tempfile::tempdir().expect("a directory");

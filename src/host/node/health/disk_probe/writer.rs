@@ -132,7 +132,7 @@ mod tests {
     /// Returns the command that runs [`writer_process`].
     pub(super) fn command(_: Option<&Account>) -> Command {
         let mut command = Command::new("/proc/self/exe");
-        command.args(crate::testing::only_test(module_path!(), "writer_process")).arg("--ignored");
+        command.args(crate::testing::only_test(module_path!(), "writer_process"));
         command
     }
 

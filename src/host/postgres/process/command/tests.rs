@@ -25,8 +25,9 @@ fn invalid_command_is_reported_without_secrets() {
 #[tokio::test]
 async fn command_sees_mapped_uid() {
     let mapped = std::process::Command::new("unshare").args(["--map-root-user", "true"]).status();
-    if !mapped.is_ok_and(|status| status.success()) {
-        return; // user namespaces are not available
+    let is_available = mapped.is_ok_and(|status| status.success());
+    if !crate::testing::prerequisite::has("namespaces", is_available, "no user namespaces") {
+        return;
     }
     let dir = tempfile::tempdir().expect("a directory");
     let uid_map = Some(format!("12 {} 1", rustix::process::geteuid().as_raw()));
