@@ -8,6 +8,7 @@ use std::process::{Command, Output};
 use serde_json::Value;
 use surus::host::node::state::method_history::TriedMethods;
 use surus::host::node::state::scheduled_restart::ScheduledRestart;
+use surus::host::os::private_file;
 use surus::host::peer::frame::{check_peer_message, check_raft_message};
 use surus::host::peer::{Hello, PeerEvent};
 use surus::host::storage::journal::Journal;
@@ -135,7 +136,12 @@ fn saved_snapshots_are_read_without_loss() {
 
 #[test]
 fn small_state_files_of_0_4_0_are_read() {
-    let dir = sample("0.4.0", "markers");
+    let copy = tempfile::tempdir().expect("a directory");
+    let dir = copy.path().to_owned();
+    for name in ["restart.json", "tried-methods.json", "logical_slots"] {
+        let text = fs::read_to_string(sample("0.4.0", "markers").join(name)).expect("read");
+        private_file::write(&dir.join(name), &text).expect("written");
+    }
     let restart = ScheduledRestart::load(&dir);
     assert_eq!(restart.get().expect("a schedule")["schedule"], "2099-01-01T00:00:00+00:00");
     assert_eq!(TriedMethods::load(&dir).recent(1_798_508_642), ["basebackup"]);

@@ -11,9 +11,10 @@ use crate::harness::http;
 use crate::harness::node::Node;
 use crate::ports::free_ports;
 
-/// Creates a table of 14 MB. Autovacuum would change its pages at an arbitrary time.
-const CREATE: &str = "CREATE TABLE big WITH (autovacuum_enabled = off) AS \
-    SELECT n, repeat('x', 100) AS filler FROM generate_series(1, 100000) n";
+/// Creates a table of 14 MB. Autovacuum would change its pages at an arbitrary time. From
+/// PostgreSQL 16, `CREATE TABLE AS` would leave empty pages at its end that no standby has.
+const CREATE: &str = "CREATE TABLE big (n int, filler text) WITH (autovacuum_enabled = off); \
+    INSERT INTO big SELECT n, repeat('x', 100) FROM generate_series(1, 100000) n";
 const DIGEST: &str = "SELECT md5(string_agg(big::text, '' ORDER BY n)) FROM big";
 const FILE: &str = "SELECT pg_relation_filepath('big')";
 
