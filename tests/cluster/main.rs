@@ -20,6 +20,7 @@ mod prerequisite;
 mod provision;
 #[path = "../common/recorder.rs"]
 mod recorder;
+mod release;
 mod replication;
 mod security;
 #[path = "../common/stopwatch.rs"]

@@ -1,4 +1,4 @@
-//! Tests of routine operation: pause, restarts, shutdown and rolling upgrades.
+//! Tests of routine operation: pause, restarts, shutdown and rolling changes.
 pub(crate) mod doctor;
 pub(crate) mod pause;
 pub(crate) mod pooler;

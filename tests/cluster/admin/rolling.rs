@@ -1,54 +1,12 @@
-//! Tests rolling changes of the binary and of the Raft password while the cluster accepts writes.
-use std::path::Path;
-use std::process::Command;
-use std::time::{Duration, Instant};
+//! Tests a rolling change of the Raft password while the cluster accepts writes.
+use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
 use surus::host::peer::{Access, Hello, Key, Peers};
 use surus::pure::config::HostPort;
 
-use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
-use crate::prerequisite::require;
-
-/// Returns the output of a binary's `--version`.
-fn version(program: &Path) -> String {
-    let output = Command::new(program).arg("--version").output().expect("the binary runs");
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-/// `SURUS_BEFORE` names the binary of the previous version, which `scripts/test full` builds.
-/// The leader is upgraded second, so that each version runs under a leader of the other version.
-/// Spec: CON-25.
-#[test]
-fn rolling_upgrade_under_load_loses_no_writes() {
-    let before = std::env::var_os("SURUS_BEFORE").ok_or("SURUS_BEFORE is not set");
-    let Some(before) = require("previous-release", before) else { return };
-    assert_ne!(version(Path::new(&before)), version(&Node::program()));
-    let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
-    for k in cluster.numbers() {
-        cluster.nodes[k].program = before.clone().into();
-        cluster.start(k);
-    }
-    let leader = cluster.wait_settled(60);
-    cluster.make_table();
-    let writers = cluster.writers();
-    let others = cluster.others(leader);
-    for k in [others[0], leader, others[1]] {
-        assert_eq!(cluster.nodes[k].stop(30), Some(0));
-        cluster.nodes[k].program = Node::program();
-        cluster.start(k);
-        cluster.wait_settled(60);
-        let settled = Instant::now();
-        wait_until("writes in the mixed-version cluster", 60, || writers.acked_since(settled) > 50);
-        let (code, output) = cluster.ctl(k, &["members", "check"]);
-        assert_eq!(code, 0, "{output}");
-    }
-    let write_log = writers.stop();
-    assert_eq!(write_log.overlap_ms(), 0, "two concurrent writers");
-    cluster.wait_rows_on_all_nodes(&write_log.acked());
-    cluster.wait_same_rows();
-}
+use crate::harness::cluster::{Cluster, Spec, wait_until};
 
 /// Follows the procedure in docs/security.md. No daemon is restarted, and no node accepts the old
 /// password afterwards.
