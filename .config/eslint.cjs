@@ -1,5 +1,5 @@
 // ESLint's rules for the web view. This file is a CommonJS module, so that NODE_PATH can name the
-// directory in which scripts/test installs ESLint.
+// directory in which the test scripts install ESLint.
 const { configs } = require("@eslint/js");
 
 const message = "Data from the cluster is text. Build elements with dom.js.";

@@ -3,42 +3,89 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-/// Runs the full tier with every program replaced by `true`, and without other PostgreSQL versions.
-/// Returns the exit code and the standard output.
-fn run_full_tier(without: &str) -> (Option<i32>, String) {
-    let checkout = tempfile::tempdir().expect("a temporary directory");
-    let path = |name: &str| checkout.path().join(name);
-    let stubs = "bin/cargo bin/promtool bin/shellcheck target/lint/bin/ruff target/lint/bin/mypy \
-                 target/lint-js/node_modules/.bin/eslint target/lint-js/node_modules/.bin/tsc \
-                 scripts/install-postgresql scripts/install-wale scripts/mutations \
-                 scripts/install-patroni scripts/unpack-package target/patroni/bin/python \
-                 tests/package/run.py";
-    for stub in stubs.split(' ').map(path) {
-        fs::create_dir_all(stub.parent().expect("a parent")).expect("mkdir succeeds");
-        symlink("/bin/true", stub).expect("symlink succeeds");
+use serde_json::Value;
+use tempfile::TempDir;
+
+/// A checkout of the test scripts in which every program that they call does nothing.
+struct Checkout(TempDir);
+
+impl Checkout {
+    fn new() -> Checkout {
+        let checkout = Checkout(tempfile::tempdir().expect("a temporary directory"));
+        let stubs = "bin/cargo bin/shellcheck scripts/build-release scripts/check-test-filters \
+                     scripts/install-conda scripts/install-patroni scripts/install-postgresql \
+                     scripts/install-test-programs scripts/mutations tests/package/run.py \
+                     target/conda/actionlint/bin/actionlint target/conda/rust-1.0/bin/cargo \
+                     target/lint/bin/mypy target/lint/bin/ruff target/patroni/bin/python \
+                     target/lint-js/node_modules/.bin/eslint target/lint-js/node_modules/.bin/tsc";
+        stubs.split(' ').for_each(|path| checkout.stub(path, "true"));
+        let output = checkout.shell(&format!(
+            "cp -R '{0}/scripts/test' '{0}/scripts/tiers' scripts && git init --quiet && \
+             mkdir fuzz && touch Cargo.lock && echo 'rust-version = \"1.0\"' >Cargo.toml && \
+             printf '%s\\n' bin fuzz target scripts/install-conda >.gitignore",
+            super::root().display()
+        ));
+        assert_eq!(output.0, Some(0));
+        checkout
     }
-    fs::write(path("scripts/test"), super::read("scripts/test")).expect("the copy succeeds");
-    let mut bash = Command::new("bash");
-    bash.arg(path("scripts/test")).arg("full").env_clear().env("HOME", checkout.path());
-    bash.env("PATH", format!("{}:/usr/bin:/bin", path("bin").display()));
-    bash.env("PG_VERSIONS_DIR", path("absent")).env("SURUS_WITHOUT", without);
-    let output = bash.output().expect("bash runs");
-    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+
+    /// Replaces a program by `true` or `false`.
+    fn stub(&self, path: &str, program: &str) {
+        let path = self.0.path().join(path);
+        fs::create_dir_all(path.parent().expect("a parent")).expect("mkdir succeeds");
+        fs::remove_file(&path).ok();
+        symlink(format!("/bin/{program}"), path).expect("symlink succeeds");
+    }
+
+    /// Returns the exit code and the standard output.
+    fn shell(&self, command: &str) -> (Option<i32>, String) {
+        let (home, mut bash) = (self.0.path(), Command::new("bash"));
+        bash.args(["-c", command]).current_dir(home).env_clear().env("HOME", home);
+        bash.env("PATH", format!("{}/bin:/usr/local/bin:/usr/bin:/bin", home.display()));
+        let output = bash.output().expect("bash runs");
+        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Runs the full tier, and returns its exit code and the parts that it ran.
+    fn full(&self) -> (Option<i32>, Vec<String>) {
+        let (code, output) = self.shell("scripts/test full");
+        let summaries = output.lines().filter(|line| line.contains("with PROPTEST_RNG_SEED"));
+        (code, summaries.filter_map(|line| line.split(' ').next()).map(String::from).collect())
+    }
 }
 
 #[test]
-fn missing_postgresql_version_fails_full_tier() {
-    let without = "previous-release,postgresql-13,postgresql-14,postgresql-16,postgresql-18";
-    let (code, summary) = run_full_tier(without);
+fn full_tier_repeats_only_parts_that_have_not_passed_with_this_source() {
+    let checkout = Checkout::new();
+    checkout.stub("scripts/install-conda", "false");
+    let (code, all) = checkout.full();
+    assert_eq!(code, Some(1));
+    checkout.stub("scripts/install-conda", "true");
+    let failed = ["pg13", "pg14", "pg15", "pg16", "pg17", "pg18", "builds"];
+    assert_eq!(checkout.full(), (Some(0), failed.map(String::from).to_vec()));
+    assert_eq!(checkout.full(), (Some(0), Vec::new()));
+    checkout.shell("touch new.rs && scripts/test part core 'test(one)'");
+    assert_eq!(checkout.full(), (Some(0), all));
+}
+
+#[test]
+fn missing_postgresql_version_fails_unless_it_is_left_out() {
+    let checkout = Checkout::new();
+    checkout.stub("scripts/install-conda", "false");
+    let (code, summary) = checkout.shell("SURUS_WITHOUT=postgresql-13 scripts/test versions");
     assert_eq!(code, Some(1), "{summary}");
-    assert!(summary.ends_with("\nFAILED: on_version 17\n"), "{summary}");
+    assert!(summary.contains("tests that need postgresql-13"), "{summary}");
+    assert!(summary.ends_with("\nFAILED: on_postgresql 18 nextest versions\n"), "{summary}");
 }
 
 #[test]
-fn summary_names_prerequisites_that_were_left_out() {
-    let without = "previous-release,postgresql-13,postgresql-14,postgresql-16,postgresql-17,\
-                   postgresql-18";
-    let (code, summary) = run_full_tier(without);
-    assert_eq!(code, Some(0), "{summary}");
-    assert!(summary.contains(&format!("tests that need {without}")), "{summary}");
+fn workflow_and_manual_name_every_part() {
+    let status = Checkout::new().shell("scripts/test status").1;
+    let parts: Vec<&str> = status.lines().skip(1).filter_map(|it| it.split(' ').next()).collect();
+    let workflow = super::read(".github/workflows/test.yml");
+    let workflow: Value = serde_saphyr::from_str(&workflow).expect("valid YAML");
+    assert_eq!(workflow["jobs"]["part"]["strategy"]["matrix"]["part"], serde_json::json!(parts));
+    let manual = super::read("docs/dev/testing.md");
+    let missing = parts.iter().filter(|part| !manual.contains(&format!("`{part}`")));
+    super::assert_none(missing.map(|part| format!("docs/dev/testing.md lacks the part {part}")));
 }

@@ -1,0 +1,56 @@
+# Runs the README's test command on each push, and the parts of the full tier each night.
+name: Test
+
+on:
+  push:
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    if: github.event_name == 'push' || github.event_name == 'pull_request'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - run: .github/run-in-debian scripts/test
+
+  part:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        part:
+          - lint
+          - core
+          - pg13
+          - pg14
+          - pg15
+          - pg16
+          - pg17
+          - pg18
+          - exhaustive-sim
+          - exhaustive-disk
+          - exhaustive-crash
+          - differential
+          - upgrade-0.2.0
+          - upgrade-0.4.0
+          - patroni
+          - package
+          - mutations
+          - builds
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
+      - run: SURUS_ROUND=$(date +%j) .github/run-in-debian scripts/test part "$PART"
+        env:
+          PART: ${{ matrix.part }}

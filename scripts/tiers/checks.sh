@@ -1,0 +1,112 @@
+# The checks that the tiers and parts of scripts/test consist of, and their summary.
+# shellcheck shell=bash disable=SC2154 # scripts/test sets `target` and `filter`.
+
+failed=()
+panics=()
+not_run=()
+durations=()
+
+# Runs a command and reports its duration.
+timed() {
+    local start=$SECONDS
+    echo "+ $*"
+    "$@" </dev/null || return
+    echo "  took $((SECONDS - start)) s"
+}
+
+# Runs a check. A failure is recorded for the summary, and the remaining checks still run.
+check() {
+    timed "$@" || failed+=("$*")
+}
+
+# Succeeds unless SURUS_WITHOUT names this prerequisite.
+wants() {
+    [[ ,${SURUS_WITHOUT:-}, != *,$1,* ]]
+}
+
+install_programs() {
+    scripts/install-test-programs "$target" </dev/null
+}
+
+# Runs the tests of a profile in .config/nextest.toml. There are more threads than cores, because
+# many tests wait for timers or for PostgreSQL.
+nextest() {
+    local report=target/nextest/$1/junit.xml options=(--test-threads "$(($(nproc) * 2))") code=0
+    # Only the caller's filter may leave a profile without tests.
+    [ "$filter" = 'all()' ] || options+=(--no-tests warn)
+    rm -f "$report"
+    cargo nextest run --locked --no-fail-fast "${options[@]}" -E "$filter" --profile "$@" || code=$?
+    if [ -f "$report" ]; then
+        durations+=("$(sed -n 's/^ *<testcase name="\([^"]*\)".* time="\([0-9]*\).*/\2 s  \1/p' "$report")")
+        # The output of a failed test may be thousands of lines above the summary.
+        panics+=("$(sed -n '/<failure/,+3{s/^ *<failure[^>]*>//;p}' "$report" | cut -c1-1000)")
+    fi
+    return $code
+}
+
+# Runs a command with conda-forge's build of the major version $1 first on PATH.
+on_postgresql() {
+    local dir=${PG_VERSIONS_DIR:-/opt/postgresql}/$1/pgsql
+    wants "postgresql-$1" || return 0
+    scripts/install-conda "$dir" "postgresql=$1" || return
+    PATH="$dir/bin:$PATH" "${@:2}"
+}
+
+lint() {
+    # RustSec's database is on GitHub, which CI cannot reach, so only a local copy is used.
+    local advisories=${SURUS_ADVISORIES:-${CARGO_HOME:-$HOME/.cargo}/advisory-db} installer
+    local node_modules=$target/lint-js/node_modules
+    local python=(scripts/{check-test-filters,mutations,record-api} tests/package)
+    local mypy=("$target/lint/bin/mypy" --strict --scripts-are-modules --cache-dir "$target/lint/cache")
+    cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
+    # Installation mostly waits for the network, so it runs concurrently with clippy.
+    mkdir -p "$target"
+    install_programs >"$target/install.log" 2>&1 &
+    installer=$!
+    check cargo fmt --all --check
+    check cargo clippy --locked --all-targets -- -D warnings
+    wait "$installer" || { cat "$target/install.log" >&2; exit 1; }
+    check shellcheck .ci/run .github/run-in-debian scripts/{benchmark,build-release,package,test,unpack-package} \
+        scripts/install-{conda,patroni,test-programs} scripts/tiers/*.sh packaging/{pre,post}{inst,rm}
+    check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/patroni/migration benches/{copy,pooler}
+    check "${mypy[@]}" "${python[@]}"
+    check "${mypy[@]}" benches/copy
+    MYPYPATH=tests/patroni/migration check "${mypy[@]}" --follow-imports silent benches/pooler
+    NODE_PATH=$node_modules check "$node_modules/.bin/eslint" --config .config/eslint.cjs src/host/rest/ui/assets
+    check "$node_modules/.bin/tsc" --project .config/tsconfig.json
+    if [ -d "$advisories" ]; then
+        check scripts/audit --no-fetch --db "$advisories"
+    else
+        not_run+=("the vulnerability audit: no copy of RustSec's database in $advisories")
+    fi
+}
+
+# Records the tests that a profile excludes, counted by test binary and top-level module.
+list_excluded() {
+    mapfile -t -O "${#not_run[@]}" not_run < <(
+        cargo nextest list --locked --cargo-quiet --message-format oneline --ignore-default-filter \
+            -E "not (default() and ($filter))" --profile "$@" |
+            awk '{ split($2, path, "::"); count[$1 " " path[1]]++ }
+                END { for (group in count) print group ": " count[group] " test(s)" }' | sort
+    )
+}
+
+# Prints the summary of the tier or part $1, and fails if a check has failed.
+summarize() {
+    if [ ${#durations[@]} -gt 0 ]; then
+        printf '\nSlowest tests:\n'
+        printf '%s\n' "${durations[@]}" | sort -rn | sed -n '1,20s/^./  &/p'
+    fi
+    [ -z "${SURUS_WITHOUT:-}" ] || not_run+=("tests that need $SURUS_WITHOUT (SURUS_WITHOUT)")
+    if [ ${#not_run[@]} -gt 0 ]; then
+        printf '\nNot run:\n'
+        printf '  %s\n' "${not_run[@]}"
+    fi
+    echo "$1 took $SECONDS s, with PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED."
+    if [ ${#failed[@]} -gt 0 ]; then
+        printf '%s\n' "${panics[@]}"
+        printf 'FAILED: %s\n' "${failed[@]}"
+        return 1
+    fi
+    echo "All checks of $1 passed."
+}

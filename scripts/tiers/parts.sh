@@ -1,0 +1,143 @@
+# The parts of the full tier, and the records of their results in the target directory.
+# shellcheck shell=bash disable=SC2154 # scripts/test sets `target` and `filter`.
+
+readonly PARTS=(
+    lint core pg13 pg14 pg15 pg16 pg17 pg18 exhaustive-sim exhaustive-disk exhaustive-crash differential
+    upgrade-0.2.0 upgrade-0.4.0 patroni package mutations builds
+)
+declare -rA RELEASES=([0.2.0]=f9640382 [0.4.0]=1d673039)
+results=$target/test-parts
+# Shifts the shares of the server tests, so that six rounds run each test on each version.
+round=$((10#${SURUS_ROUND:-0} % 6))
+
+is_part() {
+    [[ " ${PARTS[*]} " == *" $1 "* ]] && return
+    echo "there is no part \"$1\"; the parts are: ${PARTS[*]}" >&2
+    return 1
+}
+
+run_part() {
+    case $1 in
+        lint) lint ;;
+        core)
+            install_programs
+            check nextest core
+            check scripts/check-test-filters
+            check cargo test --locked --doc
+            ;;
+        pg*)
+            install_programs
+            check on_postgresql "${1#pg}" nextest versions
+            check on_postgresql "${1#pg}" nextest servers --partition "hash:$(((${1#pg} - 13 + round) % 6 + 1))/6"
+            ;;
+        exhaustive-*)
+            install_programs
+            # The seed of the property tests also selects the simulator's seeds.
+            SURUS_ALL=1 SURUS_SEEDS=$((PROPTEST_RNG_SEED * 300))..$((PROPTEST_RNG_SEED * 300 + 300)) check nextest "$1"
+            ;;
+        differential)
+            scripts/install-postgresql
+            check nextest differential --run-ignored only
+            ;;
+        upgrade-*) ! wants previous-release || check upgrade_from "${1#upgrade-}" ;;
+        patroni) ! wants patroni || check migrate ;;
+        package) ! wants containers || check tests/package/run.py --cargo-install ;;
+        mutations)
+            install_programs
+            check scripts/mutations
+            ;;
+        builds) check_builds ;;
+    esac
+}
+
+upgrade_from() {
+    local dir=$target/releases/${RELEASES[$1]}
+    scripts/install-postgresql && scripts/build-release "${RELEASES[$1]}" "$dir" &&
+        SURUS_BEFORE=$dir nextest upgrade
+}
+
+# Moves a Patroni cluster to Surus, back and to Surus again, with the binary that the tests use.
+migrate() {
+    scripts/install-postgresql python3-venv && scripts/install-patroni "$target/patroni" &&
+        cargo nextest run --locked --no-run &&
+        "$target/patroni/bin/python" -B tests/patroni/migration/run.py "$target/debug/surus"
+}
+
+# Compiles what no test compiles, with the oldest supported Rust, and checks the workflow.
+check_builds() {
+    local version tools=$target/conda
+    version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+    check scripts/install-conda "$tools/rust-$version" "rust=$version"
+    check scripts/install-conda "$tools/actionlint" actionlint
+    local cargo=(env "PATH=$tools/rust-$version/bin:$PATH" "CARGO_TARGET_DIR=$target/rust-$version"
+        CARGO_INCREMENTAL=0 "$tools/rust-$version/bin/cargo")
+    # libFuzzer is C++. The fuzz targets start with the versions that the workspace has locked.
+    command -v c++ >/dev/null || scripts/install-postgresql g++
+    cp Cargo.lock fuzz/Cargo.lock
+    check "${cargo[@]}" check --locked --bin surus
+    check "${cargo[@]}" check --locked --bin surus --no-default-features
+    check "${cargo[@]}" check --manifest-path fuzz/Cargo.toml --config profile.dev.opt-level=0
+    check "$tools/actionlint/bin/actionlint"
+}
+
+# Prints a hash of all files that git does not ignore, and of the settings that select tests.
+source_hash() {
+    local files
+    files=$(git ls-files -z --cached --others --exclude-standard | sort -z |
+        xargs -0 sh -c 'for file; do [ ! -f "$file" ] || printf "%s\0" "$file"; done' - | xargs -0 sha256sum) || return
+    sha256sum <<<"$round ${SURUS_WITHOUT:-} $files" | cut -c1-16
+}
+
+# Prints the seconds of CPU time that this machine has used. A process's own count would miss
+# PostgreSQL, whose processes are not its children.
+cpu_seconds() {
+    awk -v hertz="$(getconf CLK_TCK)" '/^cpu / { print int(($2 + $3 + $4 + $7 + $8) / hertz) }' /proc/stat
+}
+
+# Runs a part. Its result is recorded unless a filter narrows it.
+part() {
+    local hash cpu verdict=passed
+    if [ "$filter" != 'all()' ]; then
+        run_part "$1"
+        return
+    fi
+    hash=$(source_hash)
+    cpu=$(cpu_seconds)
+    mkdir -p "$results"
+    echo "unfinished 0 0 $hash" >"$results/$1"
+    run_part "$1"
+    [ ${#failed[@]} -eq 0 ] || verdict=failed
+    echo "$verdict $SECONDS $(($(cpu_seconds) - cpu)) $hash" >"$results/$1"
+}
+
+# Succeeds if the part $1 has passed with the source whose hash is $2.
+has_passed() {
+    grep -qsx "passed .* $2" "$results/$1"
+}
+
+status() {
+    local name hash verdict wall cpu recorded source format='%-18s %-11s %8s %8s  %s\n'
+    hash=$(source_hash)
+    # shellcheck disable=SC2059 # The format is a constant.
+    printf "$format" Part Result 'Wall (s)' 'CPU (s)' Source
+    for name in "${PARTS[@]}"; do
+        verdict='not run' wall=- cpu=- source=-
+        if [ -f "$results/$name" ]; then
+            read -r verdict wall cpu recorded <"$results/$name"
+            [ "$recorded" = "$hash" ] && source=current || source=changed
+        fi
+        # shellcheck disable=SC2059
+        printf "$format" "$name" "$verdict" "$wall" "$cpu" "$source"
+    done
+}
+
+# Each part has its own process, so that a failure or an exit ends only that part.
+full() {
+    local name hash code=0
+    hash=$(source_hash)
+    for name in "${PARTS[@]}"; do
+        has_passed "$name" "$hash" || scripts/test part "$name" || code=1
+    done
+    status
+    return $code
+}
