@@ -154,7 +154,7 @@ class Cluster:
         self.ctl("pause", "--wait")
         self.stop()
         # Each daemon has left Patroni's primary_conninfo, with which its replica connects for the last time.
-        receiver = "SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming' AND conninfo !~ 'keepalives'"
+        receiver = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming' AND conninfo !~ 'keepalives'"
         wait_until("the replicas have reconnected", lambda: all(node.sql(receiver) for node in self.replicas()))
         senders = "SELECT pid FROM pg_stat_replication ORDER BY 1"
         connections = self.primary.sql(senders)
