@@ -130,7 +130,7 @@ pub(crate) fn interpret_read<T>(
         Err(error) if is_gone(&error) => Ok(None),
         Err(error)
             if error.kind() == io::ErrorKind::PermissionDenied
-                && (is_zombie(pid) || is_foreign(pid, file)) =>
+                && (has_exited(pid) || is_foreign(pid, file)) =>
         {
             Ok(None)
         }
@@ -146,14 +146,19 @@ pub(crate) fn is_gone(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH))
 }
 
-/// Returns true for a process that has exited but was not reaped, as in containers without an init
-/// process. A zombie has no threads left, holds no resources, and exposes only its state.
-fn is_zombie(pid: i32) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+/// Returns true if the process has exited. The kernel denies access to a process that is reaped
+/// during the read, and to a zombie, which a container without an init process never reaps. A
+/// zombie has no threads left, holds no resources, and exposes only its state.
+fn has_exited(pid: i32) -> bool {
+    let stat = match fs::read_to_string(format!("/proc/{pid}/stat")) {
+        Ok(stat) => stat,
+        Err(error) => return is_gone(&error),
+    };
     let fields = stat.rsplit_once(')').map(|(_, after)| after.split_whitespace());
     let fields: Vec<&str> = fields.into_iter().flatten().collect();
     let (state, threads) = (fields.first(), fields.get(17));
-    state == Some(&"Z") && threads.is_some_and(|threads| ["0", "1"].contains(threads))
+    matches!(state, Some(&"Z" | &"X"))
+        && threads.is_some_and(|threads| ["0", "1"].contains(threads))
 }
 
 /// Returns true if this daemon cannot have started the process, because it has more capabilities

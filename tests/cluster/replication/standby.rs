@@ -4,7 +4,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::admin::scripts::{plain_script, scripts};
-use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::http;
 use crate::harness::sql::PASSWORD;
 use crate::provision::origin::tool;
@@ -65,8 +65,9 @@ fn recipe(cluster: &Cluster, k: usize, remote: &Cluster, dcs: &str) -> String {
     }
     let trace = script(cluster, k);
     let pgpass = node.dir.join("pgpass");
+    let bin_dir = bin_dir().expect("PostgreSQL is installed").display().to_string();
     text + &format!(
-        "  pgpass: {}\n  parameters: {{unix_socket_directories: ''}}\n  callbacks: {{on_start: \
+        "  bin_dir: {bin_dir}\n  pgpass: {}\n  parameters: {{unix_socket_directories: ''}}\n  callbacks: {{on_start: \
          {trace}, on_stop: {trace}, on_role_change: {trace}, on_restart: {trace}}}\n",
         pgpass.display()
     )

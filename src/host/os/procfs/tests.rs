@@ -29,11 +29,12 @@ fn zombie_is_treated_as_exited() {
         "the process is running but cannot be inspected"
     );
     child.kill().expect("the process is killed");
-    while !is_zombie(pid) {
+    while !has_exited(pid) {
         std::thread::yield_now();
     }
     assert_eq!(interpret_read(pid, "environ", denied()), Ok(None));
     child.wait().expect("the process is reaped");
+    assert_eq!(interpret_read(pid, "cwd", denied()), Ok(None), "it was reaped during the read");
 }
 
 /// The environment is briefly empty during exec. A process left by a method could then be missed,
@@ -100,7 +101,7 @@ fn process_is_killed_with_its_descendants() {
     kill_process_tree(shell.id() as i32).expect("the process tree is killed");
     shell.wait().expect("the shell is reaped");
     let began = Instant::now();
-    while start_ticks(child) != Ok(None) && !is_zombie(child) {
+    while !has_exited(child) {
         assert!(began.elapsed() < Duration::from_secs(10), "process {child} is still running");
         std::thread::sleep(Duration::from_millis(5));
     }
