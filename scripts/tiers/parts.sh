@@ -82,9 +82,10 @@ check_builds() {
 
 # Prints a hash of all files that git does not ignore, and of the settings that select tests.
 source_hash() {
-    local files
+    local file files
     files=$(git ls-files -z --cached --others --exclude-standard | sort -z |
-        xargs -0 sh -c 'for file; do [ ! -f "$file" ] || printf "%s\0" "$file"; done' - | xargs -0 sha256sum) || return
+        while IFS= read -rd '' file; do [ ! -f "$file" ] || printf '%s\0' "$file"; done |
+        xargs -0 sha256sum) || return
     sha256sum <<<"$round ${SURUS_WITHOUT:-} $files" | cut -c1-16
 }
 

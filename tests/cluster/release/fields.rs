@@ -37,7 +37,8 @@ fn collect(value: &Value, path: String, fields: &mut Fields) {
         scalar => scalar.clone(),
     };
     let known = fields.entry(path).or_default();
-    if known.is_null() {
+    // An enum is a string or an object, and the order of the members must not decide which is kept.
+    if known.is_null() || example.is_object() {
         *known = example;
     }
 }
