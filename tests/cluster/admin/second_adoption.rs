@@ -138,7 +138,7 @@ fn paused_standby_stays_with_primary_that_has_no_lease() {
     assert_eq!(fs::read_to_string(&conf).ok(), Some(before));
     assert!(cluster.streaming_from(primary).contains(&standby));
 
-    // The daemon that stopped last was the only voter, and the others need their votes back.
+    // The former leader is the only voter until the other members have become voters again.
     wait_until("three voters", 30, || voters(&cluster, leader) == 3);
     assert_eq!(cluster.nodes[leader].stop(20), Some(0));
     let [new, old] = [primary, leader].map(|k| cluster.nodes[k].name.clone());

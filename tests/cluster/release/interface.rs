@@ -197,7 +197,7 @@ fn observe(program: &Path, observer: Observer) {
         let words: Vec<&str> = line.split_whitespace().chain([""]).collect();
         let k = words[0].parse().expect("a node");
         request(k, words[1], words[2], words[3]);
-        // A member decides from its own view whether there is anything left to delete.
+        // The response to a second DELETE depends on whether the member has applied the first.
         let shows_switchover = |k| {
             send(&cluster, k, "GET", "/cluster", "").fields.contains_key(".scheduled_switchover")
         };

@@ -18,7 +18,7 @@ use surus_pure::problem::Problem;
 
 /// Timeout for the command while an operation is waiting for the checkpointer.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time that the postmaster is given to send its own request to an idle checkpointer.
+/// Delay before a repeated shutdown request, so that the postmaster sends its request first.
 const REPEAT_DELAY: Duration = Duration::from_secs(1);
 /// Parts of the titles of the processes that the postmaster stops only after the checkpointer.
 const STOPPED_LAST: [&str; 4] = [": io worker", ": walsender ", ": archiver", ": logger"];

@@ -230,8 +230,8 @@ impl Survey<'_> {
         }
     }
 
-    /// Checks that no node has or may have the data of a later primary than one that ends at `at`.
-    /// That node would be rewound, even if it cannot create the cluster yet (P2).
+    /// Returns an error if another node has, or may have, a primary's data that ends after `at`.
+    /// Adopting the older data would rewind that node (P2).
     fn check_no_newer_primary(&self, cluster: &str, at: (u32, Lsn)) -> Result<(), Problem> {
         if let Some(other) = self.uninspected_member() {
             return Err(problem!(

@@ -1,4 +1,4 @@
-//! Tests that run the binary of an earlier release beside this version's.
+//! Tests that run both the binary of an earlier release and the current binary.
 mod command_line;
 mod configuration;
 mod upgrade;
