@@ -38,6 +38,10 @@ enum Hashing {
     Scram { iterations: NonZeroU32 },
 }
 
+/// Returns whether a role has an expiry date, or no row. The role's name must be appended.
+const EXPIRES_QUERY: &str =
+    "SELECT rolvaliduntil IS NOT NULL FROM pg_catalog.pg_roles WHERE rolname =";
+
 /// Returns NULL before PostgreSQL 16.
 const ITERATIONS_QUERY: &str = "SELECT pg_catalog.current_setting('scram_iterations', true)";
 
@@ -113,9 +117,11 @@ async fn create_or_alter(session: &Session, role: &Role, hashing: Hashing) -> Re
     if role.name.is_empty() {
         return Err("the role name is empty; set `username` in postgresql.authentication".into());
     }
-    let find = format!("SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = {}", literal(&role.name));
-    let verb = if session.value(&find).await?.is_some() { "ALTER" } else { "CREATE" };
-    session.run(&statement(verb, role, hashing)?).await?;
+    let found = session.value(&format!("{EXPIRES_QUERY} {}", literal(&role.name))).await?;
+    let verb = if found.is_some() { "ALTER" } else { "CREATE" };
+    // The expiry date of a restored role belongs to its previous password.
+    let expiry = if found.as_deref() == Some("t") { " VALID UNTIL 'infinity'" } else { "" };
+    session.run(&(statement(verb, role, hashing)? + expiry)).await?;
     if role.kind == RoleKind::Rewind {
         for function in REWIND_FUNCTIONS {
             let to = identifier(&role.name);
