@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::error::SqlState;
 
-use super::source::{Source, column, failed, parsed};
+use super::source::{Source, column, failed, parsed, session_ended};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
@@ -122,6 +122,25 @@ async fn reserve_wal(source: &Source) -> Result<(), Problem> {
              needs one free slot, so check max_replication_slots and wal_level there"
         )
     })
+}
+
+/// Resets the idle time of the slot, which PostgreSQL counts although the session holds it. Does
+/// nothing unless `idle_replication_slot_timeout` is set.
+///
+/// # Errors
+/// Returns an error if the control session has ended.
+pub(super) async fn keep_slot_active(source: &Source) -> Result<(), Problem> {
+    if source.session.is_closed() {
+        return Err(session_ended());
+    }
+    if !source.server.expires_idle_slots {
+        return Ok(());
+    }
+    let sql = format!(
+        "SELECT pg_replication_slot_advance(slot_name, restart_lsn) FROM pg_replication_slots \
+         WHERE slot_name = {SLOT_NAME}"
+    );
+    source.row(&sql, &[]).await.map(drop)
 }
 
 async fn release_wal(source: &Source) -> Result<(), Problem> {

@@ -6,6 +6,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio_postgres::error::SqlState;
 
+use super::backup::keep_slot_active;
 use super::source::{Source, session_ended};
 use super::transfer::{Failure, Transfer};
 use super::work::Work;
@@ -15,8 +16,9 @@ use surus_pure::postgres::delta::files::File;
 use surus_pure::postgres::delta::work::{Piece, UNIT_BYTES};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// The interval at which the control session is checked while the jobs run.
-const WATCH_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval at which the control session is checked while the jobs run. The smallest
+/// `idle_replication_slot_timeout` is one second.
+const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of times that one unit is repeated after a standby has cancelled its statement.
 const CONFLICTS_MAX: u32 = 10;
 
@@ -31,7 +33,7 @@ impl Work {
         let jobs = (0..self.jobs).map(|_| self.spawn()).collect::<Result<Vec<_>, _>>()?;
         let jobs = jobs.into_iter().map(|job| async { job.await.context("a job has crashed")? });
         let control_ends = async {
-            while !control.session.is_closed() {
+            while keep_slot_active(control).await.is_ok() {
                 tokio::time::sleep(WATCH_INTERVAL).await;
             }
         };
@@ -41,6 +43,7 @@ impl Work {
         }
         // Work remains only if the source had no free connection for any job.
         while let Some(unit) = self.next_unit() {
+            keep_slot_active(control).await?;
             self.transfer(&control.session, &unit).await?;
         }
         Ok(self.state().vanished.iter().map(|&index| &self.files[index]).collect())

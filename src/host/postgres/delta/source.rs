@@ -29,7 +29,8 @@ const SERVER: &str = "SELECT current_setting('server_version_num')::int / 10000,
     system_identifier::text, catalog_version_no::text, data_page_checksum_version <> 0, \
     database_block_size, blocks_per_segment, bytes_per_wal_segment, \
     current_setting('data_directory_mode') = '0750', current_setting('data_directory'), \
-    pg_is_in_recovery(), pg_read_binary_file('postmaster.pid') \
+    pg_is_in_recovery(), pg_read_binary_file('postmaster.pid'), \
+    coalesce(current_setting('idle_replication_slot_timeout', true), '0') <> '0' \
     FROM pg_control_system(), pg_control_init()";
 
 /// The current timeline, which the latest checkpoint does not show directly after a switch.
@@ -64,6 +65,8 @@ pub(super) struct ServerFacts {
     pub is_standby: bool,
     /// The contents of `postmaster.pid`.
     pub lock_file: Vec<u8>,
+    /// Whether `idle_replication_slot_timeout` is set.
+    pub expires_idle_slots: bool,
 }
 
 /// The control session. PostgreSQL drops its temporary slot if any of its statements fails.
@@ -115,6 +118,7 @@ impl ServerFacts {
             data_dir: column::<String>(row, 8)?.into(),
             is_standby: column(row, 9)?,
             lock_file: column(row, 10)?,
+            expires_idle_slots: column(row, 11)?,
         })
     }
 }
@@ -221,7 +225,7 @@ pub(super) fn failed(error: &tokio_postgres::Error) -> Problem {
 /// use by terminating its session.
 pub(super) fn session_ended() -> Problem {
     "the backup's session at the source has ended: the source stopped or became unreachable, or it \
-     invalidated the copy's replication slot; check its log, and raise max_slot_wal_keep_size if \
-     the slot was invalidated"
+     invalidated the copy's replication slot; check its log, and raise max_slot_wal_keep_size or \
+     idle_replication_slot_timeout, whichever it names"
         .into()
 }

@@ -95,10 +95,11 @@ impl PageRules {
     }
 }
 
-/// The visibility map and the free space map change without advancing their pages' LSNs.
+/// The visibility map and the free space map change without advancing their pages' LSNs. No WAL
+/// record has set the LSN 0/0, or the LSN 0/1 that a GiST build leaves (`GistBuildLSN`).
 fn is_below(bound: Option<Lsn>, page: &Page, block: Block) -> bool {
     let lsn = lsn(page);
-    block.is_main_fork && lsn != Lsn(0) && bound.is_some_and(|bound| lsn < bound)
+    block.is_main_fork && lsn > Lsn(1) && bound.is_some_and(|bound| lsn < bound)
 }
 
 fn as_page(bytes: &[u8], block: Option<Block>) -> Option<(&Page, Block)> {
