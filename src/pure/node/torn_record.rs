@@ -64,6 +64,12 @@ impl ForkWatch {
         self.waiting.filter(|(_, since)| now >= since + REPAIR_AFTER_MS).map(|(fork, _)| fork)
     }
 
+    /// Like [`ForkWatch::observe`], for a record that continues in the next segment. PostgreSQL
+    /// would stream from there and leave a gap, so the repair is due at once.
+    pub fn observe_long_record(&mut self, fork: Fork, copy: CopyId) -> Option<Fork> {
+        (self.repaired != Some((fork, copy))).then_some(fork)
+    }
+
     /// Records that the restart for `fork` was requested.
     pub fn record_repair(&mut self, fork: Fork, copy: CopyId) {
         self.repaired = Some((fork, copy));

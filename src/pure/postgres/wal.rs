@@ -1,4 +1,5 @@
 //! WAL file names, segment headers and records, and archive command expansion.
+pub mod continuity;
 pub mod lsn;
 pub mod timeline_history;
 pub mod wal_e;

@@ -9,7 +9,7 @@ use surus_pure::node::torn_record::{ForkWatch, suspect_position};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
-const INTERVAL: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks the standby periodically, forever. This is a separate task as it may wait for the disk.
 pub(crate) async fn keep_repairing(context: Rc<NodeContext>) {
@@ -17,13 +17,20 @@ pub(crate) async fn keep_repairing(context: Rc<NodeContext>) {
     loop {
         pulse::wait(INTERVAL).await;
         let position = suspect(&context);
-        // pg_wal is read only while replay does not advance.
-        let stalled_at = position.filter(|_| position == previous);
+        // pg_wal is read only while replay does not advance or is at the leader's switch point.
+        let stalled_at = position.filter(|_| position == previous || position == switch(&context));
         previous = position;
         if let Err(problem) = repair_if_due(&context, &mut watch, stalled_at).await {
             context.warn_once(&format!("could not check or repair stalled WAL replay: {problem}"));
         }
     }
+}
+
+/// Returns the LSN at which the leader's timeline begins.
+fn switch(context: &NodeContext) -> Option<Lsn> {
+    let view = context.view();
+    let leader = context.reports(&view).named(view.cluster.leader()?)?;
+    Some(leader.sql.as_ref()?.left?.at)
 }
 
 fn suspect(context: &NodeContext) -> Option<Lsn> {
@@ -42,7 +49,11 @@ async fn repair_if_due(
         None => None,
     };
     let copy = context.seen.borrow().local_copy.id;
-    let Some(fork) = watch.observe(clock::now(), fork, copy) else { return Ok(()) };
+    let due = match fork {
+        Some((fork, true)) => watch.observe_long_record(fork, copy),
+        _ => watch.observe(clock::now(), fork.map(|(fork, _)| fork), copy),
+    };
+    let Some(fork) = due else { return Ok(()) };
     context.server()?.begin_timeline(fork).await?;
     // The standby may have advanced, or may have been chosen for promotion, during the copy.
     if suspect(context) == stalled_at {

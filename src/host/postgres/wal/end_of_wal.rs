@@ -1,5 +1,6 @@
 //! Finds the end of the WAL in a data directory. The control file does not show how far a crashed
 //! server had written, and a standby reports what it has received only while it is streaming.
+use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::OpenOptionsExt;
@@ -10,7 +11,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::process::command::{Program, quoted};
 use crate::postgres::{Server, TOOL_TIMEOUT};
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::postgres::wal::{self, HEAD_BYTES, Segment};
+use surus_pure::postgres::wal::{self, HEAD_BYTES, Segment, continuity};
 use surus_pure::problem::{Problem, problem};
 
 /// Part of pg_waldump's message if no WAL follows an LSN.
@@ -47,9 +48,9 @@ impl Server {
     /// Returns the end of the WAL on a standby that has replayed up to `replayed`. Does not modify
     /// anything.
     ///
-    /// Little more than the last segment has to be read. PostgreSQL flushes each segment before it
-    /// starts the next, and accepts connections only after it has replayed the WAL that came with
-    /// the base backup.
+    /// If no segment is missing, little more than the last one has to be read. PostgreSQL flushes
+    /// each segment before it starts the next, and accepts connections only after it has replayed
+    /// the WAL that came with the base backup.
     ///
     /// # Errors
     /// Returns an error if pg_wal is unreadable, pg_waldump cannot be run, or no record starts in
@@ -60,6 +61,9 @@ impl Server {
         let Some((before, last)) = found.filter(|(_, last)| last.end > replayed) else {
             return Ok(replayed);
         };
+        if let Some(gap) = self.gap_in_wal(last.timeline, (replayed, last.end)).await? {
+            return Ok(gap);
+        }
         // The end of the previous segment is empty if PostgreSQL switched segments early, for
         // example because of archive_timeout.
         for begin in [before, last.begin] {
@@ -71,6 +75,25 @@ impl Server {
             true => Ok(replayed),
             false => Err(problem!("no WAL record starts in the last segment, at {}", last.begin)),
         }
+    }
+
+    /// Returns the LSN at which a missing segment interrupts the WAL of `timeline` in `range`.
+    pub(crate) async fn gap_in_wal(
+        &self,
+        timeline: u32,
+        range: (Lsn, Lsn),
+    ) -> Result<Option<Lsn>, Problem> {
+        let server = self.clone();
+        blocking(move || {
+            let Some((_, last)) = server.last_segment(u32::MAX)? else { return Ok(None) };
+            let history = server.own_history(timeline)?.unwrap_or_default();
+            let files = server.files().entries(&server.data_dir.join("pg_wal"))?;
+            let names: BTreeSet<_> =
+                files.iter().filter_map(|it| it.file_name()?.to_str()).collect();
+            let path = continuity::Path::new(timeline, &history, last.bytes());
+            Ok(path.gap(range, |name| names.contains(name)))
+        })
+        .await?
     }
 
     /// Returns the end of the WAL up to the end of segment `last`, or `None` if no record starts at

@@ -14,18 +14,30 @@ use surus_pure::problem::{Problem, ResultExt};
 
 /// Name of the unfinished segment. PostgreSQL removes files with this prefix after a crash.
 const TEMPORARY_SEGMENT: &str = "xlogtemp.surus";
+/// The size of a WAL page, and the offset of `xlp_pageaddr` in its header.
+const PAGE_BYTES: u64 = 8192;
+const PAGE_ADDRESS_AT: u64 = 8;
 
 impl Server {
     /// Returns the fork at `replayed` if the newest timeline history in pg_wal has a switch at that
-    /// LSN and a record of the old timeline starts there.
-    pub(crate) async fn fork_at(&self, replayed: Lsn) -> Result<Option<Fork>, Problem> {
+    /// LSN and a record of the old timeline starts there. The flag is true if the record continues
+    /// in the next segment, and the new timeline has no first segment.
+    pub(crate) async fn fork_at(&self, replayed: Lsn) -> Result<Option<(Fork, bool)>, Problem> {
         let server = self.clone();
         let Some(fork) = blocking(move || server.switch_at(replayed)).await?? else {
             return Ok(None);
         };
         let (server, segment_bytes) = (self.clone(), self.control().await?.wal_segment_bytes);
-        let has_record = blocking(move || server.has_record_at(fork, segment_bytes)).await??;
-        Ok(has_record.then_some(fork))
+        blocking(move || {
+            let length = server.record_length_at(fork, segment_bytes)?;
+            let is_long = wal::record_offset(replayed, segment_bytes) + length > segment_bytes;
+            let first = server.segment_path(fork.next, replayed, segment_bytes);
+            let leaves_gap = is_long
+                && server.is_filled(fork, segment_bytes)?
+                && !server.files().exists(&first)?;
+            Ok((length > 0).then_some((fork, leaves_gap)))
+        })
+        .await?
     }
 
     /// Creates the first segment of the fork's new timeline, unless it exists. Like `XLogFileCopy`
@@ -54,16 +66,27 @@ impl Server {
         self.data_dir.join("pg_wal").join(wal::file_name(timeline, position, segment_bytes))
     }
 
-    fn has_record_at(&self, fork: Fork, segment_bytes: u64) -> Result<bool, Problem> {
+    fn record_length_at(&self, fork: Fork, segment_bytes: u64) -> Result<u64, Problem> {
         let path = self.segment_path(fork.switch.timeline, fork.switch.at, segment_bytes);
         // A record starts with its length (`xl_tot_len`).
         let (mut length, offset) = ([0; 4], wal::record_offset(fork.switch.at, segment_bytes));
         match self.files().at(&path, || open(&path)?.read_exact_at(&mut length, offset)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
             read => read
-                .map(|()| length != [0; 4])
+                .map(|()| u32::from_ne_bytes(length).into())
                 .context(format_args!("could not read {}", path.display())),
         }
+    }
+
+    /// Returns true if the old timeline's segment at the fork is written up to its last page. The
+    /// unused part of a recycled file has the page addresses of an older segment.
+    fn is_filled(&self, fork: Fork, segment_bytes: u64) -> Result<bool, Problem> {
+        let path = self.segment_path(fork.switch.timeline, fork.switch.at, segment_bytes);
+        let (mut address, offset) = ([0; 8], segment_bytes - PAGE_BYTES);
+        let read = || open(&path)?.read_exact_at(&mut address, offset + PAGE_ADDRESS_AT);
+        self.files().at(&path, read).context(format_args!("could not read {}", path.display()))?;
+        let start = fork.switch.at.0 - fork.switch.at.0 % segment_bytes;
+        Ok(u64::from_ne_bytes(address) == start + offset)
     }
 
     fn copy_to_switch(&self, fork: Fork, segment_bytes: u64) -> Result<(), Problem> {
@@ -125,14 +148,15 @@ mod tests {
                 .expect("written");
             assert_eq!(server.switch_at(Lsn(at.0 - 8)), Ok(None));
             let fork = server.switch_at(at).expect("the history is readable").expect("a switch");
-            assert_eq!(server.has_record_at(fork, SEGMENT_BYTES), Ok(false), "no segment");
+            assert_eq!(server.record_length_at(fork, SEGMENT_BYTES), Ok(0), "no segment");
 
             let mut content = vec![7; offset];
             content.resize(SEGMENT_BYTES as usize, 0);
             fs::write(&old, &content).expect("written");
-            assert_eq!(server.has_record_at(fork, SEGMENT_BYTES), Ok(false), "the WAL ends");
+            assert_eq!(server.record_length_at(fork, SEGMENT_BYTES), Ok(0), "the WAL ends");
             fs::write(&old, vec![7; content.len()]).expect("written");
-            assert_eq!(server.has_record_at(fork, SEGMENT_BYTES), Ok(true));
+            assert_eq!(server.record_length_at(fork, SEGMENT_BYTES), Ok(0x0707_0707));
+            assert_eq!(server.is_filled(fork, SEGMENT_BYTES), Ok(false), "a recycled file");
 
             assert_eq!(server.copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
             assert!(

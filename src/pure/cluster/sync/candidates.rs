@@ -6,6 +6,7 @@ use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::eligibility::is_promotable;
 use crate::config::Dynamic;
 use crate::postgres::state::PgState;
+use crate::postgres::wal::lsn::Lsn;
 
 /// Returns the members that could be synchronous now, each with a flag that is true if it is
 /// promotable. A member qualifies if it is running, is streaming, is not excluded by a tag, and is
@@ -24,6 +25,7 @@ pub(super) fn able(
         .filter(runs)
         .filter(|f| !f.tags.nosync() && !sql.has_duplicate_standby_name(&f.name))
         .filter_map(|f| Some((*f, sender_of(&f.name, sql)?)))
+        .filter(|(f, sender)| !may_have_gap(f, sender, sql))
         .collect();
     let direct = |(f, _): &&(&Facts, &Walsender)| !has_an_upstream(f, &streaming, members);
     let acknowledged = |sender: &Walsender| sender.acknowledged_lsn(&sql.synchronous_commit);
@@ -52,6 +54,16 @@ pub(super) fn able(
         .collect();
     able.sort();
     able.into_iter().map(|(never_leads, _, _, _, name)| (!never_leads, name)).collect()
+}
+
+/// Returns true if the standby may confirm WAL of the leader's timeline without having its first
+/// segments, as after a torn record. Replay beyond the switch point excludes that. So does the
+/// standby's own position, which ends at a gap.
+fn may_have_gap(facts: &Facts, sender: &Walsender, leader: &SqlFacts) -> bool {
+    let Some(switch) = leader.left else { return false };
+    let has_begun = |sql: &SqlFacts| sql.timeline == leader.timeline && sql.position() > switch.at;
+    let waits = sender.replay_lsn != Lsn(0) && sender.replay_lsn <= switch.at;
+    waits && !facts.sql.as_ref().is_some_and(has_begun)
 }
 
 fn is_synchronous(sender: &Walsender) -> bool {
@@ -90,7 +102,7 @@ fn has_an_upstream(facts: &Facts, streaming: &[(&Facts, &Walsender)], members: &
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::postgres::wal::lsn::Lsn;
+    use crate::postgres::wal::timeline_history::Switch;
 
     fn member(name: &str) -> Facts {
         Facts { name: name.to_owned(), state: PgState::Running, ..Facts::default() }
@@ -284,5 +296,26 @@ mod tests {
             able("a", &dynamic, &sql, &[&member("b")]).len()
         };
         assert_eq!([found(-1), found(0), found(1), found(999)], [1, 1, 0, 1]);
+    }
+
+    /// Promise P2.
+    #[test]
+    fn standby_that_streams_beyond_gap_is_not_sync() {
+        let is_able = |replayed, own_position| {
+            let sender = Walsender {
+                application_name: "b".into(),
+                state: "streaming".into(),
+                flush_lsn: Lsn(900),
+                replay_lsn: Lsn(replayed),
+                ..Walsender::default()
+            };
+            let left = Some(Switch { timeline: 1, at: Lsn(100) });
+            let sql =
+                SqlFacts { timeline: 2, left, replication: vec![sender], ..Default::default() };
+            let own = SqlFacts { in_recovery: true, receive_lsn: Lsn(own_position), ..sql.clone() };
+            let standby = Facts { sql: Some(own), ..member("b") };
+            !able("a", &Dynamic::default(), &sql, &[&standby]).is_empty()
+        };
+        assert_eq!([is_able(100, 100), is_able(148, 100), is_able(50, 900)], [false, true, true]);
     }
 }

@@ -22,6 +22,21 @@ pub(super) async fn add_unreplayed_wal(context: &Rc<NodeContext>, sql: &mut SqlF
     add_unreplayed_wal_within(context, sql, WAIT_MAX).await;
 }
 
+/// Reduces the receive LSN in `sql` to the first missing segment. A gap can exist only while replay
+/// has not entered the timeline that is being received.
+pub(super) async fn exclude_wal_beyond_gap(context: &NodeContext, sql: &mut SqlFacts) {
+    let range = (sql.replay_lsn, sql.receive_lsn);
+    let Some(switch) = sql.left.filter(|it| (range.0..range.1).contains(&it.at)) else { return };
+    let found = async { context.server()?.gap_in_wal(sql.timeline, range).await };
+    match found.await {
+        Ok(gap) => sql.receive_lsn = gap.unwrap_or(sql.receive_lsn),
+        Err(problem) => {
+            context.warn_once(&format!("could not check this standby's WAL for gaps: {problem}"));
+            (sql.receive_lsn, sql.end_is_unknown) = (switch.at, true);
+        }
+    }
+}
+
 async fn add_unreplayed_wal_within(
     context: &Rc<NodeContext>,
     sql: &mut SqlFacts,
