@@ -10,6 +10,7 @@
 use std::fmt;
 
 use super::{Config, Ctl, Log, PostgresSettings, Postgresql, Raft, RestApi, Watchdog};
+use crate::postgres::guc::recovery::ignored_target;
 
 /// The effect of a changed key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -150,6 +151,7 @@ pub fn change(old: &Config, mut new: Config) -> (Config, Change) {
     match (&old.postgresql, &mut new.postgresql) {
         (Some(old), Some(new)) => {
             postgresql(&mut keys, old, new);
+            refuse_recovery_target(&mut keys, &old.settings, &mut new.settings);
             settings(&mut keys, &old.settings, &new.settings);
         }
         (None, None) => {}
@@ -263,6 +265,19 @@ fn postgresql(keys: &mut Keys, old: &Postgresql, new: &mut Postgresql) {
     let connect = keys.iter_mut().find(|(key, _)| *key == "postgresql.connect_address");
     if let Some((_, effect)) = connect.filter(|_| moves) {
         *effect = Effect::RestartPostgresql;
+    }
+}
+
+/// Refuses all changes of `recovery_conf` if one of them adds a recovery target. The others, such
+/// as the removal of a delay, are safe only together with the target, which Surus cannot apply.
+fn refuse_recovery_target(keys: &mut Keys, old: &PostgresSettings, new: &mut PostgresSettings) {
+    let Some(target) = ignored_target(new).filter(|_| ignored_target(old).is_none()) else {
+        return;
+    };
+    if old.recovery_conf != new.recovery_conf {
+        let why = format!("a standby cannot stop at {target}; no recovery setting was changed");
+        keys.push(("postgresql.recovery_conf", Effect::Refused(why)));
+        new.recovery_conf = old.recovery_conf.clone();
     }
 }
 

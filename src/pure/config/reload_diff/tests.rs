@@ -127,3 +127,20 @@ fn rejected_value_is_reported_with_reason() {
     change.refuse("restapi.listen", "the port is in use");
     assert_eq!(change.pending(), ["refused: restapi.listen: the port is in use"]);
 }
+
+/// The replica would otherwise replay the change that the target was meant to exclude.
+#[test]
+fn recovery_target_refuses_removal_of_delay() {
+    let with = |setting: &str| {
+        let text = format!(
+            "{{scope: s, name: n, raft: {{data_dir: /r, self_addr: 'localhost:1'}}, postgresql: \
+             {{data_dir: /d, listen: 'localhost:2', recovery_conf: {{{setting}}}}}}}"
+        );
+        crate::config::load("surus.yml".as_ref(), &text, &Default::default()).expect("valid")
+    };
+    let old = with("recovery_min_apply_delay: 1h");
+    let (new, changed) = change(&old, with("recovery_target_name: before"));
+    assert_eq!(new.postgresql, old.postgresql);
+    assert!(changed.pending()[0].starts_with("refused: postgresql.recovery_conf"), "{changed}");
+    assert_ne!(change(&old, with("")).0.postgresql, old.postgresql);
+}

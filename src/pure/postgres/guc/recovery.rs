@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::recovery_target::PARAMETERS as TARGETS;
 use super::settings::Parameters;
 use crate::config::value::scalar::{python_truth, text_of_setting};
-use crate::config::{CustomMethod, StandbyCluster};
+use crate::config::{CustomMethod, PostgresSettings, StandbyCluster};
 
 /// The signal file that enables recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,6 +125,13 @@ pub fn without_effect(name: &str) -> Option<&'static str> {
         }
         _ => None,
     }
+}
+
+/// Returns the name of a recovery target in these settings, which a standby would ignore.
+pub fn ignored_target(settings: &PostgresSettings) -> Option<&str> {
+    let all = settings.recovery_conf.iter().chain(&settings.parameters);
+    let is_target = |name: &&str| TARGETS.iter().any(|target| target.eq_ignore_ascii_case(name));
+    all.filter(|(_, value)| python_truth(value)).map(|(name, _)| name.as_str()).find(is_target)
 }
 
 const NO_TARGET: &str = "has no effect, because a standby has no recovery target. For point-in-time recovery, restore \
