@@ -36,6 +36,12 @@ pub struct DemoteCluster {
     /// Replication slot on the remote primary; created if it does not exist
     #[arg(long)]
     pub primary_slot_name: Option<String>,
+    /// Only check that the other site could take over
+    #[arg(long, requires = "host", conflicts_with = "skip_check")]
+    pub dry_run: bool,
+    /// Demote even if the other site does not respond or is too far behind
+    #[arg(long)]
+    pub skip_check: bool,
     /// How long to wait for the result, in seconds or with a unit
     #[arg(long, default_value = "60")]
     pub timeout: String,

@@ -17,6 +17,8 @@ use surus_pure::flow::node::State;
 use surus_pure::patroni::format::units;
 
 const POLL: Duration = Duration::from_millis(500);
+const CHECK: &str = "/check-demotion";
+const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
     let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
@@ -50,12 +52,18 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
     if task.host.is_none() && task.port.is_none() && task.restore_command.is_none() {
         return Err("At least --host, --port or --restore-command should be specified".into());
     }
-    let old = leader(&body, "demotion")?;
-    if old.row["role"] == "standby_leader" {
+    let old = leader(&body, "demotion").ok();
+    if old.as_ref().is_some_and(|old| old.row["role"] == "standby_leader") {
         return Err("Cluster is already in the required state".into());
     }
     line("Current cluster topology");
     select::print(&scope, &body);
+    if task.host.is_some() && !task.skip_check {
+        line(&format!("The other site can take over: {}", check_other_site(client, &body, task)?));
+    }
+    if task.dry_run {
+        return Ok(());
+    }
     if !task.force {
         let question = format!("Are you sure you want to demote {scope} cluster?");
         prompt::confirm_or_fail(&question, "Aborted cluster demotion")?;
@@ -74,18 +82,55 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
     let change = json!({"standby_cluster": section});
     check_accepted(client.change("PATCH", "/config", Some(&change))?)?;
     wait_for_outcome(client, &scope, wait, "demoted", |body| {
-        let new = leader(body, "demotion").ok()?;
-        let serves = |member: &Member| {
-            let state = member.row["state"].as_str().unwrap_or_default();
-            matches!(state, "running" | "streaming" | "in archive recovery")
-        };
-        let all = select::all(body);
-        let old_serves = all.iter().any(|member| member.name == old.name && serves(member));
-        let follows =
-            body["surus"]["members"][&new.name]["node_state"] == State::StandbyLeading.name();
-        let done = new.row["role"] == "standby_leader" && follows && serves(&new) && old_serves;
-        done.then(|| demotion_message(&body["surus"]["standby"]["handover_token"]))
+        let standby = &body["surus"]["standby"];
+        let is_done = follows_other_site(body, old.as_ref(), task.host.is_some());
+        is_done.then(|| match standby["accepts_writes"] == true {
+            true => successfully("demoted"),
+            false => demotion_message(&standby["handover_token"]),
+        })
     })
+}
+
+/// Has a member check that the other site could take over, and returns what the member found.
+fn check_other_site(client: &Client, body: &Value, task: &DemoteCluster) -> Outcome<String> {
+    let request = json!({"host": task.host, "port": task.port.unwrap_or(5432)});
+    let mut members = select::all(body);
+    members.sort_by_key(|member| !select::is_leader(member));
+    let mut reason = String::from("the cluster has no member");
+    for member in members {
+        let name = &member.name;
+        reason = match client.call("POST", &member.base, CHECK, Some(&request), CHECK_TIMEOUT) {
+            Ok(Response { code: 200, body, .. }) => return Ok(body.trim().to_owned()),
+            Ok(Response { code: 409, body, .. }) => {
+                reason = body.trim().to_owned();
+                break;
+            }
+            Ok(other) => {
+                format!("{name} could not check it: {}, {}", other.code, other.body.trim())
+            }
+            Err(problem) => format!("{name} could not check it: {problem}"),
+        };
+    }
+    Err(Stop::Error(format!(
+        "the other site cannot take over: {reason}; nothing was changed; to stop accepting writes \
+         anyway, use --skip-check"
+    )))
+}
+
+/// Returns true once the standby leader and the former primary, `old`, follow the other site. They
+/// cannot stream from a list of hosts until that site has been promoted.
+fn follows_other_site(body: &Value, old: Option<&Member>, has_host: bool) -> bool {
+    let Ok(new) = leader(body, "demotion") else { return false };
+    let remote = &body["surus"]["standby"];
+    let follows = |member: &Member| match member.row["state"].as_str() {
+        Some("streaming") => true,
+        Some("running" | "in archive recovery") => !has_host || remote["accepts_writes"] == false,
+        _ => false,
+    };
+    let is_old = |member: &&Member| old.is_some_and(|old| old.name == member.name);
+    let leads = body["surus"]["members"][&new.name]["node_state"] == State::StandbyLeading.name();
+    let old_follows = select::all(body).iter().filter(is_old).all(follows);
+    new.row["role"] == "standby_leader" && leads && follows(&new) && old_follows
 }
 
 /// Parses a duration: `90`, `90s` or `2min`.
@@ -173,6 +218,9 @@ fn waits_for(body: &Value) -> String {
     let standby = &body["surus"]["standby"];
     if let Some(why) = standby["promotion_waits_for"].as_str() {
         return why.to_owned();
+    }
+    if let Some(problem) = standby["problems"][0].as_str() {
+        return problem.to_owned();
     }
     let all = select::all(body);
     let states = all.iter().map(|member| {

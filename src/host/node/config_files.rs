@@ -20,6 +20,7 @@ use overrides::{log_overrides, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
 use surus_pure::cluster::slots::logical;
 use surus_pure::cluster::standby::application_name;
+use surus_pure::cluster::standby::choice::with_first;
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::{
     Config, Dynamic, HostPort, PostgresSettings, Postgresql, SynchronousMode,
@@ -29,7 +30,9 @@ use surus_pure::operation::Source;
 use surus_pure::postgres::conninfo::PrimaryConninfo;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::guc::entries::{Kind, of_server};
-use surus_pure::postgres::guc::recovery::{Upstream, setting_in, standby_parameters};
+use surus_pure::postgres::guc::recovery::{
+    Upstream, ignored_target, setting_in, standby_parameters,
+};
 use surus_pure::postgres::guc::settings;
 use surus_pure::postgres::guc::settings::{
     Parameters, command_line, conf_settings, conf_text, with_default,
@@ -135,6 +138,7 @@ async fn files_in_role(
     omit_refused(&mut parameters, &verdict, &[Kind::Parameter]);
     context.seen.borrow_mut().settings.vetted = Some(parameters.clone());
     parameters.extend(names);
+    suspend_archiving(server, &mut parameters)?;
     context.seen.borrow_mut().settings.raised = rendered.raised;
     let mut recovery = match standby {
         Some(source) => recovery(context, &config, &settings, &dynamic, version, source.as_ref())?,
@@ -144,6 +148,7 @@ async fn files_in_role(
     log_overrides(context, server, &settings, used).await;
     omit_refused(&mut recovery, &verdict, &[Kind::Recovery, Kind::StandbyCluster]);
     adjust_restore_command(context, server, standby, &control, &mut recovery)?;
+    keep_delay_instead_of_target(context, server, &settings, &mut recovery)?;
     let include = base.map_or_else(|| server.base_conf(), |path| path.display().to_string());
     Ok(ConfFiles {
         postgresql_conf: Some(
@@ -177,6 +182,39 @@ fn adjust_restore_command(
     recovery.extend(left.map(|command| (RESTORE_COMMAND.to_owned(), command)));
     if standby.is_some() && context.seen.borrow().archive_bypass.is_command_disabled() {
         recovery.insert(RESTORE_COMMAND.to_owned(), String::new());
+    }
+    Ok(())
+}
+
+/// Turns archiving off while a restore can still be rejected. PostgreSQL keeps the completed files
+/// until a later reload gives it a command.
+fn suspend_archiving(server: &Server, parameters: &mut Parameters) -> Result<(), Problem> {
+    if server.is_unaccepted_restore()? {
+        parameters.insert("archive_command".into(), String::new());
+        parameters.entry("archive_library".into()).and_modify(String::clear);
+    }
+    Ok(())
+}
+
+/// Keeps the current `recovery_min_apply_delay` while a recovery target is configured. Surus ignores
+/// the target, so the standby would otherwise replay the change that the operator wants to avoid.
+fn keep_delay_instead_of_target(
+    context: &NodeContext,
+    server: &Server,
+    settings: &PostgresSettings,
+    recovery: &mut Parameters,
+) -> Result<(), Problem> {
+    const DELAY: &str = "recovery_min_apply_delay";
+    let Some(target) = ignored_target(settings).filter(|_| !recovery.is_empty()) else {
+        return Ok(());
+    };
+    let current = server.conf_text()?.and_then(|text| setting_in(&text, DELAY));
+    if let Some(delay) = current.filter(|delay| recovery.get(DELAY) != Some(delay)) {
+        context.warn_once(&format!(
+            "keeping {DELAY} = {delay} until {target} is removed from the configuration, because \
+             a standby has no recovery target"
+        ));
+        recovery.insert(DELAY.into(), delay);
     }
     Ok(())
 }
@@ -242,7 +280,9 @@ fn recovery(
     let name = application_name_at(source, &context.config(), dynamic);
     let passfile = config.pgpass.display().to_string();
     let conninfo = source.map(|source| {
-        let upstream = HostPort { host: source.host.clone(), port: source.port };
+        let first = context.seen.borrow().first_remote_host.clone().filter(|_| source.is_remote());
+        let host = first.map_or_else(|| source.host.clone(), |it| with_first(&source.host, &it));
+        let upstream = HostPort { host, port: source.port };
         let has_password = config.replication.password.is_some();
         PrimaryConninfo {
             upstream: &upstream,
@@ -305,6 +345,28 @@ fn synchronous_standby_names(
             text.and_then(|text| setting_in(&text, SETTING)).filter(|names| !names.is_empty());
     }
     Ok(current.clone())
+}
+
+/// In strict mode, makes a primary that is about to start wait for a synchronous standby, unless
+/// its files name one. This includes the first start of a new cluster.
+///
+/// # Errors
+/// Returns an error if the files cannot be read.
+pub(crate) fn require_standby_at_start(
+    context: &NodeContext,
+    server: &Server,
+) -> Result<(), Problem> {
+    let cluster = &context.view().cluster;
+    let dynamic = match cluster.config {
+        Some(_) => Dynamic::clone(&context.dynamic()),
+        None => Dynamic::from_value(context.first_config().as_ref()),
+    };
+    if let Some(wanted) = names_before_promotion(cluster, &dynamic)
+        && synchronous_standby_names(context, server)?.is_none_or(|names| names.is_empty())
+    {
+        *context.sync_names.borrow_mut() = Some(wanted.to_owned());
+    }
+    Ok(())
 }
 
 /// Returns true if the operator's synchronous_standby_names applies, because nothing in the

@@ -14,6 +14,7 @@ pub mod hooks;
 pub mod maintenance;
 pub(crate) mod pooler;
 pub mod provision;
+pub(crate) mod remote_choice;
 pub mod slots;
 pub mod source;
 pub mod standby;

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::os::account::Account;
-use crate::postgres::Connection;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::libpq_defaults::with_home_files;
 use crate::postgres::client::session::Session;
 use crate::postgres::provision::basebackup::Remote;
+use crate::postgres::{Connection, Server};
 use surus_pure::config::{HostPort, PgUser, Postgresql};
 use surus_pure::operation::Source;
 use surus_pure::postgres::conninfo::{pgpass, user_conninfo};
@@ -36,12 +36,19 @@ pub async fn replication_remote(
     context: &Rc<NodeContext>,
     source: &Source,
 ) -> Result<Remote, Problem> {
-    let own = context.postgresql()?;
-    let version = context.server()?.version().await?;
+    replication_login(&context.postgresql()?, &context.server()?, source).await
+}
+
+pub(crate) async fn replication_login(
+    own: &Postgresql,
+    server: &Server,
+    source: &Source,
+) -> Result<Remote, Problem> {
+    let version = server.version().await?;
     let address = HostPort { host: source.host.clone(), port: source.port };
     Ok(Remote {
         conninfo: user_conninfo(&own.replication, &address, Some(&own.database), version),
-        passfile: passfile(&own, source),
+        passfile: passfile(own, source),
         tablespaces: Vec::new(),
     })
 }

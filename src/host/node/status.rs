@@ -87,7 +87,10 @@ impl NodeContext {
             node_state: seen.node_state.map_or("", State::name).to_owned(),
             phase: seen.phase(),
             build: build.map(Box::new),
-            remote: seen.remote.clone().map(Box::new),
+            remote: match self.dynamic().standby_cluster {
+                Some(_) => seen.remote.clone().map(Box::new),
+                None => seen.peer.poll.clone().map(Box::new),
+            },
             scheduled_restart: self.asked.scheduled_restart.borrow().get().cloned(),
             leaving: self.asked.requests.borrow().stop,
             paused: self.acts_as_paused(),

@@ -18,6 +18,9 @@ use surus_pure::problem::{Problem, problem};
 const FAILED: &str = "failed";
 /// Number of failed bootstrap attempts whose data is kept.
 const FAILED_ATTEMPTS_KEPT: usize = 3;
+/// Number of diverged data directories that a member of a standby cluster keeps. The remote is
+/// outside this cluster's control, and could make every new copy diverge.
+const DIVERGED_COPIES_KEPT: usize = 3;
 /// Maximum interval between checks for a writable leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -186,6 +189,14 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
         return Ok(Report::Done);
     }
     if suffix == "diverged" {
+        let kept = server.moved_aside_count(suffix);
+        if kept >= DIVERGED_COPIES_KEPT && context.dynamic().standby_cluster.is_some() {
+            return Err(problem!(
+                "the data has diverged again, and {kept} earlier copies are kept as {}.diverged*; \
+                 delete one of them, or replace the data with `surus ctl reinit`",
+                server.data_dir.display()
+            ));
+        }
         free_space::for_copy_keeping_data(context, &server).await?;
     }
     server.ensure_exclusive().await?;

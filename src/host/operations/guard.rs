@@ -7,6 +7,7 @@ use crate::guard::deadline::lock;
 use crate::guard::watchdog_device::{Watchdog, disarm_stale};
 use crate::guard::{Guard, orphans};
 use crate::node::NodeContext;
+use crate::node::health::peer_monitor;
 use crate::node::watchdog::open_watchdog;
 use crate::os::clock;
 use crate::os::procfs::blocking;
@@ -129,6 +130,7 @@ pub(crate) fn start_guard_early(context: &Rc<NodeContext>) {
 /// Returns an error if the guard does not start or respond, or if a watchdog is required and
 /// unusable.
 pub async fn arm_guard(context: &Rc<NodeContext>, epoch: u64) -> Result<Report, Problem> {
+    peer_monitor::may_become_primary(context).await?;
     context.guarding.disarmed.set(false);
     arm(context, epoch).await.map(|()| Report::Done)
 }

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use super::rewind::{ensure_loss_reported, timeline_collision};
 use crate::node::archive::pending_wal;
+use crate::node::health::remote_monitor;
 use crate::node::provision::free_space;
+use crate::node::remote_choice::narrowed;
 use crate::node::source;
 use crate::node::{NodeContext, config_files};
 use crate::postgres::Server;
@@ -67,6 +69,14 @@ async fn back_off(context: &NodeContext, leader: Option<&str>) {
 async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report, Problem> {
     let server = context.server()?;
     let _doing = context.override_state(PgState::Starting);
+    let source = match source.is_remote() {
+        false => source,
+        true => match remote_monitor::must_be_same_cluster(context).await {
+            Ok(facts) if facts.accepts_writes == Some(true) => narrowed(source, &facts),
+            Ok(_) => return Ok(postponed(&"the remote does not accept writes".into())),
+            Err(problem) => return Ok(postponed(&problem)),
+        },
+    };
     match prepare(context, &server, &source).await {
         Ok(None) => {}
         // pg_rewind relies on timeline IDs and WAL file names.

@@ -12,7 +12,7 @@ use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
 use crate::node::slots::{logical, physical};
 use crate::node::{NodeContext, config_files};
-use crate::operations::{guard, start_stop};
+use crate::operations::{guard, start_stop, sync};
 use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
@@ -100,6 +100,7 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     }
     server.skip_timelines_by(session.as_deref(), &control, timeline).await?;
     let files = config_files::apply_as_primary(context, &server).await?;
+    sync::apply_before_promotion(context, &server).await?;
     logical::drop_unready(context, &server, timeline).await;
     let first = match context.view().cluster.waits_from_the_start(&context.dynamic()) {
         true => server.next_transaction().await.ok(),

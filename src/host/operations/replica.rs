@@ -1,5 +1,4 @@
 //! Builds a replica: preliminary checks, the copy with its progress, and its verification.
-use std::path::PathBuf;
 use std::rc::Rc;
 
 use super::rewind::reported_sql;
@@ -9,6 +8,7 @@ use crate::node::config_files;
 use crate::node::health::remote_monitor;
 use crate::node::provision::run_method::run_method;
 use crate::node::provision::{self, free_space};
+use crate::node::remote_choice;
 use crate::node::source::{self, replication_remote};
 use crate::node::state::local::CopyOutput;
 use crate::operations::{data_directory, inspect};
@@ -16,7 +16,7 @@ use crate::postgres::Server;
 use crate::postgres::provision::basebackup::Remote;
 use crate::postgres::provision::custom_method;
 use crate::postgres::provision::tablespaces::tablespaces_of;
-use surus_pure::config::{HostPort, Postgresql, ReplicaMethod};
+use surus_pure::config::{HostPort, ReplicaMethod};
 use surus_pure::flow::replica_build::BASEBACKUP;
 use surus_pure::operation::{BUILT_IN_DELTA, Report, Source, WipePermission};
 use surus_pure::postgres::conninfo::pgpass;
@@ -46,9 +46,10 @@ pub async fn check_method(
 ) -> Result<Report, Problem> {
     let own = context.postgresql()?;
     *context.copying.borrow_mut() = CopyOutput::default();
-    if let Some(source) = &source {
-        ensure_compatible_source(context, source).await?;
-    }
+    let source = match source {
+        Some(source) => Some(compatible_server(context, source).await?),
+        None => None,
+    };
     let server = context.server()?;
     if name == BUILT_IN_DELTA {
         return delta::check(context, &server, &source.ok_or(NO_SOURCE)?).await;
@@ -88,26 +89,29 @@ pub async fn check_method(
     }
 }
 
+/// Returns `source` with a single host.
+///
 /// Rejects a remote that is a different cluster, and a source whose major version differs from the
 /// local binaries. PostgreSQL would not start on the base backup, which may take hours. If
 /// `bin_dir` is not set, binaries of the source's version are searched for first.
-async fn ensure_compatible_source(
-    context: &Rc<NodeContext>,
-    source: &Source,
-) -> Result<(), Problem> {
-    let version = match source.is_remote() {
-        true => remote_monitor::must_be_same_cluster(context).await?.server_version,
-        false => reported_sql(&context.view(), source).map_or(0, |sql| sql.server_version),
+async fn compatible_server(context: &Rc<NodeContext>, source: Source) -> Result<Source, Problem> {
+    let (version, source) = match source.is_remote() {
+        true => {
+            let facts = remote_monitor::must_be_same_cluster(context).await?;
+            (facts.server_version, remote_choice::narrowed(source, &facts))
+        }
+        false => (reported_sql(&context.view(), &source).map_or(0, |it| it.server_version), source),
     };
     let major = Version(version).major();
     if major == 0 {
         // The source's PostgreSQL is not responding.
-        return Ok(());
+        return Ok(source);
     }
     inspect::select_binaries(context, major).await?;
-    let incompatibility = context.server()?.version_mismatch(major).await;
-    incompatibility
-        .map_or(Ok(()), |why| Err(problem!("could not copy from {}: {why}", source.member)))
+    match context.server()?.version_mismatch(major).await {
+        Some(why) => Err(problem!("could not copy from {}: {why}", source.member)),
+        None => Ok(source),
+    }
 }
 
 /// Returns the configured method called `name`, or `None` for the built-in method.
@@ -136,21 +140,8 @@ async fn login(context: &Rc<NodeContext>, source: &Source) -> Result<Remote, Pro
 /// Like [`login`], but adds the locations of the source's tablespaces, which the copy populates.
 async fn remote(context: &Rc<NodeContext>, source: Option<&Source>) -> Result<Remote, Problem> {
     let Some(source) = source else { return Ok(Remote::default()) };
-    let tablespaces = tablespaces(&context.postgresql()?, source).await;
+    let tablespaces = tablespaces_of(&source::superuser_at(&context.postgresql()?, source)).await;
     Ok(Remote { tablespaces, ..login(context, source).await? })
-}
-
-/// Returns the source's tablespace locations, or none if it does not report them. A remote cluster
-/// may have several hosts. It also has this cluster's superuser, as its replicas share its roles.
-async fn tablespaces(own: &Postgresql, source: &Source) -> Vec<PathBuf> {
-    for host in source.host.split(',') {
-        let at = Source { host: host.trim().to_owned(), ..source.clone() };
-        let found = tablespaces_of(&source::superuser_at(own, &at)).await;
-        if !found.is_empty() {
-            return found;
-        }
-    }
-    Vec::new()
 }
 
 /// Runs one replica method. An earlier attempt's processes and stale files are removed first; with
@@ -172,6 +163,7 @@ pub async fn copy_cluster(
     if server.kill_orphaned_commands().await? > 0 {
         tracing::warn!("terminated a replica method that a previous daemon run left running");
     }
+    let source = remote_choice::resolve_optional(context, source).await?;
     let resumes = !keep_data && source.is_some() && delta::is_resumable(context, &server).await?;
     let uses_delta = name == BUILT_IN_DELTA || resumes;
     if uses_delta {

@@ -1,4 +1,6 @@
 //! Compares the local WAL with a source's timeline history.
+mod other_site;
+
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -6,6 +8,7 @@ use super::propose::propose;
 use crate::node::NodeContext;
 use crate::node::health::{monitor, remote_monitor};
 use crate::node::provision::free_space;
+use crate::node::remote_choice::narrowed;
 use crate::node::source;
 use crate::os::clock;
 use crate::postgres::Server;
@@ -37,15 +40,18 @@ const LAST_REPORT_MAX: Duration = Duration::from_secs(120);
 /// divergence.
 pub async fn check_divergence(
     context: &Rc<NodeContext>,
-    source: Source,
+    mut source: Source,
 ) -> Result<Report, Problem> {
     let server = context.server()?;
-    if source.is_remote()
-        && remote_monitor::must_be_same_cluster(context).await?.accepts_writes != Some(true)
-    {
-        let because =
-            String::from("the remote is itself a standby and is not used as a repair source");
-        return Ok(Report::Diverged { yes: false, because });
+    if source.is_remote() {
+        let facts = remote_monitor::must_be_same_cluster(context).await?;
+        if facts.accepts_writes != Some(true) {
+            let because = "the remote is itself a standby and is not used as a repair source";
+            return Ok(Report::Diverged { yes: false, because: because.into() });
+        }
+        source = narrowed(source, &facts);
+    } else if let Some(report) = other_site::await_repair(context).await? {
+        return Ok(report);
     }
     leader_is_ready(context, &source).await?;
     let remote = source::replication_remote(context, &source).await?;
@@ -70,6 +76,9 @@ pub async fn check_divergence(
         let timeline = lineage.timeline;
         let because = format!("this node is streaming the leader's timeline {timeline}");
         divergence = Divergence { yes: false, because };
+    }
+    if divergence.yes && !other_site::may_repair_from(context, &source) {
+        return other_site::undecided(context, &source.member);
     }
     let because = &divergence.because;
     match divergence.yes {
@@ -111,8 +120,8 @@ fn publish_blocked_upstream(context: &NodeContext, source: &Source, found: &Dive
 }
 
 /// Describes a timeline ID collision: the local timeline differs from a timeline with the same ID
-/// that the source is or was on. Second primaries are not checked for in a standby cluster, whose
-/// leader may have everything that this node wrote as a primary.
+/// that the source is or was on. A standby cluster has its own checks, because its leader may have
+/// everything that this node wrote as a primary.
 pub(super) async fn timeline_collision(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -120,8 +129,11 @@ pub(super) async fn timeline_collision(
 ) -> Result<Option<String>, Problem> {
     let follows = source.is_remote() || context.dynamic().standby_cluster.is_some();
     let found = server.timeline_collision(lineage).await?;
-    if found.is_some() || follows {
+    if found.is_some() {
         return Ok(found);
+    }
+    if follows {
+        return other_site::collision(context, server, (source, lineage)).await;
     }
     let other = other_timeline(context, server, source).await?;
     if other.is_some() {

@@ -89,15 +89,9 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
         _ => Ok(()),
     })
     .await?;
-    if standby.is_some() && !server.files().exists(&server.data_dir.join("standby.signal"))? {
-        match standby {
-            Some(Some(_)) => {
-                pending_wal::archive_pending(context, &server, pending_wal::ARCHIVE_TIMEOUT)
-                    .await?;
-            }
-            _ => pending_wal::archive_pending_without_leader(context, &server).await,
-        }
-        logical::mark_slots_unready(context, &server).await;
+    match standby {
+        Some(source) => prepare_former_primary(context, &server, source.is_some()).await?,
+        None => config_files::require_standby_at_start(context, &server)?,
     }
     let version = context.seen.borrow().versions.dynamic;
     let mut files = config_files::files(context, &server, standby).await?;
@@ -125,6 +119,23 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
         context.seen.borrow_mut().versions.applied = version;
     }
     started(context, &server, &start_as).await
+}
+
+/// Prepares the first start as a standby on the data of a former primary.
+async fn prepare_former_primary(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    has_upstream: bool,
+) -> Result<(), Problem> {
+    if server.files().exists(&server.data_dir.join("standby.signal"))? {
+        return Ok(());
+    }
+    match has_upstream {
+        true => pending_wal::archive_pending(context, server, pending_wal::ARCHIVE_TIMEOUT).await?,
+        false => pending_wal::archive_pending_without_leader(context, server).await,
+    }
+    logical::mark_slots_unready(context, server).await;
+    Ok(())
 }
 
 /// Waits for a start. During a build, the start fails as soon as `missing_segment` returns the name

@@ -8,7 +8,8 @@ use crate::node::health::monitor;
 use crate::postgres::Server;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::sync::{
-    STRICT_PLACEHOLDER, commits_wait_for, waits_for_absent_standbys, waits_for_nobody,
+    STRICT_PLACEHOLDER, commits_wait_for, names_before_promotion, waits_for_absent_standbys,
+    waits_for_nobody,
 };
 use surus_pure::operation::Report;
 use surus_pure::problem::Problem;
@@ -37,6 +38,29 @@ pub async fn set_names(context: &Rc<NodeContext>, value: String) -> Result<Repor
         );
     }
     done.map(|()| Report::Done)
+}
+
+/// In strict mode, makes a standby's commits wait for a synchronous standby before it is promoted.
+/// A standby normally has the setting already, but not in a standby cluster or directly after a
+/// change of the mode.
+///
+/// # Errors
+/// Returns an error if the setting does not take effect, which must prevent the promotion.
+pub(super) async fn apply_before_promotion(
+    context: &NodeContext,
+    server: &Server,
+) -> Result<(), Problem> {
+    let wanted = names_before_promotion(&context.view().cluster, &context.dynamic());
+    let sql = context.seen.borrow().server.sql.clone();
+    let is_missing = |wanted: &&str| {
+        sql.is_none_or(|sql| sql.in_recovery && sql.synchronous_standby_names != *wanted)
+    };
+    let Some(wanted) = wanted.filter(is_missing) else { return Ok(()) };
+    let upstream = context.flows.borrow().upstream_in_use().flatten();
+    server.reload_with(&config_files::files(context, server, Some(&upstream)).await?).await?;
+    server.await_setting(SETTING, wanted, APPLY_TIMEOUT).await?;
+    // Commits wait only after the checkpointer has read the setting, which precedes a restartpoint.
+    server.checkpoint().await
 }
 
 /// Waits until commits no longer wait for this standby.

@@ -90,7 +90,7 @@ pub struct Facts {
     /// Whether a bootstrap method or the operator has restored data that is not a cluster yet.
     #[serde(default)]
     pub restored: bool,
-    /// The last poll of the remote server, or `None` unless this node is a standby leader.
+    /// A standby leader's last poll of the remote server, or the last poll of `peer_cluster`.
     #[serde(default)]
     pub remote: Option<Box<RemoteFacts>>,
     /// Patroni's `scheduled_restart` with its time and conditions, if a restart is scheduled.

@@ -6,8 +6,11 @@
 //! forces the promotion. The leader then records this in the Raft log, and is promoted only
 //! afterwards.
 pub mod application_name;
+pub mod choice;
 pub mod handover;
+pub mod peer;
 pub mod remote;
+pub mod repair;
 
 use serde_json::{Value, json};
 

@@ -60,6 +60,7 @@ const KEYS: &[&str] = &[
     "slots_copy",
     "ignore_slots",
     "standby_cluster",
+    "peer_cluster",
     "postgresql",
 ];
 
@@ -110,6 +111,7 @@ fn parse(node: &Node, path: &str) -> (Dynamic, Vec<Fault>, Vec<Unusable>) {
     let top = Section::at(node, path, &report);
     let mut dynamic = read(&top, &findings);
     parameters::check(&top.child("postgresql"), &findings);
+    read_peer(&top.child("peer_cluster"));
     fit_timings_to_ttl(&top, &mut dynamic);
     warn_unknown_top_level_keys(&top);
     let (mut problems, warnings) = report.finish();
@@ -260,6 +262,21 @@ fn standby_cluster(top: &Section) -> Option<StandbyCluster> {
         archive_cleanup_command: text("archive_cleanup_command"),
         recovery_min_apply_delay: apply_delay(&section),
     })
+}
+
+/// Returns the address in the `peer_cluster` section of a dynamic configuration.
+pub(crate) fn peer_cluster(config: &Value) -> Option<StandbyCluster> {
+    let node = Node::from_value(config.get("peer_cluster")?, &Arc::from("dynamic configuration"));
+    read_peer(&Section::at(&node, "peer_cluster", &Report::default()))
+}
+
+fn read_peer(section: &Section) -> Option<StandbyCluster> {
+    warn_unknown_keys(section, &["host", "port"]);
+    let (host, port) = (section.text("host").filter(|host| !host.is_empty()), port(section));
+    if host.is_none() && !section.entries().is_empty() {
+        section.fault("host", "must name the hosts of the other site");
+    }
+    Some(StandbyCluster { host: Some(host?), port, ..StandbyCluster::default() })
 }
 
 fn apply_delay(section: &Section) -> Option<String> {

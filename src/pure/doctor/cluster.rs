@@ -11,7 +11,7 @@ use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::patroni::why::change;
 use crate::patroni::why::outage::{self, OutageKind};
 
-const RULES: [fn(&Snapshot) -> Option<Finding>; 11] = [
+const RULES: [fn(&Snapshot) -> Option<Finding>; 12] = [
     no_primary,
     failover,
     voters,
@@ -23,6 +23,7 @@ const RULES: [fn(&Snapshot) -> Option<Finding>; 11] = [
     duplicate_names,
     versions,
     pause,
+    halted_rollout,
 ];
 
 /// The number of Raft log entries by which a member may lag before it is reported.
@@ -196,6 +197,13 @@ fn versions(snapshot: &Snapshot) -> Option<Finding> {
     };
     let remedy = "finish the upgrade, one node at a time";
     (versions.len() > 1).then(|| warning("versions", text(), remedy))
+}
+
+fn halted_rollout(snapshot: &Snapshot) -> Option<Finding> {
+    let reason = snapshot.view.cluster.rollout.as_ref()?.halt_reason()?;
+    let remedy = "remove the cause and repeat `surus ctl restart --rolling` to continue, or run \
+                  `surus ctl restart --cancel`";
+    Some(warning("rollout_halted", format!("a rolling restart has halted: {reason}"), remedy))
 }
 
 fn pause(snapshot: &Snapshot) -> Option<Finding> {

@@ -23,7 +23,7 @@ mod order;
 mod pooler;
 pub mod preflight;
 pub mod prerequisites;
-mod rollout;
+mod remote;
 mod service;
 #[cfg(test)]
 mod service_tests;
@@ -124,7 +124,7 @@ pub(crate) fn cluster_findings(snapshot: &Snapshot) -> Vec<Finding> {
     let of_cluster = cluster::findings(snapshot).into_iter();
     let mut found: Vec<_> = of_cluster.map(|one| service::soften(snapshot, one)).collect();
     found.extend(member::findings(snapshot));
-    found.extend(rollout::halted(snapshot));
+    found.extend(remote::findings(snapshot));
     found.extend(logical_slots::findings(snapshot));
     found.extend(sites::findings(snapshot));
     found.extend(pooler::findings(snapshot));

@@ -1,10 +1,49 @@
-//! The finding about a halted rolling restart.
-use super::{Finding, warning};
+//! Findings about the other site: the remote of a standby cluster, or `peer_cluster`.
+use super::{Finding, critical, warning};
+use crate::cluster::facts::Facts;
+use crate::cluster::standby::peer::demotion_command;
+use crate::cluster::standby::remote::RemoteRelation;
 use crate::patroni::snapshot::Snapshot;
+use crate::patroni::standby::leader;
 
-pub(super) fn halted(snapshot: &Snapshot) -> Option<Finding> {
-    let reason = snapshot.view.cluster.rollout.as_ref()?.halt_reason()?;
-    let remedy = "remove the cause and repeat `surus ctl restart --rolling` to continue, or run \
-                  `surus ctl restart --cancel`";
-    Some(warning("rollout_halted", format!("a rolling restart has halted: {reason}"), remedy))
+pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
+    let Some(leader) = leader(snapshot) else { return Vec::new() };
+    if !snapshot.in_standby_cluster() {
+        return Vec::from_iter(peer(snapshot, leader));
+    }
+    let Some(poll) = leader.remote.as_deref() else { return Vec::new() };
+    let remedy = match poll.accepts_writes {
+        None => {
+            "check the other site, the network and standby_cluster; if the site is lost, run \
+             `surus ctl promote-cluster`"
+        }
+        Some(false) => "wait for the other site's next primary, or finish the handover",
+        Some(true) => "fix this problem; the remote is polled again automatically",
+    };
+    poll.problems
+        .iter()
+        .map(|problem| warning("remote", problem, remedy).of(&leader.name))
+        .collect()
+}
+
+fn peer(snapshot: &Snapshot, leader: &Facts) -> Option<Finding> {
+    let cluster = &snapshot.view.cluster;
+    let (peer, poll) = (cluster.peer()?, cluster.peer_poll(leader)?);
+    if cluster.has_other_primary(poll) && leader.is_writable() {
+        let host = poll.answered_by.as_deref().unwrap_or_default();
+        let text = format!("both this cluster and the other site, {host}, accept writes");
+        let remedy = format!(
+            "keep clients on one site, and demote the other site, whose own commits are then \
+             discarded; to demote this site, run `{}`",
+            demotion_command(&peer)
+        );
+        return Some(critical("two_primary_sites", text, remedy));
+    }
+    let reason = match poll.relation(cluster.system_identifier()) {
+        RemoteRelation::Same => return None,
+        RemoteRelation::Foreign => format!("{} belongs to a different cluster", poll.address),
+        RemoteRelation::Silent | RemoteRelation::Unknown => poll.problems.join("; "),
+    };
+    let text = format!("could not check whether the other site accepts writes: {reason}");
+    Some(warning("peer_cluster", text, "check the other site, its pg_hba rules and peer_cluster"))
 }

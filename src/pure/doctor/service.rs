@@ -2,10 +2,11 @@
 //!
 //! These findings depend only on a member's report, so every member can give them. The affected
 //! member adds the cause ([`super::failures`]).
-use super::{Finding, Severity, critical, warning};
+use super::{Finding, Severity, critical, wal, warning};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
+use crate::patroni::standby::may_rebuild_leader;
 use crate::postgres::state::PgState;
 
 const WAIT_FOR_BUILD: &str = "wait; `surus ctl list` shows the progress of the replica build";
@@ -137,11 +138,11 @@ fn not_streaming(
         Some(_) if uses_only_archive || sql.streams_on(sql.timeline) => return None,
         Some(_) => "the member is not streaming; it receives WAL only from the archive",
     };
-    let remedy = format!(
-        "look for a FATAL message in this member's PostgreSQL log; if a WAL segment has already \
-         been removed, run `surus ctl reinit {} {} --keep-data`",
-        snapshot.config.scope, facts.name
-    );
+    let mut remedy = String::from("look for a FATAL message in this member's PostgreSQL log");
+    if !is_leader || may_rebuild_leader(snapshot).is_ok() {
+        let command = wal::refresh_command(&snapshot.config.scope, &facts.name, is_leader);
+        remedy += &format!("; if a WAL segment has already been removed, run `{command}`");
+    }
     leader_runs(snapshot).then(|| warning("no_wal", text, remedy))
 }
 

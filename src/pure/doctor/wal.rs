@@ -1,6 +1,7 @@
 //! Findings about missing WAL and timeline history files. Only the affected node can detect them.
 use super::{Finding, warning};
 use crate::config::Config;
+use crate::operation::Source;
 
 /// Returns the finding for a replica that needs a `segment` that `upstream` has removed.
 pub fn wal_removed(config: &Config, upstream: &str, segment: &str) -> Finding {
@@ -8,12 +9,19 @@ pub fn wal_removed(config: &Config, upstream: &str, segment: &str) -> Finding {
         "the member cannot catch up: {upstream} has removed WAL segment {segment}, and no \
          restore_command provides it"
     );
+    let is_remote = Source { member: upstream.into(), ..Source::default() }.is_remote();
     let remedy = format!(
-        "make the segment available to restore_command, or run `surus ctl reinit {} {} \
-         --keep-data` to copy the changed data",
-        config.scope, config.name
+        "make the segment available to restore_command, or run `{}` to copy the changed data",
+        refresh_command(&config.scope, &config.name, is_remote)
     );
     warning("wal_removed", text, remedy)
+}
+
+/// Returns the command that replaces the data of a member that lacks WAL. A delta copy needs a
+/// superuser login, which the remote of a standby cluster may not admit.
+pub(super) fn refresh_command(scope: &str, member: &str, is_from_remote: bool) -> String {
+    let option = if is_from_remote { "" } else { " --keep-data" };
+    format!("surus ctl reinit {scope} {member}{option}")
 }
 
 /// Returns the finding for a new replica that receives no WAL for a reason other than its data.

@@ -133,7 +133,8 @@ impl Event {
         };
         let upstream = situation.upstream.clone().or_else(|| remote().filter(|_| own));
         let mut offers = situation.clone_offers.clone();
-        if offers.is_empty() {
+        // A replica waits for its leader instead of copying the remote a second time.
+        if offers.is_empty() && (own || leader.is_none()) {
             offers.extend(remote().map(|source| Offer { source, kind: OfferKind::Leader }));
         }
         let rules = &situation.policy.rejoin;

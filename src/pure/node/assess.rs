@@ -70,7 +70,7 @@ pub enum Assessment {
     WritableWithoutLease,
     /// A member for which the operator requested a reinitialization.
     ReplicaToRebuild,
-    /// A member without data, while the cluster exists.
+    /// A member without data, while the cluster exists. A standby leader copies the remote.
     WithoutCopy,
     /// A running standby of the cluster.
     RunningReplica,
@@ -172,13 +172,13 @@ impl Own<'_> {
     /// and Surus cannot query the server. Clients may still be writing to it: it may refuse Surus's
     /// login, or it was not started by Surus and listens elsewhere.
     fn is_old_primary(&self, s: &Situation) -> bool {
-        let is_ours = self.has_copy() && !self.holds_foreign_data(s) && may_be_rebuilt(s);
+        let is_ours = self.has_copy() && !self.holds_foreign_data(s) && another_leads(s);
         let serves = s.local.accepts_connections || self.inspection.unmanaged;
         let is_silent = s.local.in_recovery.is_none();
         is_ours && serves && is_silent && self.may_be_writable(s)
     }
 
-    /// Returns true if a reinitialization was requested and another node's data is authoritative.
+    /// Returns true if a reinitialization was requested and another server's data is authoritative.
     pub fn rebuild_requested(&self, s: &Situation) -> bool {
         (s.requests.reinitialize || self.reinit_kept) && may_be_rebuilt(s)
     }
@@ -196,8 +196,15 @@ impl Own<'_> {
     }
 }
 
-/// Returns true if the cluster exists and is led by another node, whose data is authoritative.
+/// Returns true if another server's data is authoritative: that of the leader or, on a standby
+/// leader, that of the remote.
 pub fn may_be_rebuilt(s: &Situation) -> bool {
+    let has_remote = s.standby.remote.as_ref().is_some_and(|remote| remote.source.is_some());
+    let leads = matches!(s.lease, LeaseStatus::Mine { creates: false, .. });
+    another_leads(s) || leads && has_remote && s.standby.demotion == Demotion::Settled
+}
+
+fn another_leads(s: &Situation) -> bool {
     s.cluster.system_identifier.is_some()
         && matches!(s.lease, LeaseStatus::Theirs { leader: Some(_) })
 }
@@ -277,9 +284,17 @@ fn assess_foreign(own: &Own, s: &Situation) -> Option<Assessment> {
 /// position, and only members with all acknowledged commits may become leader. A member that
 /// becomes leader in the meantime, for example after a crash, therefore runs as a primary once more
 /// and then steps down.
+///
+/// A leader whose data was removed in its rejoin with the remote copies the remote itself, because
+/// its replicas have diverged too. A leader that has lost its data otherwise leaves that to them.
 fn assess_standby_leader(own: &Own, s: &Situation) -> Assessment {
+    let has_rejoined = own.upstream.is_some_and(Source::is_remote) && may_be_rebuilt(s);
     if s.local.postmaster_alive && s.local.in_recovery == Some(false) {
         Assessment::LeaderToStepDown
+    } else if own.rebuild_requested(s) && !own.may_be_writable(s) {
+        Assessment::ReplicaToRebuild
+    } else if own.has_no_copy() && !s.local.postmaster_alive && has_rejoined {
+        Assessment::WithoutCopy
     } else if own.has_copy() && s.standby.demotion == Demotion::Owed {
         assess_leader(own, s)
     } else if own.has_copy() && s.standby.demotion == Demotion::Unknown {

@@ -22,6 +22,9 @@ mod rollout;
 mod standby;
 mod upstream;
 
+/// The value of [`Situation::timeline_behind_since`] while a standby leader is under repair.
+pub(crate) const TIMELINE_IS_CHANGING: u32 = 0;
+
 /// A snapshot of everything that can cause a flow to make a transition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -38,7 +41,8 @@ pub struct Situation {
     /// The servers from which a base backup can be taken, best first.
     pub clone_offers: Vec<Offer>,
     /// The timeline to which the leader has moved or was rewound while this replica is not
-    /// streaming. `None` if the replica is streaming or is on that timeline.
+    /// streaming. `None` if the replica is streaming or is on that timeline. The value is 0 while
+    /// a standby leader is being rewound or copied, so that its timeline is not known yet.
     pub timeline_behind_since: Option<u32>,
     /// The leader's timeline, if this replica has replayed WAL that is not in that timeline's
     /// history and therefore can never stream.
@@ -140,7 +144,7 @@ pub struct StandbyStatus {
     pub remote: Option<Remote>,
     /// The relation of the remote to this cluster, according to this node's poll.
     pub relation: RemoteRelation,
-    /// Whether this server is not streaming while the remote writes on another timeline.
+    /// Whether this server is not streaming while the remote accepts writes.
     pub behind_remote: bool,
     /// Whether the remote responds and accepts writes, which makes it the remote cluster's primary.
     pub remote_writes: bool,

@@ -6,10 +6,11 @@ use serde_json::{Map, Value, json};
 use super::Answer;
 use super::admin::reinit::flag;
 use super::snapshot::Snapshot;
-use crate::cluster::facts::Facts;
+use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::standby::handover::Token;
 use crate::cluster::standby::remote::{RemoteRelation, relation};
 use crate::cluster::state::Order;
+use crate::postgres::wal::lsn::Lsn;
 
 /// Returns the remote, its problems and the unmet promotion conditions. A demoted cluster also
 /// includes its handover token. Returns `None` for a primary cluster.
@@ -25,7 +26,7 @@ pub fn own(snapshot: &Snapshot) -> Option<Value> {
         own["server_version"] = facts.server_version.into();
         own["accepts_writes"] = json!(facts.accepts_writes);
     }
-    if let Some(token) = &snapshot.view.cluster.handover {
+    if let Some(token) = snapshot.view.cluster.handover.as_ref().filter(|it| it.timeline > 0) {
         own["handover_token"] = token.to_string().into();
     }
     if let Some(why) = waits_for(snapshot) {
@@ -34,7 +35,7 @@ pub fn own(snapshot: &Snapshot) -> Option<Value> {
     Some(own)
 }
 
-fn leader<'a>(snapshot: &Snapshot<'a>) -> Option<&'a Facts> {
+pub(crate) fn leader<'a>(snapshot: &Snapshot<'a>) -> Option<&'a Facts> {
     let (id, _) = snapshot.view.cluster.member_named(snapshot.view.cluster.leader()?)?;
     snapshot.heard(id).map(|heard| &*heard.facts)
 }
@@ -58,6 +59,35 @@ pub fn follows_foreign_cluster(snapshot: &Snapshot) -> bool {
         let identity = snapshot.view.cluster.system_identifier();
         relation(section, remote, identity) == RemoteRelation::Foreign
     })
+}
+
+/// Returns the end of the leader's WAL, or the last known position if no leader reports one.
+pub fn end_of_wal(snapshot: &Snapshot) -> (u32, Lsn) {
+    let recorded = &snapshot.view.cluster.status;
+    let sql = leader(snapshot).and_then(|facts| facts.sql.as_ref());
+    sql.map_or((recorded.timeline, recorded.optime), |sql| (sql.timeline, sql.position()))
+}
+
+/// Checks that the leader can be rebuilt, which requires a remote server to copy from.
+///
+/// # Errors
+/// Returns the reason for refusing the request.
+pub fn may_rebuild_leader(snapshot: &Snapshot) -> Result<(), String> {
+    const REFUSAL: &str = "I am the leader, can not reinitialize";
+    let section = snapshot.dynamic.standby_cluster.as_ref().ok_or(REFUSAL)?;
+    let facts = leader(snapshot).ok_or(REFUSAL)?;
+    let identity = snapshot.view.cluster.system_identifier();
+    let responds = relation(section, facts.remote.as_deref(), identity) == RemoteRelation::Same;
+    let reason = match () {
+        () if section.host.is_none() => "standby_cluster has no host to copy from",
+        () if snapshot.dynamic.leaves_standby => "the cluster is being promoted",
+        () if !snapshot.view.cluster.only_follows(snapshot.dynamic) => {
+            "the demotion is in progress"
+        }
+        () if !responds && facts.phase != Phase::Building => "the remote server is not available",
+        () => return Ok(()),
+    };
+    Err(format!("{REFUSAL}: {reason}"))
 }
 
 /// Parses and checks the body of `POST /promote-cluster`.

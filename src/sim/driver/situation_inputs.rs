@@ -6,11 +6,12 @@
 use jiff::Timestamp;
 
 use surus_pure::cluster::RaftId;
-use surus_pure::cluster::facts::{BuildProgress, Facts, RemoteFacts};
+use surus_pure::cluster::facts::{BuildProgress, Facts, Phase, RemoteFacts};
 use surus_pure::cluster::state::CopyId;
 use surus_pure::config::Tags;
 use surus_pure::node::situation::{OperatorRequests, Situation};
 use surus_pure::postgres::state::PgState;
+use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::shared::Shared;
 
 /// The inputs of a situation. [`Sources`](surus_pure::node::situation::Sources) has most of them
@@ -68,6 +69,7 @@ impl PartialEq for KnownFacts {
 struct RelevantFacts<'a> {
     name: &'a str,
     state: PgState,
+    phase: Phase,
     tags: &'a Tags,
     build: Option<&'a BuildProgress>,
     remote: Option<&'a RemoteFacts>,
@@ -79,6 +81,7 @@ struct RelevantFacts<'a> {
 struct RelevantSqlFacts<'a> {
     in_recovery: bool,
     timeline: u32,
+    left: Option<Switch>,
     system_identifier: &'a str,
     replication_state: Option<&'a str>,
     synchronous_standby_names: &'a str,
@@ -91,6 +94,7 @@ impl RelevantFacts<'_> {
         let sql = facts.sql.as_ref().map(|sql| RelevantSqlFacts {
             in_recovery: sql.in_recovery,
             timeline: sql.timeline,
+            left: sql.left,
             system_identifier: &sql.system_identifier,
             replication_state: sql.replication_state.as_deref(),
             synchronous_standby_names: &sql.synchronous_standby_names,
@@ -100,6 +104,7 @@ impl RelevantFacts<'_> {
         RelevantFacts {
             name: &facts.name,
             state: facts.state,
+            phase: facts.phase,
             tags: &facts.tags,
             build: facts.build.as_deref(),
             remote: facts.remote.as_deref(),

@@ -2,12 +2,14 @@
 //!
 //! Unless recovery is blocked, this consumes no random numbers and schedules no events.
 use crate::engine::context::Context;
+use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use crate::postgres::recovery::Blocker;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::config::{Dynamic, Tags};
+use surus_pure::consensus::io::Input;
 use surus_pure::node::archive_bypass::{RUNNING_RESTORE_MS_MAX, Standby};
 use surus_pure::node::{paused_replay, status};
 use surus_pure::postgres::version::Version;
@@ -19,6 +21,7 @@ pub(crate) fn standby<'a>(tags: &'a Tags, dynamic: &'a Dynamic, phase: Phase) ->
 
 /// Runs one round. Returns true if it requested a restart or made PostgreSQL exit.
 pub(crate) fn maintain_standby(world: &mut World, at: usize) -> bool {
+    discard_obsolete_demotion(world, at);
     let upstream = world.hosts[at].postgres.server.as_ref().and_then(|server| server.upstream);
     let can_log_in = upstream.is_some_and(|from| {
         let responds = world.hosts.get(from).is_some_and(|host| host.postgres.responds());
@@ -27,6 +30,15 @@ pub(crate) fn maintain_standby(world: &mut World, at: usize) -> bool {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     let phase = host.state().map(status::phase).unwrap_or_default();
     resume_replay(host, phase, ctx) || bypass_archive(host, phase, can_log_in, ctx)
+}
+
+fn discard_obsolete_demotion(world: &mut World, at: usize) {
+    let Some(daemon) = &world.hosts[at].daemon else { return };
+    let own = daemon.published.as_ref();
+    if let Some(command) = own.and_then(|own| daemon.core.cluster().obsolete_demotion(own)) {
+        let input = Box::new(Input::Propose { ticket: 0, command });
+        world.ctx.for_daemon(at, 0, DaemonEvent::Input(input));
+    }
 }
 
 fn resume_replay(host: &mut Host, phase: Phase, ctx: &mut Context) -> bool {

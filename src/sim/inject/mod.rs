@@ -260,7 +260,7 @@ fn inject_site(world: &mut World, fault: Fault) {
             world.remote.replaced = true;
             schedule(world, ms, Fault::RemoteBack);
         }
-        Fault::RemoteBack => (world.remote.up, world.remote.replaced) = (true, false),
+        Fault::RemoteBack => sites::remote_returns(world),
         Fault::SectionSlips { ms } => {
             operator::remove_section(world);
             schedule(world, ms, Fault::SectionBack);

@@ -6,12 +6,16 @@
 use super::operator::{remove_section, write_section};
 use crate::engine::event::Event;
 use crate::engine::world::{REMOTE_WRITE_MS, World, newest};
+use crate::model::host::Host;
 use crate::model::remote_site::{REMOTE, RemoteSite, RoleSwap};
+use crate::postgres::wal::Wal;
 use surus_pure::cluster::Millis;
 use surus_pure::flow::node::State;
 
 /// The time after the end of the faults during which an earlier edit may still arrive, in ms.
 const LATE_EDIT_MS: Millis = 40_000;
+/// The time after the end of the faults within which diverged members must be repaired, in ms.
+const REPAIR_MS_MAX: Millis = 100_000;
 
 /// Lets the other site's clients write and advances any role swap.
 pub fn remote_writes(world: &mut World) {
@@ -19,6 +23,28 @@ pub fn remote_writes(world: &mut World) {
     continue_role_swap(world);
     end_split_brain(world);
     world.ctx.after(REMOTE_WRITE_MS, Event::RemoteWrites);
+}
+
+/// Ends an outage of the other site. After every second outage, the site has failed over and lost
+/// up to 40 of its last records, which this site may have received.
+pub(super) fn remote_returns(world: &mut World) {
+    let remote = &mut world.remote;
+    let has_primary = remote.writable && remote.change == RoleSwap::None && !remote.by_mistake;
+    let fails_over =
+        !remote.up && has_primary && !world.ctx.healed && world.ctx.now.is_multiple_of(2);
+    (remote.up, remote.replaced) = (true, false);
+    if fails_over {
+        let (timeline, lost) = (remote.wal.timeline(), (world.ctx.now / 2 % 41) as usize);
+        let kept = remote.wal.len().saturating_sub(lost).max(start_of_timeline(&remote.wal) + 1);
+        remote.wal.truncate(kept);
+        promote_remote(world, timeline + 1, &format!("after {kept} records, in a failover"));
+        world.client.protect_nothing();
+    }
+}
+
+/// Returns the number of records before the last timeline.
+fn start_of_timeline(wal: &Wal) -> usize {
+    wal.after(0, wal.len()).partition_point(|record| record.timeline < wal.timeline())
 }
 
 /// Starts a role swap in which this site is the primary for `ms`.
@@ -90,6 +116,9 @@ pub fn hand_over(world: &mut World) {
     if !world.ctx.plan.standby {
         return;
     }
+    if awaits_repair(world) {
+        return world.ctx.after(1000, Event::HandOver);
+    }
     let wal = std::mem::take(&mut world.remote.wal);
     world.remote = RemoteSite { wal, writable: false, ..RemoteSite::default() };
     let follows = world.hosts.iter().filter_map(|host| host.daemon.as_ref()).any(|daemon| {
@@ -104,6 +133,25 @@ pub fn hand_over(world: &mut World) {
     }
 }
 
+/// Checks P7: once faults have ended, every member of a standby cluster returns to the history of
+/// the other site. Returns true while that may still happen.
+fn awaits_repair(world: &mut World) -> bool {
+    let follows = newest(&world.hosts)
+        .is_some_and(|core| core.cluster().standby.is_some() && !core.dynamic().leaves_standby);
+    if !follows || !world.remote.writable {
+        return false;
+    }
+    (world.remote.up, world.remote.replaced) = (true, false);
+    let has_diverged = |host: &&Host| {
+        host.postgres.cluster().is_some_and(|it| !it.wal.is_prefix_of(&world.remote.wal))
+    };
+    let Some(host) = world.hosts.iter().find(has_diverged) else { return false };
+    if world.ctx.now > world.ctx.plan.heal_at + REPAIR_MS_MAX {
+        world.checks.violate("P7", format!("{} is not on the other site's history", host.name));
+    }
+    true
+}
+
 /// Promotes the other site by mistake while this site is the primary. Once that is noticed, this
 /// cluster follows the other site again and gives up the commits acknowledged in the meantime.
 pub fn both_write(world: &mut World) {
@@ -114,7 +162,15 @@ pub fn both_write(world: &mut World) {
     if !leads || !world.remote.is_available() {
         return;
     }
-    let timeline = world.remote.wal.timeline() + 1;
+    let wal = &mut world.remote.wal;
+    let mut timeline = wal.timeline() + 1;
+    // A site that was cut off begins the same timeline as this site, at the same LSN.
+    let ours = world.hosts.iter().filter(|host| host.postgres.accepts_writes());
+    let ours = ours.filter_map(|host| host.postgres.cluster()).map(|it| it.wal.timeline()).max();
+    if ours == Some(wal.timeline()) && world.ctx.now.is_multiple_of(2) {
+        timeline = wal.timeline();
+        wal.truncate(start_of_timeline(wal));
+    }
     promote_remote(world, timeline, &format!("by mistake, to timeline {timeline}"));
     world.remote.by_mistake = true;
     world.checks.mistakes += 1;

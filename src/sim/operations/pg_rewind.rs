@@ -3,18 +3,10 @@ use super::rewind::conflicting_history;
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::Work;
+use crate::model::remote_site::REMOTE;
 use crate::postgres::replication::{copy_of, responding_source};
 use crate::postgres::slots::Slots;
 use surus_pure::operation::{Report, Source};
-
-/// Returns the result for an unreachable source, which leaves the data unchanged. A rewind from the
-/// other site is not simulated and always fails.
-fn without_source(source: &Source) -> Progress {
-    if source.is_remote() {
-        return Progress::failed("pg_rewind failed");
-    }
-    Done(Report::Diverged { yes: true, because: String::from("the leader does not respond") })
-}
 
 pub fn rewind(world: &mut World, at: usize, work: &Work, source: &Source) -> Progress {
     if world.hosts[at].postgres.runs() {
@@ -23,7 +15,10 @@ pub fn rewind(world: &mut World, at: usize, work: &Work, source: &Source) -> Pro
     if world.ctx.fails() {
         return Progress::failed("pg_rewind failed");
     }
-    let Some(from) = responding_source(world, at, source) else { return without_source(source) };
+    let remote = (world.remote.is_source(source) && world.remote.writable).then_some(REMOTE);
+    let Some(from) = responding_source(world, at, source).or(remote) else {
+        return Done(Report::Diverged { yes: true, because: "the source does not respond".into() });
+    };
     if work.polls == 1 {
         return Again(world.ctx.rng.between(200, 1500));
     }

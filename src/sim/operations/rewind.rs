@@ -8,9 +8,11 @@ use crate::model::host::Host;
 use crate::model::remote_site::REMOTE;
 use crate::postgres::data_directory::Cluster;
 use crate::postgres::replication::{copy_of, responding_source};
-use crate::postgres::wal::RECORD_BYTES;
+use crate::postgres::wal::{RECORD_BYTES, Wal};
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
+use surus_pure::cluster::standby::repair::{is_source, is_under_repair};
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
 use surus_pure::operation::{Report, Source};
@@ -21,6 +23,12 @@ use surus_pure::postgres::wal::timeline_history::{
 pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progress {
     let host = &world.hosts[at];
     let follows = follows_remote(host);
+    if follows && !source.is_remote() && report_of(host, None).is_some_and(is_under_repair) {
+        return undecided(host);
+    }
+    if source.is_remote() && world.remote.is_available() && !world.remote.writable {
+        return Done(Report::Diverged { yes: false, because: "the remote is a standby".into() });
+    }
     let from = responding_source(world, at, source);
     let from = from.filter(|from| follows || world.hosts[*from].postgres.is_writable());
     let Some(from) = from.or(world.remote.is_source(source).then_some(REMOTE)) else {
@@ -45,10 +53,31 @@ pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progre
     if let Some(because) = other {
         found = Divergence { yes: true, because };
     }
+    let reports = report_of(host, Some(&source.member)).zip(report_of(host, None));
+    if found.yes && follows && from != REMOTE && !reports.is_some_and(|(it, by)| is_source(it, by))
+    {
+        return undecided(host);
+    }
     if found.yes && !follows && from != REMOTE {
         report_loss(world, at, &theirs, is_conflicting);
     }
     Done(Report::Diverged { yes: found.yes, because: found.because })
+}
+
+/// Returns the last report that `host` has of the member `name`, or of the leader.
+fn report_of<'a>(host: &'a Host, name: Option<&str>) -> Option<&'a Facts> {
+    let core = &host.daemon.as_ref()?.core;
+    let (id, _) = core.cluster().member_named(name.or(core.cluster().leader())?)?;
+    core.received_facts().get(&id).map(|it| &*it.facts)
+}
+
+/// Returns the result of a comparison that must wait until the source follows the other site.
+fn undecided(host: &Host) -> Progress {
+    let because = "the source does not follow the remote";
+    match host.postgres.runs() {
+        true => Progress::failed(because),
+        false => Done(Report::Diverged { yes: false, because: because.into() }),
+    }
 }
 
 /// Returns true while the standby leader can still receive this node's timeline.
@@ -73,8 +102,11 @@ pub(super) fn conflicting_history(
     let ours = host.postgres.cluster()?;
     let (timeline, way) = (ours.wal.timeline(), ours.wal.history());
     let found = timeline_collision(timeline, Some(&way), theirs);
-    if found.is_some() || from == REMOTE || follows_remote(host) {
+    if found.is_some() {
         return found;
+    }
+    if from == REMOTE || follows_remote(host) {
+        return has_other_wal(ours, &copy_of(world, from)?).then(|| "the WAL differs".into());
     }
     let (source, cluster) = (&world.hosts[from], host.daemon.as_ref()?.core.cluster());
     let other = cluster.timeline_collision(
@@ -91,6 +123,15 @@ pub(super) fn conflicting_history(
     let left = if was_second_primary { LastRun::CrashedPrimary } else { ours.last_run() };
     let by_hand = facts::second_primary_timeline(host) == timeline;
     concurrent_writes(timeline, left, by_hand, theirs).filter(|_| is_other)
+}
+
+/// Returns true if the first record of the local timeline differs from the record that the source
+/// has for that timeline. The daemon compares the same record.
+fn has_other_wal(ours: &Cluster, theirs: &Cluster) -> bool {
+    let first = |wal: &Wal| {
+        wal.after(0, wal.len()).into_iter().find(|it| it.timeline == ours.wal.timeline())
+    };
+    first(&ours.wal).zip(first(&theirs.wal)).is_some_and(|(ours, theirs)| ours != theirs)
 }
 
 fn follows_remote(host: &Host) -> bool {

@@ -137,7 +137,8 @@ mod tests {
     use surus_pure::config::Dynamic;
 
     /// The dynamic configuration keys that are not changed here, each with the reason.
-    const EXCLUDED: [(&str, &str); 16] = [
+    const EXCLUDED: [(&str, &str); 17] = [
+        ("peer_cluster", "the simulated members do not poll a peer"),
         ("pause", "has a separate fault"),
         ("standby_cluster", "has separate faults: `sites_change` and `section_slips`"),
         ("postgresql", "the plan contains the settings of all servers"),

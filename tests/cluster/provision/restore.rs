@@ -46,6 +46,7 @@ fn restore_is_rejected_for_newer_backup_or_gap_in_archive() {
     let dir = scripts();
     let Some(origin) = Origin::plain(31_210) else { return };
     origin.start();
+    origin.sql("DROP ROLE IF EXISTS replicator; CREATE ROLE replicator VALID UNTIL '2020-01-01'");
     let lost = origin.sql("INSERT INTO t VALUES (4); SELECT pg_walfile_name(pg_switch_wal())");
     let lost = lost.lines().last().expect("a segment name").to_owned();
     origin.sql("INSERT INTO t VALUES (5); SELECT pg_switch_wal()");
@@ -55,7 +56,11 @@ fn restore_is_rejected_for_newer_backup_or_gap_in_archive() {
     let unreliable =
         format!("test %f:%p != {lost}:pg_wal/RECOVERYXLOG && {}", origin.restore_command());
     let restore = |name, conf| method(&origin, (dir.path(), name), "", conf);
+    let archive = scripts();
+    let command = format!("cp %p $(mktemp {}/%f.XXXX)", archive.path().display());
+    let parameters = json!({"archive_mode": "on", "archive_command": command});
     let bootstrap = json!({"methods": ["iso", "local", "xid", "gap", "outage", "whole"],
+        "dcs": {"postgresql": {"parameters": parameters}},
         "iso": restore("iso", json!({"recovery_target_time": "2020-01-02 03:04:05+00"})),
         "local": restore("local", json!({"recovery_target_time": "Jan 2 2020 03:04:05"})),
         "xid": restore("xid", json!({"recovery_target_xid": "5"})),
@@ -75,6 +80,14 @@ fn restore_is_rejected_for_newer_backup_or_gap_in_archive() {
         assert!(cluster.nodes[0].log_count(reason) > 0, "the log does not contain: {reason}");
     }
     assert!(!cluster.nodes[0].data().join("surus_restore.json").exists());
+    let histories = || {
+        let files = fs::read_dir(archive.path()).expect("the archive").flatten();
+        files.filter(|file| file.file_name().to_string_lossy().contains(".history")).count()
+    };
+    wait_until("the accepted timeline in the archive", 30, || histories() > 0);
+    assert_eq!(histories(), 1, "a rejected restore was archived");
+    let expiry = "SELECT rolvaliduntil FROM pg_roles WHERE rolname = 'replicator'";
+    assert_eq!(cluster.nodes[0].sql(expiry).as_deref(), Some("infinity"));
 }
 
 /// One restore survives a missing include file, a wrong restore_command and a failing script.

@@ -9,3 +9,4 @@ pub(crate) mod subscribed_slots;
 pub(crate) mod sync;
 pub(crate) mod timelines;
 pub(crate) mod torn_record;
+pub(crate) mod two_sites;

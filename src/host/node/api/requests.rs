@@ -24,6 +24,7 @@ use surus_pure::doctor::preflight::{Action, Report};
 use surus_pure::dump;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::patroni::admin::restart::STARTED;
+use surus_pure::patroni::standby::may_rebuild_leader;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 
@@ -286,7 +287,7 @@ fn may_reinitialize(context: &NodeContext, force: bool) -> Result<(), Problem> {
         return Err("Cluster has no leader, can not reinitialize".into());
     };
     if leader == view.own_name {
-        return Err("I am the leader, can not reinitialize".into());
+        context.with_snapshot(may_rebuild_leader)?;
     }
     if let Some(task) = busy(context).filter(|_| !force) {
         return Err(problem!("{task} already in progress"));

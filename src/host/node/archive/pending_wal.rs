@@ -105,6 +105,9 @@ async fn archive_or_retain(
     originals: Originals,
     may_remove: impl Fn() -> Result<(), Problem>,
 ) -> Result<(), Problem> {
+    if server.is_unaccepted_restore()? {
+        return Ok(());
+    }
     let lost = segments_without_status(context, server).await?;
     if !lost.is_empty() {
         tracing::info!(segments = lost.len(), "recreating missing archive status files");

@@ -3,6 +3,7 @@ pub mod disk_probe;
 pub mod disk_space;
 pub(crate) mod hang_detector;
 pub mod monitor;
+pub(crate) mod peer_monitor;
 pub mod postmaster_probe;
 pub mod remote_monitor;
 pub mod restored_data;

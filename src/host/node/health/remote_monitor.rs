@@ -5,13 +5,15 @@ mod section;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::node::NodeContext;
-use crate::node::source;
+use tokio::sync::oneshot;
+
+use crate::consensus::Propose;
+use crate::node::remote_choice::{POLL_TIMEOUT, choose, narrowed};
+use crate::node::{NodeContext, source};
 use crate::postgres::Server;
-use crate::postgres::replication::identify_system::Probe;
 use surus_pure::cluster::facts::RemoteFacts;
 use surus_pure::cluster::standby::remote::{RemoteRelation, SLOT_BUSY_POLLS};
-use surus_pure::config::{HostPort, StandbyCluster};
+use surus_pure::config::StandbyCluster;
 use surus_pure::operation::Source;
 use surus_pure::postgres::state::Role;
 use surus_pure::problem::{Problem, problem};
@@ -57,6 +59,7 @@ pub async fn watch_remote(context: Rc<NodeContext>) {
                 let facts = inspect_remote(&context, duty).await;
                 let healthy = facts.as_ref().is_none_or(|facts| is_healthy(&context, facts));
                 record_remote_facts(&context, facts);
+                discard_obsolete_demotion(&context).await;
                 streamed = healthy && streams(&context);
                 if healthy {
                     HEALTHY_INTERVAL
@@ -79,7 +82,8 @@ pub async fn watch_remote(context: Rc<NodeContext>) {
 fn is_healthy(context: &NodeContext, facts: &RemoteFacts) -> bool {
     let seen = context.seen.borrow();
     let receives_wal = seen.server.sql.as_ref().is_some_and(|sql| sql.replication_state.is_some());
-    facts.problems.is_empty() && receives_wal && !context.dynamic().leaves_standby
+    let is_settled = context.view().cluster.only_follows(&context.dynamic());
+    facts.problems.is_empty() && receives_wal && is_settled && !context.dynamic().leaves_standby
 }
 
 fn streams(context: &NodeContext) -> bool {
@@ -113,7 +117,9 @@ async fn inspect_remote(
 ) -> Option<RemoteFacts> {
     let server = context.server().ok()?;
     let identity = context.view().cluster.system_identifier().map(str::to_string);
-    let mut facts = probe_hosts(context, &server, &inspection_target.section).await;
+    let choice = choose(context, &inspection_target.section, POLL_TIMEOUT).await.ok()?;
+    set_first_host(context, choice.host.filter(|_| choice.must_be_first));
+    let mut facts = choice.facts;
     facts.config_version = inspection_target.config_version;
     add_remote_problems(&server, &inspection_target.section, identity.as_deref(), &mut facts).await;
     if context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.replay_paused) {
@@ -140,59 +146,29 @@ async fn inspect_remote(
     Some(facts)
 }
 
+/// Records the host that `primary_conninfo` must list first. Housekeeping applies a change.
+fn set_first_host(context: &NodeContext, host: Option<String>) {
+    let mut seen = context.seen.borrow_mut();
+    if host.is_some() && seen.first_remote_host != host {
+        (seen.first_remote_host, seen.versions.applied) = (host, None);
+    }
+}
+
+/// Discards the record of a demotion after the remote has taken over. A failure is retried after
+/// the next inspection.
+async fn discard_obsolete_demotion(context: &Rc<NodeContext>) {
+    if let Some(command) = context.view().cluster.obsolete_demotion(&context.facts(0)) {
+        let (sender, outcome) = oneshot::channel();
+        context.consensus.do_send(Propose(command, sender));
+        tokio::time::timeout(HEALTHY_INTERVAL, outcome).await.ok();
+    }
+}
+
 /// Returns how many consecutive inspections under the same configuration found the slot in use.
 fn slot_busy_count(context: &NodeContext, config_version: u64) -> u8 {
     let seen = context.seen.borrow();
     let last = seen.remote.as_ref().filter(|facts| facts.config_version == config_version);
     last.map_or(0, |facts| facts.slot_busy_looks)
-}
-
-/// Returns the facts of the first host that accepts writes, or else of the first that responds.
-async fn probe_hosts(
-    context: &Rc<NodeContext>,
-    server: &Server,
-    section: &StandbyCluster,
-) -> RemoteFacts {
-    let mut facts = RemoteFacts { address: section.address(), ..RemoteFacts::default() };
-    let mut errors = Vec::new();
-    for host in section.hosts() {
-        match probe(context, server, &host).await {
-            Ok(probe) => {
-                let better = facts.answered_by.is_none() || probe.accepts_writes;
-                if better {
-                    fill(&mut facts, &host, &probe);
-                }
-                if probe.accepts_writes {
-                    break;
-                }
-            }
-            Err(problem) => errors.push(problem.to_string()),
-        }
-    }
-    if facts.answered_by.is_none() && !errors.is_empty() {
-        let why = errors.join("; ");
-        facts.problems.push(format!("the remote {} does not respond: {why}", facts.address));
-    }
-    facts
-}
-
-fn fill(facts: &mut RemoteFacts, host: &HostPort, probe: &Probe) {
-    facts.answered_by = Some(host.to_string());
-    facts.system_identifier = probe.lineage.system_identifier.clone();
-    facts.timeline = probe.lineage.timeline;
-    facts.position = probe.lineage.position;
-    facts.server_version = probe.server_version;
-    facts.accepts_writes = Some(probe.accepts_writes);
-}
-
-async fn probe(
-    context: &Rc<NodeContext>,
-    server: &Server,
-    host: &HostPort,
-) -> Result<Probe, Problem> {
-    let source = Source::remote(&host.host, host.port, None);
-    let from = source::replication_remote(context, &source).await?;
-    server.probe(&from).await
 }
 
 /// Adds the problems with the section and the remote to `facts`.
@@ -248,8 +224,8 @@ async fn ensure_slot(
     if streams(context) && !facts.slot_is_taken() {
         return Ok(false);
     }
-    let Some(host) = responding_host(section, facts) else { return Ok(false) };
-    let source = Source::remote(&host.host, host.port, None);
+    let hosts = section.host.as_deref().unwrap_or_default();
+    let source = narrowed(Source::remote(hosts, section.port.unwrap_or(5432), None), facts);
     let from = source::replication_remote(context, &source).await?;
     match server.ensure_remote_slot(&from, slot).await {
         Ok(true) => {
@@ -262,11 +238,6 @@ async fn ensure_slot(
             facts.address
         )),
     }
-}
-
-fn responding_host(section: &StandbyCluster, facts: &RemoteFacts) -> Option<HostPort> {
-    let wanted = facts.answered_by.as_deref()?;
-    section.hosts().into_iter().find(|host| host.to_string() == wanted)
 }
 
 /// Inspects the remote before anything is copied from it or compared with it.

@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc::unbounded_channel;
 
 use crate::node::NodeContext;
+use crate::node::health::second_primary::second_primary_timeline;
 use crate::node::provision::progress::record_progress;
-use crate::node::source::superuser_at;
+use crate::node::source::{replication_login, superuser_at};
 use crate::postgres::Server;
+use crate::postgres::client::session::Session;
 use crate::postgres::process::command::{OnLine, Program, Stream};
 use crate::postgres::provision::delta_target::DeltaRecord;
 use crate::postgres::provision::progress::{CopyEvent, CopyProgress, ThroughputMeter};
@@ -29,18 +31,18 @@ const STALL_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Checks that a delta copy from `source` can start. Changes nothing.
 ///
 /// # Errors
-/// Returns an error if no host of the source accepts the login and passes the copier's checks.
+/// Returns an error if the source refuses the login or fails the copier's checks.
 pub(crate) async fn check(
     context: &NodeContext,
     server: &Server,
     source: &Source,
 ) -> Result<(), Problem> {
-    let mut request = request(context, server)?;
+    let mut request = request(context, server, source)?;
     request.data_dir = server.dir_for_delta_check().await?;
     // These files are moved aside before the copy begins.
     let left = server.left_behind()?;
     request.claimed.extend(left.iter().filter_map(|path| Some(path.parent()?.to_owned())));
-    choose_host(context, server, source, &mut request).await.map(drop)
+    run_check(server, &request).await.map(drop)
 }
 
 /// Runs one attempt of the delta copy that has begun in the data directory.
@@ -54,13 +56,13 @@ pub(crate) async fn copy(
 ) -> Result<(), Problem> {
     context.copying.borrow_mut().bytes_fetched = Some(0);
     let mut record = server.delta_record().await?;
-    let mut request = Request { baseline: record.baseline, ..request(context, server)? };
+    if record.baseline.is_some() && !has_common_history(context, server, source).await? {
+        record.baseline = None;
+    }
+    let mut request = Request { baseline: record.baseline, ..request(context, server, source)? };
     // A check lists all files of the source, so it is repeated only if something depends on it.
-    if request.baseline.is_some() || source.host.contains(',') {
-        let verdict = choose_host(context, server, source, &mut request).await?;
-        request.baseline.take_if(|_| !verdict.uses_baseline);
-    } else {
-        request.source = login(context, source, &source.host)?;
+    if request.baseline.is_some() && !run_check(server, &request).await?.uses_baseline {
+        request.baseline = None;
     }
     record.baseline = request.baseline.clone();
     server.save_delta_record(&record).await?;
@@ -86,10 +88,40 @@ pub(crate) async fn copy(
     Ok(())
 }
 
-/// Returns the request for a check, without a source and a baseline.
-fn request(context: &NodeContext, server: &Server) -> Result<Request, Problem> {
+/// Returns true if the WAL proves that the source has the last local checkpoint. The history files,
+/// which the copier compares, do not distinguish two servers that began a timeline at the same LSN.
+///
+/// If the source has removed that WAL, the proof is the lease: a timeline has one history if only
+/// the leader of this cluster wrote it.
+async fn has_common_history(
+    context: &NodeContext,
+    server: &Server,
+    source: &Source,
+) -> Result<bool, Problem> {
+    // The copier removes the control file first, so an earlier attempt has passed this check.
+    if !server.files().exists(&server.data_dir.join("global/pg_control"))? {
+        return Ok(true);
+    }
+    let (own, control) = (context.postgresql()?, server.control().await?);
+    let timeline = control.position().0;
+    let session = Session::open_with_retries(&superuser_at(&own, source), "surus delta").await?;
+    let lineage = server.lineage(&replication_login(&own, server, source).await?).await?;
+    if let Some(is_same) = server.has_same_wal(&session, &lineage, timeline).await? {
+        return Ok(is_same);
+    }
+    let history = server.own_history(timeline)?.unwrap_or_default();
+    let (view, remembers) = (context.view(), context.flows.borrow().led_on() == timeline);
+    let had_lease = view.cluster.has_led(&view.own_name, &history, remembers);
+    let wrote_without_lease =
+        control.out_of_recovery() && !had_lease || second_primary_timeline(context).await != 0;
+    Ok(context.dynamic().standby_cluster.is_none() && !wrote_without_lease)
+}
+
+/// Returns the request for a check, without a baseline.
+fn request(context: &NodeContext, server: &Server, source: &Source) -> Result<Request, Problem> {
     let settings = DeltaSettings::of(&context.postgresql()?);
     Ok(Request {
+        source: login(context, source)?,
         data_dir: server.data_dir.clone(),
         check_only: true,
         system_identifier: context.view().cluster.system_identifier().map(str::to_owned),
@@ -102,9 +134,8 @@ fn request(context: &NodeContext, server: &Server) -> Result<Request, Problem> {
     })
 }
 
-fn login(context: &NodeContext, source: &Source, host: &str) -> Result<Login, Problem> {
-    let source = Source { host: host.trim().to_owned(), ..source.clone() };
-    let to = superuser_at(&context.postgresql()?, &source);
+fn login(context: &NodeContext, source: &Source) -> Result<Login, Problem> {
+    let to = superuser_at(&context.postgresql()?, source);
     Ok(Login {
         host: to.host,
         port: to.port,
@@ -115,28 +146,14 @@ fn login(context: &NodeContext, source: &Source, host: &str) -> Result<Login, Pr
     })
 }
 
-/// Points `request` at the first host of `source` that passes the check, and returns the check's
-/// report. The remote of a standby cluster may have several hosts.
-async fn choose_host(
-    context: &NodeContext,
-    server: &Server,
-    source: &Source,
-    request: &mut Request,
-) -> Result<Progress, Problem> {
-    let mut failures = Vec::new();
-    for host in source.host.split(',') {
-        request.source = login(context, source, host)?;
-        let mut last = Progress::default();
-        let mut on_line =
-            |stream, line: &str| report(stream, line).map(|report| last = report).is_none();
-        let checked = tokio::time::timeout(STALL_TIMEOUT, run(server, request, &mut on_line)).await;
-        match checked {
-            Ok(Ok(())) => return Ok(last),
-            Ok(Err(problem)) => failures.push(problem.to_string()),
-            Err(_) => failures.push(format!("{host} did not respond within {STALL_TIMEOUT:?}")),
-        }
-    }
-    Err(failures.join("; ").into())
+/// Runs the copier's check, and returns its report.
+async fn run_check(server: &Server, request: &Request) -> Result<Progress, Problem> {
+    let mut last = Progress::default();
+    let mut on_line = |stream, line: &str| report(stream, line).map(|it| last = it).is_none();
+    let checked = tokio::time::timeout(STALL_TIMEOUT, run(server, request, &mut on_line)).await;
+    let host = &request.source.host;
+    checked.map_err(|_| problem!("{host} did not respond within {STALL_TIMEOUT:?}"))??;
+    Ok(last)
 }
 
 /// Runs the copier as the PostgreSQL OS user. The request is a secret, because it has a password.

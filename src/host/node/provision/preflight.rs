@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::node::NodeContext;
-use crate::node::source;
+use crate::node::{NodeContext, remote_choice, source};
 use crate::postgres::client::session::Session;
 use crate::postgres::datadir::free_space::{size_of, tablespace_sizes};
 use crate::postgres::provision::needs::{Needs, unreadable_entries};
@@ -116,10 +115,16 @@ fn methods(configured: &[ReplicaMethod], reinit: &ReinitOptions) -> Vec<Method> 
     ReplicaBuild::new("", WipePermission::OwnLeftovers, methods, reinit.clone()).methods
 }
 
-/// Returns the member that the operator has named, or else the leader.
+/// Returns the member that the operator has named, or else the leader. For a standby leader, it
+/// returns the remote.
 fn source_for(context: &NodeContext, reinit: &ReinitOptions) -> Option<Source> {
     let view = context.view();
     let name = reinit.source.as_deref().or(view.cluster.leader())?;
+    if let Some(section) =
+        context.dynamic().standby_cluster.as_ref().filter(|_| name == view.own_name)
+    {
+        return Some(Source::remote(section.host.as_deref()?, section.port.unwrap_or(5432), None));
+    }
     let at = view.cluster.member_named(name)?.1.host_port()?;
     Some(Source { member: name.to_owned(), host: at.host, port: at.port, slot: None })
 }
@@ -174,13 +179,10 @@ impl<'a> PlannedCopy<'a> {
             failure: None,
         };
         if let Some(source) = source {
-            for host in source.host.split(',') {
-                let at = Source { host: host.trim().to_owned(), ..source.clone() };
-                copy.failure = copy.query(&at, &source::superuser_at(&own, &at)).await.err();
-                if copy.failure.is_none() {
-                    break;
-                }
-            }
+            copy.failure = match remote_choice::resolve(context, source.clone()).await {
+                Ok(source) => copy.query(&source, &source::superuser_at(&own, &source)).await.err(),
+                Err(problem) => Some(problem),
+            };
         }
         // This node's configuration overrides the copied files. Its locales are validated when it
         // is written, and are left out if they are missing.

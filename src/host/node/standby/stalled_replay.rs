@@ -2,7 +2,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::node::{NodeContext, source};
+use crate::node::{NodeContext, remote_choice, source};
 use crate::os::{clock, pulse};
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
@@ -99,7 +99,8 @@ async fn diagnose(
     source: &Source,
     (start, segment_bytes): (Lsn, u64),
 ) -> Result<Obstacle, Problem> {
-    let (server, remote) = (context.server()?, source::replication_remote(context, source).await?);
+    let source = remote_choice::resolve(context, source.clone()).await?;
+    let (server, remote) = (context.server()?, source::replication_remote(context, &source).await?);
     let accepts_writes = server.probe(&remote).await?.accepts_writes;
     let upstream = server.lineage(&remote).await?;
     if upstream.system_identifier != server.control().await?.system_identifier {

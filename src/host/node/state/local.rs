@@ -86,6 +86,20 @@ pub struct LocalState {
     pub node_state: Option<State>,
     /// Facts from the remote server's last inspection; `None` unless this node is a standby leader.
     pub remote: Option<RemoteFacts>,
+    /// The remote host that `primary_conninfo` lists first; `None` for the configured order.
+    pub(crate) first_remote_host: Option<String>,
+    pub(crate) peer: PeerState,
+}
+
+/// What this node knows about `peer_cluster`.
+#[derive(Default)]
+pub(crate) struct PeerState {
+    /// True once this daemon has seen a leader of its own cluster in service.
+    pub(crate) has_seen_leader: bool,
+    /// The last poll; `None` unless this node is polling.
+    pub(crate) poll: Option<RemoteFacts>,
+    /// The lease epoch at the first poll that found the peer writable.
+    pub(crate) writable_since: Option<u64>,
 }
 
 /// This node's part in a rolling restart.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::node::health::monitor;
 use crate::node::provision::progress;
 use crate::node::standby::stalled_replay::{self, Obstacle, ReplayWatch};
-use crate::node::{NodeContext, source};
+use crate::node::{NodeContext, remote_choice, source};
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::Millis;
@@ -156,7 +156,8 @@ async fn is_inaccessible(
 ) -> bool {
     let leads = |source: &Source| context.view().cluster.leader() == Some(source.member.as_str());
     let Some(source) = upstream.filter(|it| it.is_remote() || leads(it)) else { return false };
-    let Ok(remote) = source::replication_remote(context, source).await else { return false };
+    let Ok(source) = remote_choice::resolve(context, source.clone()).await else { return true };
+    let Ok(remote) = source::replication_remote(context, &source).await else { return false };
     server.probe(&remote).await.is_err()
 }
 

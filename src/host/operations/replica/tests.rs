@@ -1,4 +1,3 @@
-use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
@@ -18,27 +17,6 @@ use surus_pure::flow::node::Node;
 use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::{Machine, Record};
 use surus_pure::operation::ReinitOptions;
-
-/// Otherwise an interrupted base backup's files in the tablespaces would block every retry.
-#[actix::test]
-async fn every_remote_host_is_queried_for_tablespaces() {
-    let own = FakeNode::new("").context.postgresql().expect("the section");
-    let listener = TcpListener::bind(("0.0.0.0", 0)).await.expect("a free port");
-    let port = listener.local_addr().expect("the listener is bound").port();
-    let remote = Source::remote("127.0.0.1, 127.0.0.2", port, None);
-    let mut contacted = BTreeSet::new();
-    let hangs_up = async {
-        while let Ok((client, _)) = listener.accept().await {
-            contacted
-                .insert(client.local_addr().expect("the client is connected").ip().to_string());
-        }
-    };
-    tokio::select! {
-        found = tablespaces(&own, &remote) => assert!(found.is_empty(), "neither host responds"),
-        () = hangs_up => {}
-    }
-    assert_eq!(contacted, BTreeSet::from(["127.0.0.1", "127.0.0.2"].map(String::from)));
-}
 
 /// Otherwise an unresponsive source would cost two timeouts instead of one.
 #[actix::test]

@@ -100,6 +100,12 @@ impl BootstrapMarker {
 }
 
 impl Server {
+    /// Returns true if the data is a restore that can still be rejected. Its timeline must not reach
+    /// the archive, because every later restore would follow it. This call blocks.
+    pub(crate) fn is_unaccepted_restore(&self) -> Result<bool, Problem> {
+        Ok(self.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping()))
+    }
+
     /// Returns the marker of an unfinished bootstrap. The marker is ignored if the data directory
     /// is empty, because a method can succeed without creating any files. This call blocks.
     ///

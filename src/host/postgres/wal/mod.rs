@@ -6,4 +6,5 @@ pub(crate) mod archiver;
 pub(crate) mod end_of_wal;
 pub(crate) mod fetch_history;
 pub mod prune;
+mod same_wal;
 pub(crate) mod timeline_fork;

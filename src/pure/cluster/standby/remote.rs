@@ -71,13 +71,13 @@ pub fn relation(
     }
 }
 
-/// Returns true if a standby leader is not streaming while its remote writes on another timeline.
-/// Only a comparison of their histories can show whether it can still follow.
+/// Returns true if a standby leader is not streaming while its remote accepts writes. Only a
+/// comparison of their histories can show whether it can still follow, because two sites can have
+/// different timelines with the same ID.
 pub fn is_behind_remote(facts: Option<&RemoteFacts>, own: Option<&SqlFacts>) -> bool {
     let (Some(remote), Some(own)) = (facts, own) else { return false };
     let streams = own.replication_state.as_deref() == Some("streaming");
-    let elsewhere = remote.timeline > 0 && remote.timeline != own.timeline;
-    own.in_recovery && !streams && elsewhere && remote.accepts_writes == Some(true)
+    own.in_recovery && !streams && remote.timeline > 0 && remote.accepts_writes == Some(true)
 }
 
 /// The leader's last poll of the remote, and the system identifier of this cluster.
@@ -169,7 +169,7 @@ mod tests {
         };
         assert!(is_behind_remote(Some(&remote), Some(&own(None, 1))));
         assert!(!is_behind_remote(Some(&remote), Some(&own(Some("streaming"), 1))));
-        assert!(!is_behind_remote(Some(&remote), Some(&own(None, 2))));
+        assert!(is_behind_remote(Some(&remote), Some(&own(None, 2))));
         let standby = RemoteFacts { accepts_writes: Some(false), ..remote };
         assert!(
             !is_behind_remote(Some(&standby), Some(&own(None, 1))),

@@ -7,6 +7,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::failover::eligibility::{Candidate, Election};
 use crate::cluster::failover::rank::{furthest, rank};
 use crate::cluster::failover::timelines::Timelines;
+use crate::cluster::standby::peer::NAMED_BY_OPERATOR;
 use crate::cluster::state::{Decision, Verdict};
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
@@ -22,13 +23,22 @@ pub fn decide(
     let wanted = ctx.cluster.active_request().and_then(|f| f.candidate.as_deref());
     let (winner, verdicts) = ranked(ctx, seen, fresh, wanted);
     let name = winner.and_then(|id| ctx.name_of(id)).map(str::to_string);
-    let decision = Decision {
+    let is_superseded = winner.and_then(fresh).is_some_and(|it| ctx.cluster.is_superseded_for(it));
+    let mut decision = Decision {
         epoch: ctx.cluster.epoch + 1,
         reason: reason(ctx, name.as_deref(), wanted),
         winner: name,
         verdicts,
         at: ctx.wall.to_string(),
     };
+    if is_superseded && decision.winner.as_deref() != wanted {
+        (decision.winner, decision.reason) = (None, "peer_cluster accepts writes".into());
+        for verdict in decision.verdicts.iter_mut().filter(|it| it.outcome != "refused") {
+            verdict.outcome = "eligible".into();
+            verdict.rule = "is not promoted while peer_cluster accepts writes".into();
+        }
+        return (None, decision);
+    }
     (winner, decision)
 }
 
@@ -55,7 +65,7 @@ fn ranked<'a>(
 fn reason(ctx: &Context, winner: Option<&str>, wanted: Option<&str>) -> String {
     let mut reason = String::from(match (winner, wanted) {
         (None, _) => "no member is eligible",
-        (Some(name), Some(wanted)) if name == wanted => "named by the operator",
+        (Some(name), Some(wanted)) if name == wanted => NAMED_BY_OPERATOR,
         (Some(_), _) => "chosen automatically",
     });
     let idle = ctx.cluster.failover.as_ref().and_then(|f| f.candidate.as_deref());

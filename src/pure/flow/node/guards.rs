@@ -1,7 +1,7 @@
 //! The transition guards of the node flow.
 use super::{Guard, Node};
 use crate::node::assess::{Assessment, assess, may_be_rebuilt};
-use crate::node::situation::{LeaseStatus, Situation};
+use crate::node::situation::{LeaseStatus, Situation, TIMELINE_IS_CHANGING};
 
 /// Returns true if `guard` holds in the situation `s`.
 pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
@@ -91,7 +91,8 @@ fn lease_is_lost(node: &Node, s: &Situation) -> bool {
 fn is_timeline_behind(node: &Node, s: &Situation) -> bool {
     // A leader that was rewound may be on an older timeline than before.
     let has_changed = |now: Option<u32>, compared: u32| now.is_some_and(|now| now != compared);
-    let is_behind = has_changed(s.timeline_behind_since, node.timeline_behind_since)
+    let is_behind = s.timeline_behind_since == Some(TIMELINE_IS_CHANGING)
+        || has_changed(s.timeline_behind_since, node.timeline_behind_since)
         || has_changed(s.timeline_diverged_from, node.timeline_diverged_from);
     is_behind && node.upstream.is_some()
 }

@@ -9,7 +9,7 @@ use super::{
     SyncStatus,
 };
 use crate::cluster::RaftId;
-use crate::cluster::facts::Facts;
+use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::eligibility::{Candidate, Election};
 use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::schedule::is_stale;
@@ -30,7 +30,11 @@ impl Situation {
         let own = s.heard.get(&s.own).copied();
         let standby = standby_status(&s, own);
         let upstream = upstream(&s, &lease, &standby.remote);
-        let leader_has_begun = standby.remote.is_some() || leader_is_writable(&s, &lease);
+        let leader_has_begun = match (&standby.remote, &lease) {
+            (Some(_), LeaseStatus::Mine { .. }) => !s.dynamic.leaves_standby,
+            (Some(_), _) => true,
+            (None, _) => leader_is_writable(&s, &lease),
+        };
         let sync_step = sync_step(&s, &lease, own);
         let rollout = rollout_status(&s, &lease);
         Situation {
@@ -218,13 +222,16 @@ fn sync_step(s: &Sources, lease: &LeaseStatus, own: Option<&Facts>) -> Option<Sy
 
 /// Returns a handover if this standby leader lacks WAL that its cluster acknowledged before the
 /// demotion. The candidate is a member with that WAL, because the remote has no other source of it.
+/// A leader that is being copied also hands over if the cluster is to be promoted.
 fn handover_for_missing_wal(s: &Sources) -> Option<HandOver> {
     let holds = |facts: &Facts| {
         let sql = facts.sql.as_ref()?;
         Some(s.cluster.check_demotion_point_replayed(sql).is_ok())
     };
     let own = s.heard.get(&s.own)?;
-    if !s.cluster.only_follows(s.dynamic) || holds(own)? {
+    let is_wanted = s.dynamic.leaves_standby && own.phase == Phase::Building;
+    let is_superseded = own.remote.as_deref().is_some_and(|it| s.cluster.has_other_primary(it));
+    if !s.cluster.only_follows(s.dynamic) || !is_wanted && (is_superseded || holds(own)?) {
         return None;
     }
     let request = FailoverRequest::default();

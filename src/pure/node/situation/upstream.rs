@@ -2,9 +2,10 @@
 use std::cmp::Ordering;
 use std::iter;
 
-use super::{LeaseStatus, Sources};
+use super::{LeaseStatus, Sources, TIMELINE_IS_CHANGING};
 use crate::cluster::facts::Facts;
 use crate::cluster::standby::remote::remote_lacks_timeline;
+use crate::cluster::standby::repair::{is_source, is_under_repair};
 use crate::cluster::state::Initialize;
 use crate::node::lease_in_pause::Leadership;
 use crate::operation::{Offer, OfferKind, Remote, Source};
@@ -95,12 +96,16 @@ pub(super) fn upstream(
 /// change may have more WAL than the leader. It would never stream, so it must be compared again.
 pub(super) fn timeline_behind_since(s: &Sources, lease: &LeaseStatus) -> Option<u32> {
     let leader = leader(s, lease)?;
+    let follows = s.dynamic.standby_cluster.is_some();
+    if follows && is_under_repair(leader) {
+        return Some(TIMELINE_IS_CHANGING);
+    }
     let lead = leader.sql.as_ref()?;
     let own = s.heard.get(&s.own)?.sql.as_ref()?;
     let streams = own.replication_state.as_deref() == Some("streaming");
     let is_elsewhere = match lead.timeline.cmp(&own.timeline) {
         Ordering::Less => remote_lacks(s, leader, own.timeline),
-        Ordering::Equal => false,
+        Ordering::Equal => follows && own.left.is_some() && lead.left != own.left,
         Ordering::Greater => true,
     };
     (own.in_recovery && !streams && is_elsewhere).then_some(lead.timeline)
@@ -123,7 +128,7 @@ fn leader<'a>(s: &'a Sources, lease: &LeaseStatus) -> Option<&'a Facts> {
 /// switch point. A lagging replica replays all WAL that it has received, including WAL that the
 /// leader never had. A comparison made before it got that far would not have found a divergence.
 pub(super) fn timeline_diverged_from(s: &Sources, lease: &LeaseStatus) -> Option<u32> {
-    let newest = timeline_behind_since(s, lease)?;
+    let newest = timeline_behind_since(s, lease).filter(|it| *it != TIMELINE_IS_CHANGING)?;
     let own = s.heard.get(&s.own)?.sql.as_ref()?;
     let timelines = leader(s, lease)?.as_leader(0).timelines(s.cluster);
     let at = (own.timeline, own.replay_lsn);
@@ -175,6 +180,12 @@ pub(super) fn clone_offers(
         let key =
             ((false, is_elsewhere(s.cluster.current_site()), 1), std::cmp::Reverse(0), 0, 0, "");
         ranked.push((key, Offer { source, kind: OfferKind::Leader }));
+    }
+    if s.dynamic.standby_cluster.as_ref().is_some_and(|section| section.host.is_some()) {
+        let member = |name: &str| s.heard.values().find(|facts| facts.name == name);
+        ranked.retain(|(_, offer)| {
+            member(&offer.source.member).zip(lead).is_some_and(|(it, lead)| is_source(it, lead))
+        });
     }
     ranked.sort_by_key(|(key, _)| *key);
     ranked.into_iter().map(|(_, offer)| offer).collect()

@@ -165,7 +165,7 @@ fn check_key(key: &str, value: &Value) -> Result<(), Answer> {
             let known = value.as_str().and_then(CrossSite::parse).map(|_| ());
             known.ok_or("any, local_only, remote_only, prefer_local, prefer_remote or balanced")
         }
-        "postgresql" | "standby_cluster" => object(value),
+        "postgresql" | "standby_cluster" | "peer_cluster" => object(value),
         "slots" | "permanent_slots" | "permanent_replication_slots" => slots(value),
         "slots_copy" => {
             value.as_str().and_then(restarts).map(|_| ()).ok_or("\"restart\" or \"wait\"")

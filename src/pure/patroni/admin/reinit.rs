@@ -6,6 +6,7 @@ use crate::config::DELTA;
 use crate::config::value::scalar::parse_bool;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
+use crate::patroni::standby::may_rebuild_leader;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reinit {
@@ -31,7 +32,7 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, A
         return Err(Answer::new(503, "Cluster has no leader, can not reinitialize"));
     };
     if leader == snapshot.config.name {
-        return Err(Answer::new(503, "I am the leader, can not reinitialize"));
+        may_rebuild_leader(snapshot).map_err(|why| Answer::new(503, why))?;
     }
     let keys = ["force", "from_leader", "from-leader", "method", "source", "keep_data"];
     fields::check_keys(body, &keys)?;
@@ -70,6 +71,9 @@ fn validation_error(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
     let source = wanted.source.as_deref();
     if source.is_some_and(|name| snapshot.view.cluster.member_named(name).is_none()) {
         return Some(format!("{} is not a member", source.unwrap_or_default()));
+    }
+    if source.is_some() && snapshot.view.cluster.leader() == Some(&snapshot.config.name) {
+        return Some("a standby leader is copied only from the remote server".into());
     }
     if source == Some(snapshot.config.name.as_str()) {
         return Some("a member cannot be copied from itself".into());

@@ -18,7 +18,9 @@ pub fn depends_on_login(method: &str, segment: &str) -> bool {
 /// `None` if there is no such change.
 pub fn required_role(method: &str, segment: &str) -> Option<RestRole> {
     Some(match (method, segment) {
-        ("PUT", "config") | ("POST", "check-config") | ("DELETE", "members") => RestRole::Admin,
+        ("PUT", "config") | ("POST", "check-config" | "check-demotion") | ("DELETE", "members") => {
+            RestRole::Admin
+        }
         ("POST" | "DELETE", "tokens") | ("PATCH", "members") => RestRole::Admin,
         ("POST", "sigterm" | "failsafe" | "promote-cluster" | "rekey" | "upgrade") => {
             RestRole::Admin
@@ -82,7 +84,7 @@ mod tests {
             POST switchover, DELETE switchover, POST failover, POST reinitialize, \
             DELETE reinitialize, POST leader-is-down, POST arbiter, POST rollout, DELETE rollout";
         let of_admins = "POST check-config, PUT config, POST tokens, DELETE tokens, PATCH members, DELETE members, \
-            POST promote-cluster, POST failsafe, POST rekey, POST upgrade, POST sigterm";
+            POST promote-cluster, POST check-demotion, POST failsafe, POST rekey, POST upgrade, POST sigterm";
         for (least, changes) in [(RestRole::Operator, of_operators), (RestRole::Admin, of_admins)] {
             for change in changes.split(", ") {
                 let (method, path) = change.split_once(' ').expect("two words");

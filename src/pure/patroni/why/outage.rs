@@ -5,7 +5,9 @@ use super::promotion::{Contest, phrase};
 use crate::cluster::RaftId;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::failover::eligibility::{Candidate, Ineligible};
+use crate::cluster::standby::peer::demotion_command;
 use crate::cluster::state::{ClusterState, Decision};
+use crate::config::StandbyCluster;
 use crate::patroni::format::units::size;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 
@@ -197,7 +199,11 @@ fn no_lease(snapshot: &Snapshot) -> Outage {
     let forced = forced.map(|name| format!("`surus ctl failover --candidate {name}`"));
     // An election that refuses no eligible member is waiting for one with more WAL.
     let waiting = decision.filter(|it| it.candidates().any(|it| it.outcome == "eligible"));
+    let superseded = contest.candidates.iter().filter_map(|it| it.fresh);
+    let peer =
+        cluster.peer().filter(|_| superseded.clone().any(|it| cluster.is_superseded_for(it)));
     let (description, remedy) = match (contest.first_choice(), waiting) {
+        _ if peer.is_some() => other_site_writes(&peer.unwrap_or_default()),
         _ if !cluster.may_grant() => {
             let forced = forced.map(|command| format!(", or {command}")).unwrap_or_default();
             ("the cluster is paused".into(), format!("run `surus ctl resume`{forced}"))
@@ -212,6 +218,15 @@ fn no_lease(snapshot: &Snapshot) -> Outage {
         error: previous.and_then(|previous| previous.error),
         ..Outage::new(OutageKind::NoLease, description, remedy)
     }
+}
+
+fn other_site_writes(peer: &StandbyCluster) -> (String, String) {
+    let text = format!("the other site, {}, accepts writes (peer_cluster)", peer.address());
+    let remedy = format!(
+        "follow it with `{}`, or create a second primary with `surus ctl failover --candidate NAME`",
+        demotion_command(peer)
+    );
+    (text, remedy)
 }
 
 /// Lists the actions that would make a member eligible, and then the `forced` failover.

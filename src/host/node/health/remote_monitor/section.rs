@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use serde_json::Value;
 
-use super::probe_hosts;
 use crate::node::NodeContext;
+use crate::node::remote_choice::{POLL_TIMEOUT, choose};
 use surus_pure::cluster::standby::remote::RemoteRelation;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::cluster::state::config_patch::merge;
@@ -18,6 +18,7 @@ use surus_pure::problem::{Problem, problem};
 /// # Errors
 /// Returns an error if the remote is a different cluster or a member of this cluster.
 pub async fn check_section(context: &Rc<NodeContext>, change: &Value) -> Result<(), Problem> {
+    check_peer(&context.view().cluster, change)?;
     if !change["standby_cluster"].is_object() {
         return Ok(());
     }
@@ -35,7 +36,7 @@ pub async fn check_section(context: &Rc<NodeContext>, change: &Value) -> Result<
              changed"
         ));
     }
-    let facts = probe_hosts(context, &context.server()?, &section).await;
+    let facts = choose(context, &section, POLL_TIMEOUT).await?.facts;
     let identity = view.cluster.system_identifier();
     if facts.relation(identity) == RemoteRelation::Foreign {
         return Err(problem!(
@@ -47,6 +48,19 @@ pub async fn check_section(context: &Rc<NodeContext>, change: &Value) -> Result<
         ));
     }
     Ok(())
+}
+
+/// Refuses a `peer_cluster` that names a member, whose primary would count as the other site's.
+fn check_peer(cluster: &ClusterState, change: &Value) -> Result<(), Problem> {
+    let mut config = cluster.config.clone().unwrap_or_default();
+    merge(&mut config, change);
+    let changed = ClusterState { config: Some(config), ..ClusterState::default() };
+    let peer = changed.peer().filter(|_| change["peer_cluster"].is_object());
+    peer.and_then(|peer| own_member(cluster, &peer)).map_or(Ok(()), |name| {
+        Err(problem!(
+            "peer_cluster points to {name}, which is a member of this cluster; nothing was changed"
+        ))
+    })
 }
 
 fn own_member(cluster: &ClusterState, section: &StandbyCluster) -> Option<String> {

@@ -28,15 +28,13 @@ async fn busy_slot_count_is_per_configuration_version() {
 /// Spec: SL-13.
 #[test]
 fn slot_is_created_on_responding_host() {
-    let host = Some(String::from("a,b"));
-    let section = StandbyCluster { host, port: Some(5433), ..StandbyCluster::default() };
     let at = |answered: Option<&str>| {
         let answered_by = answered.map(str::to_owned);
         let facts = RemoteFacts { answered_by, ..RemoteFacts::default() };
-        responding_host(&section, &facts).map(|at| (at.host, at.port))
+        narrowed(Source::remote("a, b", 5433, None), &facts).host
     };
-    assert_eq!(at(Some("b:5433")), Some((String::from("b"), 5433)));
-    assert_eq!((at(Some("c:5433")), at(None)), (None, None));
+    assert_eq!(at(Some("b:5433")), "b");
+    assert_eq!([at(Some("c:5433")), at(None)], ["a, b"; 2]);
 }
 
 #[actix::test]

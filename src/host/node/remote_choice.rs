@@ -1,0 +1,135 @@
+//! Polls the hosts of the other site and chooses one, by [`surus_pure::cluster::standby::choice`].
+//! Streaming, comparisons, rewinds and copies all use this choice.
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{Instant, timeout_at};
+
+use crate::node::{NodeContext, source};
+use crate::postgres::Server;
+use surus_pure::cluster::facts::RemoteFacts;
+use surus_pure::cluster::standby::choice;
+use surus_pure::cluster::standby::remote::RemoteRelation;
+use surus_pure::config::{HostPort, Postgresql, StandbyCluster};
+use surus_pure::operation::Source;
+use surus_pure::problem::Problem;
+
+/// The time for a poll. It exceeds the timeout of each host's probe, whose error is more precise.
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time that the remaining hosts are given after a primary of this cluster has responded.
+const GRACE_TIME: Duration = Duration::from_secs(1);
+
+/// The result of a poll.
+pub(crate) struct Choice {
+    /// The facts of the chosen host.
+    pub(crate) facts: RemoteFacts,
+    /// The name of the chosen host, or `None` if no host responded.
+    pub(crate) host: Option<String>,
+    /// True if `primary_conninfo` must list the host first for PostgreSQL to stream from it.
+    pub(crate) must_be_first: bool,
+}
+
+/// Polls the hosts of `section` from this node.
+///
+/// # Errors
+/// Returns an error on a witness.
+pub(crate) async fn choose(
+    context: &NodeContext,
+    section: &StandbyCluster,
+    limit: Duration,
+) -> Result<Choice, Problem> {
+    let (own, server, view) = (context.postgresql()?, context.server()?, context.view());
+    Ok(poll((&own, &server), section, view.cluster.system_identifier(), limit).await)
+}
+
+/// Polls the hosts of `section` concurrently, for a cluster with the system identifier `identity`.
+pub(crate) async fn poll(
+    client: (&Postgresql, &Server),
+    section: &StandbyCluster,
+    identity: Option<&str>,
+    limit: Duration,
+) -> Choice {
+    let (hosts, address) = (section.hosts(), section.address());
+    let mut results: Vec<Result<RemoteFacts, String>> =
+        hosts.iter().map(|host| Err(format!("no response from {host}"))).collect();
+    let probes = hosts.iter().enumerate();
+    let mut probes: FuturesUnordered<_> =
+        probes.map(|(index, host)| async move { (index, probe(client, host).await) }).collect();
+    let mut deadline = Instant::now() + limit;
+    while let Ok(Some((index, result))) = timeout_at(deadline, probes.next()).await {
+        let is_primary = |it: &RemoteFacts| {
+            it.accepts_writes == Some(true) && it.relation(identity) == RemoteRelation::Same
+        };
+        if result.as_ref().is_ok_and(is_primary) {
+            deadline = deadline.min(Instant::now() + GRACE_TIME);
+        }
+        results[index] = result.map_err(String::from);
+    }
+    let answers: Vec<RemoteFacts> = results.iter().flatten().cloned().collect();
+    let Some(best) = choice::best(&answers, identity) else {
+        let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+        let problem = format!("the remote {address} does not respond: {}", errors.join("; "));
+        let problems = Vec::from_iter((!errors.is_empty()).then_some(problem));
+        let facts = RemoteFacts { address, problems, ..RemoteFacts::default() };
+        return Choice { facts, host: None, must_be_first: false };
+    };
+    let facts = RemoteFacts { address, ..best.clone() };
+    let must_be_first = choice::differs_from_libpq(&answers, best);
+    Choice { host: chosen_host(section, &facts), facts, must_be_first }
+}
+
+async fn probe(
+    (own, server): (&Postgresql, &Server),
+    at: &HostPort,
+) -> Result<RemoteFacts, Problem> {
+    let source = Source::remote(&at.host, at.port, None);
+    let probe = server.probe(&source::replication_login(own, server, &source).await?).await?;
+    Ok(RemoteFacts {
+        answered_by: Some(at.to_string()),
+        system_identifier: probe.lineage.system_identifier,
+        timeline: probe.lineage.timeline,
+        position: probe.lineage.position,
+        server_version: probe.server_version,
+        accepts_writes: Some(probe.accepts_writes),
+        ..RemoteFacts::default()
+    })
+}
+
+fn chosen_host(section: &StandbyCluster, facts: &RemoteFacts) -> Option<String> {
+    let is_chosen = |at: &HostPort| Some(at.to_string()) == facts.answered_by;
+    section.hosts().into_iter().find(is_chosen).map(|at| at.host)
+}
+
+fn section_of(source: &Source) -> StandbyCluster {
+    let (host, port) = (Some(source.host.clone()), Some(source.port));
+    StandbyCluster { host, port, ..StandbyCluster::default() }
+}
+
+/// Returns `source` with only the host that a poll has chosen, if that is one of its hosts.
+pub(crate) fn narrowed(source: Source, facts: &RemoteFacts) -> Source {
+    let host = chosen_host(&section_of(&source), facts);
+    Source { host: host.unwrap_or(source.host), ..source }
+}
+
+/// Returns `source` with a single host. A list of hosts is polled first.
+///
+/// # Errors
+/// Returns an error if no host of a list responds.
+pub(crate) async fn resolve(context: &NodeContext, source: Source) -> Result<Source, Problem> {
+    if !source.host.contains(',') {
+        return Ok(source);
+    }
+    let choice = choose(context, &section_of(&source), POLL_TIMEOUT).await?;
+    let host = choice.host.ok_or_else(|| choice.facts.problems.join("; "))?;
+    Ok(Source { host, ..source })
+}
+
+/// Like [`resolve`], for a source that may be absent.
+pub(crate) async fn resolve_optional(
+    context: &NodeContext,
+    source: Option<Source>,
+) -> Result<Option<Source>, Problem> {
+    let Some(source) = source else { return Ok(None) };
+    resolve(context, source).await.map(Some)
+}

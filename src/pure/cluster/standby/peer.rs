@@ -1,0 +1,138 @@
+//! Keeps two sites from both accepting writes: the check before a demotion, and `peer_cluster`.
+//!
+//! `peer_cluster` names the other site while this cluster is a primary cluster. The leader polls
+//! it, and so does every member whose daemon has not seen a leader in service yet. They publish
+//! the result as [`Facts::remote`].
+use super::remote::RemoteRelation;
+use crate::cluster::facts::{Facts, RemoteFacts};
+use crate::cluster::state::{ClusterState, Decision};
+use crate::config::StandbyCluster;
+use crate::config::dynamic::peer_cluster;
+use crate::patroni::format::units::size;
+use crate::postgres::wal::lsn::Lsn;
+use crate::problem::{Problem, problem};
+
+/// The reason of a decision whose winner the operator has named. It is stored in the Raft log.
+pub(crate) const NAMED_BY_OPERATOR: &str = "named by the operator";
+
+impl ClusterState {
+    /// Returns the address of `peer_cluster`, or `None` if it is not set or this is a standby
+    /// cluster.
+    pub fn peer(&self) -> Option<StandbyCluster> {
+        peer_cluster(self.config.as_ref()?).filter(|_| self.standby.is_none())
+    }
+
+    /// Returns the last poll of `peer_cluster` by the member that reports `facts`.
+    pub(crate) fn peer_poll<'a>(&self, facts: &'a Facts) -> Option<&'a RemoteFacts> {
+        let poll = facts.remote.as_deref()?;
+        self.peer().is_some_and(|peer| peer.address() == poll.address).then_some(poll)
+    }
+
+    /// Returns true if `poll` has found a primary with this cluster's system identifier.
+    pub fn has_other_primary(&self, poll: &RemoteFacts) -> bool {
+        let is_same = poll.relation(self.system_identifier()) == RemoteRelation::Same;
+        is_same && poll.accepts_writes == Some(true)
+    }
+
+    /// Returns true if the member that reports `facts` must not be elected, because the other site
+    /// has taken over while this cluster was down.
+    pub(crate) fn is_superseded_for(&self, facts: &Facts) -> bool {
+        !facts.is_writable() && self.peer_poll(facts).is_some_and(|it| self.has_other_primary(it))
+    }
+
+    /// Returns true if the operator named the holder of the current lease after lease `epoch`.
+    pub fn was_named_after(&self, epoch: u64) -> bool {
+        let is_named = |it: &Decision| it.epoch == self.epoch && it.reason == NAMED_BY_OPERATOR;
+        self.epoch > epoch && self.decisions.last().is_some_and(is_named)
+    }
+
+    /// Checks that the site that gave `poll` can take over from this cluster, whose WAL ended at
+    /// `end` before the poll.
+    ///
+    /// # Errors
+    /// Returns an error that states why the cluster must not be demoted.
+    pub fn check_successor(&self, poll: &RemoteFacts, end: (u32, Lsn)) -> Result<String, Problem> {
+        let Some(host) = &poll.answered_by else { return Err(poll.problems.join("; ").into()) };
+        if poll.relation(self.system_identifier()) != RemoteRelation::Same {
+            let (theirs, ours) = (&poll.system_identifier, self.system_identifier());
+            let ours = ours.unwrap_or_default();
+            return Err(problem!(
+                "{host} has system identifier {theirs}, but this cluster has {ours}"
+            ));
+        }
+        if poll.accepts_writes == Some(true) {
+            return Ok(format!("{host} accepts writes; commits that it lacks will be discarded"));
+        }
+        let shared = match poll.timeline == end.0 {
+            true => Some(poll.position),
+            false => self.timelines.shared_position(poll.timeline, poll.position).map(|it| it.1),
+        };
+        let Some(shared) = shared.filter(|_| poll.timeline <= end.0) else {
+            let theirs = poll.timeline;
+            return Err(problem!("{host} is on timeline {theirs}, which this cluster never had"));
+        };
+        let (lag, limit) = (end.1.since(shared), self.dynamic().maximum_lag_on_failover);
+        if lag > limit {
+            let (lag, limit) = (size(lag), size(limit));
+            return Err(problem!("{host} is {lag} behind, and maximum_lag_on_failover is {limit}"));
+        }
+        Ok(format!("{host} is a standby of this cluster and is {} behind", size(lag)))
+    }
+}
+
+/// Returns the command that makes this cluster follow `peer`.
+pub fn demotion_command(peer: &StandbyCluster) -> String {
+    let hosts: Vec<String> = peer.hosts().into_iter().map(|at| at.host).collect();
+    let (hosts, port) = (hosts.join(","), peer.port.unwrap_or(5432));
+    format!("surus ctl demote-cluster --host {hosts} --port {port}")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::state::Initialize;
+
+    fn cluster() -> ClusterState {
+        let config = Some(json!({"peer_cluster": {"host": "r"}}));
+        let initialize = Initialize::Done { system_identifier: "771".into() };
+        ClusterState { config, initialize, ..Default::default() }
+    }
+
+    /// Spec: HND-1.
+    #[test]
+    fn successor_is_primary_or_standby_within_lag_limit() {
+        let check = |poll: RemoteFacts| cluster().check_successor(&poll, (2, Lsn(3 << 20)));
+        let standby = |timeline, lsn| RemoteFacts {
+            accepts_writes: Some(false),
+            position: Lsn(lsn),
+            ..RemoteFacts::of_primary("771", timeline)
+        };
+        assert!(check(RemoteFacts::of_primary("771", 7)).is_ok());
+        assert!(check(standby(2, 2 << 20)).is_ok());
+        let silent = RemoteFacts { problems: vec!["no response".into()], ..Default::default() };
+        for (poll, reason) in [
+            (standby(2, 1 << 20), "behind"),
+            (standby(3, 9 << 20), "never had"),
+            (RemoteFacts::of_primary("772", 2), "system identifier 772"),
+            (silent, "no response"),
+        ] {
+            let refusal = check(poll).expect_err("a refusal").to_string();
+            assert!(refusal.contains(reason), "{refusal}");
+        }
+    }
+
+    /// Spec: HND-2.
+    #[test]
+    fn only_writable_peer_of_same_cluster_supersedes() {
+        let supersedes = |poll: RemoteFacts| {
+            cluster().is_superseded_for(&Facts { remote: Some(Box::new(poll)), ..Facts::default() })
+        };
+        let primary = || RemoteFacts::of_primary("771", 2);
+        assert!(supersedes(primary()));
+        assert!(!supersedes(RemoteFacts::of_primary("772", 2)));
+        assert!(!supersedes(RemoteFacts { accepts_writes: Some(false), ..primary() }));
+        assert!(!supersedes(RemoteFacts { address: "other:5432".into(), ..primary() }));
+    }
+}

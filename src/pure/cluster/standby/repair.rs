@@ -1,0 +1,73 @@
+//! Orders the repair of a standby cluster that has left the history of its remote.
+//!
+//! The standby leader is rewound to the remote or copied from it, and keeps its lease meanwhile.
+//! The other members keep their data until the leader follows the remote again, and are then
+//! compared with it. No member is copied from, or rewound to, a member that may have diverged.
+use super::remote::{RemoteRelation, is_behind_remote};
+use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::state::command::Command;
+use crate::cluster::state::{ClusterState, Status};
+
+/// Returns true while the data of this standby leader is being rewound or replaced.
+pub fn is_under_repair(leader: &Facts) -> bool {
+    matches!(leader.phase, Phase::Rejoining | Phase::Rebuilding | Phase::Building)
+}
+
+/// Returns true if other members may be copied from `member` or rewound to it. The leader must
+/// follow the remote, unless the remote has no primary, and any other member must be streaming.
+pub fn is_source(member: &Facts, leader: &Facts) -> bool {
+    let (remote, sql) = (leader.remote.as_deref(), leader.sql.as_ref());
+    // A delayed standby starts to stream only after it has replayed the WAL that it has.
+    let follows = sql.is_some_and(|it| it.apply_delay_ms > 0 || !is_behind_remote(remote, sql));
+    let leads = leader.phase == Phase::LeadingStandby && remote.is_some() && follows;
+    let streams = member.sql.as_ref().is_some_and(|sql| sql.streams_on(sql.timeline));
+    (leads || leader.is_writable()) && (member.name == leader.name || streams)
+}
+
+impl ClusterState {
+    /// Returns the command that discards the position of this cluster's demotion, once its standby
+    /// leader, which reports `own`, has found that the remote accepts writes.
+    ///
+    /// Commits that the remote lacks are then lost. The position would otherwise prevent the next
+    /// promotion, and would move the lease to the members that still have those commits.
+    pub fn obsolete_demotion(&self, own: &Facts) -> Option<Command> {
+        let has_position = self.handover.as_ref().is_some_and(|token| token.timeline > 0);
+        let is_recorded = self.standby.as_ref()?.owes_demotion || has_position;
+        let lease = self.lease.as_ref().filter(|lease| lease.holder == own.raft_id)?;
+        let remote = own.remote.as_deref().filter(|it| it.config_version == self.config_version)?;
+        let is_same = remote.relation(self.system_identifier()) == RemoteRelation::Same;
+        let follows = own.phase == Phase::LeadingStandby || is_under_repair(own);
+        (is_recorded && follows && is_same && remote.accepts_writes == Some(true))
+            .then(|| Command::Demoted { epoch: lease.epoch, shutdown: Status::default() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::facts::RemoteFacts;
+    use crate::cluster::facts::sql::SqlFacts;
+
+    fn standby(name: &str, phase: Phase, streams: bool) -> Facts {
+        let replication_state = streams.then(|| String::from("streaming"));
+        let sql =
+            SqlFacts { in_recovery: true, timeline: 2, replication_state, ..Default::default() };
+        let remote = Some(Box::new(RemoteFacts::of_primary("771", 2)));
+        Facts { name: name.into(), phase, sql: Some(sql), remote, ..Facts::default() }
+    }
+
+    #[test]
+    fn no_member_is_source_until_leader_follows_remote() {
+        let (replica, lost) =
+            (standby("b", Phase::Following, true), standby("c", Phase::Idle, false));
+        let sources = |leader: &Facts| [leader, &replica, &lost].map(|it| is_source(it, leader));
+        let leader = standby("a", Phase::LeadingStandby, true);
+        assert_eq!(sources(&leader), [true, true, false]);
+        assert_eq!(sources(&Facts { remote: None, ..leader }), [false; 3], "not polled yet");
+        assert_eq!(sources(&standby("a", Phase::Building, true)), [false; 3]);
+        let stuck = standby("a", Phase::LeadingStandby, false);
+        assert_eq!(sources(&stuck), [false; 3], "equal timeline IDs prove nothing");
+        let remote = Some(Box::default());
+        assert_eq!(sources(&Facts { remote, ..stuck }), [true, true, false], "the remote is down");
+    }
+}
