@@ -33,7 +33,8 @@ run_part() {
         exhaustive-*)
             install_programs
             # The seed of the property tests also selects the simulator's seeds.
-            SURUS_ALL=1 SURUS_SEEDS=$((PROPTEST_RNG_SEED * 300))..$((PROPTEST_RNG_SEED * 300 + 300)) check nextest "$1"
+            SURUS_ALL=1 SURUS_SEED=${SURUS_SEED:-$((10#${SURUS_ROUND:-0}))} \
+                SURUS_SEEDS=$((PROPTEST_RNG_SEED * 300))..$((PROPTEST_RNG_SEED * 300 + 300)) check nextest "$1"
             ;;
         differential)
             scripts/install-postgresql

@@ -2,8 +2,8 @@
 //! continue or exit with an error message, and its node must recover. No acknowledged write is
 //! lost, and no two nodes accept writes.
 //!
-//! A run without faults counts the calls in each phase. With `SURUS_ALL=1` every call is failed in
-//! turn, which is slow. Otherwise a fixed number of calls is drawn from `SURUS_SEED`.
+//! A run without faults counts the calls in each phase. With `SURUS_ALL=1` every twelfth call is
+//! failed in turn, and `SURUS_SEED` selects the first. Otherwise a fixed number of calls is drawn.
 use std::collections::BTreeSet;
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,9 +24,8 @@ use crate::replication::sync::synchronous;
 const FAILURE_MODES: [How; 3] = [How::Fails, How::IsFull, How::Ends];
 /// The number of rounds with randomly chosen calls.
 const DRAWS: usize = 2;
-/// Like [`DRAWS`], but for `SURUS_ALL` when there are too many calls to fail each one. The budget
-/// for these rounds is five minutes.
-const DRAWS_FOR_ALL: usize = 60;
+/// The distance between the failed calls with `SURUS_ALL`. A run of all calls takes two hours.
+const STRIDE: usize = 12;
 /// How long a disk stays full.
 const DISK_FULL_TIME: Duration = Duration::from_secs(2);
 /// Maximum wait for the call that is to fail.
@@ -108,9 +107,11 @@ fn explore_failures<const N: usize>(
 ) {
     eprintln!("{calls:?} calls");
     assert!(calls[0] > 10, "the calls are not intercepted");
-    let how = |at: i64| modes[(at as u64).wrapping_add(seed()) as usize % modes.len()];
+    let how = |at: i64| {
+        modes[(at as usize / STRIDE).wrapping_add(seed() as usize / STRIDE) % modes.len()]
+    };
     let mut failures = 0;
-    for round in rounds(calls, modes.len() > 1) {
+    for round in rounds(calls) {
         let (before, refused) = (fixture.take(), round.map(|at| (at, how(at))));
         let outcome = catch_unwind(AssertUnwindSafe(|| run_phase(before, refused)));
         failures += usize::from(outcome.is_err());
@@ -123,20 +124,19 @@ fn seed() -> u64 {
     std::env::var("SURUS_SEED").map_or(1, |seed| seed.parse().expect("SURUS_SEED is a number"))
 }
 
-/// Returns, for each round, the number of the call to fail in each phase (0 for none). The rounds
-/// cover either every call or a fixed number of random calls.
-fn rounds<const N: usize>(calls: [i64; N], each: bool) -> Box<dyn Iterator<Item = [i64; N]>> {
-    let is_exhaustive = std::env::var_os("SURUS_ALL").is_some();
-    if is_exhaustive && each {
-        let most = calls.into_iter().max().unwrap_or_default();
-        return Box::new((1..=most).map(move |at| calls.map(|all| if at > all { 0 } else { at })));
+/// Returns, for each round, the number of the call to fail in each phase (0 for none).
+fn rounds<const N: usize>(calls: [i64; N]) -> Box<dyn Iterator<Item = [i64; N]>> {
+    if std::env::var_os("SURUS_ALL").is_some() {
+        let (first, most) =
+            (1 + seed() % STRIDE as u64, calls.into_iter().max().unwrap_or_default());
+        let numbers = (first as i64..=most).step_by(STRIDE);
+        return Box::new(numbers.map(move |at| calls.map(|all| if at > all { 0 } else { at })));
     }
-    let draws = if is_exhaustive { DRAWS_FOR_ALL } else { DRAWS };
     let mut rng_state = seed();
     let mut random_call =
         move |all: i64| 1 + (random::next(&mut rng_state) % all.max(1) as u64) as i64;
     let random_rounds = std::iter::repeat_with(move || calls.map(&mut random_call));
-    Box::new(random_rounds.take(draws))
+    Box::new(random_rounds.take(DRAWS))
 }
 
 /// A cluster whose daemons can have a system call fail. Its servers and guards are unaffected.

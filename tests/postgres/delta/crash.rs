@@ -68,7 +68,10 @@ impl Scene {
             let is_critical = path.contains("pg_control") || path.contains("backup_label");
             let is_directory = call.path == self.target.data || path.ends_with("/global");
             let kind = (call.name.clone(), call.path == table, path.contains("/pg_wal/"));
-            is_critical || is_directory || (call.number == 1 && kinds.insert(kind))
+            // Each copy fetches WAL segments with new names, so such a call cannot be repeated.
+            let name = call.path.strip_prefix(&self.target.data).map_or("", text);
+            let is_new_wal = name.starts_with("pg_wal/0") && !self.original.contains_key(name);
+            !is_new_wal && (is_critical || is_directory || (call.number == 1 && kinds.insert(kind)))
         });
         assert!(steps.len() >= 8, "{steps:#?}");
         if std::env::var_os("SURUS_ALL").is_none() {
