@@ -111,6 +111,9 @@ impl Batch<'_> {
             EndPause { .. } => info("the pause has ended; automatic failover is enabled"),
             PromoteCluster { .. } => info("promotion of this standby cluster was requested"),
             LeaveStandby { .. } => info("this cluster is now a primary cluster"),
+            Demoted { shutdown, .. } if shutdown.timeline == 0 => {
+                info("the handover token was discarded, because the other site has been promoted")
+            }
             Demoted { shutdown, .. } => info(format!(
                 "this cluster was demoted to a standby cluster on timeline {} at {}",
                 shutdown.timeline, shutdown.optime

@@ -210,6 +210,10 @@ fn site_with_twin_timeline_is_copied_once_and_can_take_over_again() {
     assert_eq!(kept_copies(&a), 2);
     succeeds(a.ctl(0, &["reinit", "e2e", &a.nodes[second].name, "--force", "--wait"]));
     insert(&b, -4);
+    // The new copy begins after the end of the replica's WAL.
+    let advice = format!("reinit e2e {} --keep-data", a.nodes[1 - second].name);
+    wait_until("the advice", 90, || a.ctl(0, &["doctor"]).1.contains(&advice));
+    succeeds(a.ctl(0, &advice.split(' ').chain(["--force", "--wait"]).collect::<Vec<_>>()));
     wait_follows(&a, &b);
     assert_eq!(kept_copies(&a), 2);
 
