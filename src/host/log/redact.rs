@@ -2,6 +2,7 @@
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 
+use surus_pure::config::public::hide_quoted_command;
 use surus_pure::config::redact::{HIDDEN, named_secrets, redacted_text};
 use surus_pure::config::{Config, JoinToken, PgUser, Secret};
 
@@ -74,7 +75,7 @@ pub fn redact(line: &str) -> Option<String> {
     if quotes_statement(line) {
         return None;
     }
-    let line = hide_literals(&hide_quoted_literal(&hide_row(line)));
+    let line = hide_literals(&hide_quoted_literal(&hide_row(&hide_quoted_command(line))));
     let mut text = redacted_text(&hide_by_format(&line));
     for secret in KNOWN.read().unwrap_or_else(PoisonError::into_inner).iter() {
         text = text.replace(secret, HIDDEN);

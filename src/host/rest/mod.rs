@@ -146,7 +146,11 @@ async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &st
             },
             Err(refusal) => refusal,
         },
-        "dump" => routes::read::dump(handle, auth::access::is_trusted(request, handle).await).await,
+        "dump" => {
+            let trusted = auth::access::is_trusted(request, handle).await;
+            let is_admin = trusted && auth::access::is_admin(request, handle).await;
+            routes::read::dump(handle, trusted, is_admin).await
+        }
         "why" => {
             let trusted = auth::access::is_trusted(request, handle).await;
             routes::preflight::get(handle, path, request.query_string(), trusted).await

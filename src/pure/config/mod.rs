@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 pub mod dynamic;
 pub mod hba_check;
 pub mod parse;
+pub mod public;
 pub mod redact;
 pub mod reload_diff;
 pub mod section;

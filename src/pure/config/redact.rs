@@ -67,11 +67,24 @@ fn each_text(value: &mut Value, visit: &mut impl FnMut(&mut String, bool)) {
             map.iter_mut().for_each(|(name, value)| match value {
                 Value::String(text) if is_secret_name(name) => visit(text, true),
                 Value::String(text) if is_program && is_key(name, text) => visit(text, true),
+                Value::Number(number) if is_secret_name(name) && is_value_name(name) => {
+                    let mut text = number.to_string();
+                    visit(&mut text, true);
+                    *value = text.into();
+                }
                 other => each_text(other, visit),
             });
         }
         _ => {}
     }
+}
+
+/// Returns true if a secret-like name denotes the secret itself, and not a count or a time.
+fn is_value_name(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    ["password", "passwd", "passphrase", "pass", "secret", "key"]
+        .iter()
+        .any(|end| name.ends_with(end))
 }
 
 /// Returns the secrets in a command line or connection string.

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use surus::pure::config::{Credentials, Secret, ServerTls};
+use surus::pure::config::{Credentials, Dynamic, Secret, ServerTls, load};
 
 use super::live::Live;
 use super::node::{LOGIN, leader};
@@ -91,6 +91,47 @@ fn config_secrets_require_authentication() {
             "{method}: {code} {response}"
         );
     }
+}
+
+/// Puts a marker into every kind of value that is not known to be public, and reads every route.
+#[test]
+fn no_route_shows_private_values_without_login() {
+    const FILE: &str = "
+        {scope: batman, name: pg0, raft: {data_dir: /r, self_addr: '127.0.0.1:1', password: MARK},
+         restapi: {listen: '127.0.0.1:2'},
+         log: {static_fields: {id: MARK}}, ctl: {authentication: {username: MARK, password: MARK}},
+         pgbouncer: {admin: user=MARK, password: MARK, file: /MARK, databases: {a: user=MARK}},
+         bootstrap: {method: m, m: {command: get MARK, from: MARK, recovery_conf: {restore_command: get MARK}},
+           initdb: [{waldir: /MARK}], post_init: run MARK, dcs: {own: 4711471}},
+         postgresql: {listen: '127.0.0.1:3', data_dir: /d, pgpass: /MARK, basebackup: [{label: MARK}],
+           authentication: {superuser: {username: MARK, password: MARK}, replication: {username: MARK}},
+           create_replica_methods: [r], r: {command: get -p MARK, host: MARK, n: 4711471},
+           pre_promote: ID=MARK run, before_stop: run MARK, callbacks: {on_stop: run MARK},
+           parameters: {ssl_passphrase_command: run MARK, app.id: MARK, app.pin: 4711471}}}";
+    let config = json!({"ttl": 30, "own": {"host": "MARK", "pin": 4711471, "list": ["MARK"]},
+        "standby_cluster": {"host": "a", "restore_command": "get MARK", "own": "MARK"},
+        "postgresql": {"pre_promote": "run MARK", "callbacks": {"on_start": "run MARK"},
+            "method": {"command": "get MARK", "port": 4711471},
+            "recovery_conf": {"recovery_end_command": "run MARK"},
+            "parameters_replica": {"app.id": "MARK"},
+            "parameters": {"Archive_Command": "put MARK", "app.password": 4711471, "work_mem": "7MB"}}});
+    let mut node = leader();
+    let loaded = load("node.yml".as_ref(), FILE, &Default::default()).expect("a valid file");
+    node.config = loaded;
+    (node.dynamic, node.view.cluster.config) = (Dynamic::from_value(Some(&config)), Some(config));
+    let live = Live::start(node.with_password());
+    let routes = "patroni cluster members tokens history leader-changes metrics liveness readiness \
+        replica-build rollout failsafe primary replica config config/warnings dcs dcs/config \
+        dcs/members/pg0 doctor dump events snapshot why why/switchover why/promotion ui/data ui/node";
+    for route in routes.split_whitespace() {
+        let (_, head, body) = live.get(&format!("/{route}"));
+        let text = head + &body;
+        let found = text.find("MARK").or(text.find("4711471"));
+        assert_eq!(found.map(|at| &text[at.saturating_sub(80)..at + 4]), None, "{route}");
+    }
+    let public = live.get("/config").2;
+    assert!(public.contains("7MB") && public.contains("put <secret>"), "{public}");
+    assert!(live.raw(&format!("GET /dump HTTP/1.0\r\n{LOGIN}\r\n")).2.contains("put MARK"));
 }
 
 /// A cross-site request carries the browser's credentials, so it is rejected based on its origin.

@@ -21,7 +21,6 @@ use std::time::Duration;
 use rustix::process::Signal;
 use tokio::process::Command;
 
-use crate::log::redact;
 use crate::os::account::Account;
 use crate::os::environment::{clean_environment, remove_libpq_overrides};
 use crate::os::procfs;
@@ -72,7 +71,7 @@ impl Program {
         run_as: Option<&Account>,
     ) -> Result<Program, Problem> {
         let open_quote = || {
-            let redacted = redact::redact(command).unwrap_or_default();
+            let redacted = surus_pure::config::public::without_arguments(command);
             format!("`{redacted}` has an unterminated quote; add the closing quote")
         };
         let mut words = command_words(command).ok_or_else(open_quote)?.into_iter();

@@ -18,7 +18,7 @@ use crate::rest::snapshot;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::config_patch::difference;
 use surus_pure::config::RestRole;
-use surus_pure::config::redact::redacted;
+use surus_pure::config::public;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::patroni::admin::{config, fields, hba_check, pause, reinit, restart};
 use surus_pure::patroni::auth::roles;
@@ -134,7 +134,7 @@ pub async fn patch_config(handle: &Handle, body: Body<'_>, role: RestRole) -> Re
         Ok(Outcome::Done) => {
             // The operator role may pause the cluster but may not read secrets.
             let is_admin = role == RestRole::Admin;
-            let published = if is_admin { merged.clone() } else { redacted(&merged) };
+            let published = if is_admin { merged.clone() } else { public::dynamic(&merged) };
             Reply::json(200, &published).with_warnings(warnings(handle, Some(&current), &merged))
         }
         Ok(Outcome::Refused(why)) | Err(why) => Reply::error(409, &why),

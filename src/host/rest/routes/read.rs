@@ -12,7 +12,7 @@ use crate::rest::auth::lockout;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
-use surus_pure::config::redact::redacted;
+use surus_pure::config::public;
 use surus_pure::consensus::recovery::snapshot_file::Saved;
 use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::Flow;
@@ -92,17 +92,17 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
 pub fn has_secrets(handle: &Handle) -> bool {
     snapshot(handle, |snapshot| {
         let config = snapshot.view.cluster.config.as_ref();
-        config.is_some_and(|config| redacted(config) != *config)
+        config.is_some_and(|config| public::dynamic(config) != *config)
     })
 }
 
-/// Handles `GET /config` and `GET /dcs/config`. Only an admin (`trusted`) sees the secrets in
-/// commands and connection strings. `Warning` headers name the keys that have no effect.
+/// Handles `GET /config` and `GET /dcs/config`. Only an admin (`trusted`) sees the values
+/// that are not known to be public. `Warning` headers name the keys that have no effect.
 pub fn configuration(handle: &Handle, segment: &str, trusted: bool) -> Reply {
     snapshot(handle, |snapshot| {
         let cluster = &snapshot.view.cluster;
         let config = cluster.config.as_ref();
-        match config.map(|config| if trusted { config.clone() } else { redacted(config) }) {
+        match config.map(|config| if trusted { config.clone() } else { public::dynamic(config) }) {
             Some(config) if segment == "dcs" => Reply::text(200, config.to_string()),
             Some(config) => Reply::json(200, &config)
                 .with_version(cluster.config_version)
@@ -116,7 +116,7 @@ pub fn configuration(handle: &Handle, segment: &str, trusted: bool) -> Reply {
 /// Handles `GET /config/warnings`: all warnings of `GET /config`, at their full length.
 pub(crate) fn config_warnings(handle: &Handle, trusted: bool) -> Reply {
     let config = snapshot(handle, |snapshot| snapshot.view.cluster.config.clone());
-    match config.map(|config| if trusted { config } else { redacted(&config) }) {
+    match config.map(|config| if trusted { config } else { public::dynamic(&config) }) {
         Some(config) => Reply::json(200, &config::warnings(None, &config).into()),
         None => Reply::error(502, "the cluster has no configuration yet"),
     }
@@ -130,7 +130,11 @@ pub fn events(handle: &Handle) -> Reply {
 /// Handles `GET /why`. Only a `trusted` client sees error messages and the authors of requests.
 pub(super) fn why(handle: &Handle, path: &str, trusted: bool) -> Reply {
     snapshot(handle, |snapshot| match path.trim_matches('/') {
-        "why" => Reply::json(200, &json!(why::explain(snapshot, trusted))),
+        "why" => {
+            let mut body = json!(why::explain(snapshot, trusted));
+            body["standby_cluster"] = snapshot.in_standby_cluster().into();
+            Reply::json(200, &body)
+        }
         _ => Reply::error(
             404,
             "the paths are /why, /why/switchover, /why/promotion and /why/reinitialize",
@@ -154,8 +158,12 @@ pub async fn saved(handle: &Handle) -> Reply {
 }
 
 /// Handles `GET /dump`. Only a `trusted` client sees external commands' output and audit events.
-pub async fn dump(handle: &Handle, trusted: bool) -> Reply {
+/// Only an admin sees the private values of the configuration.
+pub async fn dump(handle: &Handle, trusted: bool, is_admin: bool) -> Reply {
     let mut value = collect_dump(handle).await;
+    if !is_admin {
+        public::hide_in_dump(&mut value);
+    }
     if !trusted {
         strip_output::remove(&mut value);
         if let Some(cluster) = value["cluster"].as_object_mut() {

@@ -9,6 +9,7 @@ use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
+use surus_pure::config::public::hide_in_parameter;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Queries the changed settings in the files that require a restart, excluding recovery settings.
@@ -20,6 +21,7 @@ const CHANGED_IN_FILES: &str = "SELECT coalesce(json_object_agg(s.name, json_bui
     LEFT JOIN LATERAL (SELECT setting FROM pg_catalog.pg_file_settings
         WHERE name = s.name ORDER BY seqno DESC LIMIT 1) f ON true
     WHERE s.pending_restart AND s.name !~ '^(hot_standby$|recovery_|primary_|promote_trigger)'
+        AND (s.name <> 'restore_command' OR pg_catalog.pg_is_in_recovery())
         AND (f.setting IS NOT NULL OR s.source NOT IN ('default', 'override')
             AND coalesce(s.setting, '') <> coalesce(s.boot_val, ''))";
 
@@ -94,6 +96,11 @@ fn record_pending(
     let settings = &mut seen.settings;
     for (name, wanted, raised) in &settings.raised {
         pending.insert(name.clone(), json!({"old_value": raised, "new_value": wanted}));
+    }
+    // The list is published without a login.
+    for (name, change) in &mut pending {
+        let values = change.as_object_mut().into_iter().flat_map(Map::values_mut);
+        values.for_each(|value| hide_in_parameter(name, value));
     }
     let is_moved = settings.listens_elsewhere && !pending.contains_key("listen_addresses");
     let has_moved = is_moved && is_current;
