@@ -220,6 +220,36 @@ fn planned_changes_interrupt_only_overlong_transactions() {
     assert!(busy.column("COMMIT").is_err());
 }
 
+/// The second process listens only on its Unix socket, so that each can be queried.
+#[test]
+fn every_listed_process_follows_the_leader() {
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..Spec::steady() }) else { return };
+    let Some(one) = Pooler::create(&cluster, 0) else { return };
+    let dir = cluster.root().join("second");
+    Command::new("cp").arg("-a").args([&one.dir, &dir]).status().expect("cp runs");
+    let settings = fs::read_to_string(dir.join("pgbouncer.ini")).expect("the copy");
+    let settings = settings
+        .replace("127.0.0.1", "")
+        .replace(&*one.dir.to_string_lossy(), &dir.to_string_lossy());
+    let included = one.dir.join("leader.ini").display().to_string();
+    fs::write(dir.join("pgbouncer.ini"), settings.replace("leader.ini", &included))
+        .expect("written");
+    fs::remove_file(dir.join(format!(".s.PGSQL.{}", one.port))).ok();
+    let mut two = Pooler { dir, port: one.port, process: None };
+    two.start();
+    let admin = [&one, &two].map(|it| format!("host={} port={}", it.dir.display(), it.port));
+    cluster.edit(0, &json!({"pgbouncer": {"admin": admin}}));
+    cluster.numbers().into_iter().for_each(|k| cluster.start(k));
+    let first = cluster.wait_settled(120);
+    one.wait_for_target(&cluster, first);
+    assert_eq!(switch_over(&cluster.nodes[0].rest(), first, true).0, 200);
+    let wanted = Some(cluster.address(1 - first).postgresql.to_string());
+    for pooler in [&one, &two] {
+        let client = Sql::connect(&pooler.dir.to_string_lossy(), pooler.port, LIMIT);
+        assert_eq!(client.and_then(|it| it.value("SHOW port")).expect("a result"), wanted);
+    }
+}
+
 /// Spec: POO-2, POO-6.
 #[test]
 fn poolers_follow_daemon_stop_and_failover() {

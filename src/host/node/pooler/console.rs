@@ -1,7 +1,7 @@
 //! Runs commands in PgBouncer's admin console, which accepts only simple queries.
 use std::time::{Duration, Instant};
 
-use futures_util::future::{try_join, try_join_all};
+use futures_util::future::{join_all, try_join, try_join_all};
 use tokio_postgres::{SimpleQueryMessage, SimpleQueryRow};
 
 use crate::postgres::Connection;
@@ -15,13 +15,48 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between checks whether a server login is in progress.
 const LOGIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A session in the admin console.
-pub struct Console(Session);
+/// The admin consoles of all processes of the pooler.
+pub struct Console(Vec<Process>);
 
 impl Console {
     pub async fn open(settings: &Pgbouncer) -> Result<Console, Problem> {
+        let hosts = settings.admin.host.split(',');
+        try_join_all(hosts.map(|host| Process::open(settings, host))).await.map(Console)
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.0.iter().any(|process| process.0.is_closed())
+    }
+
+    /// Pauses every process, see [`Process::pause`]. Returns false if all were already paused.
+    pub async fn pause(self, login_timeout: Duration) -> Result<bool, Problem> {
+        let paused = try_join_all(self.0.into_iter().map(|it| it.pause(login_timeout))).await?;
+        Ok(paused.contains(&true))
+    }
+
+    /// Runs a command. Returns false if the pause state of a process made it inapplicable there.
+    pub async fn run(&self, command: &str) -> Result<bool, Problem> {
+        let results = join_all(self.0.iter().map(|process| process.run(command))).await;
+        results.into_iter().try_fold(true, |all, applied| Ok(applied? && all))
+    }
+
+    /// Returns the rows of all processes.
+    pub async fn show(&self, what: &str) -> Result<Vec<Row>, Problem> {
+        Ok(try_join_all(self.0.iter().map(|process| process.show(what))).await?.concat())
+    }
+
+    pub async fn inspect(&self) -> Result<Vec<Inspection>, Problem> {
+        try_join_all(self.0.iter().map(Process::inspect)).await
+    }
+}
+
+/// A session in the admin console of one process.
+struct Process(Session);
+
+impl Process {
+    async fn open(settings: &Pgbouncer, host: &str) -> Result<Process, Problem> {
         let to = Connection {
-            host: settings.admin.host.clone(),
+            host: host.into(),
             port: settings.admin.port,
             user: settings.user.clone(),
             password: settings.password.clone(),
@@ -29,11 +64,7 @@ impl Console {
             ..Connection::default()
         };
         let session = Session::open_within(&to, "surus", TIMEOUT).await.map_err(Problem::from);
-        session.map(Console).context("could not connect to PgBouncer")
-    }
-
-    pub fn is_closed(&self) -> bool {
-        self.0.is_closed()
+        session.map(Process).context("could not connect to PgBouncer")
     }
 
     /// Runs `PAUSE`, which returns when no transaction is open. Returns false if the pooler was
@@ -43,7 +74,7 @@ impl Console {
     /// failed logins and rejects clients after `RESUME`. This function therefore stops the pools
     /// from growing, and waits up to `login_timeout` for the logins in progress. If it fails or is
     /// canceled, the caller must restore the pool sizes with `RELOAD`.
-    pub async fn pause(self, login_timeout: Duration) -> Result<bool, Problem> {
+    async fn pause(self, login_timeout: Duration) -> Result<bool, Problem> {
         let (config, pools) = try_join(self.show("CONFIG"), self.show("POOLS")).await?;
         let limits = pgbouncer::growth_limits(&config, &pools);
         try_join_all(limits.iter().map(|(key, _)| self.set(key, 1))).await?;
@@ -65,15 +96,15 @@ impl Console {
     }
 
     /// Runs a command. Returns false if the pooler's pause state made it inapplicable.
-    pub async fn run(&self, command: &str) -> Result<bool, Problem> {
+    async fn run(&self, command: &str) -> Result<bool, Problem> {
         Ok(self.query_in_time(command).await?.is_some())
     }
 
-    pub async fn show(&self, what: &str) -> Result<Vec<Row>, Problem> {
+    async fn show(&self, what: &str) -> Result<Vec<Row>, Problem> {
         Ok(self.query_in_time(&format!("SHOW {what}")).await?.unwrap_or_default())
     }
 
-    pub async fn inspect(&self) -> Result<Inspection, Problem> {
+    async fn inspect(&self) -> Result<Inspection, Problem> {
         Ok(Inspection {
             databases: self.show("DATABASES").await?,
             pools: self.show("POOLS").await?,

@@ -81,6 +81,8 @@ struct State {
     /// The time of the next round, unless the hold or the leader changes earlier.
     due_at: Millis,
     health: Health,
+    /// The problem that the last inspection found, which a successful step does not remove.
+    inspected_problem: Option<String>,
 }
 
 impl Task {
@@ -123,7 +125,8 @@ impl Task {
             self.driver.forget();
             context.warn_once(&problem.to_string());
         }
-        self.state.health.problem = result.err().map(String::from);
+        self.state.health.problem =
+            result.err().map(String::from).or(self.state.inspected_problem.clone());
         is_last
     }
 
@@ -210,7 +213,10 @@ impl Task {
     async fn check(&mut self, settings: &Pgbouncer) -> Result<(), Problem> {
         let console = self.console(settings).await?;
         if !self.driver.is_holding() {
-            self.state.health = console.inspect().await?.health(settings, self.driver.leader());
+            let inspections = console.inspect().await?;
+            let mut all = inspections.iter().map(|it| it.health(settings, self.driver.leader()));
+            self.state.health = all.find(|it| *it != Health::default()).unwrap_or_default();
+            self.state.inspected_problem = self.state.health.problem.take();
         } else if self.driver.answer().is_none_or(|answer| answer.open != Some(0)) {
             let open = pgbouncer::connections(&console.show("DATABASES").await?);
             self.driver.count_open(open.max(self.state.pausing.is_some().into()));

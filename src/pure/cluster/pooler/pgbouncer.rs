@@ -119,7 +119,11 @@ impl Inspection {
             names.find(|name| !named(&self.databases, name).is_some_and(|it| points_at(it, leader)))
         });
         Health {
-            problem: None,
+            problem: (setting("so_reuseport") == "1" && !settings.admin.host.contains(',')).then(|| {
+                "so_reuseport is on, but pgbouncer.admin names only one process; list the console \
+                 of each process, or turn so_reuseport off"
+                    .into()
+            }),
             paused: ours().any(|row| number(row, "paused") > 0)
                 || leader.is_some() && blocks_clients,
             misdirected: misdirected.map(str::to_owned),

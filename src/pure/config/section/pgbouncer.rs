@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::config::parse::reader::Section;
+use crate::config::parse::tree::Kind;
 use crate::config::{HostPort, Secret};
 use crate::postgres::conninfo::parse_conninfo;
 
@@ -16,6 +17,7 @@ const ADMIN_EXAMPLE: &str = "host=/run/postgresql port=6432 user=pgbouncer";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Pgbouncer {
     /// The address of the admin console. A host that starts with `/` is a socket directory.
+    /// The hosts of several processes are separated by commas.
     pub admin: HostPort,
     pub user: String,
     pub password: Option<Secret>,
@@ -38,10 +40,31 @@ pub(crate) fn read(section: &Section) -> Pgbouncer {
         file,
         databases: databases(section),
     };
-    if let Err(why) = read_admin(&section.required_text("admin", ADMIN_EXAMPLE), &mut settings) {
+    let consoles = match section.get("admin").map(|node| &node.kind) {
+        Some(Kind::List(items)) if !items.is_empty() => section.lines("admin").unwrap_or_default(),
+        _ => vec![section.required_text("admin", ADMIN_EXAMPLE)],
+    };
+    if let Err(why) = read_consoles(&consoles, &mut settings) {
         section.fault("admin", format!("{why}; write, for example, `{ADMIN_EXAMPLE}`"));
     }
     settings
+}
+
+/// Applies the connection strings of processes that share one port, and joins their hosts.
+fn read_consoles(consoles: &[String], settings: &mut Pgbouncer) -> Result<(), &'static str> {
+    let defaults = settings.clone();
+    for (index, text) in consoles.iter().enumerate() {
+        let mut own = defaults.clone();
+        read_admin(text, &mut own)?;
+        if index > 0 {
+            if (own.admin.port, &own.user) != (settings.admin.port, &settings.user) {
+                return Err("must have the same port and user in every entry");
+            }
+            own.admin.host = format!("{},{}", settings.admin.host, own.admin.host);
+        }
+        *settings = own;
+    }
+    Ok(())
 }
 
 /// Applies the connection string. An error never quotes it, because it may contain a password.
