@@ -45,14 +45,20 @@ fn invalid_encoding(before: &[u8], encoding: &str) -> Problem {
 ///
 /// # Errors
 /// Also returns an error for a typographic quotation mark outside a string, and for a key that
-/// occurs twice in an object, of which a JSON parser would drop one.
+/// occurs twice in an object, of which a JSON parser would drop one. Returns an error for a text
+/// with so many values that parsing it could exhaust the memory.
 pub fn decode_json(bytes: &[u8]) -> Result<String, Problem> {
     let text = decode(bytes)?;
     let mut json = String::with_capacity(text.len());
     let (mut opened_at, mut is_escaped, mut last_string) = (None, false, "");
     let (mut keys, mut objects, mut line) = (BTreeSet::new(), Vec::new(), 1);
+    let mut tree_bytes = 0;
     for (at, mut character) in text.char_indices() {
         line += usize::from(character == '\n');
+        tree_bytes += if opened_at.is_none() { parsed_bytes(character) } else { 0 };
+        if tree_bytes > TREE_BYTES_MAX {
+            return Err("too many JSON values; check that this is the intended file".into());
+        }
         match (opened_at, character) {
             (Some(_), _) if is_escaped => is_escaped = false,
             (Some(_), '\\') => is_escaped = true,
@@ -80,6 +86,20 @@ pub fn decode_json(bytes: &[u8]) -> Result<String, Problem> {
         json.push(character);
     }
     Ok(json)
+}
+
+/// The memory that a parsed text may occupy. A dump of the maximum size needs about as much.
+const TREE_BYTES_MAX: usize = 512 << 20;
+
+/// Estimates the memory that serde_json allocates for a structural character.
+fn parsed_bytes(character: char) -> usize {
+    match character {
+        '{' => 512,
+        '[' => 320,
+        ',' => 144,
+        ':' => 64,
+        _ => 0,
+    }
 }
 
 /// The recursion limit of serde_json.

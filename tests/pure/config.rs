@@ -321,3 +321,16 @@ fn pause_in_bootstrap_dcs_is_rejected() {
     );
     assert!(read(&with_pause("false")).is_ok());
 }
+
+#[test]
+fn folded_header_is_joined_and_invalid_header_is_reported() {
+    let text = "scope: a\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi:\n  \
+        listen: 127.0.0.1:2\n  http_extra_headers:\n    X B: c\n    X-A: |\n      a\n      b\n";
+    let config =
+        surus::pure::config::load("a.yml".as_ref(), text, &Default::default()).expect("valid");
+    assert_eq!(
+        serde_json::json!(config.restapi.http_extra_headers),
+        serde_json::json!({"X-A": "a b"})
+    );
+    assert!(format!("{:?}", config.warnings).contains("is not a valid header name"));
+}

@@ -40,3 +40,11 @@ fn first_invisible_character_is_named() {
     assert_eq!(first_invisible("a\u{a0}b\r").as_deref(), Some("a no-break space (U+00A0)"));
     assert_eq!(first_invisible("東京 a\tb\n"), None);
 }
+
+#[test]
+fn json_with_too_many_values_is_rejected() {
+    for (item, count) in [("0,", 4_000_000), ("[],", 1_200_000), ("{\"a\":0},", 800_000)] {
+        let text = format!("{{\"machines\": [{}0]}}", item.repeat(count));
+        assert!(decode_json(text.as_bytes()).is_err_and(|it| it.says("too many JSON values")));
+    }
+}

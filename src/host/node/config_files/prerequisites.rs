@@ -2,11 +2,13 @@
 //! files or memory. A running server would continue, but every node's next start would fail.
 use crate::node::NodeContext;
 use crate::postgres::Server;
+use crate::postgres::conf::preload_libraries::LIBRARY_PATH;
 use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::problem::{Problem, problem};
 
 /// Parameters that list libraries, each with the effect of a missing library on PostgreSQL.
-const PRELOADED: [(&str, &str); 3] = [
+const PRELOADED: [(&str, &str); 4] = [
+    ("archive_library", "would archive no WAL"),
     ("shared_preload_libraries", "would fail to restart"),
     ("session_preload_libraries", "would reject all client connections"),
     ("local_preload_libraries", "would reject all client connections"),
@@ -26,12 +28,18 @@ pub(super) async fn check_requirements(
     let own = context.postgresql()?.settings;
     changed.retain(|name, _| own.parameter(name).is_none());
     // If the search path changes too, the libraries are loaded from a different location.
-    let changes_library_path =
-        changed.keys().any(|name| name.eq_ignore_ascii_case("dynamic_library_path"));
+    let value = |name: &str| changed.iter().find(|(other, _)| other.eq_ignore_ascii_case(name));
     for (name, effect) in PRELOADED {
-        let named = changed.iter().find(|(other, _)| other.eq_ignore_ascii_case(name));
-        let Some((_, named)) = named.filter(|_| !changes_library_path) else { continue };
-        if let Some(missing) = server.missing_library(name, named).await {
+        let missing = match (value(name), value(LIBRARY_PATH)) {
+            (None, None) => continue,
+            (Some((_, named)), None) => server.missing_library(name, named).await,
+            (Some((_, named)), Some((_, path))) => server.missing_library_in(path, name, named),
+            (None, Some((_, path))) => {
+                let named = server.configured(name).await.unwrap_or_default();
+                server.missing_library_in(path, name, &named)
+            }
+        };
+        if let Some(missing) = missing {
             return Err(problem!(
                 "postgresql.{key}.{name}: `{missing}` is not installed on this node, so \
                  PostgreSQL {effect}; install it on every node first; nothing was changed"

@@ -237,8 +237,10 @@ async fn missing_shared_preload_library_is_rejected() {
     assert_eq!(check("pg_cron, \"$libdir/pg_cron.so\"").await, Ok(()));
     let refused = check("pg_cron, timescaledb").await.expect_err("the change is rejected");
     assert!(refused.says("`timescaledb` is not installed on this node"), "{refused}");
-    install_postgres(&node, "echo '/opt/lib:$libdir'");
-    assert_eq!(check("timescaledb").await, Ok(()), "the library may be in the other directory");
+    std::fs::write(node.dir.path().join("timescaledb.so"), "").expect("written");
+    install_postgres(&node, &format!("echo '{}:$libdir'", node.dir.path().display()));
+    assert_eq!(check("timescaledb").await, Ok(()), "the library is in the other directory");
+    assert!(check("other").await.is_err());
 }
 
 /// Otherwise every new connection would fail immediately, while load balancers continued to route
@@ -246,7 +248,7 @@ async fn missing_shared_preload_library_is_rejected() {
 #[actix::test]
 async fn missing_session_preload_library_is_rejected() {
     let node = node("");
-    install_postgres(&node, "echo '$libdir'");
+    install_postgres(&node, "case $* in *dynamic_library_path*) echo '$libdir';; esac");
     let lib = node.dir.path().join("lib");
     std::fs::create_dir_all(lib.join("plugins")).expect("mkdir");
     for name in ["libpqwalreceiver.so", "hints.so", "plugins/own.so"] {
@@ -262,12 +264,12 @@ async fn missing_session_preload_library_is_rejected() {
         let refused = check(setting, missing).await.expect_err("the change is rejected");
         assert!(refused.says("PostgreSQL would reject all client connections"), "{refused}");
     }
-    let parameters = json!({"dynamic_library_path": "/opt/lib:$libdir", session: "own"});
+    let parameters = json!({"dynamic_library_path": "$libdir/plugins:$libdir", session: "own"});
     let both = json!({"postgresql": {"parameters": parameters}});
     assert_eq!(
         check_settings(&node.context, &both).await,
         Ok(()),
-        "the library may be in the other directory"
+        "the library is in the other directory"
     );
 }
 

@@ -29,22 +29,24 @@ impl Server {
         setting: &str,
         named: &str,
     ) -> Option<String> {
-        // Only the default path is checked. A custom path is the operator's responsibility.
-        if path != DEFAULT_LIBRARY_PATH {
-            return None;
-        }
         let programs = fs::canonicalize(self.program("postgres")).ok()?;
         let prefix = programs.parent()?.parent()?;
         let mut candidates = LIBRARY_DIRS.iter().map(|lib_dir| prefix.join(lib_dir));
         let dir = candidates.find(|dir| may_exist(&dir.join(BUNDLED_LIBRARY)))?;
-        let default_dir =
-            if setting == LOCAL_PRELOAD.0 { &dir.join(LOCAL_PRELOAD.1) } else { &dir };
+        // As in PostgreSQL, a relative path starts in the data directory.
+        let expand = |path: &str| match path.strip_prefix(DEFAULT_LIBRARY_PATH) {
+            Some(inside) => dir.join(inside.trim_start_matches('/')),
+            None => self.data_dir.join(path),
+        };
         let is_missing = |name: &&str| {
-            let file = match name.strip_prefix("$libdir/") {
-                Some(inside) => dir.join(inside),
-                None => default_dir.join(name),
+            let files: Vec<_> = match name.contains('/') {
+                true => vec![expand(name)],
+                false if setting == LOCAL_PRELOAD.0 => vec![dir.join(LOCAL_PRELOAD.1).join(name)],
+                false => path.split(':').map(|dir| expand(dir).join(name)).collect(),
             };
-            !name.is_empty() && !may_exist(&file) && !may_exist(&with_suffix(&file, ".so"))
+            let exists =
+                |file: &std::path::PathBuf| may_exist(file) || may_exist(&with_suffix(file, ".so"));
+            !name.is_empty() && !files.iter().any(exists)
         };
         let mut names = named.split(',').map(|name| name.trim().trim_matches('"'));
         names.find(is_missing).map(str::to_owned)
@@ -78,5 +80,10 @@ mod tests {
         };
         assert_eq!(missing("hidden").await, "");
         assert_eq!(missing("hidden, gone").await, "gone");
+
+        fs::write(dir.path().join("extra.so"), "").expect("written");
+        let path = format!("$libdir:{}", dir.path().display());
+        let missing = |named| server.missing_library_in(&path, "archive_library", named);
+        assert_eq!((missing("extra"), missing("gone")), (None, Some("gone".into())));
     }
 }

@@ -22,8 +22,8 @@ pub(crate) fn restapi(section: &Section, raft: &Raft) -> RestApi {
     let listen = section.listening_address("listen", REST_PORT).unwrap_or_default();
     let connect = section.address("connect_address", REST_PORT);
     let tls = rest_tls::server(section);
-    let mut headers = section.map("http_extra_headers").unwrap_or_default();
-    match section.map("https_extra_headers") {
+    let mut headers = extra_headers(section, "http_extra_headers").unwrap_or_default();
+    match extra_headers(section, "https_extra_headers") {
         Some(more) if tls.is_some() => headers.extend(more),
         Some(_) => {
             section.warn("https_extra_headers", "has no effect unless `certfile` is also set")
@@ -44,6 +44,30 @@ pub(crate) fn restapi(section: &Section, raft: &Raft) -> RestApi {
             .word("server_tokens", &["original", "minimal", "productonly"])
             .unwrap_or_else(|| "original".into()),
     }
+}
+
+/// Returns the headers under `key`, each value on one line. A header that HTTP does not allow is
+/// omitted with a warning.
+fn extra_headers(
+    section: &Section,
+    key: &str,
+) -> Option<serde_json::Map<String, serde_json::Value>> {
+    let mut headers = section.map(key)?;
+    headers.retain(|name, value| {
+        if let Some(text) = value.as_str() {
+            *value = text.trim().lines().map(str::trim).collect::<Vec<_>>().join(" ").into();
+        }
+        let is_token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
+        let is_control = |c: char| c.is_ascii_control() && c != '\t';
+        let fault = match value.as_str() {
+            _ if name.is_empty() || !name.chars().all(is_token) => "is not a valid header name",
+            Some(text) if text.contains(is_control) => "has a control character in its value",
+            _ => return true,
+        };
+        section.warn(key, format!("{name:?} {fault}, so the header is not sent"));
+        false
+    });
+    Some(headers)
 }
 
 /// Parses the addresses, networks and host names of `allowlist`. A malformed entry is an error,
