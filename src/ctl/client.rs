@@ -117,6 +117,20 @@ fn error_message(faults: Vec<Fault>) -> Stop {
     Stop::Error(faults.join("\n"))
 }
 
+/// Queries all `members` at once, so that the timeouts of lost hosts do not add up.
+pub(crate) fn concurrently<M: Sync, T: Send>(
+    members: &[M],
+    query: impl Fn(&M) -> T + Sync,
+) -> Vec<T> {
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = members.iter().map(|it| scope.spawn(|| query(it))).collect();
+        threads
+            .into_iter()
+            .map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -118,6 +118,13 @@ impl Actor for Consensus {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.set_mailbox_capacity(4096);
+        let own = actix::AsyncContext::address(ctx).downgrade();
+        let notify = move |reason| {
+            own.upgrade()
+                .into_iter()
+                .for_each(|it| it.do_send(mailbox::ExitNotice(String::clone(&reason))))
+        };
+        crate::fatal::NOTIFIER.get_or_init(|| Box::new(notify));
         // Apply the Raft log before connecting to any peer. A peer authenticates with the keys in
         // the log and may report that this node was excluded by a recovery, by which time this node
         // must know whether it is the leader.

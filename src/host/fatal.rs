@@ -1,5 +1,7 @@
 //! Exits the daemon on a fatal error and leaves PostgreSQL to the guard.
 use std::fmt::Display;
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use super::log::{self, CRITICAL};
 
@@ -9,6 +11,20 @@ pub fn fence(what: &str, why: &dyn Display) -> ! {
     tracing::error!(%why, "{what}; this node stops, and its guard will stop PostgreSQL when the lease expires");
     log::flush();
     std::process::exit(3);
+}
+
+/// The time that the reason for an exit is given to reach the other members.
+pub(crate) const NOTICE_TIME: Duration = Duration::from_millis(300);
+/// Asks the consensus thread to send a reason to the other members.
+pub(crate) static NOTIFIER: OnceLock<Box<dyn Fn(String) + Send + Sync>> = OnceLock::new();
+
+/// Like [`fence`], but first tells the other members why. Call it on any but the consensus thread.
+pub(crate) fn notify_and_fence(what: &str, why: &dyn Display) -> ! {
+    if let Some(notify) = NOTIFIER.get() {
+        notify(format!("{what}: {why}"));
+        std::thread::sleep(NOTICE_TIME);
+    }
+    fence(what, why)
 }
 
 /// Exit code of [`halt`]: EX_CONFIG from sysexits. Restarting the same version will not help.

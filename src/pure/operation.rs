@@ -289,3 +289,13 @@ pub enum WipePermission {
     /// flow of this version uses this variant.
     NewerCopyElsewhere { leader: String, epoch: u64 },
 }
+
+impl std::fmt::Display for WipePermission {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::OwnLeftovers => f.write_str("it contains at most an incomplete copy"),
+            Self::Operator { what } => write!(f, "the operator permitted this with {what}"),
+            Self::NewerCopyElsewhere { leader, .. } => write!(f, "{leader} has newer data"),
+        }
+    }
+}

@@ -58,6 +58,7 @@ fn perform(args: &FromPatroniArgs) -> Outcome {
 
     let mut findings = validation::findings(&path, reading, &patroni.config);
     findings.extend(rules::assess(&read_facts(&config, is_valid, &patroni)));
+    findings.extend(check_readable(&config, &path).err().map(|it| Finding::Error(it.into())));
     if args.save_history && is_valid {
         findings.push(match save_history(&config, &patroni.history) {
             Ok(file) => Finding::Note(format!("saved the history in {}", file.display())),
@@ -77,6 +78,20 @@ fn perform(args: &FromPatroniArgs) -> Outcome {
         _ => format!("{name} is not ready for the migration: {errors} errors"),
     });
     if errors == 0 { Ok(()) } else { Err(Stop::Code(1)) }
+}
+
+/// Checks that the service, which runs as the owner of the data directory, can read its file.
+fn check_readable(config: &Config, path: &Path) -> Result<(), Problem> {
+    let Some(own) = &config.postgresql else { return Ok(()) };
+    let account = Account::for_data_dir(&own.data_dir)?;
+    let opened = Files::of(account.as_ref()).as_postgres_user(|| std::fs::File::open(path));
+    let path = path.display();
+    opened.map(drop).map_err(|error| {
+        problem!(
+            "PostgreSQL's OS user, as which the service runs, could not read {path}: {error}; run \
+             `chgrp postgres {path}` and `chmod 640 {path}`"
+        )
+    })
 }
 
 fn heading(Patroni { url, status, cluster, .. }: &Patroni) -> String {

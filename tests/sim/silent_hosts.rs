@@ -114,3 +114,71 @@ fn standby_partitioned_from_majority_is_replaced() {
     run_until(&mut world, START_MS + 4 * TTL_MS);
     assert!(world.leader().is_some(), "{}", world.describe_state());
 }
+
+/// Promise P7.
+#[test]
+fn standby_that_receives_nothing_is_replaced() {
+    for mode in [json!(true), json!("quorum")] {
+        let mut world = cluster(3, 0, &json!({"synchronous_mode": mode}));
+        let standby = synchronous(&world)[0];
+        world.hosts[standby].held_back = usize::MAX / 2;
+        let stall = longest_stall(&mut world, START_MS + 3 * TTL_MS);
+        assert!(stall < TTL_MS + 2_000, "{mode}: {stall} ms");
+        assert!(!synchronous(&world).contains(&standby), "{mode}");
+    }
+}
+
+/// Runs the cluster while the servers on `nodes` accept clients for only `up_ms` of every two
+/// seconds. Their postmasters keep running.
+fn run_crash_loop(world: &mut World, nodes: &[usize], up_ms: u64, until: u64) {
+    while world.now() < until {
+        let is_up = world.now() % 2_000 < up_ms;
+        world.checks.calm.disturbed_at = world.now();
+        for node in nodes {
+            world.hosts[*node].postgres.server.iter_mut().for_each(|it| it.accepts = is_up);
+        }
+        let next = world.now() + 50;
+        run_until(world, next);
+    }
+}
+
+/// Promise P7.
+#[test]
+fn primary_in_crash_loop_is_replaced_after_primary_start_timeout() {
+    for up_ms in [0, 1_000] {
+        let mut world = cluster(3, 0, &json!({"primary_start_timeout": 20}));
+        let old = world.leader().expect("there is a primary");
+        run_crash_loop(&mut world, &[old], up_ms, START_MS + 19_000);
+        assert_eq!(world.holder(), Some(old), "{up_ms}");
+        run_crash_loop(&mut world, &[old], up_ms, START_MS + 22_000 + 2 * TTL_MS);
+        assert!(world.leader().is_some_and(|new| new != old), "{}", world.describe_state());
+    }
+}
+
+#[test]
+fn crash_loop_of_all_members_causes_no_failover() {
+    let mut world = cluster(3, 0, &json!({"primary_start_timeout": 5}));
+    let old = world.leader();
+    run_crash_loop(&mut world, &[0, 1, 2], 0, START_MS + 60_000);
+    assert_eq!(world.holder(), old);
+}
+
+#[test]
+fn synchronous_set_is_never_empty_during_planned_stop() {
+    let faults: [fn(Target) -> Fault; 3] = [
+        |target| Fault::Stop { target, ms: FOREVER_MS },
+        |target| Fault::Restart { target },
+        |target| Fault::Reinitialize { target },
+    ];
+    for fault in faults {
+        let mut world = cluster(3, 0, &json!({}));
+        let standby = synchronous(&world)[0];
+        inject(&mut world, fault(Target::Node(standby)));
+        while world.now() < START_MS + 2 * TTL_MS {
+            let next = world.now() + 5;
+            run_until(&mut world, next);
+            let can_lead = |node: &usize| world.hosts[*node].postgres.responds();
+            assert!(synchronous(&world).iter().any(can_lead), "{}", world.describe_state());
+        }
+    }
+}

@@ -28,6 +28,7 @@ const PURE: Rows = &[
     ("postgres", "config keepalive"),
     ("config", "postgres"),
     ("cluster", "postgres config shared"),
+    ("cluster/standby/peer", "postgres config patroni/format/units"),
     ("operation", "chart machine postgres cluster"),
     ("machine", "chart operation postgres cluster"),
     ("machine/any", "chart operation node cluster"),
@@ -49,6 +50,7 @@ const PURE: Rows = &[
     ("adoption", "postgres cluster config patroni node/outdated_state"),
     ("dump", "postgres cluster config view patroni"),
     ("doctor", "postgres cluster config view patroni watchdog"),
+    ("doctor/wal", "config operation/Source"),
     ("replay", "flow machine"),
     ("web_view", "chart machine flow cluster config view patroni dump doctor replay"),
 ];
@@ -61,6 +63,7 @@ const HOST: Rows = &[
     ("config", "postgres guard peer"),
     ("rest_client", "storage config rest/server/unix_socket"),
     ("rest", "rest_client daemon/panics"),
+    ("rest/routes/demotion", "config/local_member node/remote_choice"),
     ("consensus", "fatal storage guard peer config rest_client daemon/panics"),
     ("node", "postgres storage guard peer config rest consensus"),
     ("node/flow_actor", "fatal operations"),
@@ -80,11 +83,12 @@ const POSTGRES: Rows = &[
 ];
 
 const NODE: Rows = &[
-    ("health", "source"),
-    ("provision", "source archive"),
+    ("remote_choice", "source"),
+    ("health", "source remote_choice"),
+    ("provision", "source remote_choice archive health/second_primary"),
     ("diagnostics", "health maintenance provision"),
     ("config_files", "source health hooks"),
-    ("standby", "source config_files"),
+    ("standby", "source remote_choice config_files"),
     ("slots", "source health config_files"),
     ("api", "watchdog health diagnostics config_files provision"),
     ("status", "provision slots"),

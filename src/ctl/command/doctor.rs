@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use self::text::{describe, severity_label};
 use crate::ctl::args::{Doctor, Format};
-use crate::ctl::client::{Client, parse};
+use crate::ctl::client::{Client, concurrently, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::{Outcome, Stop, select};
 use surus_pure::doctor::{Finding, Severity, merged, query_failed};
@@ -61,13 +61,16 @@ fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
     let (scope, body) = select::cluster(client, cluster)?;
     let (mut reports, mut clocks, mut seen) = (Vec::new(), Vec::new(), Vec::new());
     let mut untried = Vec::new();
-    for member in select::all(&body) {
+    let members = select::all(&body);
+    let answers = concurrently(&members, |member| {
         let sent_at = Timestamp::now();
-        let answer = client.get(&member.base, "/doctor").and_then(parse);
+        (client.get(&member.base, "/doctor").and_then(parse), [sent_at, Timestamp::now()])
+    });
+    for (member, (answer, times)) in members.into_iter().zip(answers) {
         untried.push(answer.as_ref().ok().and_then(untried_methods::untried));
         match answer.and_then(|answer| Ok((parse_findings(&answer)?, answer))) {
             Ok((findings, answer)) => {
-                clocks.extend(Clock::of(&member.name, &answer, [sent_at, Timestamp::now()]));
+                clocks.extend(Clock::of(&member.name, &answer, times));
                 seen.extend(balancers::HealthChecks::of(&member, &answer));
                 reports.push(findings);
             }

@@ -103,7 +103,7 @@ fn stored_members(config: &Config) -> Value {
         let url = member["conn_url"].as_str().unwrap_or_default();
         let at =
             url.split("://").last().and_then(|rest| rest.split('/').next()).unwrap_or_default();
-        json!({"name": member["name"], "host": at, "state": "stopped"})
+        json!({"name": member["name"], "host": at, "state": "unknown"})
     });
     let known = &cluster["initialize"]["Done"]["system_identifier"];
     json!({"members": members.collect::<Vec<_>>(), "surus": {"initialize": known}})

@@ -269,7 +269,7 @@ mod tests {
         assert_eq!(promoted(""), json!({"token": null, "even_if_remote_writes": false}));
         let forced = json!({"token": "t", "even_if_remote_writes": true});
         assert_eq!(promoted("--token t --even-if-remote-writes"), forced);
-        let args = "demote-cluster --host h --port 1 --restore-command get --primary-slot-name s";
+        let args = "demote-cluster --host h --port 1 --restore-command get --primary-slot-name s --skip-check";
         let section =
             json!({"host": "h", "port": 1, "restore_command": "get", "primary_slot_name": "s"});
         assert_eq!(sent(args, "leader"), json!({ "standby_cluster": section }));

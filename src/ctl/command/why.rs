@@ -10,11 +10,24 @@ use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop};
 use surus_pure::patroni::why::Explanation;
 
+/// The response to `GET /why`.
+#[derive(serde::Deserialize)]
+struct Body {
+    #[serde(flatten)]
+    explanation: Explanation,
+    #[serde(default)]
+    standby_cluster: bool,
+}
+
 pub fn why(client: &Client, task: &Why) -> Outcome {
-    let explanation: Explanation = fetch(client, "/why", "why")?;
+    let Body { explanation, standby_cluster } = fetch(client, "/why", "why")?;
     let is_json = task.format.is_json();
     let Some(name) = &task.member else {
-        line(&if is_json { json!(explanation).to_string() } else { text::cluster(&explanation) });
+        line(&if is_json {
+            json!(explanation).to_string()
+        } else {
+            text::cluster(&explanation, standby_cluster)
+        });
         return Ok(());
     };
     let Some(member) = explanation.members.iter().find(|it| it.member == *name) else {

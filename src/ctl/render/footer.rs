@@ -33,8 +33,8 @@ pub fn footers(body: &Value) -> Vec<String> {
     }
     if surus["quorum"] == false {
         let node = surus["node"].as_str().unwrap_or("?");
-        let age = surus["quorum_age_s"].as_u64().map_or("?".to_owned(), |s| s.to_string());
-        lines.push(format!(" No quorum: showing the state known to member {node} {age} s ago"));
+        let age = surus["quorum_age_s"].as_u64().map(|s| format!(" {s} s ago")).unwrap_or_default();
+        lines.push(format!(" No quorum: showing the state known to member {node}{age}"));
     }
     if surus["votes"]["dead"].as_array().is_some_and(|dead| !dead.is_empty()) {
         lines.extend(surus["votes"]["sentence"].as_str().map(|text| format!(" Votes: {text}")));
@@ -50,7 +50,19 @@ pub fn footers(body: &Value) -> Vec<String> {
     for (name, member) in surus["members"].as_object().into_iter().flatten() {
         lines.extend(member_lines(name, member));
     }
+    if let Some(error) = surus["initialize_failure"]["reason"].as_str() {
+        shorten_repetitions(&mut lines, error);
+    }
     lines
+}
+
+/// Keeps a long `error` only in the first line that contains it.
+fn shorten_repetitions(lines: &mut [String], error: &str) {
+    const REPEATED_CHARS_MAX: usize = 80;
+    let repeats = lines.iter_mut().filter(|line| line.contains(error)).skip(1);
+    for line in repeats.filter(|_| error.len() > REPEATED_CHARS_MAX) {
+        *line = line.replace(error, "see the error above");
+    }
 }
 
 /// Formats the reason why one member cannot be promoted.

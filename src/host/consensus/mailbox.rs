@@ -7,12 +7,14 @@ use actix::prelude::*;
 use tokio::sync::oneshot;
 
 use super::{Consensus, KEYS_WRITTEN};
-use crate::fatal::fence;
+use crate::fatal::{NOTICE_TIME, fence};
 use crate::os::clock;
 use crate::os::ticker::Ticker;
 use crate::peer::{Access, PeerEvent, Pki};
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::consensus::io::Input;
+use surus_pure::doctor::disk::exit_notice;
 use surus_pure::problem::Problem;
 
 /// A timer tick. The response is the time until the next tick.
@@ -95,7 +97,7 @@ impl Handler<PeerNotification> for Consensus {
 
 impl Handler<Written> for Consensus {
     type Result = ();
-    fn handle(&mut self, Written(number, result): Written, _: &mut Self::Context) {
+    fn handle(&mut self, Written(number, result): Written, ctx: &mut Self::Context) {
         match result {
             Ok(took) => {
                 let us = took.as_micros() as u64;
@@ -108,8 +110,34 @@ impl Handler<Written> for Consensus {
                     _ => self.handle_input(Input::Persisted { number }),
                 }
             }
-            Err(error) => fence("could not write the Raft log", &error),
+            Err(error) => {
+                const WHAT: &str = "could not write the Raft log";
+                self.handle(ExitNotice(format!("{WHAT}: {error}")), ctx);
+                std::thread::spawn(move || {
+                    std::thread::sleep(NOTICE_TIME);
+                    fence(WHAT, &error)
+                });
+            }
         }
+    }
+}
+
+/// Sends the reason why the daemon is about to exit to the other members. Consensus then handles no
+/// further message.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(super) struct ExitNotice(pub(super) String);
+
+impl Handler<ExitNotice> for Consensus {
+    type Result = ();
+    fn handle(&mut self, ExitNotice(reason): ExitNotice, ctx: &mut Self::Context) {
+        if let Some(last) = self.core.received_facts().get(&self.core.id()) {
+            let mut facts = Facts::clone(&last.facts);
+            facts.serial += 1;
+            facts.remarks.push(exit_notice(&reason));
+            self.handle_input(Input::Local(Box::new(facts)));
+        }
+        actix::AsyncContext::wait(ctx, actix::fut::wrap_future(std::future::pending()));
     }
 }
 

@@ -272,7 +272,8 @@ async fn daemon() {
     let mut node = node().await;
     if role == "without its log" {
         let full = io::Error::from_raw_os_error(libc::ENOSPC);
-        return node.handle(Written(1, Err(full)), &mut Context::new());
+        node.handle(Written(1, Err(full)), &mut Context::new());
+        return tokio::time::sleep(Duration::from_secs(60)).await;
     }
     let member = Member { key: Some(NodeKey([7; 32])), ..Member::default() };
     let members = [(2, member)].into();

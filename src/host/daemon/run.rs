@@ -14,7 +14,8 @@ use crate::node::api::requests;
 use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
 use crate::node::health::{
-    disk_probe, disk_space, monitor, peer_monitor, postmaster_probe, remote_monitor, restored_data,
+    disk_probe, disk_space, login_probe, monitor, peer_monitor, postmaster_probe, remote_monitor,
+    restored_data,
 };
 use crate::node::hooks::callbacks;
 use crate::node::maintenance::daily_snapshot;
@@ -146,6 +147,8 @@ async fn run_node(built: Built) {
             tracing::warn!("the first inspection failed: {problem}");
         }
         monitor::poll(&context, 0).await;
+        actix::spawn(ha_loop::rejoin_note::record_rejoins(context.clone()));
+        actix::spawn(login_probe::watch_logins(context.clone()));
         actix::spawn(peer_monitor::watch_peer(context.clone()));
         actix::spawn(torn_record::keep_repairing(context.clone()));
         actix::spawn(stalled_replay::keep_reporting(context.clone()));

@@ -280,7 +280,7 @@ impl FlowActor {
 /// indicates a failure with the suffix `_timeout`.
 fn failure_of(cause: &str) -> Option<String> {
     let timeout = cause.strip_prefix("after ").filter(|delay| delay.ends_with("_timeout"));
-    error_in(cause).map(str::to_owned).or(timeout.map(|delay| format!("{delay} expired")))
+    error_in(cause).map(str::to_owned).or(timeout.map(surus_pure::machine::describe_timeout))
 }
 
 /// Returns the node-local part of the input for a starting flow.

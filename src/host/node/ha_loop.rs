@@ -1,5 +1,6 @@
 //! The HA loop. Computes the situation on every change and at least once per `loop_wait`, and sends
 //! it to the `node` flow. Also runs housekeeping once per `loop_wait`.
+pub(crate) mod rejoin_note;
 mod rollout;
 pub(crate) mod status_log;
 

@@ -54,6 +54,7 @@ impl NodeContext {
         }
         let mut remarks = seen.remarks.current(clock::now(), self.view().cluster.is_paused());
         remarks.extend(seen.adoption.obstacle());
+        let locked_out = seen.server.login_failure.as_ref().filter(|_| state == PgState::Running);
         Facts {
             raft_id: self.id,
             name: config.name.clone(),
@@ -66,7 +67,7 @@ impl NodeContext {
             data: seen.server.data.clone(),
             copy: seen.local_copy.id,
             sql: seen.server.sql.clone(),
-            sql_failure: seen.server.sql_failure.clone(),
+            sql_failure: locked_out.or(seen.server.sql_failure.as_ref()).cloned(),
             proxy_url: config.postgresql.as_ref().and_then(local_member::proxy_url),
             pooler: seen.pooler.published(),
             tags: config.tags.clone(),
@@ -87,16 +88,13 @@ impl NodeContext {
             node_state: seen.node_state.map_or("", State::name).to_owned(),
             phase: seen.phase(),
             build: build.map(Box::new),
-            remote: match self.dynamic().standby_cluster {
-                Some(_) => seen.remote.clone().map(Box::new),
-                None => seen.peer.poll.clone().map(Box::new),
-            },
+            remote: seen.other_site(&self.dynamic()).map(Box::new),
             scheduled_restart: self.asked.scheduled_restart.borrow().get().cloned(),
             leaving: self.asked.requests.borrow().stop,
             paused: self.acts_as_paused(),
             pre_promote_failed: declined(&seen, self.dynamic().ttl_ms),
             disk_hangs: seen.server.disk_prevents_leading(),
-            postmaster_hangs: seen.server.postmaster_hangs,
+            postmaster_hangs: seen.server.postmaster_hangs || locked_out.is_some(),
             logical_slots_ready,
             detached_at: self.flows.borrow().detached_at(),
             failed_timeline: self.flows.borrow().failed_timeline(),

@@ -20,7 +20,9 @@ use crate::postgres::{Connection, Server};
 use surus_pure::config::{Bootstrap, CustomMethod, Postgresql};
 use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::operation::{Ran, Report, WipePermission};
+use surus_pure::patroni::why::milestones::note_restore;
 use surus_pure::postgres::conninfo::pgpass;
+use surus_pure::postgres::guc::recovery::describe_target;
 use surus_pure::postgres::guc::settings::raised_arguments;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::problem::{Problem, problem};
@@ -171,6 +173,14 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
         tracing::info!("ignoring the restored patroni.dynamic.json; bootstrap.dcs applies");
         server.preserve_cache(false)?;
     }
+    let auto_conf = server.files().read(&server.data_dir.join("postgresql.auto.conf"))?;
+    let target = describe_target(&method, &auto_conf.unwrap_or_default());
+    let command =
+        note_restore(&context.config().name, &method.name, &target, crate::os::clock::wall());
+    // The event is only informational, so the restore does not wait for it.
+    context
+        .consensus
+        .do_send(crate::consensus::Propose(command, tokio::sync::oneshot::channel().0));
     Ok(Report::Done)
 }
 

@@ -62,6 +62,9 @@ fn with_wall_clock(command: Command) -> Command {
 
 /// Waits until `member`, or any member if none is given, reports that it has received all WAL
 /// including the shutdown checkpoint record.
+///
+/// # Errors
+/// Returns an error as soon as the report of `member` has expired.
 pub async fn await_received(
     context: &Rc<NodeContext>,
     member: Option<&str>,
@@ -74,6 +77,9 @@ pub async fn await_received(
         if let Some(by) = wal_received::receiver(&view.cluster, report_of, member, (timeline, end))
         {
             return Ok(Report::Received { by: by.to_owned() });
+        }
+        if let Some(name) = member.filter(|name| context.reports(&view).named(name).is_none()) {
+            return Err(format!("{name} does not respond").into());
         }
         for id in wal_received::awaited(&view.cluster, member) {
             context.feed_consensus(Input::AskMember { id });
@@ -170,11 +176,14 @@ mod tests {
             let receive_lsn = Lsn(receive_lsn);
             let sql =
                 SqlFacts { in_recovery: true, timeline: 3, receive_lsn, ..SqlFacts::default() };
-            let facts = Facts { raft_id: 2, has_postgres: true, ..Facts::default() };
+            let facts =
+                Facts { raft_id: 2, name: "n2".into(), has_postgres: true, ..Facts::default() };
             node.receive_facts(Facts { sql: Some(sql), ..facts });
             let waiting = await_received(&node.context, Some("n2"), (3, Lsn(90)));
             tokio::time::timeout(POLL_INTERVAL * 2, waiting).await.ok()
         };
+        let unreported = await_received(&node.context, Some("n2"), (3, Lsn(90))).await;
+        assert_eq!(unreported, Err("n2 does not respond".into()));
         assert_eq!(received(90).await, None);
         assert_eq!(received(91).await, Some(Ok(Report::Received { by: "n2".into() })));
     }

@@ -1,4 +1,6 @@
 //! Starts and stops PostgreSQL.
+mod lost_members;
+
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -11,7 +13,7 @@ use crate::node::source;
 use crate::node::standby::restore_command;
 use crate::node::{NodeContext, config_files};
 use crate::operations::replica::catch_up::missing_segment;
-use crate::operations::{bootstrap, guard, propose, rewind};
+use crate::operations::{bootstrap, guard, propose, rewind, sync};
 use crate::os::procfs::{blocking, is_pg_ctl_stopping};
 use crate::postgres::Server;
 use crate::postgres::postmaster::start::Ready;
@@ -259,12 +261,14 @@ async fn started(
 }
 
 /// Stops PostgreSQL. A requested stop first runs `before_stop`; if that script fails or hangs, this
-/// is only logged. The shutdown checkpoint is reported only after a clean shutdown.
+/// is only logged. The shutdown checkpoint is reported after a clean shutdown. In a switchover, an
+/// unclean shutdown reports the last byte of WAL instead.
 ///
 /// # Errors
 /// Returns an error if a process is still using the data directory, or this cannot be determined.
 pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, Problem> {
     let server = context.server()?;
+    sync::leave_before_planned_stop(context).await;
     before_stop::run(context, &server, mode).await;
     // Do not set the state earlier, because the server is in service until this point.
     // The stop between two attempts to start does not change the state.
@@ -275,7 +279,13 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     let _doing = context.override_state(doing);
     context.seen.borrow_mut().shown.rest = rest;
     let hands_over = context.seen.borrow().node_state == Some(State::SwitchingOver);
+    let senders = if mode == StopMode::Fast {
+        lost_members::walsenders(context, &server).await
+    } else {
+        Vec::new()
+    };
     let stopped = tokio::select! {
+        never = lost_members::disconnect(context, &senders) => match never {},
         stopped = server.stop(mode, Some(limit(context))) => stopped?,
         never = propose::keep_asking_candidates(context), if hands_over => match never {},
     };
@@ -296,7 +306,17 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
         context.seen.borrow_mut().shown.role = Role::Demoted;
     }
     if !stopped.clean {
-        return Ok(Report::Done);
+        let end = if hands_over {
+            server.end_of_received_wal(stopped.checkpoint).await.ok()
+        } else {
+            None
+        };
+        // A switchover still loses nothing if the candidate has received the last byte of WAL.
+        let end = end.filter(|end| {
+            *end > stopped.checkpoint && context.seen.borrow().shown.role == Role::Demoted
+        });
+        let timeline = context.flows.borrow().led_on().max(stopped.timeline);
+        return Ok(end.map_or(Report::Done, |end| Report::At { timeline, lsn: Lsn(end.0 - 1) }));
     }
     Ok(Report::At { timeline: stopped.timeline, lsn: stopped.checkpoint })
 }

@@ -8,8 +8,8 @@ use crate::node::health::monitor;
 use crate::postgres::Server;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::sync::{
-    STRICT_PLACEHOLDER, commits_wait_for, names_before_promotion, waits_for_absent_standbys,
-    waits_for_nobody,
+    LEAVE_MS, STRICT_PLACEHOLDER, commits_wait_for, must_leave_before_stop, names_before_promotion,
+    waits_for_absent_standbys, waits_for_nobody,
 };
 use surus_pure::operation::Report;
 use surus_pure::problem::Problem;
@@ -61,6 +61,16 @@ pub(super) async fn apply_before_promotion(
     server.await_setting(SETTING, wanted, APPLY_TIMEOUT).await?;
     // Commits wait only after the checkpointer has read the setting, which precedes a restartpoint.
     server.checkpoint().await
+}
+
+/// Lets the leader replace this standby in the synchronous set before a shutdown of the daemon or a
+/// reinitialization. A restart has its own state for that.
+pub(super) async fn leave_before_planned_stop(context: &Rc<NodeContext>) {
+    let view = context.view();
+    let leader = view.cluster.leader().and_then(|name| context.reports(&view).named(name));
+    if view.cluster.sync.is_some() && must_leave_before_stop(&context.facts(0), leader) {
+        tokio::time::timeout(Duration::from_millis(LEAVE_MS), leave_set(context)).await.ok();
+    }
 }
 
 /// Waits until commits no longer wait for this standby.

@@ -107,7 +107,8 @@ pub struct Facts {
     /// Whether a write to the data directory's disk has been blocked for longer than the ttl.
     #[serde(default)]
     pub disk_hangs: bool,
-    /// Whether a new connection to the postmaster has had no response for longer than the ttl.
+    /// Whether new clients get no session although the server is running: the postmaster does not
+    /// respond, or logins fail because of its host. See [`super::failover::service`].
     #[serde(default)]
     pub postmaster_hangs: bool,
     /// Number of permanent logical slots whose consumers could continue on this node.
@@ -148,6 +149,15 @@ impl Facts {
     /// postmaster or disk hangs.
     pub fn hangs(&self) -> bool {
         self.disk_hangs || self.postmaster_hangs
+    }
+
+    /// Returns true if a new client can log in and work. The health checks, the lease and `doctor`
+    /// all use this definition. A refused login of Surus, or a slow query, does not count against
+    /// the server. A standby serves reads without writing to its disk.
+    pub fn serves(&self) -> bool {
+        let responds = self.sql.is_some() || self.sql_failure.is_some();
+        let is_standby = self.sql.as_ref().is_some_and(|sql| sql.in_recovery);
+        responds && !self.postmaster_hangs && (is_standby || !self.disk_hangs)
     }
 
     /// Returns what remains of this report once it has expired: the member's identity, its copy ID

@@ -9,6 +9,7 @@ mod former_leader;
 pub mod inherited;
 mod quorum;
 mod sites;
+pub mod stalled;
 mod unreported;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,16 +18,27 @@ use serde::{Deserialize, Serialize};
 
 use super::RaftId;
 use super::facts::sql::SqlFacts;
-use super::facts::{DataDirectory, Facts};
+use super::facts::{DataDirectory, Facts, Phase};
 use super::state::{ClusterState, CopyId, Sync};
 use crate::config::{Dynamic, SynchronousMode};
 use crate::postgres::guc::sync_standby_names::{self, first_names, waited_for};
-use candidates::{able, reports_streaming};
+use candidates::{able, is_departing, reports_streaming};
 pub(crate) use unreported::unheard;
 
 /// A standby name that no server uses. With `synchronous_mode_strict`, it makes commits wait for a
 /// standby. It is also set briefly before any real name, to check that commits wait at all.
 pub const STRICT_PLACEHOLDER: &str = "__patroni_strict_sync_replica_placeholder__";
+
+/// The time in ms that the leader has to remove a standby from the synchronous set before a planned
+/// stop: two HA loop iterations with the default settings.
+pub const LEAVE_MS: u64 = 4_000;
+
+/// Returns true if the standby that reports `own` must give its `leader` that time now.
+pub fn must_leave_before_stop(own: &Facts, leader: Option<&Facts>) -> bool {
+    let streams = own.sql.as_ref().is_some_and(|sql| sql.streams_on(sql.timeline));
+    let leader_stays = leader.is_some_and(|leader| leader.is_writable() && !leader.leaving);
+    (own.leaving || own.phase == Phase::Rebuilding) && streams && leader_stays
+}
 
 /// Returns the `synchronous_standby_names` that Surus sets on a standby, if any, so that the
 /// setting is effective well before a promotion.
@@ -144,6 +156,13 @@ impl SyncInputs<'_> {
             self.choose(able(self.leader, self.dynamic, self.sql, self.members), false);
         wanted.retain(|name| !known.contains(name) || self.has_recorded_copy(name));
         wanted.retain(|name| self.may_stay(name));
+        // A standby that is about to stop stays until its replacement may lead.
+        if !wanted.is_subset(&known) {
+            let departs =
+                |facts: &&&Facts| is_departing(facts, self.sql) && known.contains(&facts.name);
+            let names = self.members.iter().filter(departs).map(|facts| facts.name.clone());
+            wanted.extend(names.filter(|name| self.has_recorded_copy(name)));
+        }
         if wanted.is_empty() && self.dynamic.synchronous_mode_strict {
             // Commits wait for the last standbys to return. Until then, each may still lead.
             let may_lead =

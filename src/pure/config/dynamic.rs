@@ -76,6 +76,8 @@ const STANDBY_KEYS: &[&str] = &[
     "application_name",
 ];
 
+/// Maximum JSON size of the dynamic configuration. The state stores `standby_cluster` twice.
+pub(crate) const CONFIG_BYTES_MAX: usize = 1 << 20;
 /// One year. The limit prevents sums of configured durations from overflowing.
 const SECONDS_MAX: i64 = 31_536_000;
 /// Keys are rotated at most once per day.

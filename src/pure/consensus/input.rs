@@ -85,7 +85,9 @@ impl Consensus {
         facts.last_leader = self.evidence.seen.last_leader(self.agreed.cluster());
         let (now, ttl_ms) = (self.clock.now, context_of!(self).ttl_ms());
         facts.lacks_quorum = now >= self.raft.quorum_at().max(self.gossip.started_at) + ttl_ms;
-        let own = self.gossip.describe(&context_of!(self), facts, self.requests.is_leaving());
+        // The leader must learn of a stop before PostgreSQL stops, to replace a synchronous standby.
+        let is_leaving = facts.leaving || self.requests.is_leaving();
+        let own = self.gossip.describe(&context_of!(self), facts, is_leaving);
         self.receive(own);
         self.gossip.send_own(&context_of!(self), &mut self.out);
     }

@@ -277,8 +277,21 @@ impl Consensus {
     }
 
     /// Returns true if another member could take over from this lease holder, which is not writing.
+    /// That requires a majority to grant the lease. The majority must have been seen recently,
+    /// because the holder's decision to yield is final at its deadline.
     pub fn another_can_lead(&self) -> bool {
-        election::another_can_lead(&self.context(), &self.gossip, &self.evidence.seen)
+        self.has_recent_quorum()
+            && election::another_can_lead(&self.context(), &self.gossip, &self.evidence.seen)
+    }
+
+    /// Like [`Consensus::another_can_lead`], but also while a server in a crash loop is writing.
+    fn has_successor(&self) -> bool {
+        self.has_recent_quorum()
+            && election::has_successor(&self.context(), &self.gossip, &self.evidence.seen)
+    }
+
+    fn has_recent_quorum(&self) -> bool {
+        self.raft.has_quorum(self.clock.now, self.ttl_ms() / 2)
     }
 
     /// Returns the member that would become the leader if `fresh` gave the facts of all reachable

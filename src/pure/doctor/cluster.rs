@@ -153,8 +153,9 @@ fn successor(snapshot: &Snapshot) -> Option<Finding> {
         return None;
     }
     if is_first_start(snapshot) {
-        let text =
-            format!("the cluster is being initialized: replicas of {leader} are being built");
+        let text = format!(
+            "the cluster is being initialized: replicas of {leader} are being built or started"
+        );
         return Some(warning("initializing", text, "wait; `surus ctl list` shows the progress"));
     }
     let reasons = verdicts.into_iter().filter_map(|(name, verdict)| Some((name, verdict.err()?)));
@@ -165,6 +166,15 @@ fn successor(snapshot: &Snapshot) -> Option<Finding> {
 
 fn synchronous(snapshot: &Snapshot) -> Option<Finding> {
     let text = snapshot.without_synchronous()?;
+    // After an adoption, PostgreSQL waits for a standby before the set is published.
+    let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
+    let mut senders = leader
+        .and_then(|it| valid_sql_facts(&it.facts))
+        .into_iter()
+        .flat_map(|sql| &sql.replication);
+    if senders.any(|it| ["sync", "quorum"].contains(&&*it.sync_state)) && is_first_start(snapshot) {
+        return None;
+    }
     let remedy = "start a replica, or run `surus ctl list` to see why no replica is streaming";
     Some(match snapshot.dynamic.synchronous_mode_strict && !is_first_start(snapshot) {
         true => critical("no_synchronous", text, remedy),

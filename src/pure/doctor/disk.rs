@@ -20,6 +20,7 @@ const MINUTES_TO_FULL_MIN: u64 = 60;
 /// Marks the entry of [`Facts::remarks`] that reports a full disk. Members of other versions
 /// recognize the entry by this tag, so it must not change.
 const FULL_TAG: &str = "disk full: ";
+const EXIT_TAG: &str = "the daemon exits because it ";
 
 const REMEDY: &str = "enlarge the file system (`df -h DIRECTORY` names it) or free space on it, but \
                       never by deleting files in pg_wal";
@@ -68,9 +69,22 @@ pub fn full_notice(config: &Config, disks: &[Disk]) -> Option<String> {
 
 /// Returns the finding for an unresponsive member whose last report named a full disk.
 pub(super) fn last_reported(facts: &Facts) -> Option<Finding> {
+    if let Some(reason) = facts.remarks.iter().find_map(|remark| remark.strip_prefix(EXIT_TAG)) {
+        let remedy = "free or repair the disk of raft.data_dir; then start the member's daemon";
+        return Some(critical(
+            "raft_disk",
+            format!("the daemon exited because it {reason}"),
+            remedy,
+        ));
+    }
     let notice = facts.remarks.iter().find(|remark| remark.starts_with(FULL_TAG))?;
     let text = format!("{notice}, according to the member's last report");
     Some(critical("disk_space", text, format!("{REMEDY}; then start the member's daemon")))
+}
+
+/// Returns the last notice of a daemon that exits because it could not use its Raft disk.
+pub fn exit_notice(reason: &str) -> String {
+    format!("{EXIT_TAG}{reason}")
 }
 
 pub(super) fn findings(config: &Config, disks: &[Disk]) -> Vec<Finding> {

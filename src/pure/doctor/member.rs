@@ -34,8 +34,8 @@ fn unresponsive(snapshot: &Snapshot, member: &Member) -> Finding {
     let remedy = match snapshot.fresh() {
         true => {
             format!(
-                "check the host and start the member's daemon, or run `surus ctl members remove \
-                 {name}` if the member is permanently lost"
+                "check the host and start the member's daemon; if it is permanently lost, add a \
+                 member and run `surus ctl members replace {name} --with NEW`"
             )
         }
         false => String::from("check the host and start the member's daemon"),
@@ -90,15 +90,23 @@ fn hung_disk(facts: &Facts) -> Option<Finding> {
 }
 
 fn postmaster(facts: &Facts) -> Option<Finding> {
-    let text = "the postmaster does not respond to new connections";
-    let remedy = "find out what the postmaster is waiting for, then restart PostgreSQL";
+    let (text, remedy) = match &facts.sql_failure {
+        Some(failure) => (
+            format!("new clients get no session: {}", failure.text),
+            "fix this error; a primary is replaced if another member can take over",
+        ),
+        None => (
+            "the postmaster does not respond to new connections".into(),
+            "find out what the postmaster is waiting for, then restart PostgreSQL",
+        ),
+    };
     facts.postmaster_hangs.then(|| critical("postmaster_hangs", text, remedy))
 }
 
 fn sql_failure(facts: &Facts) -> Option<Finding> {
     // A new cluster has no roles yet, and a server that shuts down ends Surus's session.
     let is_expected = facts.phase == Phase::Initialising || facts.state != PgState::Running;
-    let failure = facts.sql_failure.as_ref().filter(|_| !is_expected)?;
+    let failure = facts.sql_failure.as_ref().filter(|_| !is_expected && !facts.postmaster_hangs)?;
     let text = format!("Surus could not query PostgreSQL: {}", failure.text);
     let remedy = "if the password was changed, update postgresql.authentication.superuser and run `surus \
          ctl reload`; otherwise fix pg_hba";

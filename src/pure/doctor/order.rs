@@ -4,7 +4,7 @@ use super::{Finding, Severity};
 /// The findings that come first among those of equal severity, in this order.
 const CAUSES: [&str; 4] = ["disk_space", "start_failed", "retrying", "crashed"];
 /// A finding, and the findings about the same member that it replaces.
-const REPLACES: [(&str, &[&str]); 11] = [
+const REPLACES: [(&str, &[&str]); 12] = [
     ("start_failed", &["crashed", "not_running", "no_wal", "not_listening", "no_answer"]),
     ("start_failed", &["missing_library", "invalid_settings", "pending_restart"]),
     ("crashed", &["not_running", "not_listening", "no_answer"]),
@@ -16,6 +16,7 @@ const REPLACES: [(&str, &[&str]); 11] = [
     ("remote", &["no_wal"]),
     ("build_stalled", &["building"]),
     ("silent", &["unasked"]),
+    ("raft_disk", &["silent", "unasked"]),
 ];
 
 /// Returns the findings in the order in which an operator should read them.

@@ -74,11 +74,12 @@ fn primary_down(snapshot: &Snapshot, facts: &Facts) -> Finding {
     }
     let text = format!("the leader is out of service (state: {})", state_of(facts));
     let has_failed = matches!(facts.state, PgState::Crashed | PgState::StartFailed);
-    match has_failed || facts.phase == Phase::Recovering {
+    match has_failed || matches!(facts.phase, Phase::Recovering | Phase::Leading) {
         true => critical(
             "primary_down",
             text,
-            "wait; Surus restarts PostgreSQL, and promotes another member if that fails",
+            "wait; another member is promoted if PostgreSQL cannot be started, or is not back \
+             within primary_start_timeout",
         ),
         false => {
             warning("primary_down", text, "wait for the start, promotion or switchover to finish")

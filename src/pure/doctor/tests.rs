@@ -182,7 +182,7 @@ fn removal_is_not_suggested_without_quorum() {
         let silent = found(made).into_iter().find(|one| one.id == "silent");
         silent.expect("n3 is reported as unresponsive").remedy
     };
-    assert!(remedy(&made).contains("`surus ctl members remove n3`"));
+    assert!(remedy(&made).contains("`surus ctl members replace n3 --with NEW`"));
     made.view.raft.quorum_at = 1;
     assert_eq!(remedy(&made), "check the host and start the member's daemon");
 }

@@ -91,6 +91,7 @@ fn waiting_for(snapshot: &Snapshot) -> Vec<String> {
     }
     match cluster.leader() {
         None => waits.extend(cluster.decisions.last().map(|d| format!("a leader: {}", d.reason))),
+        Some(_) if !snapshot.fresh() => {}
         Some(leader) if writable(snapshot).is_none() && !snapshot.in_standby_cluster() => {
             waits.push(format!("{leader}, which holds the lease, to accept writes"));
         }

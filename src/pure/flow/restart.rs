@@ -4,15 +4,12 @@ use serde::{Deserialize, Serialize};
 use crate::chart::Implementation;
 use crate::cluster::Millis;
 use crate::cluster::pooler::Drain;
+use crate::cluster::sync::LEAVE_MS;
 use crate::machine::any::Occurrence;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::operation::{Operation, StartAs, StopMode};
 
 include!(concat!(env!("OUT_DIR"), "/restart.rs"));
-
-/// The time in ms that the leader has to remove a standby from the synchronous set: two HA loop
-/// iterations with the default settings.
-const LEAVE_MS: Millis = 4_000;
 
 /// The knowledge of the restart flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -296,3 +296,8 @@ impl<F: Flow> Interpreter for Recorder<'_, F> {
         self.interpreter.apply(action);
     }
 }
+
+/// Describes the expiry of a chart's delay, such as `compare_timeout`, for an operator.
+pub fn describe_timeout(delay: &str) -> String {
+    format!("the {} step took too long", delay.trim_end_matches("_timeout").replace('_', " "))
+}

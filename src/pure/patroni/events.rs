@@ -5,8 +5,8 @@ use serde_json::{Map, Value, json};
 
 use super::format::python_json::dumps;
 use super::snapshot::Snapshot;
-use super::why::change;
 use super::why::loss::{self, Certainty};
+use super::why::origin::origin;
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::state::events::Event;
 use crate::cluster::state::{ClusterState, Decision, HistoryRow};
@@ -60,7 +60,7 @@ fn decided(decision: &Decision) -> Value {
 fn unknown_loss(cluster: &ClusterState, index: usize) -> Option<Value> {
     let decision = Some(&cluster.decisions[index]).filter(|it| it.winner.is_some())?;
     decision.previous()?;
-    let found = loss::of(cluster, index, &change::origin(cluster, index).1?);
+    let found = loss::of(cluster, index, &origin(cluster, index).1?);
     let what = format!("data loss {}", found.description);
     (found.status == Certainty::Unknown && found.position.is_some())
         .then(|| json!({"at": decision.at, "kind": "loss_unknown", "what": what}))

@@ -18,6 +18,10 @@ pub fn code(snapshot: &Snapshot, path: &str, query: &Query) -> u16 {
     let slashes = path.len() - path.trim_start_matches('/').len();
     let path = &path[slashes.saturating_sub(1)..];
     let (healthy, reads_tags) = condition(snapshot, path, query);
+    // Only `/leader` reports the lease alone.
+    let is_lease = path.contains("leader") && !path.contains("standby");
+    let is_locked_out = snapshot.facts().is_some_and(|facts| facts.hangs() && !facts.serves());
+    let healthy = healthy && (is_lease || !is_locked_out);
     let healthy = healthy && (!reads_tags || tags_match(snapshot, query));
     if healthy { 200 } else { 503 }
 }

@@ -172,12 +172,12 @@ fn dead_voters_message(dead: &[String], has_majority: bool) -> String {
         (1, false) => format!("{names} is dead"),
         (_, false) => format!("{names} are dead"),
         (1, true) => format!(
-            "{names} is dead but still a voter: start it, or remove it with `surus ctl members \
-             remove {names}`"
+            "{names} is dead but still a voter: start it, or add a member and run `surus ctl \
+             members replace {names} --with NEW`"
         ),
         (_, true) => format!(
-            "{names} are dead but still voters: start them, or remove each with `surus ctl \
-             members remove NAME`"
+            "{names} are dead but still voters: start them, or add members and run `surus ctl \
+             members replace NAME --with NEW`"
         ),
     }
 }

@@ -134,7 +134,8 @@ fn identity(page: &mut Page, snapshot: &Snapshot) {
     );
     let standby_leader = role == Role::StandbyLeader;
     page.flag("patroni_standby_leader", "1 if this node is a standby leader.", standby_leader);
-    let problem_count = snapshot.facts().and_then(|f| f.remote.as_ref()).map(|r| r.problems.len());
+    let remote = snapshot.facts().and_then(|f| f.remote.as_ref());
+    let problem_count = remote.filter(|_| snapshot.in_standby_cluster()).map(|r| r.problems.len());
     page.gauge(
         "surus_remote_problems",
         "Number of problems with the remote cluster that this standby leader follows.",

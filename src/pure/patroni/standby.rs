@@ -4,7 +4,7 @@ use std::str::FromStr;
 use serde_json::{Map, Value, json};
 
 use super::Answer;
-use super::admin::reinit::flag;
+use super::admin::fields::flag;
 use super::snapshot::Snapshot;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::standby::handover::Token;

@@ -2,6 +2,8 @@
 //! and whether each member could be promoted. `surus ctl why` prints them.
 pub(crate) mod change;
 pub(crate) mod loss;
+pub mod milestones;
+pub(crate) mod origin;
 pub(crate) mod outage;
 mod promotion;
 #[cfg(test)]

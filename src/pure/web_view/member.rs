@@ -69,11 +69,14 @@ impl MemberData {
         let mut rows = rows.into_iter().filter_map(Value::as_array).flatten();
         let row = rows.find(|row| row["name"] == name).unwrap_or(&Value::Null);
         let is_responsive = snapshot.is_responsive(id);
+        let last = view.facts.get(&id).and_then(|heard| heard.facts.sql.as_ref());
+        let was_primary = last.is_some_and(|sql| !sql.in_recovery);
         // Without a quorum, `/cluster` names no leader. The page shows the last one, with a notice.
         self.role = match (view.cluster.leader() == Some(name), snapshot.in_standby_cluster()) {
             _ if member.witness => "witness",
             (true, true) => "standby_leader",
             (true, false) => "primary",
+            (false, _) if !is_responsive && was_primary => "unknown",
             (false, _) => "replica",
         };
         self.state = String::from(match row["state"].as_str() {

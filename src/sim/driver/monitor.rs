@@ -104,7 +104,10 @@ fn publish(
         true => sql,
         false => host.daemon.as_ref().and_then(|it| it.published.as_ref()?.sql.clone()),
     };
-    let sql = sql.filter(|_| host.postgres.runs());
+    let (mut sql, now) = (sql.filter(|_| host.postgres.runs()), host.local(&world.ctx));
+    if let Some((sql, daemon)) = sql.as_mut().zip(host.daemon.as_mut()) {
+        daemon.confirmations.mark(now, daemon.core.dynamic().ttl_ms, daemon.core.cluster(), sql);
+    }
     host.polls.facts_serial += 1;
     probe_disk(host, &world.ctx);
     let facts = Facts { round, ..facts::of(host, sql, &world.remote, &world.ctx) };

@@ -10,6 +10,7 @@ use surus_pure::cluster::pooler::PoolerFacts;
 use surus_pure::cluster::pooler::driver::Driver;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::restarts::Restarts;
+use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::consensus::Consensus;
 use surus_pure::flow::node::{Node, State};
 use surus_pure::flow::replica_build::ReplicaBuild;
@@ -118,6 +119,7 @@ pub struct Daemon {
     pub(crate) archive_bypass: ArchiveBypass,
     pub(crate) pooler: Driver,
     pub(crate) pooler_facts: PoolerFacts,
+    pub(crate) confirmations: Confirmations,
 }
 
 impl Daemon {
@@ -142,6 +144,7 @@ impl Daemon {
             archive_bypass: ArchiveBypass::default(),
             pooler: Driver::default(),
             pooler_facts: PoolerFacts::default(),
+            confirmations: Confirmations::default(),
         }
     }
 

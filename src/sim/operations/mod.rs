@@ -124,6 +124,9 @@ fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
     if matches!(operation, Operation::Promote { .. } | Operation::StartPostgres { .. }) {
         postmaster::take_over(world, at);
     }
+    if matches!(operation, Operation::StopPostgres { .. }) && sync::delays_stop(world, at, work) {
+        return Again(sync::POLL_MS);
+    }
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     match operation {
         Operation::InspectNode => inspect::inspect(host),
@@ -165,7 +168,7 @@ fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
         Operation::Propose { command } => propose::propose(world, at, work, command),
         Operation::GiveUpVote => propose::give_up_vote(host, work, ctx),
         Operation::AwaitReceived { member, timeline, lsn } => {
-            propose::await_received(host, member.as_deref(), (timeline, lsn))
+            propose::await_received_from_live(host, member.as_deref(), (timeline, lsn), ctx)
         }
         Operation::AwaitReady { member, checkpoint } => {
             propose::await_ready(host, work, (member.as_deref(), checkpoint), ctx)

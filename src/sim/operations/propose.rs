@@ -62,3 +62,18 @@ pub fn await_received(host: &Host, member: Option<&str>, end: (u32, Lsn)) -> Pro
         None => Again(100),
     }
 }
+
+/// Like [`await_received`], but fails as soon as the report of `member` has expired.
+pub(super) fn await_received_from_live(
+    host: &Host,
+    member: Option<&str>,
+    end: (u32, Lsn),
+    ctx: &Context,
+) -> Progress {
+    let reports = host.daemon.as_ref().map(|daemon| daemon.core.reports(host.local(ctx)));
+    let is_lost = reports.zip(member).is_some_and(|(reports, name)| reports.named(name).is_none());
+    match await_received(host, member, end) {
+        Again(_) if is_lost => Progress::failed("the candidate does not respond"),
+        progress => progress,
+    }
+}

@@ -209,7 +209,7 @@ mod tests {
     fn standby_waits_for_leader_that_is_receiving_its_timeline() {
         let (mut world, leader) = quiet_standby_cluster();
         let (at, host) = ((leader + 1) % 3, format!("10.0.0.{}", leader + 1));
-        let source = Source { host, ..Source::default() };
+        let source = Source { host, member: world.hosts[leader].name.clone(), ..Source::default() };
         let copy = world.hosts[at].postgres.cluster_mut().expect("the host has a data directory");
         let timeline = copy.wal.timeline() + 1;
         copy.wal.push(timeline, 900_000_000);

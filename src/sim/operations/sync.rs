@@ -1,6 +1,6 @@
 //! Simulates `SetSynchronousStandbyNames`, which finishes when the setting is effective, and
 //! `LeaveSynchronousSet`, which finishes when the setting no longer lists this node.
-use crate::driver::monitor;
+use crate::driver::{facts, monitor};
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::engine::world::World;
@@ -9,11 +9,13 @@ use crate::model::daemon::Work;
 use crate::model::host::Host;
 use crate::postgres::commits;
 use surus_pure::cluster::RaftId;
-use surus_pure::cluster::sync::{STRICT_PLACEHOLDER, commits_wait_for, waits_for_nobody};
+use surus_pure::cluster::sync::{
+    LEAVE_MS, STRICT_PLACEHOLDER, commits_wait_for, must_leave_before_stop, waits_for_nobody,
+};
 use surus_pure::operation::Report;
 
 /// The interval between checks of whether commits wait, in ms.
-const POLL_MS: u64 = 20;
+pub(super) const POLL_MS: u64 = 20;
 /// The number of polls after which the operation fails. The next HA loop iteration retries it.
 const POLLS_MAX: u32 = 250;
 
@@ -57,6 +59,21 @@ pub fn leave_set(host: &Host, ctx: &Context) -> Progress {
         true => Again(POLL_MS),
         false => Done(Report::Done),
     }
+}
+
+/// Returns true while a planned stop waits for the leader to replace this synchronous standby.
+pub(super) fn delays_stop(world: &World, at: usize, work: &Work) -> bool {
+    let (host, ctx) = (&world.hosts[at], &world.ctx);
+    let Some(daemon) = &host.daemon else { return false };
+    let cluster = daemon.core.cluster();
+    let may_wait = work.generation.is_none() && u64::from(work.polls) * POLL_MS < LEAVE_MS;
+    let must_leave = || {
+        let own = facts::of(host, facts::sql(host, ctx), &world.remote, ctx);
+        let leader =
+            cluster.leader().and_then(|name| daemon.core.reports(host.local(ctx)).named(name));
+        must_leave_before_stop(&own, leader)
+    };
+    may_wait && cluster.sync.is_some() && must_leave() && matches!(leave_set(host, ctx), Again(_))
 }
 
 /// Writes the setting. It is visible immediately, but affects commits only after a delay.

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::ctl::client::{Client, base, is_listening, parse};
+use crate::ctl::client::{Client, base, concurrently, is_listening, parse};
 use surus_pure::config::Config;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
@@ -41,8 +41,9 @@ pub fn query_survivors(config: &Config) -> Vec<Survivor> {
         let found: BTreeSet<String> = client.listening().collect();
         return found.into_iter().map(|endpoint| unnamed_survivor(&client, endpoint)).collect();
     };
-    let others = members.iter().filter(|(name, _)| **name != config.name);
-    others.filter_map(|(name, member)| survivor(&client, name, member)).collect()
+    let others: Vec<_> = members.iter().filter(|(name, _)| **name != config.name).collect();
+    let found = concurrently(&others, |(name, member)| survivor(&client, name, member));
+    found.into_iter().flatten().collect()
 }
 
 /// Returns a survivor for a known address that accepts connections but returns no member list.

@@ -7,6 +7,7 @@ pub(crate) mod log_levels;
 pub(crate) mod moved_data_dir;
 pub(crate) mod node_loss;
 pub(crate) mod partition;
+mod serving;
 pub(crate) mod silent_hosts;
 mod sites;
 pub(crate) mod switchover;

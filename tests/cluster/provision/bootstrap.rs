@@ -387,7 +387,7 @@ fn misbehaving_bootstrap_methods_fall_through_to_initdb() {
         "ended with exit code 3: why it failed",
         "dies was killed by signal 9",
         "the last word",
-        "create_timeout expired",
+        "the create step took too long",
         "leaves ended with exit code 5",
         "pg_controldata",
         "could not start /no/such/program",

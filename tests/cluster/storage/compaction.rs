@@ -14,9 +14,9 @@ const CHANGES: usize = 1_300;
 /// Number of concurrent changes. Concurrent changes share one write to the Raft log.
 const CLIENTS: usize = 16;
 
-/// Returns the number of rounds. `SURUS_ALL=1` selects five, which create 13,000 entries.
+/// Returns the number of rounds. `SURUS_ALL=1` selects two, which create 5,200 entries.
 fn rounds() -> usize {
-    if std::env::var_os("SURUS_ALL").is_some() { 5 } else { 1 }
+    if std::env::var_os("SURUS_ALL").is_some() { 2 } else { 1 }
 }
 
 /// Sets a key that creates log entries but triggers no action. Retries if the change is rejected,

@@ -140,7 +140,7 @@ fn removal_keeps_majority_and_removed_member_cannot_return() {
     assert_eq!(net.voters(others[1]), 2, "the removed member is not readmitted");
     let waits =
         net.cores[others[0]].view(net.now).joining.expect("the removed member is given the reason");
-    assert!(waits.contains("was removed from the cluster: move its raft.data_dir"), "{waits}");
+    assert!(waits.contains("was removed from the cluster: stop its daemon"), "{waits}");
 }
 
 impl Net {

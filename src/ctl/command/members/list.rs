@@ -78,8 +78,8 @@ fn footer(body: &Value) -> String {
         return format!(" {summary}");
     }
     let node = body["node"].as_str().unwrap_or("?");
-    let age = body["quorum_age_s"].as_u64().map_or("?".to_owned(), |s| s.to_string());
-    format!(" No quorum: showing the state known to member {node} {age} s ago\n {summary}")
+    let age = body["quorum_age_s"].as_u64().map(|s| format!(" {s} s ago")).unwrap_or_default();
+    format!(" No quorum: showing the state known to member {node}{age}\n {summary}")
 }
 
 fn row(member: &Value) -> Row {

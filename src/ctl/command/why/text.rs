@@ -49,11 +49,12 @@ impl Page {
 }
 
 /// Formats the state of the cluster and its last change of primary.
-pub fn cluster(explanation: &Explanation) -> String {
+pub fn cluster(explanation: &Explanation, is_standby_cluster: bool) -> String {
     let mut page = Page::default();
+    let label = if is_standby_cluster { "Standby leader: " } else { "Primary: " };
     match &explanation.no_primary {
         Some(found) => outage(&mut page, found),
-        None => page.wrap("Primary: ", explanation.primary.as_deref().unwrap_or_default()),
+        None => page.wrap(label, explanation.primary.as_deref().unwrap_or_default()),
     }
     if let Some(last) = &explanation.last_change {
         quorum_warning(&mut page, explanation);

@@ -25,6 +25,10 @@ pub(crate) async fn with_cause(context: &NodeContext, mut command: Command) -> C
             _ => Cause::DataUnusable,
         };
         *reason = cause.release_reason(&context.seen.borrow().shown.failure);
+    } else if let Command::Release { reason, .. } = &mut command
+        && has_led_before(context)
+    {
+        *reason = Cause::NotRenewed.release_reason("");
     }
     command
 }
@@ -34,6 +38,13 @@ fn failed_in(context: &NodeContext) -> Option<State> {
     let machines = context.machines.borrow();
     let last = machines.get(Node::ID)?.1.transitions.last()?;
     State::from_text(&last.from).filter(|_| last.to == State::ReleasingLease.text())
+}
+
+/// Returns true if the node returns a lease because it has already been the primary under it. The
+/// only other reason for that state is a failure of `pre_promote`.
+fn has_led_before(context: &NodeContext) -> bool {
+    let is_returning = context.seen.borrow().node_state == Some(State::ReturningLease);
+    is_returning && context.facts(0).pre_promote_failed.is_none()
 }
 
 /// Checks the disk itself, because PostgreSQL may have had no space to log the cause.

@@ -3,7 +3,7 @@ use std::io;
 
 use serde_json::Value;
 
-use crate::fatal::fence;
+use crate::fatal::notify_and_fence;
 use crate::node::NodeContext;
 use crate::os::clock;
 use surus_pure::machine::any::{AnyJournal, JournalEntry};
@@ -32,12 +32,12 @@ impl AnyJournal for Ledger<'_> {
 pub(super) fn last_record(context: &NodeContext, flow: &str) -> Option<Value> {
     match context.journal.borrow().last(flow) {
         Ok(last) => last.map(|(_, value)| value),
-        Err(error) => fence("could not read the journal", &error),
+        Err(error) => notify_and_fence("could not read the journal", &error),
     }
 }
 
 pub(super) fn exit_on_write_error(error: &io::Error) -> ! {
-    fence("could not write the journal", error)
+    notify_and_fence("could not write the journal", error)
 }
 
 /// Aborts the process after a record has been written and before its commands are executed. Enabled

@@ -7,7 +7,6 @@ use super::*;
 use crate::node::ha_loop::situation;
 use crate::node::testing::{FakeNode, within};
 use surus_pure::cluster::state::Sync;
-use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::flow::node::State;
 use surus_pure::operation::StartAs;
 
@@ -62,7 +61,7 @@ async fn restart_timeout_is_consumed_by_requested_restart() {
 }
 
 /// Otherwise a crashed leader would lose its lease while it recovers, or the shutdown for a
-/// switchover would get too little time.
+/// switchover would exceed its limit.
 #[actix::test]
 async fn flow_uses_configured_timeouts() {
     let node = FakeNode::new("");
@@ -70,7 +69,7 @@ async fn flow_uses_configured_timeouts() {
         "synchronous_mode": true, "primary_start_timeout": 70, "primary_stop_timeout": 7
     }));
     let local = flow_local(&node.context, &FlowInput::Bootstrap { epoch: 1 });
-    assert_eq!((local.primary_start_timeout_ms, local.fast_stop_ms), (70_000, FAST_STOP_MS_MAX));
+    assert_eq!((local.primary_start_timeout_ms, local.fast_stop_ms), (70_000, 7_000));
 }
 
 /// The next daemon run resumes the flow from this record.
@@ -95,7 +94,7 @@ fn failure_is_extracted_from_journal_cause() {
         failure("failed start_postgres: could not start: no file"),
         "could not start: no file"
     );
-    assert_eq!(failure("after stop_timeout"), "stop_timeout expired");
+    assert_eq!(failure("after stop_timeout"), "the stop step took too long");
     for cause in ["after retry_delay", "done checkpoint", "situation_changed"] {
         assert_eq!(failure_of(cause), None);
     }

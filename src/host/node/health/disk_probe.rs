@@ -3,6 +3,8 @@
 pub mod writer;
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,7 +16,11 @@ use crate::postgres::Server;
 use crate::postgres::datadir::external_dirs::DISK_PROBE;
 use writer::Writer;
 
-/// Writes a probe block in pg_wal once per `loop_wait` while PostgreSQL is running.
+/// The probe file on the data disk. Backups skip the contents of this directory.
+const DATA_PROBE: &str = "pg_dynshmem/surus.disk";
+
+/// Writes a probe block in pg_wal, and on the data disk if that is another, once per `loop_wait`
+/// while PostgreSQL is running.
 pub async fn watch_disk(context: Rc<NodeContext>) {
     let mut writer = None;
     loop {
@@ -30,6 +36,12 @@ pub async fn watch_disk(context: Rc<NodeContext>) {
     }
 }
 
+fn has_separate_wal_disk(server: &Server) -> bool {
+    let device = |path: &Path| server.files().at(path, || path.metadata()).ok().map(|it| it.dev());
+    let wal = device(&server.data_dir.join("pg_wal"));
+    device(&server.data_dir.join("global")).zip(wal).is_some_and(|(data, wal)| data != wal)
+}
+
 /// Probes the disk once. `idle` contains the writer of the previous probe, unless that one failed.
 async fn probe(context: &NodeContext, server: Server, idle: &mut Option<Writer>) -> io::Result<()> {
     let mut writer = match idle.take_if(Writer::is_running) {
@@ -37,7 +49,15 @@ async fn probe(context: &NodeContext, server: Server, idle: &mut Option<Writer>)
         None => Writer::start(server.run_as.as_ref())?,
     };
     let path = server.data_dir.join("pg_wal").join(DISK_PROBE);
-    let refused = watch(context, Part::Disk, writer.write(&path)).await?;
+    let reader = server.clone();
+    let write = async {
+        let refused = writer.write(&path).await?;
+        match blocking(move || has_separate_wal_disk(&reader)).await {
+            Ok(true) => writer.write(&server.data_dir.join(DATA_PROBE)).await.map(|_| refused),
+            _ => Ok(refused),
+        }
+    };
+    let refused = watch(context, Part::Disk, write).await?;
     *idle = Some(writer);
     // A full, read-only or faulty disk does not hang. PostgreSQL gets the same error, and exits by
     // itself if its WAL is affected.

@@ -2,6 +2,7 @@
 pub mod disk_probe;
 pub mod disk_space;
 pub(crate) mod hang_detector;
+pub(crate) mod login_probe;
 pub mod monitor;
 pub(crate) mod peer_monitor;
 pub mod postmaster_probe;

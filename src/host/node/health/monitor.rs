@@ -76,9 +76,14 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
             sql.left = timeline_switch(context, sql).await;
             held_wal::exclude_wal_beyond_gap(context, sql).await;
             sql.reception_stalled = is_reception_stalled(context, sql);
+            mark_stalled_standbys(context, sql);
             sql.names_are_ours = ours;
             sql.names_from_the_start =
                 context.seen.borrow().server.names_unchanged_since_promotion(sql);
+        }
+        let responded = context.seen.borrow().server.sql.is_some();
+        if responded && matches!(result, Err((None, _))) {
+            actix::spawn(postmaster::report_internal_restart(context.clone()));
         }
         record_poll(context, number, result);
         second_primary::record_writes(context).await;
@@ -106,6 +111,11 @@ fn is_reception_stalled(context: &NodeContext, sql: &SqlFacts) -> bool {
     let is_streaming = sql.streams_on(sql.timeline);
     seen.server.reception.observe(clock::now(), is_streaming, position, source_end)
         && sql.in_recovery
+}
+
+fn mark_stalled_standbys(context: &NodeContext, sql: &mut SqlFacts) {
+    let (view, ttl_ms) = (context.view(), context.dynamic().ttl_ms);
+    context.seen.borrow_mut().server.confirmations.mark(clock::now(), ttl_ms, &view.cluster, sql);
 }
 
 /// Returns the point at which the server's timeline forked from its parent. It is read once per

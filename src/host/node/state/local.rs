@@ -24,7 +24,9 @@ use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::cluster::state::CopyId;
+use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::cluster::sync::waits_for_nobody;
+use surus_pure::config::Dynamic;
 use surus_pure::doctor::Trend;
 use surus_pure::flow::node::State;
 use surus_pure::node::archive_bypass::ArchiveBypass;
@@ -128,6 +130,8 @@ pub struct Observed {
     pub lacks_segment: bool,
     /// True while a new connection has had no response for longer than the ttl.
     pub postmaster_hangs: bool,
+    /// The error with which new clients have been locked out for some time, if they are.
+    pub(crate) login_failure: Option<SqlFailure>,
     /// True while a postmaster is known to be running on the data directory.
     pub postmaster_alive: bool,
     /// Time at which the postmaster exited while no operation was running. `None` if it exited
@@ -152,6 +156,8 @@ pub struct Observed {
     pub held_wal: Option<HeldWal>,
     /// Progress of a standby's WAL reception.
     pub(crate) reception: Reception,
+    /// Progress of the standbys, as a primary sees it.
+    pub(crate) confirmations: Confirmations,
     /// The causes of the last crash and of the last failed start.
     pub(crate) failures: Failures,
     /// The ID of a new copy that can never catch up, until that copy is examined.
@@ -350,6 +356,11 @@ impl LocalState {
             pending.insert("server_version".into(), change);
         }
         pending
+    }
+
+    /// Returns the last poll of the remote of a standby cluster, or else of `peer_cluster`.
+    pub(crate) fn other_site(&self, dynamic: &Dynamic) -> Option<RemoteFacts> {
+        if dynamic.standby_cluster.is_some() { self.remote.clone() } else { self.peer.poll.clone() }
     }
 
     /// Returns this node's phase, derived from the state of its flow.

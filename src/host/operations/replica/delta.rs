@@ -79,7 +79,7 @@ pub(crate) async fn reuse_data_directory(
     pending_wal::archive_pending(context, &server, pending_wal::ARCHIVE_TIMEOUT).await?;
     // Check again, because archiving may take minutes and the leader may have failed meanwhile.
     may_overwrite()?;
-    tracing::info!(because = ?permission, "reusing the data directory for a delta copy");
+    tracing::info!("reusing the data directory for a delta copy: {permission}");
     context.seen.borrow_mut().local_copy.is_flushed = false;
     server.reuse_for_delta().await?;
     context.seen.borrow_mut().server.data = DataDirectory::Incomplete;

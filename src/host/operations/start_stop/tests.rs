@@ -27,7 +27,7 @@ async fn primary_stop_timeout_applies_to_demoted_synchronous_primary() {
     };
     assert_eq!(limited(Role::Primary, State::Demoting), Duration::from_secs(7));
     let usual = Duration::from_millis(FAST_STOP_MS_MAX);
-    assert_eq!(limited(Role::Primary, State::SwitchingOver), usual);
+    assert_eq!(limited(Role::Primary, State::SwitchingOver), Duration::from_secs(7));
     assert_eq!(limited(Role::Replica, State::Demoting), usual);
 }
 

@@ -33,6 +33,13 @@ impl Refusal {
         }
     }
 
+    /// Returns true if the cause is the server's host: a lack of disk space or memory, an I/O error,
+    /// or damaged data. The connection limit (53300) is not such a cause.
+    pub(crate) fn is_fault_of_host(&self) -> bool {
+        let text = Problem::from(self.clone()).to_string();
+        ["530", "531", "532", "58", "XX"].iter().any(|class| is_of_class(&text, class))
+    }
+
     /// Returns true if the server may have accepted the login and then refused the session, as a
     /// login event trigger does. That is the case if the cause is neither authorization (SQLSTATE
     /// class 28) nor a resource limit (class 53).

@@ -5,6 +5,7 @@
 mod cause;
 mod lines;
 mod records;
+mod relay;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -125,6 +126,7 @@ impl Server {
 
     /// Returns the lines of the server log after byte `start` that are safe to publish.
     fn own_lines(&self, start: u64) -> Vec<String> {
+        self.await_relay();
         let start = if self.log_bytes() < start { 0 } else { start };
         let own =
             self.open_log(OpenOptions::new().read(true)).and_then(|log| read_tail(log, start));

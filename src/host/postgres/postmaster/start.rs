@@ -1,9 +1,7 @@
 //! Starts the postmaster directly and in a new session, so that it outlives the daemon.
 mod stale_state;
 
-use std::fs::OpenOptions;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
@@ -242,9 +240,7 @@ impl Server {
     }
 
     fn postmaster(&self, files: &ConfFiles) -> Result<Command, Problem> {
-        let log = self.open_log(OpenOptions::new().create(true).append(true).mode(0o600));
-        let log = log
-            .context(format_args!("could not open {} for PostgreSQL", self.log_path().display()))?;
+        let log = self.open_output()?;
         let stderr_log =
             log.try_clone().context("could not duplicate the file descriptor of the server log")?;
         let mut command = Command::new(self.program("postgres"));

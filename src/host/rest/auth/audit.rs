@@ -59,7 +59,11 @@ pub async fn change(request: &HttpRequest, payload: web::Payload, handle: &Handl
         let reply = reply.unwrap_or_else(internal_error);
         // `/failsafe` is requested by the leader on every lease renewal, never by an operator. A
         // check on behalf of a witness changes nothing, and the witness records the request.
-        if !matches!(segment(request.path()), "failsafe" | "check-config" | "check-demotion") {
+        let segment = segment(request.path());
+        let is_dry_run = segment == "members"
+            && request.query_string() == "dry_run"
+            && request.method() == actix_web::http::Method::DELETE;
+        if !is_dry_run && !matches!(segment, "failsafe" | "check-config" | "check-demotion") {
             record(&request, &handle, event(&request, &handle, at, &caller.name, &reply));
         }
         reply

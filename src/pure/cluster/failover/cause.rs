@@ -78,6 +78,11 @@ impl Cause {
         match self {
             Cause::FirstStart => "first start of the cluster".into(),
             Cause::Unreachable => format!("{name} was unreachable for {ttl}"),
+            // The holder returned the lease itself, so it did not expire.
+            Cause::NotRenewed if ttl_ms == 0 => format!(
+                "{name} stopped writing, because its host or daemon was restarted or the cluster \
+                 had no quorum"
+            ),
             Cause::NotRenewed => format!("{name} did not renew its lease for {ttl}"),
             Cause::DiskHung => format!("writes to the data directory of {name} hung"),
             Cause::ServerHung => format!("PostgreSQL on {name} did not respond to new connections"),

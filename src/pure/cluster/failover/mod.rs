@@ -14,5 +14,6 @@ pub mod rank;
 pub mod readiness;
 pub mod reception;
 pub mod schedule;
+pub mod service;
 pub mod timelines;
 pub mod wal_received;

@@ -126,8 +126,8 @@ impl KnownKeys {
 /// Returns the error for a removed member that has reconnected with its old state.
 pub fn removed(id: RaftId, name: &str) -> Problem {
     problem!(
-        "{name} ({id:016x}) was removed from the cluster: move its raft.data_dir aside and \
-         restart it so that it joins as a new member"
+        "{name} ({id:016x}) was removed from the cluster: stop its daemon, run `surus rejoin`, \
+         and start it again so that it joins as a new member"
     )
 }
 
@@ -226,7 +226,7 @@ mod tests {
         for (id, presented) in [(3, key(3)), (3, key(9)), (7, key(3))] {
             let message = known.check(id, "n3", &[presented]).expect_err("the member was removed");
             assert!(
-                message.says("was removed from the cluster: move its raft.data_dir aside"),
+                message.says("was removed from the cluster: stop its daemon, run `surus rejoin`"),
                 "{message}"
             );
         }

@@ -10,10 +10,8 @@ use serde_json::Value;
 use super::command::Command;
 use super::config_patch::merge;
 use super::{ClusterState, MEMBERS_MAX, Member};
+pub(crate) use crate::config::dynamic::CONFIG_BYTES_MAX;
 use crate::problem::{Problem, problem};
-
-/// Maximum JSON size of the dynamic configuration. The state stores `standby_cluster` twice.
-pub(crate) const CONFIG_BYTES_MAX: usize = 1 << 20;
 
 /// Maximum total size of all member descriptions, in bytes of JSON.
 const MEMBERS_BYTES_MAX: usize = 1 << 20;

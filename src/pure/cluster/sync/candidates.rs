@@ -18,8 +18,7 @@ pub(super) fn able(
     sql: &SqlFacts,
     members: &[&Facts],
 ) -> Vec<(bool, String)> {
-    let stays = |f: &&&Facts| !f.leaving && f.phase != Phase::Restarting;
-    let runs = |f: &&&Facts| f.name != leader && f.state == PgState::Running && stays(f);
+    let runs = |f: &&&Facts| f.name != leader && f.state == PgState::Running && !will_stop(f);
     let streaming: Vec<(&Facts, &Walsender)> = members
         .iter()
         .filter(runs)
@@ -54,6 +53,17 @@ pub(super) fn able(
         .collect();
     able.sort();
     able.into_iter().map(|(never_leads, _, _, _, name)| (!never_leads, name)).collect()
+}
+
+fn will_stop(facts: &Facts) -> bool {
+    facts.leaving || matches!(facts.phase, Phase::Restarting | Phase::Rebuilding)
+}
+
+/// Returns true if the standby has announced a planned stop, and still confirms commits.
+pub(super) fn is_departing(facts: &Facts, leader: &SqlFacts) -> bool {
+    let streams = sender_of(&facts.name, leader).is_some() && reports_streaming(facts);
+    let is_itself = !leader.has_duplicate_standby_name(&facts.name);
+    will_stop(facts) && facts.state == PgState::Running && streams && is_itself
 }
 
 /// Returns true if the standby may confirm WAL of the leader's timeline without having its first
@@ -261,7 +271,6 @@ mod tests {
             Facts { postmaster_hangs: true, ..member("b") },
             Facts { pre_promote_failed: Some(String::new()), ..member("b") },
             Facts { lacks_quorum: true, ..member("b") },
-            Facts { phase: Phase::Rebuilding, ..member("b") },
         ] {
             let found = able("a", &Dynamic::default(), &sql, &[&b, &member("c")]);
             assert_eq!(found, [(true, "c".to_owned()), (false, "b".to_owned())], "{b:?}");

@@ -87,16 +87,11 @@ pub const POLL_MS_MAX: u64 = 1_000;
 impl Dynamic {
     /// Returns the timeout for a fast shutdown in ms. In the synchronous modes,
     /// `primary_stop_timeout` applies to a primary, because a standby has all its acknowledged
-    /// commits. For a switchover it can only extend the timeout, because an early immediate
-    /// shutdown would turn the switchover into a failover.
-    pub fn fast_stop_ms(&self, writes: bool, hands_over: bool) -> u64 {
+    /// commits. This includes a switchover.
+    pub fn fast_stop_ms(&self, writes: bool, _hands_over: bool) -> u64 {
         let given = self.primary_stop_timeout_ms;
         let applies = writes && given > 0 && self.synchronous_mode != SynchronousMode::Off;
-        match applies {
-            false => FAST_STOP_MS_MAX,
-            true if hands_over => given.max(FAST_STOP_MS_MAX),
-            true => given,
-        }
+        if applies { given } else { FAST_STOP_MS_MAX }
     }
 }
 
@@ -201,7 +196,7 @@ mod tests {
         assert_eq!((limit("on", false, false), limit("off", true, false)), (45_000, 45_000));
         let short = Dynamic { primary_stop_timeout_ms: 9, ..Dynamic::default() };
         let short = Dynamic { synchronous_mode: SynchronousMode::On, ..short };
-        assert_eq!((short.fast_stop_ms(true, false), short.fast_stop_ms(true, true)), (9, 45_000));
+        assert_eq!((short.fast_stop_ms(true, false), short.fast_stop_ms(true, true)), (9, 9));
         assert_eq!(Dynamic::default().fast_stop_ms(true, false), 45_000);
     }
 }

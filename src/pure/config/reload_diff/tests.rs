@@ -134,7 +134,8 @@ fn recovery_target_refuses_removal_of_delay() {
     let with = |setting: &str| {
         let text = format!(
             "{{scope: s, name: n, raft: {{data_dir: /r, self_addr: 'localhost:1'}}, postgresql: \
-             {{data_dir: /d, listen: 'localhost:2', recovery_conf: {{{setting}}}}}}}"
+             {{data_dir: /d, listen: 'localhost:2', recovery_conf: {{{setting}}}, authentication: \
+             {{replication: {{username: r}}}}}}, restapi: {{listen: 'localhost:3'}}}}"
         );
         crate::config::load("surus.yml".as_ref(), &text, &Default::default()).expect("valid")
     };

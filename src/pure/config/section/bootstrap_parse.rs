@@ -3,6 +3,7 @@ use serde_json::{Map, Value};
 
 use super::bootstrap_standby::warn_about_ignored_keys;
 use super::postgresql_parse::{command, is_map};
+use crate::config::dynamic::CONFIG_BYTES_MAX;
 use crate::config::parse::reader::Section;
 use crate::config::redact::redacted_text;
 use crate::config::value::scalar::python_text;
@@ -37,8 +38,13 @@ pub(crate) fn read(section: &Section) -> Bootstrap {
         }
     }
     warn_about_ignored_keys(section);
+    let dcs = Value::Object(section.map("dcs").unwrap_or_default());
+    if dcs.to_string().len() > CONFIG_BYTES_MAX {
+        let limit = CONFIG_BYTES_MAX >> 20;
+        section.fault("dcs", format!("is larger than the limit of {limit} MiB; shorten it"));
+    }
     Bootstrap {
-        dcs: Value::Object(section.map("dcs").unwrap_or_default()),
+        dcs,
         initdb: command_options(section, "initdb", &INITDB_FORBIDDEN),
         pg_hba: pg_hba(section),
         post_bootstrap: command(section, "post_bootstrap")

@@ -80,12 +80,14 @@ fn reason(ctx: &Context, winner: Option<&str>, wanted: Option<&str>) -> String {
 /// another member could take over. This is based on the last received facts. The arbiter requests
 /// current ones.
 pub fn another_can_lead(ctx: &Context, gossip: &Gossip, seen: &LeaderSeen) -> bool {
-    let holds = ctx.cluster.lease.as_ref().is_some_and(|lease| lease.holder == ctx.own.id);
-    let writes = || {
-        let own = gossip.facts_of(ctx.own.id).filter(|facts| !facts.hangs());
-        own.and_then(|facts| facts.sql.as_ref()).is_some_and(|sql| !sql.in_recovery)
-    };
-    if !holds || writes() {
+    let own = gossip.facts_of(ctx.own.id).filter(|facts| !facts.hangs());
+    let writes = own.and_then(|facts| facts.sql.as_ref()).is_some_and(|sql| !sql.in_recovery);
+    !writes && has_successor(ctx, gossip, seen)
+}
+
+/// Like [`another_can_lead`], but whatever the state of this node's PostgreSQL.
+pub(crate) fn has_successor(ctx: &Context, gossip: &Gossip, seen: &LeaderSeen) -> bool {
+    if !ctx.cluster.lease.as_ref().is_some_and(|lease| lease.holder == ctx.own.id) {
         return false;
     }
     let candidates = candidates(ctx, |id| gossip.recent(ctx, id), |id| id != ctx.own.id);

@@ -16,7 +16,7 @@ use crate::consensus::peers::gossip::Gossip;
 pub struct Ending {
     epoch: u64,
     previous: Previous,
-    /// The successor that the primary selected itself, for a request that named no candidate.
+    /// The successor that the primary selected itself, because the operator named none or another.
     selected: Option<String>,
 }
 
@@ -35,18 +35,26 @@ impl Ending {
         let cause = if is_handover { handover(cluster.failover.as_ref()) } else { cause };
         let error = error_in(text).or((cause == Cause::Unknown).then_some(text));
         let name = cluster.name_of(lease.holder).or_else(|| last_winner(cluster))?;
+        let is_returned = cause == Cause::NotRenewed && matches!(command, Command::Release { .. });
         let previous = Previous {
             name: name.to_owned(),
             cause,
             error: error.map(str::to_owned),
-            ttl_ms: lease.ttl_ms,
+            ttl_ms: if is_returned { 0 } else { lease.ttl_ms },
             end: shutdown.map(|end| (end.timeline, end.optime)),
             clean: shutdown.is_some(),
             ..Previous::default()
         };
-        let is_named = cluster.failover.as_ref().is_some_and(|it| it.candidate.is_some());
+        // A rolling restart makes its own requests.
+        let is_rolling = cluster.rollout.as_ref().is_some_and(|it| it.is_active());
+        let named = cluster.failover.as_ref().and_then(|it| it.candidate.as_ref());
         let selected = match command {
-            Command::Release { hand_over_to, .. } if !is_named => hand_over_to.clone(),
+            Command::Release { hand_over_to, .. } if is_rolling => {
+                hand_over_to.as_ref().or(named).cloned()
+            }
+            Command::Release { hand_over_to, .. } if hand_over_to.as_ref() != named => {
+                hand_over_to.clone()
+            }
             _ => None,
         };
         Some(Ending { epoch: lease.epoch, previous, selected })
@@ -120,6 +128,7 @@ fn expiry_cause(ctx: &Context, (gossip, seen): (&Gossip, &LeaderSeen), holder: R
         (None, Some(facts)) if facts.sql.is_none() && ctx.cluster.only_follows(ctx.dynamic) => {
             Cause::StartFailed
         }
+        (None, Some(_)) if seen.was_down(ctx.cluster, holder) => Cause::StartFailed,
         (None, Some(_)) => Cause::NotRenewed,
     }
 }

@@ -18,6 +18,19 @@ pub struct LeaderSeen {
     recovering: Option<(u64, RaftId)>,
     /// The last hang that a lease holder reported: its epoch, the time of the report, and what hung.
     hang: Option<(u64, Millis, Cause)>,
+    /// The current or last outage of a lease holder whose postmaster kept running.
+    outage: Option<Outage>,
+}
+
+/// A series of reports in which the server of a lease holder did not serve.
+#[derive(Clone, Copy)]
+struct Outage {
+    epoch: u64,
+    holder: RaftId,
+    first_at: Millis,
+    last_at: Millis,
+    /// True if the outage lasted longer than a stop by the guard does.
+    is_long: bool,
 }
 
 impl LeaderSeen {
@@ -33,7 +46,26 @@ impl LeaderSeen {
 
     /// Returns true if the last lease ended while this member was restarting its crashed primary.
     pub fn failed_to_recover(&self, cluster: &ClusterState, id: RaftId) -> bool {
-        self.recovering == Some((cluster.epoch, id))
+        self.recovering == Some((cluster.epoch, id)) || self.was_down(cluster, id)
+    }
+
+    /// Returns true if `id` held the last lease and let it expire because its server was down.
+    pub(crate) fn was_down(&self, cluster: &ClusterState, id: RaftId) -> bool {
+        self.outage.is_some_and(|it| (it.epoch, it.holder) == (cluster.epoch, id) && it.is_long)
+    }
+
+    /// Tracks the outage of the lease holder. Short periods of service do not end it.
+    fn observe_outage(&mut self, ctx: &Context, holder: &Facts) {
+        let (epoch, now, ttl_ms) = (ctx.cluster.epoch, ctx.now, ctx.ttl_ms());
+        let is_over =
+            |it: &Outage| it.epoch != epoch || holder.serves() && now > it.last_at + ttl_ms;
+        self.outage.take_if(|it| is_over(it));
+        if holder.postmaster_alive && !holder.serves() && !holder.hangs() {
+            let first_at = self.outage.map_or(now, |it| it.first_at);
+            let is_long = now >= first_at + ttl_ms / 2;
+            self.outage =
+                Some(Outage { epoch, holder: holder.raft_id, first_at, last_at: now, is_long });
+        }
     }
 
     /// Returns the hang for which the holder of the current lease stopped renewing it, if any.
@@ -61,6 +93,9 @@ impl LeaderSeen {
                 // PostgreSQL responds more than one ttl after the hang, so it has recovered.
                 // An earlier report may still contain SQL facts from before the hang.
                 self.hang = None;
+            }
+            if facts.phase == Phase::Leading {
+                self.observe_outage(ctx, facts);
             }
             if facts.is_writable() {
                 self.recovering = None;

@@ -15,6 +15,7 @@ pub(crate) mod stopwatch;
 
 use std::collections::BTreeSet;
 
+pub(crate) use decide::has_successor;
 pub use decide::{another_can_lead, next_leader};
 pub use initializer::{Choice, Creation};
 pub use leader_seen::LeaderSeen;

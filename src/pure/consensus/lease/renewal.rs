@@ -66,20 +66,17 @@ impl Consensus {
     /// A guard that has no deadline because of a pause would not stop PostgreSQL. In that case
     /// renewals continue until an acknowledgment sets a deadline.
     fn should_yield_lease(&self) -> bool {
-        let hangs = self.is_standby_leader_down()
+        let hangs = self.is_down_for_too_long()
             || self.gossip.facts_of(self.own.id).is_some_and(Facts::hangs);
         let can_end =
             !self.cluster().lease_expiry_is_suspended() && self.holder.deadline() != Some(NEVER);
-        can_end && (self.holder.has_yielded(self.clock.now) || hangs && self.another_can_lead())
+        can_end && (self.holder.has_yielded(self.clock.now) || hangs && self.has_successor())
     }
 
-    /// Returns true if this node is a standby leader that keeps failing to start PostgreSQL. Its
-    /// replicas then receive nothing from the remote server, and none of them would be promoted. On
-    /// a primary, the flow releases the lease in this situation.
-    fn is_standby_leader_down(&self) -> bool {
-        let ctx = context_of!(self);
-        let timeout_ms = ctx.dynamic.primary_start_timeout_ms;
-        ctx.cluster.only_follows(ctx.dynamic) && self.gossip.is_down(ctx.now, timeout_ms)
+    /// Returns true if PostgreSQL has been out of service for longer than `primary_start_timeout`.
+    /// This includes the restarts that the postmaster performs itself, which no flow sees.
+    fn is_down_for_too_long(&self) -> bool {
+        self.gossip.is_down(self.clock.now, self.dynamic().primary_start_timeout_ms)
     }
 
     pub(crate) fn renewal(&mut self, from: RaftId, renewal: Renewal) {

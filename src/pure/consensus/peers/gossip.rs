@@ -5,7 +5,8 @@
 //! each peer that connects. The arbiter collects the data for a failover separately.
 use std::collections::BTreeMap;
 
-use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::facts::{DataDirectory, Facts};
+use crate::cluster::failover::service::Downtime;
 use crate::cluster::state::CopyId;
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
@@ -36,8 +37,8 @@ pub struct Gossip {
     pub(crate) started_at: Millis,
     /// The latest facts of this node, as sent to its peers.
     own: Shared<Facts>,
-    /// Since when the local PostgreSQL has been down with no operation in progress, if it has.
-    down_since: Option<Millis>,
+    /// The outage of the local PostgreSQL, if any.
+    downtime: Downtime,
     /// The arbiter that requested current facts, and the number of its round.
     asked_by: Option<(RaftId, u64)>,
     /// The address books that members have sent.
@@ -55,7 +56,7 @@ impl Gossip {
             received: BTreeMap::new(),
             started_at: 0,
             own: Facts { raft_id: id, ..Facts::default() }.into(),
-            down_since: None,
+            downtime: Downtime::default(),
             asked_by: None,
             books: BTreeMap::new(),
             last_rejected_addr: None,
@@ -223,7 +224,7 @@ impl Gossip {
     /// Stores the latest facts about this node, and returns them completed as they will be sent.
     pub fn describe(&mut self, ctx: &Context, mut own: Facts, leaving: bool) -> Shared<Facts> {
         let waits = self.waits(&own);
-        self.update_down_since(ctx.now, &own);
+        self.downtime.observe(ctx.now, ctx.ttl_ms(), &own, ctx.cluster.only_follows(ctx.dynamic));
         (own.raft_id, own.leaving) = (ctx.own.id, leaving);
         if let (Some(sql), Some(waits)) = (&mut own.sql, waits) {
             (sql.waits_since, sql.waits_for) = waits;
@@ -232,17 +233,9 @@ impl Gossip {
         self.own.clone()
     }
 
-    /// Tracks how long PostgreSQL has been down. A rewind or a requested restart does not count as
-    /// downtime, however long it takes.
-    fn update_down_since(&mut self, now: Millis, own: &Facts) {
-        let is_idle = matches!(own.phase, Phase::Idle | Phase::LeadingStandby);
-        let serves = own.sql.is_some() || own.sql_failure.is_some();
-        self.down_since = (is_idle && !serves).then(|| self.down_since.unwrap_or(now));
-    }
-
     /// Returns true if the local PostgreSQL has been down for longer than `at_most` ms.
     pub fn is_down(&self, now: Millis, at_most: Millis) -> bool {
-        self.down_since.is_some_and(|since| now > since.saturating_add(at_most))
+        self.downtime.exceeds(now, at_most)
     }
 
     /// Returns the LSN since which this primary has waited for its named synchronous standbys, and

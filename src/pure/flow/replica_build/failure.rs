@@ -41,7 +41,7 @@ impl ReplicaBuild {
     pub(super) fn record_failure(&mut self, input: &Input<Self>) {
         let problem = match input {
             Input::Failed { problem, .. } => format!("{problem:.PROBLEM_CHARS_MAX$}"),
-            Input::Elapsed { delay, .. } => format!("{} expired", delay.text()),
+            Input::Elapsed { delay, .. } => crate::machine::describe_timeout(delay.text()),
             Input::Event(_) if self.source_is_lost(input) => {
                 "the source is unavailable, and another member has become the leader".into()
             }

@@ -3,6 +3,7 @@
 //! Patroni ignores them, so a misspelled `scheduled_at` makes it switch over immediately.
 use serde_json::{Map, Value};
 
+use crate::config::value::scalar::parse_bool;
 use crate::input::first_invisible;
 use crate::patroni::Answer;
 use crate::patroni::health::Query;
@@ -76,4 +77,11 @@ pub fn check_visible_keys(change: &Value) -> Result<(), Answer> {
 
 fn refusal(text: String) -> Answer {
     Answer::new(400, text + "; nothing was changed")
+}
+
+/// Parses a Patroni-style boolean. Other values are rejected, because some requests delete data.
+pub(crate) fn flag(value: Option<&Value>, key: &str) -> Result<Option<bool>, Answer> {
+    let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
+    let wrong = || Answer::new(400, format!("{key} must be true or false, not {value}"));
+    parse_bool(value).map(Some).ok_or_else(wrong)
 }

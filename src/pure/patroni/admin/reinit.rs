@@ -1,9 +1,8 @@
 //! Checks the preconditions and options of `POST /reinitialize`.
 use serde_json::{Map, Value};
 
-use super::fields;
+use super::fields::{self, flag};
 use crate::config::DELTA;
-use crate::config::value::scalar::parse_bool;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
 use crate::patroni::standby::may_rebuild_leader;
@@ -90,13 +89,6 @@ fn text(value: Option<&Value>, key: &str) -> Result<Option<String>, Answer> {
         Some(Value::String(text)) if !text.is_empty() => Ok(Some(text.clone())),
         Some(other) => Err(Answer::new(400, format!("{key} must be a name, not {other}"))),
     }
-}
-
-/// Parses a Patroni-style boolean. Other values are rejected, because this request deletes data.
-pub(crate) fn flag(value: Option<&Value>, key: &str) -> Result<Option<bool>, Answer> {
-    let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
-    let wrong = || Answer::new(400, format!("{key} must be true or false, not {value}"));
-    parse_bool(value).map(Some).ok_or_else(wrong)
 }
 
 #[cfg(test)]

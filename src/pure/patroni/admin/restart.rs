@@ -1,7 +1,7 @@
 //! Parses the conditions in the body of `POST /restart`, and checks whether this node meets them.
 use serde_json::{Map, Value, json};
 
-use super::reinit::flag;
+use super::fields::flag;
 use super::schedule;
 use crate::patroni::Answer;
 use crate::patroni::format::units;

@@ -1,7 +1,7 @@
 //! Validates `POST /rollout`, and describes a rolling restart for `GET /rollout` and `/cluster`.
 use serde_json::{Map, Value, json};
 
-use super::reinit::flag;
+use super::fields::flag;
 use super::{fields, restart};
 use crate::cluster::rollout::plan::{self, Planned};
 use crate::cluster::rollout::survey::Survey;

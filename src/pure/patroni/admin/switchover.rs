@@ -1,7 +1,7 @@
 //! Validates `POST /switchover` and `POST /failover` requests and determines their outcome.
 use serde_json::{Map, Value};
 
-use super::reinit::flag;
+use super::fields::flag;
 use super::{fields, schedule};
 use crate::cluster::RaftId;
 use crate::cluster::failover::eligibility::{

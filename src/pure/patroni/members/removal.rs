@@ -2,7 +2,7 @@
 use serde_json::Value;
 
 use crate::patroni::Answer;
-use crate::patroni::admin::reinit::flag;
+use crate::patroni::admin::fields::flag;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Removal {

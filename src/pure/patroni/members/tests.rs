@@ -50,8 +50,8 @@ fn summary_names_dead_voters_and_fault_tolerance() {
         |view: &View| with(view, votes)["sentence"].as_str().unwrap_or_default().to_owned();
     assert_eq!(message(&view(0, true)), "4 voters, majority 3: you can lose 1 more");
     let wanted = "4 voters, majority 3: you cannot lose another voter; n4 is dead but still a voter: start \
-         it, or remove it with `surus ctl members remove n4`; a dead voter loses its vote after \
-         120 s";
+         it, or add a member and run `surus ctl members replace n4 --with NEW`; a dead voter loses \
+         its vote after 120 s";
     assert_eq!(message(&view(90_000, false)), wanted);
     assert_eq!(message(&view(90_000, true)), wanted, "a connection can outlive its peer");
     let mut alone = view(90_000, false);

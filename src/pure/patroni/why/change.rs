@@ -3,6 +3,8 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::loss::{self, DataLoss};
+use super::milestones;
+use super::origin::{grant_before, origin};
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::previous::{Previous, title};
 use crate::cluster::state::events::Event;
@@ -30,7 +32,8 @@ pub struct Change {
     pub error: Option<String>,
     /// The author of the request that led to the change. Only for authenticated readers.
     pub requested_by: Option<Requester>,
-    /// Other events that belong to the change: failed promotions, and a recovery from quorum loss.
+    /// Other events that belong to the change: failed promotions, a recovery from quorum loss, a
+    /// restore, and a handover between sites.
     pub notes: Vec<String>,
     /// Why the new primary was preferred.
     pub choice: String,
@@ -115,7 +118,16 @@ pub(crate) fn last(snapshot: &Snapshot, trusted: bool) -> Option<Change> {
     };
     let (first, old) = origin(cluster, index);
     change.notes = notes(cluster, (first, index), trusted);
+    let handover = milestones::handover(cluster, decision);
+    if snapshot.in_standby_cluster() || handover.is_some() {
+        change.title = format!("{winner} became the first leader");
+    }
+    change.notes.extend(milestones::restore(cluster, decision).into_iter().chain(handover));
     let Some(old) = old else { return Some(change) };
+    // The arbiter's times begin with the return of the lease, long after the last commit.
+    if old.cause == Cause::NotRenewed && old.ttl_ms == 0 {
+        change.phases.clear();
+    }
     let is_requested =
         old.cause.is_handover() || decision.previous().is_some_and(|it| it.requested);
     let requester = || requester(cluster, index, old.cause).filter(|_| trusted && is_requested);
@@ -130,33 +142,6 @@ pub(crate) fn last(snapshot: &Snapshot, trusted: bool) -> Option<Change> {
         old_primary: Some(old.name),
         ..change
     })
-}
-
-/// Returns the last member that was the primary before the grant at `index`, and the index of the
-/// first grant that replaced it. The two grants differ if promotions failed in between.
-pub(crate) fn origin(cluster: &ClusterState, index: usize) -> (usize, Option<Previous>) {
-    let decision = &cluster.decisions[index];
-    if decision.is_creation() {
-        return (index, None);
-    }
-    let before = grant_before(cluster, index);
-    let Some(previous) = decision.previous() else {
-        let name = before.and_then(|before| cluster.decisions[before].winner.clone());
-        let name = name.unwrap_or_else(|| "the previous primary".into());
-        return (index, Some(Previous { name, ..Previous::default() }));
-    };
-    // A member that reported no position as the primary and started no timeline never accepted writes.
-    let never_served = |before: &usize| {
-        let was_reserved = cluster.decisions[*before].previous().is_some_and(|it| it.reserved > 0);
-        let failures = [Cause::PromotionFailed, Cause::WatchdogUnusable, Cause::DiskFull];
-        let has_failed = failures.contains(&previous.cause) && previous.end.is_none();
-        has_failed && was_reserved && loss::switch_point(cluster, *before).is_none()
-    };
-    before.filter(never_served).map_or((index, Some(previous)), |before| origin(cluster, before))
-}
-
-fn grant_before(cluster: &ClusterState, index: usize) -> Option<usize> {
-    cluster.decisions[..index].iter().rposition(|decision| decision.winner.is_some())
 }
 
 /// Describes the recoveries since the old primary's grant, and the promotions that failed between
@@ -247,7 +232,9 @@ fn remedy(snapshot: &Snapshot, old: &Previous) -> Option<String> {
         let is_excluded = cluster.decisions.iter().any(Decision::is_recovery);
         return Cause::Recovery.remedy(&old.name).filter(|_| is_excluded);
     }
-    old.cause.remedy(&old.name).filter(|_| !is_in_service(snapshot, &old.name))
+    let is_back =
+        is_in_service(snapshot, &old.name) || milestones::has_rejoined(cluster, &old.name);
+    old.cause.remedy(&old.name).filter(|_| !is_back)
 }
 
 /// Returns true if the member runs PostgreSQL as the primary or as a replica that follows it.

@@ -263,7 +263,7 @@ fn first_start_is_critical_only_if_it_fails() {
     let building = made.facts(3);
     (building.phase, building.sql, building.data) =
         (facts::Phase::Building, None, DataDirectory::Incomplete);
-    assert!(is_calm(&made) && made.finding("initializing").sentence.ends_with("are being built"));
+    assert!(is_calm(&made) && made.finding("initializing").sentence.ends_with("built or started"));
     made.view.cluster.initialize = Initialize::Absent;
     made.view.cluster.lease = Some(Lease::new(2, 1, 5_000, Purpose::Initialise));
     assert_eq!(made.finding("initializing").sentence, "the cluster is being initialized on n2");

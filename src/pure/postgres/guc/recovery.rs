@@ -235,6 +235,19 @@ pub fn sets_target(method: &CustomMethod, auto_conf: &str) -> bool {
     !TARGETS.iter().any(is_named) && TARGETS.iter().any(is_set)
 }
 
+/// Describes where the recovery of a cluster restored by `method` ends.
+pub fn describe_target(method: &CustomMethod, auto_conf: &str) -> String {
+    let own = restored(method, auto_conf);
+    let kept = |name| setting_in(auto_conf, name).filter(|_| own.keeps_auto_conf);
+    let find = |value: &dyn Fn(&'static str) -> Option<String>| {
+        TARGETS.iter().find_map(|name| Some((name, value(name).filter(|it| !it.is_empty())?)))
+    };
+    match find(&|name| own.parameters.get(name).cloned()).or_else(|| find(&kept)) {
+        Some((name, value)) => format!("{name} = '{value}'"),
+        None => "the end of the WAL".into(),
+    }
+}
+
 /// Returns the value of the last line that sets `name`, parsed as PostgreSQL does. Quotes and
 /// comments are removed, and case is preserved. This is the only parser for such lines.
 pub fn setting_in(text: &str, name: &str) -> Option<String> {

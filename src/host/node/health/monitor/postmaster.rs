@@ -80,7 +80,9 @@ fn died(context: &Rc<NodeContext>, node: &Recipient<PostgresDied>) {
         (seen.server.postmaster_alive, seen.server.sql, seen.server.data_is_gone) =
             (false, None, false);
         seen.server.sql_failure = None;
-        let expected = seen.shown.doing.is_some();
+        // The exit can be noticed after the stop of a demotion has finished.
+        let expected = seen.shown.doing.is_some()
+            || seen.shown.role == surus_pure::postgres::state::Role::Demoted;
         seen.server.died_at = (!expected).then(tokio::time::Instant::now);
         expected
     };
@@ -115,6 +117,24 @@ fn report_crash(context: &Rc<NodeContext>) {
             context.seen.borrow_mut().server.failures.record_crash(message);
         }
     });
+}
+
+/// Reports a crash after which the postmaster restarts its children itself. Call it when a server
+/// has stopped responding.
+pub(super) async fn report_internal_restart(context: Rc<NodeContext>) {
+    // The exit of the postmaster, or a stop by Surus, has its own report.
+    tokio::time::sleep(RETRY_INTERVAL).await;
+    let is_starting = || {
+        let seen = context.seen.borrow();
+        seen.server.postmaster_alive && seen.server.sql.is_none() && seen.phase().serves()
+    };
+    let Some(server) = context.server().ok().filter(|_| is_starting()) else { return };
+    let reason = blocking(move || server.reason_since(0)).await.unwrap_or_default();
+    if is_starting() && !context.view().cluster.is_paused() {
+        let message = format!("PostgreSQL has stopped accepting connections{reason}");
+        tracing::warn!("{message}");
+        context.seen.borrow_mut().server.failures.record_crash(message);
+    }
 }
 
 /// Checks that the running server's data directory is still in place. A server keeps running for a

@@ -35,12 +35,22 @@ pub fn outcome(
             }
             _ => Answer::new(200, format!("Successfully {verb} over to \"{now}\"{note}")),
         }),
-        Some(_) if settled => Some(match undrained.map(str::to_owned).or_else(cancellation) {
-            Some(reason) => Answer::new(503, format!("{noun} failed: {reason}")),
-            None => Answer::new(503, format!("{noun} failed")),
-        }),
+        Some(_) if settled => Some(
+            match declined(view, wanted).or_else(cancellation).or(undrained.map(str::to_owned)) {
+                Some(reason) => Answer::new(503, format!("{noun} failed: {reason}")),
+                None => Answer::new(503, format!("{noun} failed")),
+            },
+        ),
         _ => None,
     }
+}
+
+/// Names the candidate whose `pre_promote` has just failed.
+fn declined(view: &View, wanted: Option<&str>) -> Option<String> {
+    let mut reports = view.facts.values().map(|report| &report.facts);
+    let is_candidate = |name: &str| wanted.is_none_or(|wanted| wanted == name);
+    let facts = reports.find(|it| it.pre_promote_failed.is_some() && is_candidate(&it.name))?;
+    Some(format!("pre_promote failed on {}", facts.name))
 }
 
 fn is_serving(view: &View, leader: &str) -> bool {

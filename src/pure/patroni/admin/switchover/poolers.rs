@@ -5,7 +5,7 @@ use super::{Accepted, Action};
 use crate::cluster::pooler::has_poolers;
 use crate::cluster::state::command::Command;
 use crate::patroni::Answer;
-use crate::patroni::admin::reinit::flag;
+use crate::patroni::admin::fields::flag;
 use crate::patroni::snapshot::Snapshot;
 use crate::view::View;
 

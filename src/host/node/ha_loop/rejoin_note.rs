@@ -1,0 +1,25 @@
+//! Records that a former primary is back in service, which ends the warning about its failure.
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::node::NodeContext;
+use crate::node::standby::streaming_check::streams;
+use crate::operations::propose::propose;
+use crate::os::{clock, pulse};
+use surus_pure::patroni::why::milestones::note_rejoin;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Runs for as long as the daemon runs.
+pub(crate) async fn record_rejoins(context: Rc<NodeContext>) {
+    loop {
+        pulse::wait(INTERVAL).await;
+        let view = context.view();
+        let is_in_service =
+            view.lease.held && context.seen.borrow().phase().serves() || streams(&context);
+        let due = is_in_service.then(|| note_rejoin(&view.cluster, &view.own_name, clock::wall));
+        if let Some(command) = due.flatten() {
+            propose(&context, command).await.ok();
+        }
+    }
+}
