@@ -66,8 +66,10 @@ fn first_start_is_neither_critical_nor_healthy() {
 fn failed_start_is_reported_steadily_with_its_cause() {
     let Some((cluster, _, replica)) = started() else { return };
     let node = &cluster.nodes[replica];
-    // The preflight check does not search a custom path, so the restart is attempted.
-    node.column("ALTER SYSTEM SET dynamic_library_path = '$libdir:/opt'").expect("accepted");
+    // The preflight check takes this directory for the library, so the restart is attempted.
+    fs::create_dir(node.dir.join("misspelt")).expect("mkdir");
+    let path = format!("ALTER SYSTEM SET dynamic_library_path = '$libdir:{}'", text(&node.dir));
+    node.column(&path).expect("accepted");
     node.column("ALTER SYSTEM SET shared_preload_libraries = 'misspelt'").expect("accepted");
     let cause = "could not start PostgreSQL: FATAL:  could not access file \"misspelt\"";
     let (_, output) = cluster.ctl(replica, &["restart", "e2e", &node.name, "--force"]);

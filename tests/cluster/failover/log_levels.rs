@@ -93,8 +93,9 @@ fn failed_start_is_one_error_that_begins_with_its_cause() {
     let leader = cluster.leader();
     let replica = &cluster.nodes[1 - leader];
     let (log, file) = (Tail::of(replica), replica.data().join("postgresql.auto.conf"));
-    // The preflight check does not search a custom path, so the restart is attempted.
-    let path = "dynamic_library_path = '$libdir:/opt'\n";
+    // The preflight check takes this directory for the library, so the restart is attempted.
+    fs::create_dir(replica.dir.join("no_such_library")).expect("mkdir");
+    let path = format!("dynamic_library_path = '$libdir:{}'\n", replica.dir.display());
     fs::write(&file, format!("{path}shared_preload_libraries = 'no_such_library'\n"))
         .expect("written");
     cluster.ctl(leader, &["restart", "e2e", &replica.name, "--force"]);

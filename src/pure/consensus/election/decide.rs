@@ -57,9 +57,16 @@ fn ranked<'a>(
     fresh: impl Fn(RaftId) -> Option<&'a Facts>,
     wanted: Option<&'a str>,
 ) -> (Option<RaftId>, Vec<Verdict>) {
-    let candidates = candidates(ctx, fresh, |_| true);
     let timelines = seen.last_leader(ctx.cluster).timelines(ctx.cluster);
-    rank(&election(ctx, seen, &timelines, wanted), &candidates)
+    let election = election(ctx, seen, &timelines, wanted);
+    let all = rank(&election, &candidates(ctx, &fresh, |_| true));
+    // A primary that gave way in a crash loop may run as a standby, but would fail again.
+    let Some(failed) = all.0.filter(|id| wanted.is_none() && seen.was_down(ctx.cluster, *id))
+    else {
+        return all;
+    };
+    let others = rank(&election, &candidates(ctx, &fresh, |id| id != failed));
+    if others.0.is_some() { others } else { all }
 }
 
 fn reason(ctx: &Context, winner: Option<&str>, wanted: Option<&str>) -> String {
