@@ -94,7 +94,7 @@ pub fn another_can_lead(ctx: &Context, gossip: &Gossip, seen: &LeaderSeen) -> bo
 
 /// Like [`another_can_lead`], but whatever the state of this node's PostgreSQL.
 pub(crate) fn has_successor(ctx: &Context, gossip: &Gossip, seen: &LeaderSeen) -> bool {
-    if !ctx.cluster.lease.as_ref().is_some_and(|lease| lease.holder == ctx.own.id) {
+    if ctx.cluster.lease.as_ref().is_none_or(|lease| lease.holder != ctx.own.id) {
         return false;
     }
     let candidates = candidates(ctx, |id| gossip.recent(ctx, id), |id| id != ctx.own.id);
