@@ -84,7 +84,7 @@ fn cluster_tolerates_next_failure_after_replacing_lost_node() {
 /// Restarts the removed node with its old state. Both sides must log a remedy that lets it rejoin.
 fn rejoin_as_documented(cluster: &mut Cluster, lost: usize, leader: usize) {
     cluster.start(lost);
-    let message = "was removed from the cluster: move its raft.data_dir aside";
+    let message = "was removed from the cluster: stop its daemon, run `surus rejoin`";
     wait_until("the message on the removed node", 20, || {
         cluster.nodes[lost].log_count(message) > 0
     });

@@ -46,7 +46,7 @@ fn cluster_removal_leaves_postgres_running() {
     assert!(cluster.nodes[0].state().join("log").exists());
     let (code, printed) = remove(&cluster, answers);
     assert!(
-        code == Some(0) && printed.contains("stopped") && printed.contains("/removed-"),
+        code == Some(0) && printed.contains("unknown") && printed.contains("/removed-"),
         "{printed}"
     );
     assert!(!cluster.nodes[0].state().join("log").exists());

@@ -252,8 +252,8 @@ impl FaultyCluster {
         let what = format!("{phase}, call {at} of {calls}, {how:?}: {refused}");
         eprintln!("{what}");
         if at > 0 {
-            // Give a daemon that exits because of the failure time to do so.
-            std::thread::sleep(Duration::from_millis(300));
+            // A daemon that exits because of the failure first notifies its peers.
+            std::thread::sleep(Duration::from_secs(1));
         }
         if !matches!(how, How::Ends) {
             self.assert_error_logged(k, &what);
