@@ -1,4 +1,5 @@
 //! Starts the postmaster directly and in a new session, so that it outlives the daemon.
+mod empty_segments;
 mod stale_state;
 
 use std::io;
@@ -151,6 +152,9 @@ impl Server {
         if let Err(problem) = self.restore_tls_files() {
             tracing::warn!(%problem, "could not restore the TLS files; the current certificate may belong to another \
                  server");
+        }
+        if let Err(problem) = self.remove_empty_first_segments() {
+            tracing::warn!("could not check pg_wal for empty segments: {problem}");
         }
         let skipped = self.remove_skipped()?;
         if !skipped.is_empty() {

@@ -1,0 +1,48 @@
+//! Removes the empty WAL segment that a power failure can leave at the beginning of a timeline.
+//!
+//! A standby that switches timelines creates the first segment of the new timeline, and receives it
+//! from its beginning. If that file is still empty at the next start, PostgreSQL prefers it to the
+//! same segment of the previous timeline, and exits with "previous recovered WAL file came from
+//! timeline". A segment is written in order, so one without a page header contains no WAL.
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use crate::postgres::Server;
+use surus_pure::problem::{Problem, ResultExt};
+
+const SEGMENT_NAME_CHARS: usize = 24;
+const TIMELINE_CHARS: usize = 8;
+const FIRST_TIMELINE: &str = "00000001";
+/// The size of the header that every WAL page has.
+const HEADER_BYTES: usize = 24;
+
+fn timeline_of(path: &Path) -> Option<&str> {
+    let name = path.file_name()?.to_str()?;
+    let is_segment =
+        name.len() == SEGMENT_NAME_CHARS && name.chars().all(|c| c.is_ascii_hexdigit());
+    is_segment.then(|| &name[..TIMELINE_CHARS])
+}
+
+impl Server {
+    /// Removes the first segment of each timeline if it is empty. The standby must be stopped.
+    pub(super) fn remove_empty_first_segments(&self) -> Result<(), Problem> {
+        let files = self.files();
+        if !files.exists(&self.data_dir.join("standby.signal"))? {
+            return Ok(());
+        }
+        let mut segments = files.entries(&self.data_dir.join("pg_wal"))?;
+        segments.retain(|path| timeline_of(path).is_some_and(|it| it != FIRST_TIMELINE));
+        segments.dedup_by(|next, first| timeline_of(next) == timeline_of(first));
+        for path in segments {
+            let mut header = Vec::new();
+            let read = || File::open(&path)?.take(HEADER_BYTES as u64).read_to_end(&mut header);
+            files.at(&path, read).context(format_args!("could not read {}", path.display()))?;
+            if header == [0; HEADER_BYTES] {
+                files.remove(&path)?;
+                tracing::info!("removed the empty WAL segment {}", path.display());
+            }
+        }
+        Ok(())
+    }
+}
