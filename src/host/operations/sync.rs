@@ -64,7 +64,7 @@ pub(super) async fn apply_before_promotion(
 }
 
 /// Lets the leader replace this standby in the synchronous set before a shutdown of the daemon or a
-/// reinitialization. A restart has its own state for that.
+/// reinitialization. The restart flow waits in a separate state.
 pub(super) async fn leave_before_planned_stop(context: &Rc<NodeContext>) {
     let view = context.view();
     let leader = view.cluster.leader().and_then(|name| context.reports(&view).named(name));

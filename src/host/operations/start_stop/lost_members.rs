@@ -16,7 +16,7 @@ const GRACE_TIME: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the walsenders by standby name. Call it before the shutdown. The result is empty if
-/// PostgreSQL does not respond, and the shutdown then has only its own timeouts.
+/// PostgreSQL does not respond, and the shutdown then relies on its timeouts.
 pub(super) async fn walsenders(
     context: &NodeContext,
     server: &Server,

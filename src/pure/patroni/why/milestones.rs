@@ -1,5 +1,5 @@
 //! Events that explain a change of primary but are not part of its decision: a restore, a handover
-//! between sites, and the return of the former primary. A member records its own as audit events.
+//! between sites, and the return of the former primary. They are stored as audit events.
 use super::origin::origin;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::events::{Event, Operator};
