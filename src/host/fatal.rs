@@ -18,7 +18,8 @@ pub(crate) const NOTICE_TIME: Duration = Duration::from_millis(300);
 /// Asks the consensus thread to send a reason to the other members.
 pub(crate) static NOTIFIER: OnceLock<Box<dyn Fn(String) + Send + Sync>> = OnceLock::new();
 
-/// Like [`fence`], but first tells the other members why. Call it on any but the consensus thread.
+/// Like [`fence`], but first sends the reason to the other members. The consensus thread sends it,
+/// so that thread must not call this function.
 pub(crate) fn notify_and_fence(what: &str, why: &dyn Display) -> ! {
     if let Some(notify) = NOTIFIER.get() {
         notify(format!("{what}: {why}"));

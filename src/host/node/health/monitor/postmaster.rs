@@ -122,7 +122,7 @@ fn report_crash(context: &Rc<NodeContext>) {
 /// Reports a crash after which the postmaster restarts its children itself. Call it when a server
 /// has stopped responding.
 pub(super) async fn report_internal_restart(context: Rc<NodeContext>) {
-    // The exit of the postmaster, or a stop by Surus, has its own report.
+    // Wait first, because an exit of the postmaster or a stop by Surus is reported elsewhere.
     tokio::time::sleep(RETRY_INTERVAL).await;
     let is_starting = || {
         let seen = context.seen.borrow();
