@@ -154,6 +154,9 @@ pub struct Observed {
     pub beside: Option<(CopyId, Option<SecondPrimary>)>,
     /// A standby's end of WAL when its recovery started; `None` if not determined yet.
     pub held_wal: Option<HeldWal>,
+    /// The time until which polls wait for the search for `held_wal`, and a channel that closes
+    /// when the search ends.
+    pub(crate) wal_search: Option<(tokio::time::Instant, tokio::sync::watch::Receiver<()>)>,
     /// Progress of a standby's WAL reception.
     pub(crate) reception: Reception,
     /// Progress of the standbys, as a primary sees it.

@@ -6,6 +6,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use tokio::sync::watch;
+use tokio::time::Instant;
+
 use crate::node::NodeContext;
 use crate::node::state::local::HeldWal;
 use surus_pure::cluster::facts::sql::SqlFacts;
@@ -50,9 +53,16 @@ async fn add_unreplayed_wal_within(
     let known =
         || context.seen.borrow().server.held_wal.clone().filter(|it| it.is_same_recovery(&wanted));
     if known().is_none() {
-        context.seen.borrow_mut().server.held_wal = Some(wanted.clone());
-        let search = actix::spawn(search(context.clone(), wanted.clone(), sql.replay_lsn));
-        tokio::time::timeout(at_most, search).await.ok();
+        let (running, search_end) = watch::channel(());
+        let server = &mut context.seen.borrow_mut().server;
+        server.held_wal = Some(wanted.clone());
+        server.wal_search = Some((Instant::now() + at_most, search_end));
+        actix::spawn(search(context.clone(), wanted.clone(), sql.replay_lsn, running));
+    }
+    // Polls overlap, and the later poll is published. Each therefore waits for the same search.
+    let search = context.seen.borrow().server.wal_search.clone();
+    if let Some((deadline, mut search_end)) = search {
+        tokio::time::timeout_at(deadline, search_end.changed()).await.ok();
     }
     match known().and_then(|held| held.end) {
         Some(end) => sql.account_for_local_wal(end),
@@ -60,8 +70,14 @@ async fn add_unreplayed_wal_within(
     }
 }
 
-/// Searches for the end of WAL, even after the poll that started the search has stopped waiting.
-async fn search(context: Rc<NodeContext>, wanted: HeldWal, replayed: Lsn) {
+/// Searches for the end of WAL, even after the polls have stopped waiting. Dropping `_running`
+/// wakes the polls that still wait.
+async fn search(
+    context: Rc<NodeContext>,
+    wanted: HeldWal,
+    replayed: Lsn,
+    _running: watch::Sender<()>,
+) {
     let found = find(&context, replayed).await;
     if let Err(problem) = &found {
         context.warn_once(&format!("could not determine the end of this standby's WAL: {problem}"));
@@ -132,6 +148,18 @@ mod tests {
         // Otherwise a stale record in a recycled file would be accepted without its predecessor.
         let range = "--start=0/2F00000 --quiet 000000010000000000000002 000000010000000000000003";
         assert_eq!((calls.matches(range).count(), calls.lines().count()), (3, 3), "{calls}");
+    }
+
+    #[actix::test]
+    async fn overlapping_polls_wait_for_same_search() {
+        let node = node();
+        let scan = format!("echo '{LAST}' >&2; exit 1");
+        node.install(
+            "pg_waldump",
+            &format!("case \"$*\" in *--quiet*) {scan};; esac; echo '{COMMIT}'"),
+        );
+        let both = tokio::join!(reported(&node, "1", 7), reported(&node, "1", 7));
+        assert_eq!(both, ((0x300_0088, false), (0x300_0088, false)));
     }
 
     /// A WAL switch record is followed by padding of up to a whole segment.
