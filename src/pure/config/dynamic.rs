@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::keys::{self, DYNAMIC_NAMES, Key, Kind};
 use super::parse::diagnostics::{Fault, Report};
 use super::parse::reader::Section;
 use super::parse::tree::Node;
@@ -28,54 +29,6 @@ use super::{CrossSite, Dynamic, HISTORY_MAX, StandbyCluster, SynchronousMode};
 use crate::postgres::slot::slot_name;
 use unusable::{DEFAULT_IS_USED, Findings, Unusable};
 
-const KEYS: &[&str] = &[
-    "ttl",
-    "loop_wait",
-    "retry_timeout",
-    "maximum_lag_on_failover",
-    "maximum_lag_on_syncnode",
-    "check_timeline",
-    "max_timelines_history",
-    "primary_start_timeout",
-    "master_start_timeout",
-    "primary_stop_timeout",
-    "master_stop_timeout",
-    "primary_race_backoff",
-    "synchronous_mode",
-    "synchronous_mode_strict",
-    "synchronous_node_count",
-    "synchronous_cross_site",
-    "failsafe_mode",
-    "pause",
-    "member_slots_ttl",
-    "voters_max",
-    "dead_voter_timeout",
-    "join_requires_token",
-    "rekey_after",
-    "pooler_drain_timeout",
-    "pooler_hold_max",
-    "slots",
-    "permanent_slots",
-    "permanent_replication_slots",
-    "slots_copy",
-    "ignore_slots",
-    "standby_cluster",
-    "peer_cluster",
-    "postgresql",
-];
-
-/// Every key of `standby_cluster`.
-const STANDBY_KEYS: &[&str] = &[
-    "host",
-    "port",
-    "primary_slot_name",
-    "create_replica_methods",
-    "restore_command",
-    "archive_cleanup_command",
-    "recovery_min_apply_delay",
-    "application_name",
-];
-
 /// Maximum JSON size of the dynamic configuration. The state stores `standby_cluster` twice.
 pub(crate) const CONFIG_BYTES_MAX: usize = 1 << 20;
 /// One year. The limit prevents sums of configured durations from overflowing.
@@ -85,7 +38,7 @@ const REKEY_SECONDS_MIN: u64 = 86_400;
 
 impl Dynamic {
     /// All valid top-level keys, including the aliases of older Patroni versions.
-    pub const KEYS: &'static [&'static str] = KEYS;
+    pub const KEYS: &'static [&'static str] = DYNAMIC_NAMES;
 
     /// Parses `value` and applies defaults and limits. `None` yields all defaults.
     pub fn from_value(value: Option<&Value>) -> Dynamic {
@@ -132,20 +85,16 @@ impl Default for Dynamic {
 }
 
 fn read(top: &Section, findings: &Findings) -> Dynamic {
-    let seconds = |keys: &[&str], min, default| seconds(top, findings, keys, min, default);
+    let seconds = |name| seconds(top, findings, name);
     Dynamic {
-        ttl_ms: seconds(&["ttl"], 2, 5),
-        loop_wait_ms: seconds(&["loop_wait"], 1, 2),
-        retry_timeout_ms: seconds(&["retry_timeout"], 1, 2),
+        ttl_ms: seconds("ttl"),
+        loop_wait_ms: seconds("loop_wait"),
+        retry_timeout_ms: seconds("retry_timeout"),
         maximum_lag_on_failover: unsigned(top, "maximum_lag_on_failover", Some("B"), 1_048_576),
         check_timeline: top.flag("check_timeline").unwrap_or(false),
         max_timelines_history: max_timelines_history(top, findings),
-        primary_start_timeout_ms: seconds(
-            &["primary_start_timeout", "master_start_timeout"],
-            0,
-            300,
-        ),
-        primary_stop_timeout_ms: seconds(&["primary_stop_timeout", "master_stop_timeout"], 0, 0),
+        primary_start_timeout_ms: seconds("primary_start_timeout"),
+        primary_stop_timeout_ms: seconds("primary_stop_timeout"),
         failsafe_mode: top.flag("failsafe_mode").unwrap_or(false),
         pause: top.flag("pause").unwrap_or(false),
         synchronous_mode: synchronous_mode(top),
@@ -157,13 +106,13 @@ fn read(top: &Section, findings: &Findings) -> Dynamic {
         maximum_lag_on_syncnode: top
             .integer("maximum_lag_on_syncnode", Some("B"), i64::MIN)
             .unwrap_or(-1),
-        member_slots_ttl_ms: seconds(&["member_slots_ttl"], 0, 1800),
+        member_slots_ttl_ms: seconds("member_slots_ttl"),
         voters_max: voters_max(top),
-        dead_voter_timeout_ms: seconds(&["dead_voter_timeout"], 0, 120),
+        dead_voter_timeout_ms: seconds("dead_voter_timeout"),
         join_requires_token: top.flag("join_requires_token").unwrap_or(false),
         rekey_after_ms: rekey_after(top, findings),
-        pooler_drain_timeout_ms: seconds(&["pooler_drain_timeout"], 1, 2),
-        pooler_hold_max_ms: seconds(&["pooler_hold_max"], 1, 30),
+        pooler_drain_timeout_ms: seconds("pooler_drain_timeout"),
+        pooler_hold_max_ms: seconds("pooler_hold_max"),
         postgresql: postgresql_parse::settings(&top.child("postgresql")),
         permanent_slots: permanent_slots::read(top, findings),
         restarts_for_slots: slots_copy::read(top),
@@ -174,9 +123,13 @@ fn read(top: &Section, findings: &Findings) -> Dynamic {
     }
 }
 
-/// Returns the value of the first of `keys` that is set, in ms. An out-of-range number is clamped.
-fn seconds(top: &Section, findings: &Findings, keys: &[&str], min: i64, default: i64) -> u64 {
-    let mut set = keys.iter().copied().filter(|key| top.get(key).is_some());
+/// Returns the value of the key `name` or else of its alias, in ms. An out-of-range number is
+/// clamped.
+fn seconds(top: &Section, findings: &Findings, name: &str) -> u64 {
+    let Some(&Key { names, kind: Kind::Seconds { min, default } }) = keys::dynamic(name) else {
+        unreachable!("{name} is not declared as a duration");
+    };
+    let mut set = names.iter().copied().filter(|key| top.get(key).is_some());
     let key = set.next();
     if let (Some(key), Some(alias)) = (key, set.next())
         && top.get(key).map(Node::value) != top.get(alias).map(Node::value)
@@ -201,7 +154,7 @@ fn seconds(top: &Section, findings: &Findings, keys: &[&str], min: i64, default:
 }
 
 fn rekey_after(top: &Section, findings: &Findings) -> u64 {
-    let ms = seconds(top, findings, &["rekey_after"], 0, 0);
+    let ms = seconds(top, findings, "rekey_after");
     if (1..REKEY_SECONDS_MIN).contains(&(ms / 1000)) {
         let problem = format!("must be 0 or at least one day (1d), but is {} s", ms / 1000);
         findings.add(top, "rekey_after", &problem, "one day is used instead");
@@ -245,7 +198,7 @@ fn synchronous_mode(top: &Section) -> SynchronousMode {
 /// Parses `standby_cluster`, which needs a source of WAL: a host, a port or a restore_command.
 fn standby_cluster(top: &Section) -> Option<StandbyCluster> {
     let section = top.child("standby_cluster");
-    warn_unknown_keys(&section, STANDBY_KEYS);
+    warn_unknown_keys(&section, "standby_cluster");
     if !["host", "port", "restore_command"].iter().any(|key| section.truthy(key)) {
         if !section.entries().is_empty() {
             let message = "has no host, port or restore_command and is ignored; add one of them";
@@ -273,7 +226,7 @@ pub(crate) fn peer_cluster(config: &Value) -> Option<StandbyCluster> {
 }
 
 fn read_peer(section: &Section) -> Option<StandbyCluster> {
-    warn_unknown_keys(section, &["host", "port"]);
+    warn_unknown_keys(section, "peer_cluster");
     let (host, port) = (section.text("host").filter(|host| !host.is_empty()), port(section));
     if host.is_none() && !section.entries().is_empty() {
         section.fault("host", "must name the hosts of the other site");
@@ -335,16 +288,18 @@ fn fit_timings_to_ttl(top: &Section, dynamic: &mut Dynamic) {
     );
 }
 
-/// Warns about each key of a section that is not in `known`.
-fn warn_unknown_keys(section: &Section, known: &[&str]) {
-    for (key, _) in section.entries().iter().filter(|(key, _)| !known.contains(&key.as_str())) {
-        section.warn(key, unknown_keys::unknown_key_message(key, known.iter().copied()));
+/// Warns about each unknown key of the section `name`.
+fn warn_unknown_keys(section: &Section, name: &str) {
+    for (key, _) in section.entries() {
+        if keys::names_in(name).all(|known| known != key) {
+            section.warn(key, unknown_keys::unknown_key_message(key, keys::names_in(name)));
+        }
     }
 }
 
 fn warn_unknown_top_level_keys(top: &Section) {
-    for (key, _) in top.entries().iter().filter(|(key, _)| !KEYS.contains(&key.as_str())) {
-        top.warn(key, unknown_keys::top_level_key_message(key, KEYS.iter().copied()));
+    for (key, _) in top.entries().iter().filter(|(key, _)| !DYNAMIC_NAMES.contains(&key.as_str())) {
+        top.warn(key, unknown_keys::top_level_key_message(key, DYNAMIC_NAMES.iter().copied()));
     }
     if top.truthy("primary_race_backoff") {
         let message = "is a Patroni setting and has no effect in Surus, because a superseded leader has \

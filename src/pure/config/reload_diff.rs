@@ -5,11 +5,11 @@
 //! restart of Surus keeps its old value in the result, so that all parts of the daemon use the same
 //! value.
 //!
-//! Invariant: every field of [`Config`] and of its sections is listed here. A missing field is a
-//! compile error.
+//! The effect of each key is declared in `keys.rs`.
 use std::fmt;
 
-use super::{Config, Ctl, Log, PostgresSettings, Postgresql, Raft, RestApi, Watchdog};
+use super::keys::{self, Reload};
+use super::{Config, PostgresSettings, Postgresql, Raft};
 use crate::postgres::guc::recovery::ignored_target;
 
 /// The effect of a changed key.
@@ -94,30 +94,6 @@ impl fmt::Display for Change {
     }
 }
 
-/// Compares two values of one type field by field. `Inside` marks a field that is compared
-/// separately, and `Unseen` a field that is not a configuration key. A field that requires a
-/// restart of Surus is reset to its old value.
-macro_rules! compare {
-    ($keys:ident, $type:ident, $old:expr, $new:expr, $($field:ident $key:literal $effect:ident,)*)
-    => {
-        let $type { $($field: _),* } = $old;
-        $(compare!(@ $keys, $old.$field, $new.$field, $key, $effect);)*
-    };
-    (@ $keys:ident, $old:expr, $new:expr, $key:literal, Inside) => {};
-    (@ $keys:ident, $old:expr, $new:expr, $key:literal, Unseen) => {};
-    (@ $keys:ident, $old:expr, $new:expr, $key:literal, RestartSurus) => {
-        if $old != $new {
-            $keys.push(($key, Effect::RestartSurus));
-            $new = $old.clone();
-        }
-    };
-    (@ $keys:ident, $old:expr, $new:expr, $key:literal, $effect:ident) => {
-        if $old != $new {
-            $keys.push(($key, Effect::$effect));
-        }
-    };
-}
-
 type Keys = Vec<(&'static str, Effect)>;
 
 /// Returns the configuration in effect after reloading `new` over `old`, and the changed keys.
@@ -127,32 +103,17 @@ pub fn change(old: &Config, mut new: Config) -> (Config, Change) {
         keys.push(("site", Effect::RestartSurus));
         new.tags.set_site(old.tags.site());
     }
-    compare!(keys, Config, old, new,
-        path "" Unseen,
-        scope "scope" RestartSurus,
-        namespace "namespace" RestartSurus,
-        name "name" RestartSurus,
-        log "log" Inside,
-        restapi "restapi" Inside,
-        ctl "ctl" Inside,
-        raft "raft" Inside,
-        bootstrap "bootstrap" AtCreation,
-        postgresql "postgresql" Inside,
-        pgbouncer "pgbouncer" Now,
-        tags "tags" Now,
-        watchdog "watchdog" Inside,
-        refuses_commands "security.remote_commands" RestartSurus,
-        warnings "" Unseen,
-    );
-    log(&mut keys, &old.log, &new.log);
-    restapi(&mut keys, &old.restapi, &mut new.restapi);
-    ctl(&mut keys, &old.ctl, &new.ctl);
-    raft(&mut keys, &old.raft, &mut new.raft);
+    add(&mut keys, keys::compare_top(old, &mut new));
+    add(&mut keys, keys::compare_log(&old.log, &mut new.log));
+    add(&mut keys, keys::compare_restapi(&old.restapi, &mut new.restapi));
+    add(&mut keys, keys::compare_ctl(&old.ctl, &mut new.ctl));
+    add(&mut keys, keys::compare_raft(&old.raft, &mut new.raft));
+    raft_passwords(&mut keys, &old.raft, &mut new.raft);
     match (&old.postgresql, &mut new.postgresql) {
         (Some(old), Some(new)) => {
             postgresql(&mut keys, old, new);
             refuse_recovery_target(&mut keys, &old.settings, &mut new.settings);
-            settings(&mut keys, &old.settings, &new.settings);
+            add(&mut keys, keys::compare_settings(&old.settings, &mut new.settings));
         }
         (None, None) => {}
         _ => {
@@ -160,63 +121,18 @@ pub fn change(old: &Config, mut new: Config) -> (Config, Change) {
             new.postgresql = old.postgresql.clone();
         }
     }
-    watchdog(&mut keys, &old.watchdog, &new.watchdog);
-    keys.dedup();
+    add(&mut keys, keys::compare_watchdog(&old.watchdog, &mut new.watchdog));
     (new, Change(keys))
 }
 
-fn log(keys: &mut Keys, old: &Log, new: &Log) {
-    compare!(keys, Log, old, new,
-        level "log.level" Now,
-        kind "log.type" Now,
-        dir "log.dir" Now,
-        file_size_bytes "log.file_size" Now,
-        file_num "log.file_num" Now,
-        mode "log.mode" Now,
-        format "log.format" Now,
-        json "log.format" Now,
-        static_fields "log.static_fields" Now,
-        dateformat "log.dateformat" Now,
-    );
-}
-
-fn restapi(keys: &mut Keys, old: &RestApi, new: &mut RestApi) {
-    compare!(keys, RestApi, old, new,
-        listen "restapi.listen" Now,
-        connect_address "restapi.connect_address" Now,
-        tls "restapi (TLS)" Now,
-        plain_changes "restapi.plain" Now,
-        authentication "restapi.authentication" Now,
-        users "restapi.users" Now,
-        http_extra_headers "restapi.http_extra_headers" Now,
-        allowlist "restapi.allowlist" Now,
-        allowlist_include_members "restapi.allowlist_include_members" Now,
-        server_tokens "restapi.server_tokens" Now,
-    );
-}
-
-fn ctl(keys: &mut Keys, old: &Ctl, new: &Ctl) {
-    compare!(keys, Ctl, old, new,
-        authentication "ctl.authentication" Now,
-        tls "ctl.certfile" Now,
-    );
-}
-
-fn raft(keys: &mut Keys, old: &Raft, new: &mut Raft) {
-    compare!(keys, Raft, old, new,
-        data_dir "raft.data_dir" RestartSurus,
-        self_addr "raft.self_addr" RestartSurus,
-        bind_addr "raft.bind_addr" RestartSurus,
-        partner_addrs "raft.partner_addrs" RestartSurus,
-        password "raft.password" Inside,
-        password_previous "raft.password_previous" Inside,
-        token "raft.token" Now,
-        token_file "raft.token_file" Now,
-        voters_max "raft.voters_max" RestartSurus,
-        insecure "raft.insecure" RestartSurus,
-        tls "raft.tls" Now,
-    );
-    raft_passwords(keys, old, new);
+fn add(keys: &mut Keys, changed: Vec<(&'static str, Reload)>) {
+    keys.extend(changed.into_iter().filter_map(|(key, reload)| match reload {
+        Reload::Now => Some((key, Effect::Now)),
+        Reload::RestartPostgresql => Some((key, Effect::RestartPostgresql)),
+        Reload::RestartSurus => Some((key, Effect::RestartSurus)),
+        Reload::AtCreation => Some((key, Effect::AtCreation)),
+        Reload::Separately => None,
+    }));
 }
 
 /// A change from one password to another applies immediately. Adding or removing the password
@@ -237,29 +153,7 @@ fn raft_passwords(keys: &mut Keys, old: &Raft, new: &mut Raft) {
 }
 
 fn postgresql(keys: &mut Keys, old: &Postgresql, new: &mut Postgresql) {
-    compare!(keys, Postgresql, old, new,
-        listen_addresses "postgresql.listen" RestartPostgresql,
-        port "postgresql.listen" RestartPostgresql,
-        connect_address "postgresql.connect_address" Now,
-        proxy_address "postgresql.proxy_address" Now,
-        data_dir "postgresql.data_dir" RestartSurus,
-        bin_dir "postgresql.bin_dir" RestartSurus,
-        bin_names "postgresql.bin_name" RestartSurus,
-        config_dir "postgresql.config_dir" RestartSurus,
-        config_base_name "postgresql.config_base_name" RestartSurus,
-        database "postgresql.database" Now,
-        pgpass "postgresql.pgpass" Now,
-        superuser "postgresql.authentication.superuser" Now,
-        replication "postgresql.authentication.replication" Now,
-        rewind "postgresql.authentication.rewind" Now,
-        settings "postgresql" Inside,
-        use_unix_socket "postgresql.use_unix_socket" Now,
-        custom_conf "postgresql.custom_conf" Now,
-        basebackup "postgresql.basebackup" Now,
-        rewind_options "postgresql.rewind" Now,
-        create_replica_methods "postgresql.create_replica_methods" Now,
-        spare_methods "postgresql (replica methods)" Now,
-    );
+    add(keys, keys::compare_postgresql(old, new));
     // PostgreSQL does not listen on the new address until it is restarted.
     let moves = (&old.listen_addresses, old.port) != (&new.listen_addresses, new.port);
     let connect = keys.iter_mut().find(|(key, _)| *key == "postgresql.connect_address");
@@ -279,38 +173,6 @@ fn refuse_recovery_target(keys: &mut Keys, old: &PostgresSettings, new: &mut Pos
         keys.push(("postgresql.recovery_conf", Effect::Refused(why)));
         new.recovery_conf = old.recovery_conf.clone();
     }
-}
-
-fn settings(keys: &mut Keys, old: &PostgresSettings, new: &PostgresSettings) {
-    compare!(keys, PostgresSettings, old, new,
-        parameters "postgresql.parameters" Now,
-        pg_hba "postgresql.pg_hba" Now,
-        pg_ident "postgresql.pg_ident" Now,
-        for_primary "postgresql (settings of a primary)" Now,
-        for_replica "postgresql (settings of a replica)" Now,
-        for_standby_leader "postgresql (settings of a standby leader)" Now,
-        recovery_conf "postgresql.recovery_conf" Now,
-        use_pg_rewind "postgresql.use_pg_rewind" Now,
-        use_slots "postgresql.use_slots" Now,
-        remove_data_directory_on_rewind_failure
-            "postgresql.remove_data_directory_on_rewind_failure" Now,
-        remove_data_directory_on_diverged_timelines
-            "postgresql.remove_data_directory_on_diverged_timelines" Now,
-        callbacks "postgresql.callbacks" Now,
-        callbacks_wait "postgresql.callbacks_mode" Now,
-        pre_promote "postgresql.pre_promote" Now,
-        before_stop "postgresql.before_stop" Now,
-        pg_ctl_timeout "postgresql.pg_ctl_timeout" Now,
-    );
-}
-
-fn watchdog(keys: &mut Keys, old: &Watchdog, new: &Watchdog) {
-    compare!(keys, Watchdog, old, new,
-        mode "watchdog.mode" Now,
-        driver "watchdog.driver" Now,
-        device "watchdog.device" Now,
-        safety_margin_s "watchdog.safety_margin" Now,
-    );
 }
 
 #[cfg(test)]

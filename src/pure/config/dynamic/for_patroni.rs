@@ -1,30 +1,18 @@
 //! Converts the dynamic configuration to the form that Patroni reads from `patroni.dynamic.json`.
 use serde_json::Value;
 
+use crate::config::keys::{Kind, dynamic};
 use crate::config::value::scalar::parse_int;
-
-/// The keys that accept a unit in Surus but not in Patroni, with their base units.
-const KEYS_WITH_UNITS: [(&str, &str); 11] = [
-    ("ttl", "s"),
-    ("loop_wait", "s"),
-    ("retry_timeout", "s"),
-    ("primary_start_timeout", "s"),
-    ("master_start_timeout", "s"),
-    ("primary_stop_timeout", "s"),
-    ("master_stop_timeout", "s"),
-    ("primary_race_backoff", "s"),
-    ("member_slots_ttl", "s"),
-    ("maximum_lag_on_failover", "B"),
-    ("maximum_lag_on_syncnode", "B"),
-];
 
 /// Returns `config` with durations and sizes as plain integers. Patroni discards the entire file if
 /// `ttl`, `loop_wait` or `retry_timeout` has a unit or is null.
 pub fn for_patroni(config: &Value) -> Value {
     let Value::Object(mut keys) = config.clone() else { return config.clone() };
     keys.retain(|key, value| {
-        let Some((_, unit)) = KEYS_WITH_UNITS.iter().find(|(name, _)| name == key) else {
-            return true;
+        let unit = match dynamic(key).map(|key| key.kind) {
+            Some(Kind::Seconds { .. }) => "s",
+            Some(Kind::Bytes { .. }) => "B",
+            _ => return true,
         };
         let number = parse_int(value, Some(unit));
         *value = number.into();

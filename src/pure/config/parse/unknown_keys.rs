@@ -4,122 +4,27 @@ use super::diagnostics::{Fault, Report};
 use super::ignored_keys;
 use super::reader::Section;
 use super::tree::{Kind, Node, join};
-use crate::config::section::by_role::without_role;
+use crate::config::keys;
 use crate::config::section::postgresql_parse::FROM_LOCAL;
 use crate::config::value::scalar::python_truth;
 use crate::postgres::guc::managed::is_from_local;
-
-/// How a known key is used.
-#[derive(Clone, Copy, PartialEq)]
-enum Use {
-    /// The key is read, and a map below it has separate rows in the table.
-    Read,
-    /// The key is read, and any key below it is allowed.
-    Open,
-    /// A Patroni key that is accepted but has no effect. See [`super::ignored_keys`].
-    Unused,
-}
 
 /// Patroni's DCS types and extensions, which Surus does not use.
 pub(super) const STORES: [&str; 7] =
     ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "mpp"];
 
-const ROWS: &[(&str, Use, &str)] = &[
-    (
-        "",
-        Use::Read,
-        "scope namespace name log restapi ctl raft bootstrap postgresql tags watchdog security",
-    ),
-    ("", Use::Read, "site"),
-    ("", Use::Read, "pgbouncer"),
-    ("pgbouncer", Use::Read, "admin password file"),
-    ("pgbouncer", Use::Open, "databases"),
-    ("log", Use::Read, "level type dir file_size file_num mode format dateformat"),
-    ("log", Use::Open, "static_fields"),
-    (
-        "restapi",
-        Use::Read,
-        "listen connect_address authentication allowlist allowlist_include_members server_tokens \
-         verify_client certfile keyfile keyfile_password cafile ciphers plain",
-    ),
-    ("restapi", Use::Open, "http_extra_headers https_extra_headers users"),
-    ("restapi.authentication", Use::Read, "username password"),
-    ("ctl", Use::Read, "authentication insecure cacert certfile keyfile keyfile_password"),
-    ("ctl.authentication", Use::Read, "username password"),
-    (
-        "raft",
-        Use::Read,
-        "data_dir self_addr bind_addr partner_addrs password password_previous token token_file insecure voters_max tls",
-    ),
-    ("raft.tls", Use::Read, "certfile keyfile keyfile_password cafile"),
-    ("bootstrap", Use::Open, "dcs initdb"),
-    (
-        "bootstrap",
-        Use::Read,
-        "method methods pg_hba post_bootstrap post_init users method_timeout recovery_timeout \
-         post_bootstrap_timeout",
-    ),
-    (
-        "postgresql",
-        Use::Read,
-        "listen connect_address proxy_address data_dir config_dir database bin_dir bin_name pgpass authentication \
-         config_base_name pg_hba pg_ident custom_conf use_unix_socket use_pg_rewind callbacks pre_promote \
-         remove_data_directory_on_rewind_failure remove_data_directory_on_diverged_timelines \
-         before_stop create_replica_methods create_replica_method use_slots krbsrvname \
-         callbacks_mode pg_ctl_timeout name pg_hba_primary \
-         pg_hba_replica pg_hba_standby_leader pg_ident_primary pg_ident_replica \
-         pg_ident_standby_leader",
-    ),
-    (
-        "postgresql",
-        Use::Open,
-        "parameters recovery_conf basebackup delta rewind parameters_primary parameters_replica \
-         parameters_standby_leader",
-    ),
-    (
-        "postgresql.bin_name",
-        Use::Read,
-        "pg_ctl initdb pg_controldata pg_basebackup postgres pg_isready pg_rewind",
-    ),
-    ("postgresql.authentication", Use::Read, "superuser replication rewind"),
-    ("postgresql.callbacks", Use::Read, "on_start on_stop on_restart on_reload on_role_change"),
-    ("watchdog", Use::Read, "mode driver device safety_margin"),
-    ("security", Use::Read, "remote_commands"),
-];
-
-/// The keys of `postgresql` that are valid in the dynamic configuration.
-const DYNAMIC: [&str; 13] = [
-    "parameters",
-    "pg_hba",
-    "pg_ident",
-    "recovery_conf",
-    "use_pg_rewind",
-    "use_slots",
-    "remove_data_directory_on_rewind_failure",
-    "remove_data_directory_on_diverged_timelines",
-    "callbacks",
-    "callbacks_mode",
-    "pre_promote",
-    "before_stop",
-    "pg_ctl_timeout",
-];
-
 /// Warns about every key under `postgresql` in the dynamic configuration that no node reads. Uses
 /// the same table as the check of the local file.
 pub fn check_dynamic(postgresql: &Section) {
-    if postgresql.entries().is_empty() {
-        return; // avoids building the table below
-    }
-    let known = names("postgresql");
+    let path = "postgresql";
     for (key, node) in postgresql.entries() {
-        let usage = known.iter().find(|(name, _)| name == key).map(|(_, usage)| *usage);
-        match usage {
-            _ if DYNAMIC.contains(&without_role(key)) || node.is_null() => {}
-            Some(Use::Unused) => postgresql.warn(key, ignored_keys::warning("postgresql", key)),
-            Some(Use::Read | Use::Open) => postgresql.warn(key, LOCAL_ONLY_WARNING),
-            None if node.get("command").is_some() => postgresql.warn(key, LOCAL_ONLY_WARNING),
-            None => postgresql.warn(key, unknown("postgresql", key, &known)),
-        }
+        let warning = match () {
+            () if is_dynamic(key) || node.is_null() => continue,
+            () if is_unused(path, key) => ignored_keys::warning(path, key),
+            () if is_read(path, key) || node.get("command").is_some() => LOCAL_ONLY_WARNING.into(),
+            () => unknown(path, key),
+        };
+        postgresql.warn(key, warning);
     }
     if let Some(Kind::Map(entries)) = postgresql.get("parameters").map(|node| &node.kind) {
         for (name, _) in entries.iter().filter(|(name, _)| is_from_local(name)) {
@@ -128,10 +33,9 @@ pub fn check_dynamic(postgresql: &Section) {
     }
     let callbacks = postgresql.get("callbacks").map(|node| &node.kind);
     let path = "postgresql.callbacks";
-    let known = names(path);
     if let Some(Kind::Map(entries)) = callbacks {
-        for (key, _) in entries.iter().filter(|(key, _)| known.iter().all(|(it, _)| it != key)) {
-            postgresql.warn("callbacks", format!("`{key}` {}", unknown(path, key, &known)));
+        for (key, _) in entries.iter().filter(|(key, _)| !is_read(path, key)) {
+            postgresql.warn("callbacks", format!("`{key}` {}", unknown(path, key)));
         }
     }
 }
@@ -146,31 +50,29 @@ pub fn check(tree: &Node, report: &Report) {
 
 fn walk(node: &Node, path: &str, report: &Report) {
     let Kind::Map(entries) = &node.kind else { return };
-    let known = names(path);
-    if known.is_empty() {
+    if keys::names_in(path).next().is_none() {
         return;
     }
     for (key, child) in entries {
         let here = join(path, key);
-        match known.iter().find(|(name, _)| name == key).map(|(_, usage)| *usage) {
-            Some(Use::Read) => walk(child, &here, report),
-            Some(Use::Open) => {}
-            Some(Use::Unused) => {
+        match () {
+            () if is_read(path, key) => walk(child, &here, report),
+            () if is_unused(path, key) => {
                 report.warn(Fault::new(&child.place, &here, ignored_keys::warning(path, key)));
             }
-            None if path.is_empty() && STORES.contains(&key.as_str()) => {
+            () if path.is_empty() && STORES.contains(&key.as_str()) => {
                 let message =
                     "is accepted and unused: Surus stores the cluster state itself (section raft)";
                 report.warn(Fault::new(&child.place, &here, message));
                 warn_consul_registration(&here, child, report);
             }
-            None if path.is_empty() && key == "citus" => {
+            () if path.is_empty() && key == "citus" => {
                 if truth(child) {
                     report.fault(Fault::new(&child.place, &here, ignored_keys::CITUS));
                 }
             }
-            None if is_custom_method(path, child) => {}
-            None => report.warn(Fault::new(&child.place, &here, unknown(path, key, &known))),
+            () if is_custom_method(path, child) => {}
+            () => report.warn(Fault::new(&child.place, &here, unknown(path, key))),
         }
     }
 }
@@ -192,19 +94,21 @@ fn is_custom_method(path: &str, node: &Node) -> bool {
     matches!(path, "bootstrap" | "postgresql") && node.get("command").is_some()
 }
 
-fn names(path: &str) -> Vec<(String, Use)> {
-    if path.starts_with("postgresql.authentication.") {
-        let keywords = ["username", "password"].into_iter().chain(crate::config::LIBPQ_KEYWORDS);
-        return keywords.map(|name| (name.to_string(), Use::Read)).collect();
-    }
-    let rows = ROWS.iter().filter(|(section, ..)| *section == path);
-    let read = rows
-        .flat_map(|(_, usage, names)| names.split_whitespace().map(|n| (n.to_string(), *usage)));
-    read.chain(ignored_keys::keys(path).map(|name| (name.to_string(), Use::Unused))).collect()
+fn is_read(path: &str, key: &str) -> bool {
+    keys::names_in(path).any(|name| name == key)
 }
 
-fn unknown(path: &str, key: &str, known: &[(String, Use)]) -> String {
-    let known = known.iter().map(|(name, _)| name.as_str());
+fn is_unused(path: &str, key: &str) -> bool {
+    ignored_keys::keys(path).any(|name| name == key)
+}
+
+/// Returns true for a key of `postgresql` that is valid in the dynamic configuration.
+fn is_dynamic(key: &str) -> bool {
+    keys::dynamic_setting(key).is_some()
+}
+
+fn unknown(path: &str, key: &str) -> String {
+    let known = keys::names_in(path).chain(ignored_keys::keys(path));
     match path {
         "" => top_level_key_message(key, known),
         "postgresql" | "bootstrap" if ["watchdog", "tags", "restapi", "log"].contains(&key) => {
@@ -219,7 +123,7 @@ fn unknown(path: &str, key: &str, known: &[(String, Use)]) -> String {
 
 /// Returns the warning for an unknown top-level key, which may belong one level deeper.
 pub fn top_level_key_message<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
-    if DYNAMIC.contains(&without_role(key)) {
+    if is_dynamic(key) {
         return "has no effect here; put it below `postgresql`".to_string();
     }
     unknown_key_message(key, known)

@@ -9,6 +9,7 @@ use crate::config::dynamic::ignore_slots::covers_nothing;
 use crate::config::dynamic::permanent_slots;
 use crate::config::dynamic::slots_copy::restarts;
 use crate::config::dynamic::unusable::{Unusable, value_at};
+use crate::config::keys::{self, Key, Kind};
 use crate::config::redact::{HIDDEN, redacted_text};
 use crate::config::section::by_role::{holds_parameters, without_role};
 use crate::config::value::scalar::{parse_bool, parse_int};
@@ -76,7 +77,9 @@ pub fn check(change: &Map<String, Value>) -> Result<(), Answer> {
         );
         return Err(Answer::new(400, text));
     }
-    change.iter().try_for_each(|(key, value)| check_key(key, value))?;
+    change
+        .iter()
+        .try_for_each(|(key, value)| refuse(key, value, check_type(keys::dynamic(key), value)))?;
     check_remote_port(change)?;
     let Some(Value::Object(postgresql)) = change.get("postgresql") else {
         return Ok(());
@@ -126,54 +129,47 @@ fn contains_redacted(value: &Value) -> bool {
     }
 }
 
-fn check_key(key: &str, value: &Value) -> Result<(), Answer> {
-    let expected = match key {
-        "ttl" => {
-            let long = parse_int(value, Some("s")).filter(|s| *s >= 2).map(|_| ());
-            long.ok_or("an integer of at least 2 (seconds)")
+/// Checks the type of a value, or returns a description of the expected type.
+fn check_type(key: Option<&Key>, value: &Value) -> Result<(), String> {
+    let word = value.as_str().unwrap_or_default();
+    let (is_valid, expected) = match key.map_or(Kind::Any, |key| key.kind) {
+        Kind::Any => (true, ""),
+        Kind::Flag => (parse_bool(value).is_some(), "true or false"),
+        Kind::Seconds { min, .. } => (
+            at_least(min, value, Some("s")),
+            match min {
+                0 => "a duration such as 1800 (seconds) or \"30min\"",
+                1 => "a positive integer (seconds) or a value with a unit (\"10s\")",
+                _ => &format!("an integer of at least {min} (seconds)"),
+            },
+        ),
+        Kind::Bytes { min } => (
+            at_least(min, value, Some("B")),
+            match min {
+                0 => "a non-negative integer (bytes) or a value with a unit (\"1MB\")",
+                _ => "an integer",
+            },
+        ),
+        Kind::Count { min: 0 } => (at_least(0, value, None), "a non-negative integer"),
+        Kind::Count { min } => (at_least(min, value, None), "a positive integer"),
+        Kind::Object => (value.is_object(), "an object"),
+        Kind::Strings => (strings(value).is_some(), "a list of strings"),
+        Kind::CallbacksMode => {
+            (["kill", "queue"].iter().any(|it| it.eq_ignore_ascii_case(word)), "kill or queue")
         }
-        "loop_wait" | "retry_timeout" | "pooler_drain_timeout" | "pooler_hold_max" => {
-            at_least(1, value, Some("s"))
-                .ok_or("a positive integer (seconds) or a value with a unit (\"10s\")")
+        Kind::CrossSite => (
+            CrossSite::parse(word).is_some(),
+            "any, local_only, remote_only, prefer_local, prefer_remote or balanced",
+        ),
+        Kind::SynchronousMode => {
+            (SynchronousMode::parse(value).is_some(), "true, false or \"quorum\"")
         }
-        "max_timelines_history" => at_least(0, value, None).ok_or("a non-negative integer"),
-        "maximum_lag_on_failover" => at_least(0, value, Some("B"))
-            .ok_or("a non-negative integer (bytes) or a value with a unit (\"1MB\")"),
-        "primary_start_timeout"
-        | "master_start_timeout"
-        | "primary_stop_timeout"
-        | "master_stop_timeout"
-        | "primary_race_backoff"
-        | "member_slots_ttl"
-        | "dead_voter_timeout"
-        | "rekey_after" => {
-            at_least(0, value, Some("s")).ok_or("a duration such as 1800 (seconds) or \"30min\"")
-        }
-        "maximum_lag_on_syncnode" => at_least(i64::MIN, value, Some("B")).ok_or("an integer"),
-        "synchronous_node_count" | "voters_max" => {
-            at_least(1, value, None).ok_or("a positive integer")
-        }
-        "check_timeline"
-        | "synchronous_mode_strict"
-        | "failsafe_mode"
-        | "pause"
-        | "join_requires_token" => boolean(value),
-        "synchronous_mode" => {
-            SynchronousMode::parse(value).map(|_| ()).ok_or("true, false or \"quorum\"")
-        }
-        "synchronous_cross_site" => {
-            let known = value.as_str().and_then(CrossSite::parse).map(|_| ());
-            known.ok_or("any, local_only, remote_only, prefer_local, prefer_remote or balanced")
-        }
-        "postgresql" | "standby_cluster" | "peer_cluster" => object(value),
-        "slots" | "permanent_slots" | "permanent_replication_slots" => slots(value),
-        "slots_copy" => {
-            value.as_str().and_then(restarts).map(|_| ()).ok_or("\"restart\" or \"wait\"")
-        }
-        "ignore_slots" => ignored(value),
-        _ => Ok(()),
+        Kind::SlotsCopy => (restarts(word).is_some(), "\"restart\" or \"wait\""),
+        Kind::HbaRules => return Ok(rules(value)?),
+        Kind::Slots => return Ok(slots(value)?),
+        Kind::IgnoreSlots => return Ok(ignored(value)?),
     };
-    refuse(key, value, expected)
+    if is_valid { Ok(()) } else { Err(expected.into()) }
 }
 
 /// Rejects an invalid remote port. With a typo in the port, the cluster would step down and follow
@@ -182,30 +178,16 @@ fn check_remote_port(change: &Map<String, Value>) -> Result<(), Answer> {
     let port = change.get("standby_cluster").map_or(&Value::Null, |section| &section["port"]);
     let is_port = parse_int(port, None).is_some_and(|port| (1..=65535).contains(&port));
     let fits = is_port || port.as_str() == Some("");
-    refuse("standby_cluster.port", port, fits.then_some(()).ok_or("a port from 1 to 65535"))
+    refuse("standby_cluster.port", port, fits.then_some(()).ok_or("a port from 1 to 65535".into()))
 }
 
 fn check_postgresql(key: &str, value: &Value) -> Result<(), Answer> {
-    let expected = match without_role(key) {
-        "parameters" | "recovery_conf" | "callbacks" => object(value),
-        "callbacks_mode" => {
-            let mode = value.as_str().unwrap_or_default();
-            let known = ["kill", "queue"].iter().any(|known| known.eq_ignore_ascii_case(mode));
-            known.then_some(()).ok_or("kill or queue")
-        }
-        "pg_hba" => rules(value),
-        "pg_ident" => strings(value).map(|_| ()).ok_or("a list of strings"),
-        "use_pg_rewind"
-        | "use_slots"
-        | "remove_data_directory_on_rewind_failure"
-        | "remove_data_directory_on_diverged_timelines" => boolean(value),
-        _ => Ok(()),
-    };
+    let expected = check_type(keys::dynamic_setting(without_role(key)), value);
     let rule = (without_role(key) == "pg_hba").then(|| first_bad_rule(value));
     refuse(&format!("postgresql.{key}"), rule.as_ref().unwrap_or(value), expected)
 }
 
-fn refuse(key: &str, value: &Value, expected: Result<(), &str>) -> Result<(), Answer> {
+fn refuse(key: &str, value: &Value, expected: Result<(), String>) -> Result<(), Answer> {
     match expected {
         Err(expected) if !value.is_null() => {
             let text = format!("{key} must be {expected}, not {value}; nothing was changed");
@@ -215,18 +197,10 @@ fn refuse(key: &str, value: &Value, expected: Result<(), &str>) -> Result<(), An
     }
 }
 
-fn boolean(value: &Value) -> Result<(), &'static str> {
-    parse_bool(value).map(|_| ()).ok_or("true or false")
-}
-
 /// Checks for an integer of at least `min`, parsed like a configuration value, with an optional
 /// unit of the same kind as `base`.
-fn at_least(min: i64, value: &Value, base: Option<&str>) -> Option<()> {
-    parse_int(value, base).filter(|number| *number >= min).map(|_| ())
-}
-
-fn object(value: &Value) -> Result<(), &'static str> {
-    value.is_object().then_some(()).ok_or("an object")
+fn at_least(min: i64, value: &Value, base: Option<&str>) -> bool {
+    parse_int(value, base).is_some_and(|number| number >= min)
 }
 
 /// Validates the permanent slots. Patroni skips a slot that PostgreSQL would reject and only logs
