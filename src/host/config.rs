@@ -36,9 +36,8 @@ pub use bin_dir::find_bin_dir;
 pub use compatibility::check_compatibility;
 pub(crate) use host_check::check_start;
 pub use host_check::{check_host, check_ports, raft_pki, raft_pki_at_start};
-pub use host_check::{check_overrides, check_settings};
+pub use host_check::{check_overrides, check_prerequisites, check_settings};
 pub use preflight::check_bootstrap;
-pub use prerequisites::check_prerequisites;
 
 /// The environment variable that holds the complete configuration if there is no file.
 const CONFIGURATION_VARIABLE: &str = "PATRONI_CONFIGURATION";

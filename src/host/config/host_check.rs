@@ -1,4 +1,5 @@
 //! Checks the configuration against this host: missing programs, foreign data and ports in use.
+//! [`CHECKS`] lists the checks of `validate`, of the daemon's start and of `doctor`.
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use rustix::fs::{Access, access};
 use rustls::pki_types::UnixTime;
 
 use super::refusals::{binaries_version, malformed_initial_values, unsupported_version};
-use super::{overrides, parts, settings};
+use super::{overrides, parts, prerequisites, settings};
 use crate::config::bin_dir::{
     data_version, find_bin_dir, missing_programs, unknown_security_setting,
 };
@@ -17,6 +18,7 @@ use crate::os::listen;
 use crate::peer::{Pki, PkiError};
 use surus_pure::config::parse::diagnostics::Place;
 use surus_pure::config::{Config, Fault, HostPort, Postgresql, find_place};
+use surus_pure::doctor::Finding;
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
@@ -55,50 +57,101 @@ impl HostCheck {
     }
 }
 
+/// A check, by the occasions on which it runs.
+enum Check {
+    /// `validate` reports its faults as errors.
+    Error(fn(&mut HostCheck, &Config)),
+    /// Likewise, on a node with PostgreSQL.
+    ServerError(fn(&mut HostCheck, &Postgresql)),
+    /// Likewise, and the daemon refuses to start before it has changed anything.
+    Fatal(fn(&Config) -> Vec<(String, String)>),
+    /// `validate`, the daemon's start and `doctor` report the finding on a node with PostgreSQL.
+    Warning(fn(&Config, &Postgresql) -> Option<Finding>),
+}
+
+/// The checks, in the order of their results. They may block, and they change nothing.
+const CHECKS: &[Check] = &[
+    Check::Error(check_own_dirs),
+    Check::Error(|host, config| host.faults.extend(raft_pki(config).err())),
+    Check::ServerError(check_programs),
+    Check::ServerError(check_security_settings),
+    Check::ServerError(check_data_dir),
+    Check::Error(check_overlap),
+    Check::ServerError(check_pgpass),
+    Check::ServerError(check_conf_files),
+    Check::Fatal(|config| Vec::from_iter(config.postgresql.as_ref().and_then(unsupported_version))),
+    Check::Fatal(malformed_initial_values),
+    Check::Warning(prerequisites::recovery_programs),
+    Check::Warning(prerequisites::version),
+    Check::Warning(prerequisites::watchdog),
+];
+
 /// Returns the problems on this host that would prevent `config` from working. Ports are checked
 /// separately by [`check_ports`].
 pub fn check_host(config: &Config) -> Vec<Fault> {
+    faults(config, CHECKS.iter())
+}
+
+/// Returns the errors for which the daemon refuses to start.
+pub(crate) fn check_start(config: &Config) -> Vec<Fault> {
+    faults(config, CHECKS.iter().filter(|check| matches!(check, Check::Fatal(_))))
+}
+
+/// Returns a finding for each unmet prerequisite of a failover.
+pub fn check_prerequisites(config: &Config) -> Vec<Finding> {
+    let run = |check: &Check| match check {
+        Check::Warning(run) => run(config, config.postgresql.as_ref()?),
+        _ => None,
+    };
+    CHECKS.iter().filter_map(run).collect()
+}
+
+fn faults<'a>(config: &Config, checks: impl Iterator<Item = &'a Check>) -> Vec<Fault> {
     let mut host = HostCheck::new(config);
-    check_creatable(&mut host, "raft.data_dir", &config.raft.data_dir);
-    if let Some(dir) = &config.log.dir {
-        check_creatable(&mut host, "log.dir", dir);
-    }
-    host.faults.extend(raft_pki(config).err());
-    if let Some(postgresql) = &config.postgresql {
-        // For data that is too old, the advice to install its binaries would be misleading.
-        if !data_version(&postgresql.data_dir).is_some_and(Version::is_too_old) {
-            check_programs(&mut host, postgresql);
-        }
-        if let Ok(dir) = find_bin_dir(postgresql)
-            && let Some((key, reason)) = unknown_security_setting(postgresql, &dir)
-        {
-            host.fault(&key, reason);
-        }
-        check_data_dir(&mut host, postgresql);
-        if let Err(problem) = refuse_overlap(&postgresql.data_dir, &config.raft.data_dir) {
-            host.fault("postgresql.data_dir", problem.into());
-        }
-        check_pgpass(&mut host, postgresql);
-        if let Some(dir) = &postgresql.config_dir {
-            check_creatable(&mut host, "postgresql.config_dir", dir);
-        }
-        if let Some(file) = postgresql.custom_conf.as_ref().filter(|file| file.is_absolute()) {
-            check_file(&mut host, "postgresql.custom_conf", file);
+    for check in checks {
+        match check {
+            Check::Error(run) => run(&mut host, config),
+            Check::ServerError(run) => config.postgresql.iter().for_each(|own| run(&mut host, own)),
+            Check::Fatal(run) => {
+                run(config).into_iter().for_each(|(key, why)| host.fault(&key, why))
+            }
+            Check::Warning(_) => {}
         }
     }
-    host.faults.extend(check_start(config));
     host.faults
 }
 
-/// Returns the errors for which the daemon refuses to start before it touches anything: an
-/// unsupported PostgreSQL version, or malformed values for a new cluster.
-pub(crate) fn check_start(config: &Config) -> Vec<Fault> {
-    let mut host = HostCheck::new(config);
-    let version = config.postgresql.as_ref().and_then(unsupported_version);
-    for (key, reason) in version.into_iter().chain(malformed_initial_values(config)) {
+fn check_own_dirs(host: &mut HostCheck, config: &Config) {
+    check_creatable(host, "raft.data_dir", &config.raft.data_dir);
+    if let Some(dir) = &config.log.dir {
+        check_creatable(host, "log.dir", dir);
+    }
+}
+
+fn check_overlap(host: &mut HostCheck, config: &Config) {
+    let Some(own) = &config.postgresql else { return };
+    if let Err(problem) = refuse_overlap(&own.data_dir, &config.raft.data_dir) {
+        host.fault("postgresql.data_dir", problem.into());
+    }
+}
+
+fn check_security_settings(host: &mut HostCheck, postgresql: &Postgresql) {
+    if let Ok(dir) = find_bin_dir(postgresql)
+        && let Some((key, reason)) = unknown_security_setting(postgresql, &dir)
+    {
         host.fault(&key, reason);
     }
-    host.faults
+}
+
+fn check_conf_files(host: &mut HostCheck, postgresql: &Postgresql) {
+    if let Some(dir) = &postgresql.config_dir {
+        check_creatable(host, "postgresql.config_dir", dir);
+    }
+    let custom = postgresql.custom_conf.as_ref();
+    if let Some(file) = custom.filter(|file| file.is_absolute() && !file.is_file()) {
+        let message = format!("file `{}` does not exist; create it first", file.display());
+        host.fault("postgresql.custom_conf", message);
+    }
 }
 
 /// Returns a warning for each setting or rule of the operator that Surus would override or ignore,
@@ -203,12 +256,6 @@ fn check_creatable(host: &mut HostCheck, key: &str, dir: &Path) {
     }
 }
 
-fn check_file(host: &mut HostCheck, key: &str, file: &Path) {
-    if !file.is_file() {
-        host.fault(key, format!("file `{}` does not exist; create it first", file.display()));
-    }
-}
-
 fn check_pgpass(host: &mut HostCheck, postgresql: &Postgresql) {
     let pgpass = &postgresql.pgpass;
     if pgpass.is_dir() {
@@ -222,6 +269,8 @@ fn check_pgpass(host: &mut HostCheck, postgresql: &Postgresql) {
 
 fn check_programs(host: &mut HostCheck, postgresql: &Postgresql) {
     match &postgresql.bin_dir {
+        // For data that is too old, the advice to install its binaries would be misleading.
+        _ if data_version(&postgresql.data_dir).is_some_and(Version::is_too_old) => {}
         Some(dir) => {
             for program in missing_programs(postgresql, dir) {
                 let shown = dir.display();

@@ -8,19 +8,16 @@ use surus_pure::doctor::prerequisites::{
     RECOVERY_PROGRAMS, missing_programs, nowayout, untested_version,
 };
 
-/// Returns a finding for each unmet prerequisite. A witness has no prerequisites. Blocks.
-pub fn check_prerequisites(config: &Config) -> Vec<Finding> {
-    let Some(postgresql) = &config.postgresql else { return Vec::new() };
-    let mut findings = Vec::from_iter(check_programs(postgresql));
-    findings.extend(binaries_version(postgresql).and_then(untested_version));
-    if config.watchdog.device.exists() {
-        findings
-            .extend(nowayout(&config.watchdog, watchdog_device::has_nowayout(&config.watchdog)));
-    }
-    findings
+pub(super) fn version(_: &Config, postgresql: &Postgresql) -> Option<Finding> {
+    untested_version(binaries_version(postgresql)?)
 }
 
-fn check_programs(postgresql: &Postgresql) -> Option<Finding> {
+pub(super) fn watchdog(config: &Config, _: &Postgresql) -> Option<Finding> {
+    let watchdog = Some(&config.watchdog).filter(|it| it.device.exists())?;
+    nowayout(watchdog, watchdog_device::has_nowayout(watchdog))
+}
+
+pub(super) fn recovery_programs(_: &Config, postgresql: &Postgresql) -> Option<Finding> {
     // A missing program directory is an error, which `check_host` and the start-up report.
     let dir = select_bin_dir(postgresql).ok()?;
     let missing: Vec<_> = RECOVERY_PROGRAMS
