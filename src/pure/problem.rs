@@ -1,20 +1,44 @@
 //! The error type of every fallible operation: one message for the operator.
 //!
 //! A system error such as "permission denied" needs context first, so there is no automatic
-//! conversion to [`Problem`]; see [`ResultExt`]. Code that must distinguish failures needs an enum,
-//! because a problem's text can be displayed and passed on but not searched.
+//! conversion to [`Problem`]; see [`ResultExt`]. Code that must distinguish failures needs an enum or
+//! the SQLSTATE, because a problem's text can be displayed and passed on but not searched.
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 /// An error message that says what failed, where, and what to do about it.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// An error of a server also has its SQLSTATE. The code is neither stored nor compared, and a
+/// problem that quotes another one does not inherit it.
+#[derive(Clone, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Problem(String);
+pub struct Problem(String, #[serde(skip)] Option<[u8; 5]>);
+
+impl PartialEq for Problem {
+    fn eq(&self, other: &Problem) -> bool {
+        self.0 == other.0
+    }
+}
 
 impl Problem {
     pub fn new(sentence: impl Into<String>) -> Problem {
-        Problem(sentence.into())
+        Problem(sentence.into(), None)
+    }
+
+    /// Attaches a SQLSTATE. A code that does not have five bytes is ignored.
+    pub fn with_sqlstate(self, code: &str) -> Problem {
+        Problem(self.0, code.as_bytes().try_into().ok())
+    }
+
+    /// Returns the SQLSTATE if a server has reported this error.
+    pub fn sqlstate(&self) -> Option<&str> {
+        str::from_utf8(self.1.as_ref()?).ok()
+    }
+
+    /// Returns true if the SQLSTATE begins with one of `classes`.
+    pub fn is_of_class(&self, classes: &[&str]) -> bool {
+        self.sqlstate().is_some_and(|code| classes.iter().any(|class| code.starts_with(class)))
     }
 
     /// Returns true if the message contains the given text. This method exists only for tests and
@@ -25,7 +49,8 @@ impl Problem {
     }
 }
 
-/// Returns the error message in the cause of a journal record, or `None` if no operation failed.
+/// Returns the error message in the cause of a stored journal record, or `None` if no operation
+/// failed.
 pub fn error_in(cause: &str) -> Option<&str> {
     let (activity, error) = cause.strip_prefix("failed ")?.split_once(": ")?;
     (!activity.contains(' ')).then_some(error)
@@ -49,13 +74,13 @@ impl std::error::Error for Problem {}
 
 impl From<String> for Problem {
     fn from(sentence: String) -> Problem {
-        Problem(sentence)
+        Problem::new(sentence)
     }
 }
 
 impl From<&str> for Problem {
     fn from(sentence: &str) -> Problem {
-        Problem(sentence.to_owned())
+        Problem::new(sentence)
     }
 }
 
@@ -85,7 +110,7 @@ pub trait ResultExt<T> {
 
 impl<T, E: fmt::Display> ResultExt<T> for Result<T, E> {
     fn context(self, context: impl fmt::Display) -> Result<T, Problem> {
-        self.map_err(|error| Problem(format!("{context}: {error}")))
+        self.map_err(|error| Problem::new(format!("{context}: {error}")))
     }
 }
 

@@ -29,7 +29,7 @@ use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
 use surus_pure::machine::stack::{ChildOf, Frame, Moved, Order, Outcome};
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Operation, Report};
-use surus_pure::problem::{Problem, error_in};
+use surus_pure::problem::Problem;
 use surus_pure::view::{MachineView, Recorded, TransitionView};
 
 /// Transitions kept in memory for `dump`.
@@ -174,7 +174,7 @@ impl FlowActor {
             Ok(None) => return,
             Err(error) => exit_on_write_error(&error),
         };
-        let failure = failure_of(&moved.cause);
+        let failure = self.frame.failure();
         self.last_failure = failure.clone().or(self.last_failure.take());
         self.log_failure(&moved, failure.is_some());
         for (entry, recorded) in ledger.written {
@@ -274,13 +274,6 @@ impl FlowActor {
         let recorded = machine.problem().or(creation).filter(|problem| !problem.is_empty());
         recorded.or(self.last_failure.as_deref())
     }
-}
-
-/// Returns the error or the timeout in the cause of a journal record. The charts mark a delay that
-/// indicates a failure with the suffix `_timeout`.
-fn failure_of(cause: &str) -> Option<String> {
-    let timeout = cause.strip_prefix("after ").filter(|delay| delay.ends_with("_timeout"));
-    error_in(cause).map(str::to_owned).or(timeout.map(surus_pure::machine::describe_timeout))
 }
 
 /// Returns the node-local part of the input for a starting flow.

@@ -23,7 +23,6 @@ use surus_pure::machine::Flow;
 use surus_pure::node::status::{self, why_blocked};
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::postgres::state::{PgState, Role};
-use surus_pure::problem::error_in;
 use surus_pure::view::{LocalView, MachineView, WatchdogView};
 
 /// Returns the wall-clock time of the last `pre_promote` failure, as long as that failure prevents
@@ -268,7 +267,7 @@ impl NodeContext {
             recovery: seen.creation.recovery.as_ref(),
             remote_problem: remote.map(String::as_str),
             start_is_overdue: self.flows.borrow().start_is_overdue(),
-            failure: error_in(&seen.shown.failure).unwrap_or(&seen.shown.failure),
+            failure: seen.shown.failure.as_str(),
         };
         shown.message()
     }

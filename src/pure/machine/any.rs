@@ -183,6 +183,10 @@ pub trait AnyMachine {
     fn as_any(&self) -> &dyn Any;
     /// See [`super::Flow::problem`].
     fn problem(&self) -> Option<&str>;
+    /// Returns the name of the delay at this index of the chart's table.
+    fn delay_name(&self, _index: usize) -> Option<&'static str> {
+        None
+    }
     /// Handles the result of the machine's operation or delay.
     ///
     /// # Errors
@@ -234,6 +238,10 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
 
     fn problem(&self) -> Option<&str> {
         Machine::knowledge(self).problem()
+    }
+
+    fn delay_name(&self, index: usize) -> Option<&'static str> {
+        Some(super::Delay::<F>::at(index).text())
     }
 
     fn answer(&mut self, answer: Answer, journal: &mut dyn AnyJournal) -> Written {

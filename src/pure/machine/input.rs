@@ -35,10 +35,7 @@ impl<F: Flow> Input<F> {
             Input::Event(event) => F::name(event).text().to_owned(),
             Input::Done { .. } => format!("done {activity_name}"),
             Input::Failed { problem, .. } => {
-                format!(
-                    "failed {activity_name}: {}",
-                    shortened(&problem.to_string(), CAUSE_CHARS_MAX)
-                )
+                format!("failed {activity_name}: {}", recorded_error(problem))
             }
             Input::Elapsed { delay, .. } => format!("after {delay}"),
         }
@@ -74,6 +71,11 @@ impl<F: Flow> Input<F> {
             Input::Elapsed { delay, .. } => Some(Trigger::After(delay.index())),
         }
     }
+}
+
+/// Returns the part of an error message that a record keeps.
+pub(super) fn recorded_error(problem: &Problem) -> String {
+    shortened(&problem.to_string(), CAUSE_CHARS_MAX)
 }
 
 /// Shortens `text` to about `chars_max` characters. It keeps the beginning, which names the

@@ -21,11 +21,12 @@ use serde_json::Value;
 use super::any::{
     self, Answer, AnyEffect, AnyJournal, AnyMachine, Content, JournalEntry, Occurrence,
 };
+use super::input::recorded_error;
 use crate::cluster::Millis;
 use crate::flow::any as flows;
 use crate::flow::any::Local;
 use crate::operation::{FlowInput, Operation, Report};
-use crate::problem::{Problem, problem};
+use crate::problem::{Problem, error_in, problem};
 
 /// Identifies the run of a machine to which a record belongs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +100,14 @@ pub struct Frame {
     visit: u64,
     resumed: bool,
     cause: String,
+    /// The failure that caused the last transition, if any.
+    failure: Option<Failure>,
+}
+
+enum Failure {
+    Error(String),
+    /// The name of a delay that ends in `_timeout`, which is how the charts mark a failure.
+    Timeout(&'static str),
 }
 
 /// Wraps the driver's journal and adds the run to each record.
@@ -185,7 +194,7 @@ impl Frame {
         let mut journal =
             RunJournal { run: &mut run, visit: &mut visit, cause: &mut cause, journal };
         let (machine, effects) = start(&mut journal)?;
-        let frame = Frame { machine, run, visit, resumed: false, cause };
+        let frame = Frame { machine, run, visit, resumed: false, cause, failure: None };
         let orders = frame.orders(effects);
         Ok((frame, orders))
     }
@@ -196,7 +205,8 @@ impl Frame {
         let cause = last.get("cause").and_then(Value::as_str).unwrap_or_default().to_owned();
         let (machine, effects) = flows::resume(flow, last)?;
         let visit = machine.visit();
-        let frame = Frame { machine, run, visit, resumed: true, cause };
+        let failure = error_in(&cause).map(|error| Failure::Error(error.to_owned()));
+        let frame = Frame { machine, run, visit, resumed: true, cause, failure };
         let orders = frame.orders(effects);
         Some((frame, orders))
     }
@@ -210,12 +220,28 @@ impl Frame {
         self.resumed
     }
 
+    /// Returns the error or the timeout that caused the last transition, if it had such a cause.
+    pub fn failure(&self) -> Option<String> {
+        Some(match self.failure.as_ref()? {
+            Failure::Error(error) => error.clone(),
+            Failure::Timeout(delay) => super::describe_timeout(delay),
+        })
+    }
+
     /// Handles the result of an operation, a child or a delay.
     ///
     /// # Errors
     /// Returns an error if the journal cannot be written.
     pub fn answer(&mut self, answer: Answer, journal: &mut dyn AnyJournal) -> Outcome {
-        self.step(journal, |machine, journal| machine.answer(answer, journal))
+        let failure = match &answer {
+            Answer::Done { .. } => None,
+            Answer::Failed { problem, .. } => Some(Failure::Error(recorded_error(problem))),
+            Answer::Elapsed { delay, .. } => {
+                let name = self.machine.delay_name(*delay);
+                name.filter(|name| name.ends_with("_timeout")).map(Failure::Timeout)
+            }
+        };
+        self.step(journal, failure, |machine, journal| machine.answer(answer, journal))
     }
 
     /// Handles an occurrence on the node. The driver delivers it to the child afterward (rule 6).
@@ -223,19 +249,20 @@ impl Frame {
     /// # Errors
     /// Returns an error if the journal cannot be written.
     pub fn occurred(&mut self, what: Occurrence<'_>, journal: &mut dyn AnyJournal) -> Outcome {
-        self.step(journal, |machine, journal| machine.occurred(what, journal))
+        self.step(journal, None, |machine, journal| machine.occurred(what, journal))
     }
 
     fn step(
         &mut self,
         journal: &mut dyn AnyJournal,
+        failure: Option<Failure>,
         take: impl FnOnce(&mut dyn AnyMachine, &mut dyn AnyJournal) -> any::Written,
     ) -> Outcome {
         let from = self.machine.state();
         let (run, visit, cause) = (&mut self.run, &mut self.visit, &mut self.cause);
         let mut journal = RunJournal { run, visit, cause, journal };
         let Some(effects) = take(self.machine.as_mut(), &mut journal)? else { return Ok(None) };
-        self.resumed = false;
+        (self.resumed, self.failure) = (false, failure);
         let (to, cause) = (self.machine.state(), self.cause.clone());
         Ok(Some(Moved { from, to, cause, orders: self.orders(effects) }))
     }
@@ -264,8 +291,8 @@ impl Frame {
         let flow = self.machine.flow();
         if self.machine.has_failed() {
             // An operation's error is self-explanatory, so it is returned unchanged.
-            return Err(match (self.machine.problem(), crate::problem::error_in(&self.cause)) {
-                (None, Some(error)) => error.into(),
+            return Err(match (self.machine.problem(), &self.failure) {
+                (None, Some(Failure::Error(error))) => error.as_str().into(),
                 (why, _) => problem!("{flow} {state}: {}", why.unwrap_or(&self.cause)),
             });
         }

@@ -3,7 +3,6 @@ use crate::node::NodeContext;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::failures::{cannot_stream, crashed, retrying, start_failed};
-use surus_pure::problem::error_in;
 
 /// Returns the findings. `has_restarted` is true if the postmaster has just restarted its children.
 pub(super) fn findings(context: &NodeContext, has_restarted: bool) -> Vec<Finding> {
@@ -16,7 +15,7 @@ pub(super) fn findings(context: &NodeContext, has_restarted: bool) -> Vec<Findin
     let start = failures.start.as_deref();
     let restart = "a server process crashed, and PostgreSQL ended all sessions";
     let crash = failures.crash.as_deref().or(has_restarted.then_some(restart));
-    let error = error_in(&seen.shown.failure).unwrap_or(&seen.shown.failure);
+    let error = seen.shown.failure.as_str();
     let other = Some(error).filter(|error| !error.is_empty() && Some(*error) != start);
     let found = [
         // A failure of another operation, such as a rewind, is the more recent obstacle.

@@ -87,19 +87,6 @@ async fn started_flow_is_journaled_and_published() {
     assert_ne!(fresh_id(), fresh_id());
 }
 
-#[test]
-fn failure_is_extracted_from_journal_cause() {
-    let failure = |cause| failure_of(cause).unwrap_or_default();
-    assert_eq!(
-        failure("failed start_postgres: could not start: no file"),
-        "could not start: no file"
-    );
-    assert_eq!(failure("after stop_timeout"), "the stop step took too long");
-    for cause in ["after retry_delay", "done checkpoint", "situation_changed"] {
-        assert_eq!(failure_of(cause), None);
-    }
-}
-
 const ROLE: &str = "SURUS_TEST_JOURNAL";
 
 /// Helper process, not a test. Acts as a daemon whose journal record exceeds the JSON nesting
