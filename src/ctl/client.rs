@@ -2,6 +2,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
 use super::args::ClientOptions;
 use super::config_file::{Search, variable};
 use super::{Outcome, Stop};
@@ -10,6 +13,8 @@ pub use surus_host::rest_client::{
     ACTION_WAIT, Client, Response, base, configured_endpoints, is_listening, local_endpoints, parse,
 };
 use surus_pure::config::{Config, Fault, fingerprint};
+use surus_pure::patroni::bodies::cluster::Cluster;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// How long a waiting command tolerates getting no response before it fails.
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
@@ -115,6 +120,17 @@ fn load_as(path: &Path, load: fn(&Path) -> Result<Config, Vec<Fault>>) -> Outcom
 fn error_message(faults: Vec<Fault>) -> Stop {
     let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
     Stop::Error(faults.join("\n"))
+}
+
+/// Returns the body of `/cluster`. Its scope is the configured one if the member reports none.
+pub(crate) fn listing(client: &Client) -> Result<Cluster, Problem> {
+    let body = client.cluster()?;
+    Ok(Cluster { scope: client.scope(&body), ..decode(body)? })
+}
+
+/// Converts a response body to its type.
+pub(crate) fn decode<T: DeserializeOwned>(body: Value) -> Result<T, Problem> {
+    serde_json::from_value(body).context("the response has an unexpected format")
 }
 
 /// Queries all `members` at once, so that the timeouts of lost hosts do not add up.

@@ -1,6 +1,4 @@
 //! Selects members by name and role from the `/cluster` response.
-use serde_json::Value;
-
 use super::Outcome;
 use super::args::RoleChoice;
 use super::client::{self, Client};
@@ -9,6 +7,7 @@ use super::render::row::Layout;
 use super::render::table::{self, line};
 use super::render::terminal::printable;
 use surus_pure::input::is_invisible;
+use surus_pure::patroni::bodies::cluster::{Cluster, Row};
 
 /// One member of the listing.
 #[derive(Clone, Debug)]
@@ -17,13 +16,13 @@ pub struct Member {
     /// Base URL of the member's REST API, `http://host:port`.
     pub base: String,
     /// The member's object in the `/cluster` response.
-    pub row: Value,
+    pub row: Row,
 }
 
 /// Returns the cluster name and the `/cluster` response. Fails if `named` is another cluster.
-pub fn cluster(client: &Client, named: Option<&str>) -> Outcome<(String, Value)> {
-    let body = client.cluster()?;
-    let scope = client.scope(&body);
+pub fn cluster(client: &Client, named: Option<&str>) -> Outcome<(String, Cluster)> {
+    let body = client::listing(client)?;
+    let scope = body.scope.clone();
     match named {
         Some(named) if named != scope => Err(unknown_cluster(named, &scope, &body).into()),
         _ => Ok((scope, body)),
@@ -31,7 +30,7 @@ pub fn cluster(client: &Client, named: Option<&str>) -> Outcome<(String, Value)>
 }
 
 /// Returns Patroni's error message and a hint. A lone member name is parsed as the cluster name.
-fn unknown_cluster(named: &str, scope: &str, body: &Value) -> String {
+fn unknown_cluster(named: &str, scope: &str, body: &Cluster) -> String {
     let hint = match all(body).iter().any(|member| member.name == named) {
         true => {
             format!(
@@ -43,33 +42,31 @@ fn unknown_cluster(named: &str, scope: &str, body: &Value) -> String {
     format!("{named} cluster doesn't have any members; {hint}")
 }
 
-pub fn print(scope: &str, body: &Value) {
+pub fn print(scope: &str, body: &Cluster) {
     line(&list::text(scope, body, Layout::default()));
 }
 
 /// Returns all members in listing order.
-pub fn all(body: &Value) -> Vec<Member> {
-    let rows = body["members"].as_array().into_iter().flatten();
-    rows.map(|row| Member {
-        name: row["name"].as_str().unwrap_or_default().to_owned(),
-        base: client::base(row["api_url"].as_str().unwrap_or_default()),
+pub fn all(body: &Cluster) -> Vec<Member> {
+    let member = |row: &Row| Member {
+        name: row.name.clone(),
+        base: client::base(&row.api_url),
         row: row.clone(),
-    })
-    .collect()
+    };
+    body.members.iter().map(member).collect()
 }
 
 pub fn is_leader(member: &Member) -> bool {
-    has_role(member, RoleChoice::Leader)
+    member.row.is_leader()
 }
 
 pub fn has_role(member: &Member, wanted: RoleChoice) -> bool {
-    let role = member.row["role"].as_str().unwrap_or_default();
     match wanted {
         RoleChoice::Any => true,
-        RoleChoice::Leader => matches!(role, "leader" | "standby_leader"),
-        RoleChoice::Primary => role == "leader",
-        RoleChoice::StandbyLeader => role == "standby_leader",
-        RoleChoice::Replica | RoleChoice::Standby => !matches!(role, "leader" | "standby_leader"),
+        RoleChoice::Leader => member.row.is_leader(),
+        RoleChoice::Primary => member.row.is_primary(),
+        RoleChoice::StandbyLeader => member.row.is_standby_leader(),
+        RoleChoice::Replica | RoleChoice::Standby => !member.row.is_leader(),
     }
 }
 
@@ -88,7 +85,7 @@ pub fn role_name(role: RoleChoice) -> &'static str {
 /// reported, and fail under `--strict`. The other members are still processed, as with patronictl.
 pub fn choose(
     scope: &str,
-    body: &Value,
+    body: &Cluster,
     names: &[String],
     role: Option<RoleChoice>,
 ) -> Outcome<Vec<Member>> {
@@ -139,7 +136,8 @@ pub fn names(members: &[Member]) -> String {
 mod tests {
     use super::*;
     use crate::ctl::Stop;
-    use serde_json::json;
+    use crate::ctl::testing::typed;
+    use serde_json::{Value, json};
 
     fn body() -> Value {
         json!({"members": [
@@ -150,7 +148,7 @@ mod tests {
 
     fn chosen(names: &[&str], role: Option<RoleChoice>) -> Outcome<String> {
         let given: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        choose("x", &body(), &given, role).map(|members| super::names(&members))
+        choose("x", &typed(&body()), &given, role).map(|members| super::names(&members))
     }
 
     #[test]
@@ -164,20 +162,20 @@ mod tests {
     /// `surus ctl restart b` must do more than report that cluster b has no members.
     #[test]
     fn member_name_used_as_cluster_gets_hint() {
-        let errors = unknown_cluster("b", "x", &body());
+        let errors = unknown_cluster("b", "x", &typed(&body()));
         assert!(
             errors.starts_with("b cluster doesn't have any members; b is a member"),
             "{errors}"
         );
         assert!(errors.ends_with("`x b`"), "{errors}");
-        assert!(unknown_cluster("y", "x", &body()).ends_with("this cluster is named x"));
+        assert!(unknown_cluster("y", "x", &typed(&body())).ends_with("this cluster is named x"));
     }
 
     /// A standby leader is switched over like any leader, and a restart of the replicas skips it.
     #[test]
     fn standby_leader_matches_leader_but_not_primary() {
         let row = json!({"name": "a", "role": "standby_leader"});
-        let member = &all(&json!({ "members": [row] }))[0];
+        let member = &all(&typed(&json!({ "members": [row] })))[0];
         let roles = [RoleChoice::Leader, RoleChoice::StandbyLeader, RoleChoice::Primary];
         assert_eq!(roles.map(|role| has_role(member, role)), [true, true, false]);
         assert!(!has_role(member, RoleChoice::Replica) && !has_role(member, RoleChoice::Standby));
@@ -205,7 +203,7 @@ mod tests {
         let none = chosen(&["a"], Some(RoleChoice::Replica));
         assert_eq!(none, error("No replica among provided members"));
         assert_eq!(chosen(&["z"], None), error("z is not a member of cluster x"));
-        let empty = choose("x", &json!({}), &[], None).map(|_| ());
+        let empty = choose("x", &typed(&json!({})), &[], None).map(|_| ());
         assert_eq!(empty, Err(Stop::Error("x cluster doesn't have any members".into())));
     }
 }

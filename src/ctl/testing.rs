@@ -47,3 +47,8 @@ pub fn request(stream: &mut impl Read) -> String {
         }
     }
 }
+
+/// Converts a JSON literal to the type of a response body.
+pub fn typed<T: serde::de::DeserializeOwned>(body: &Value) -> T {
+    super::client::decode(body.clone()).expect("the body has the right format")
+}

@@ -5,9 +5,12 @@
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
 use super::plan::Plan;
+use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::patroni::bodies::cluster::{Cluster, Lag, Row};
+use surus_pure::patroni::bodies::status::Status;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -104,54 +107,44 @@ fn keep_polling(node: usize, base: &str, sender: &Sender<PollResult>) {
 }
 
 fn poll_node(node: usize, base: &str, agent: &ureq::Agent) -> PollResult {
-    let own = get_json(agent, &format!("{base}/patroni")).map(|body| own(&body));
+    let own = get_json(agent, &format!("{base}/patroni")).map(own);
     let cluster = own.is_some().then(|| get_json(agent, &format!("{base}/cluster"))).flatten();
-    PollResult { node, own, members: cluster.map(|body| members(&body)).unwrap_or_default() }
+    PollResult { node, own, members: cluster.map(members).unwrap_or_default() }
 }
 
-fn get_json(agent: &ureq::Agent, url: &str) -> Option<Value> {
+fn get_json<T: DeserializeOwned>(agent: &ureq::Agent, url: &str) -> Option<T> {
     let mut response = agent.get(url).call().ok()?;
     let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string().ok()?;
     serde_json::from_str(&body).ok()
 }
 
-fn own(body: &Value) -> NodeStatus {
-    let surus = &body["surus"];
+fn own(body: Status) -> NodeStatus {
+    let surus = body.surus.unwrap_or_default();
     NodeStatus {
-        state: text(&body["state"]),
-        role: text(&body["role"]),
-        timeline: body["timeline"].as_u64(),
-        replication_state: body["replication_state"].as_str().map(str::to_string),
-        node_state: text(&surus["node_state"]),
-        sentence: text(&surus["sentence"]),
-        build: surus["build"].is_object().then(|| build(&surus["build"])),
+        state: body.state,
+        role: body.role,
+        timeline: body.timeline.map(u64::from),
+        replication_state: body.replication_state,
+        node_state: surus.node_state,
+        sentence: surus.sentence,
+        build: surus.build.map(build),
     }
 }
 
-fn build(object: &Value) -> Build {
-    let number = |key: &str| object[key].as_u64().unwrap_or_default();
-    Build {
-        method: text(&object["method"]),
-        phase: text(&object["phase"]),
-        bytes_done: number("bytes_done"),
-        bytes_total: number("bytes_total"),
-        bytes_per_second: number("bytes_per_second"),
-    }
+fn build(progress: BuildProgress) -> Build {
+    let BuildProgress { method, phase, bytes_done, bytes_total, bytes_per_second, .. } = progress;
+    Build { method, phase, bytes_done, bytes_total, bytes_per_second }
 }
 
-fn members(body: &Value) -> Vec<Member> {
-    let member = |object: &Value| Member {
-        name: text(&object["name"]),
-        role: text(&object["role"]),
-        state: text(&object["state"]),
-        timeline: object["timeline"].as_u64(),
-        lag_bytes: object["lag"].as_u64(),
+fn members(body: Cluster) -> Vec<Member> {
+    let member = |row: Row| Member {
+        lag_bytes: Lag::bytes(&row.lag),
+        timeline: row.timeline.map(u64::from),
+        name: row.name,
+        role: row.role,
+        state: row.state,
     };
-    body["members"].as_array().map(|all| all.iter().map(member).collect()).unwrap_or_default()
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_string()
+    body.members.into_iter().map(member).collect()
 }
 
 // Released names of the items that were renamed.

@@ -3,16 +3,17 @@ use std::collections::BTreeSet;
 use std::thread;
 
 use jiff::Zoned;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::ctl::Outcome;
 use crate::ctl::args::{Format, List, Topology, Watch};
-use crate::ctl::client::Client;
+use crate::ctl::client::{Client, listing};
 use crate::ctl::render::footer::footers;
 use crate::ctl::render::row::{Layout, row};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::tree::tree;
 use crate::ctl::render::{terminal, units};
+use surus_pure::patroni::bodies::cluster::{Cluster, Row as Member};
 
 const FIRST_OPTIONAL_COLUMN: usize = 10;
 /// A column that patronictl does not have. It is shown only while a replica is being built.
@@ -85,12 +86,12 @@ fn print_repeatedly(
 }
 
 fn print_once(client: &Client, clusters: &[String], site: Option<&str>, layout: Layout) -> Outcome {
-    let mut body = client.cluster()?;
+    let mut body = listing(client)?;
     if let Some(site) = site.filter(|site| !keep_only_site(&mut body, site)) {
         table::record_failure();
         eprintln!("There is no server in site {site:?}; `surus ctl members` shows the sites");
     }
-    let scope = client.scope(&body);
+    let scope = body.scope.clone();
     let own = [scope.clone()];
     let wanted = if clusters.is_empty() { &own[..] } else { clusters };
     for cluster in wanted {
@@ -100,22 +101,18 @@ fn print_once(client: &Client, clusters: &[String], site: Option<&str>, layout: 
             table::record_failure();
             eprintln!("There is no cluster {cluster:?} here; this cluster is named {scope:?}");
         }
-        let empty_cluster = Value::Object(Map::new());
+        let empty_cluster = Cluster::default();
         line(&text(cluster, if known { &body } else { &empty_cluster }, layout));
     }
     Ok(())
 }
 
 /// Removes the members of other sites from `/cluster`. Returns false if no member is left.
-fn keep_only_site(body: &mut Value, site: &str) -> bool {
-    let mut count = 0;
-    for list in ["/members", "/surus/silent_members"] {
-        if let Some(members) = body.pointer_mut(list).and_then(Value::as_array_mut) {
-            members.retain(|member| member["site"] == site);
-            count += members.len();
-        }
+fn keep_only_site(body: &mut Cluster, site: &str) -> bool {
+    for members in [&mut body.members, &mut body.surus.silent_members] {
+        members.retain(|member| member.site.as_deref() == Some(site));
     }
-    count > 0
+    body.members.len() + body.surus.silent_members.len() > 0
 }
 
 /// Returns the local time in the format used in messages.
@@ -129,29 +126,26 @@ pub fn now_s() -> String {
 }
 
 /// Formats the complete listing of one cluster, including the footer.
-pub fn text(cluster: &str, body: &Value, layout: Layout) -> String {
+pub fn text(cluster: &str, body: &Cluster, layout: Layout) -> String {
     text_for_width(cluster, body, layout, terminal::width())
 }
 
-fn text_for_width(cluster: &str, body: &Value, layout: Layout, width: Option<usize>) -> String {
-    let mut members = body["members"].as_array().cloned().unwrap_or_default();
+fn text_for_width(cluster: &str, body: &Cluster, layout: Layout, width: Option<usize>) -> String {
+    let mut members = body.members.clone();
     if layout.format == Format::Pretty {
         // Only the pretty format includes unreachable members. People want to see which members are
         // missing, but programs count the listed members, as they do with patronictl.
-        members.extend(body["surus"]["silent_members"].as_array().into_iter().flatten().cloned());
-        members.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
+        members.extend(body.surus.silent_members.iter().cloned());
+        members.sort_by(|a, b| a.name.cmp(&b.name));
     }
-    for member in &mut members {
-        let name = member["name"].as_str().unwrap_or_default();
-        let build = body["surus"]["members"][name]["build"].clone();
-        member["build"] = build;
-    }
-    let members = if layout.tree { tree(members) } else { members };
+    let ordered =
+        if layout.tree { tree(&members) } else { members.iter().map(|it| (it, 0)).collect() };
+    let build = |member: &Member| body.surus.members.get(&member.name)?.build.as_ref();
     let rows: Vec<Row> =
-        members.iter().map(|member| row(cluster, member, &members, layout)).collect();
+        ordered.into_iter().map(|it| row(cluster, it, build(it.0), &members, layout)).collect();
     let mut columns = columns(&rows, layout);
     let mut title = format!(" Cluster: {cluster} ({}) ", identity(body));
-    let sites: BTreeSet<Option<&str>> = members.iter().map(|it| it["site"].as_str()).collect();
+    let sites: BTreeSet<Option<&str>> = members.iter().map(|it| it.site.as_deref()).collect();
     if sites.len() > 1 {
         columns.insert(usize::from(layout.format != Format::Pretty), Column::left("Site"));
     } else if let Some(Some(site)) = sites.first() {
@@ -166,8 +160,8 @@ fn text_for_width(cluster: &str, body: &Value, layout: Layout, width: Option<usi
     lines.join("\n")
 }
 
-fn identity(body: &Value) -> &str {
-    match body["surus"]["initialize"].as_str() {
+fn identity(body: &Cluster) -> &str {
+    match body.surus.initialize.as_deref() {
         None => "uninitialized",
         Some("") => "initializing",
         Some(system_identifier) => system_identifier,
@@ -192,14 +186,15 @@ fn columns(rows: &[Row], layout: Layout) -> Vec<Column<'static>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::testing::typed;
     use serde_json::json;
 
     /// Spec: SIT-1.
     #[test]
     fn site_is_a_column_or_part_of_the_title() {
-        let mut body = json!({"members": [{"name": "a", "role": "leader", "site": "dc1"},
-            {"name": "b", "role": "replica", "site": "dc2"}]});
-        let shown = |body: &Value| text_for_width("c", body, Layout::default(), None);
+        let mut body = typed(&json!({"members": [{"name": "a", "role": "leader", "site": "dc1"},
+            {"name": "b", "role": "replica", "site": "dc2"}]}));
+        let shown = |body: &Cluster| text_for_width("c", body, Layout::default(), None);
         assert!(shown(&body).contains("| Site | Member |"), "{}", shown(&body));
         assert!(keep_only_site(&mut body, "dc2"));
         let one = shown(&body);
@@ -220,7 +215,7 @@ mod tests {
             "scope": "batman", "surus": {"initialize": "771", "quorum": true, "node": "pg0"}})
     }
 
-    fn rendered(body: &Value, format: Format, tree: bool) -> String {
+    fn rendered(body: &Cluster, format: Format, tree: bool) -> String {
         text_for_width("batman", body, Layout { format, extended: false, tree }, None)
     }
 
@@ -235,7 +230,8 @@ mod tests {
 | pg2    | 127.0.0.1:15434 | Replica | streaming |  1 |     1.5 MB |
 +--------+-----------------+---------+-----------+----+------------+
  Not shown: Receive LSN, Receive lag, Replay LSN (use list -f yaml)";
-        let drawn = |width| text_for_width("batman", &body(), Layout::default(), Some(width));
+        let drawn =
+            |width| text_for_width("batman", &typed(&body()), Layout::default(), Some(width));
         assert_eq!(drawn(80), wanted);
         let wide = drawn(120);
         assert!(wide.contains("| Receive LSN | Receive lag | Replay LSN | Replay lag |"), "{wide}");
@@ -246,8 +242,8 @@ mod tests {
     fn machine_formats_ignore_width() {
         for format in [Format::Tsv, Format::Json, Format::Yaml] {
             let layout = Layout { format, ..Layout::default() };
-            let narrow = text_for_width("batman", &body(), layout, Some(40));
-            assert_eq!(narrow, rendered(&body(), format, false));
+            let narrow = text_for_width("batman", &typed(&body()), layout, Some(40));
+            assert_eq!(narrow, rendered(&typed(&body()), format, false));
         }
     }
 
@@ -258,12 +254,12 @@ mod tests {
         body["surus"]["members"] = json!({"pg2": {"build": {"method": "basebackup",
             "phase": "backing off", "problem": problem}}});
         for width in [None, Some(60), Some(200)] {
-            let drawn = text_for_width("batman", &body, Layout::default(), width);
+            let drawn = text_for_width("batman", &typed(&body), Layout::default(), width);
             let lines: Vec<&str> = drawn.lines().filter(|line| line.contains("ENOSPC")).collect();
             assert!(lines.len() == 1 && lines[0].starts_with(' '), "{drawn}");
             assert!(drawn.lines().all(|line| width.is_none_or(|it| line.len() <= it)), "{drawn}");
         }
-        assert!(rendered(&body, Format::Json, false).contains(&problem));
+        assert!(rendered(&typed(&body), Format::Json, false).contains(&problem));
     }
 
     #[test]
@@ -276,7 +272,7 @@ mod tests {
 | pg1    | 127.0.0.1:15433 | Replica | streaming |  1 |   0/4000060 |   0 |  0/4000060 |   0 |
 | pg2    | 127.0.0.1:15434 | Replica | streaming |  1 |   0/4000060 |   2 |  0/4000060 |   2 |
 +--------+-----------------+---------+-----------+----+-------------+-----+------------+-----+";
-        let drawn = rendered(&body(), Format::Pretty, false);
+        let drawn = rendered(&typed(&body()), Format::Pretty, false);
         let lines: Vec<_> = drawn.lines().skip(1).collect();
         assert_eq!(lines, wanted.lines().skip(1).collect::<Vec<_>>());
         assert!(drawn.starts_with("+ Cluster: batman (771) -"), "{drawn}");
@@ -285,16 +281,16 @@ mod tests {
     #[test]
     fn machine_formats_use_distinct_lag_keys() {
         let json: Value =
-            serde_json::from_str(&rendered(&body(), Format::Json, false)).expect("JSON");
+            serde_json::from_str(&rendered(&typed(&body()), Format::Json, false)).expect("JSON");
         let leader = json!({"Cluster": "batman", "Member": "pg0", "Host": "127.0.0.1:15432",
             "Role": "Leader", "State": "running", "TL": 1});
         assert_eq!(json[0], leader);
         assert_eq!((&json[2]["Receive Lag"], &json[2]["Replay Lag"]), (&json!(2), &json!(2)));
-        let tsv = rendered(&body(), Format::Tsv, false);
+        let tsv = rendered(&typed(&body()), Format::Tsv, false);
         assert!(
             tsv.starts_with("Cluster\tMember\tHost\tRole\tState\tTL\tReceive LSN\tReceive Lag")
         );
-        let yaml = rendered(&body(), Format::Yaml, false);
+        let yaml = rendered(&typed(&body()), Format::Yaml, false);
         assert!(yaml.contains("- Cluster: batman\n  Member: pg0\n"), "{yaml}");
     }
 
@@ -309,7 +305,7 @@ mod tests {
         body["members"][0]["scheduled_restart"] =
             json!({"schedule": "2030-01-01T00:00:00+00:00", "postgres_version": "15.99"});
         body["members"][0]["tags"] = json!({"clonefrom": true});
-        let drawn = rendered(&body, Format::Pretty, false);
+        let drawn = rendered(&typed(&body), Format::Pretty, false);
         for wanted in [
             "| Pending restart |",
             "| max_connections: 45->100 ",
@@ -321,7 +317,7 @@ mod tests {
         }
         let extended = text_for_width(
             "b",
-            &self::body(),
+            &typed(&self::body()),
             Layout { extended: true, ..Layout::default() },
             None,
         );
@@ -330,11 +326,11 @@ mod tests {
 
     #[test]
     fn empty_cluster_is_shown_as_uninitialized() {
-        let drawn = rendered(&json!({}), Format::Pretty, false);
+        let drawn = rendered(&typed(&json!({})), Format::Pretty, false);
         assert!(drawn.starts_with("+ Cluster: batman (uninitialized) "), "{drawn}");
         let mut body = body();
         body["surus"]["initialize"] = "".into();
-        assert!(self::rendered(&body, Format::Pretty, false).contains("(initializing)"));
+        assert!(self::rendered(&typed(&body), Format::Pretty, false).contains("(initializing)"));
     }
 
     #[test]
@@ -345,7 +341,7 @@ mod tests {
         body["surus"]["quorum_age_s"] = 42.into();
         body["surus"]["members"] = json!({"pg2": {"build": {"method": "basebackup",
             "source": "pg0", "phase": "copying", "bytes_done": 45, "bytes_total": 100}}});
-        let drawn = rendered(&body, Format::Pretty, false);
+        let drawn = rendered(&typed(&body), Format::Pretty, false);
         let below: Vec<_> = drawn.lines().skip_while(|line| line.starts_with(['+', '|'])).collect();
         assert_eq!(
             below,
@@ -362,7 +358,7 @@ mod tests {
     fn topology_nests_replicas_under_upstream() {
         let mut body = body();
         body["members"][1]["tags"] = json!({"replicatefrom": "pg2"});
-        let drawn = rendered(&body, Format::Pretty, true);
+        let drawn = rendered(&typed(&body), Format::Pretty, true);
         let members: Vec<_> =
             drawn.lines().filter_map(|line| line.split('|').nth(1)).map(str::trim_end).collect();
         assert_eq!(members, [" Member", " pg0", " + pg2", "   + pg1"]);
@@ -373,7 +369,7 @@ mod tests {
         let mut body = body();
         body["members"][1]["tags"] = json!({"replicatefrom": "pg2"});
         body["members"][2]["tags"] = json!({"replicatefrom": "pg1"});
-        let drawn = rendered(&body, Format::Pretty, true);
+        let drawn = rendered(&typed(&body), Format::Pretty, true);
         assert!(drawn.contains("pg1") && drawn.contains("pg2"), "{drawn}");
     }
 }

@@ -6,13 +6,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::restart::loop_wait_s;
 use crate::ctl::args::{Pause, Resume};
-use crate::ctl::client::{Client, Response, parse};
+use crate::ctl::client::{Client, Response, listing, parse};
 use crate::ctl::render::table::{failed, line};
 use crate::ctl::{Outcome, Stop, select};
+use surus_pure::patroni::bodies::cluster::{Cluster, MemberDetails};
 
 const POLL: Duration = Duration::from_millis(100);
 /// Minimum timeout for all members to apply the change.
@@ -25,7 +26,7 @@ const LAST_CONTACT_MAX_S: u64 = 10;
 pub fn pause(client: &Client, task: &Pause) -> Outcome {
     let (_, body) =
         select::cluster(client, task.cluster.as_deref()).map_err(no_accessible_member)?;
-    if body["pause"] == true {
+    if body.pause {
         return Err("Cluster is already paused".into());
     }
     let answer = client.change("PATCH", "/config", Some(&json!({"pause": true})))?;
@@ -38,8 +39,8 @@ pub fn pause(client: &Client, task: &Pause) -> Outcome {
 pub fn resume(client: &Client, task: &Resume) -> Outcome {
     let (_, body) =
         select::cluster(client, task.cluster.as_deref()).map_err(no_accessible_member)?;
-    let waits = !body["surus"]["resume_waits_for"].is_null();
-    let paused = body["pause"] == true || waits;
+    let waits = body.surus.resume_waits_for.is_some();
+    let paused = body.pause || waits;
     if !paused && task.leader_is_down.is_none() {
         return Err("Cluster is not paused".into());
     }
@@ -120,7 +121,7 @@ fn wait_timeout(client: &Client) -> Duration {
 fn await_all(client: &Client, paused: bool, timeout: Duration) -> Option<String> {
     let started = Instant::now();
     loop {
-        let pending = match client.cluster().map(|body| pending_members(&body, paused).join(", ")) {
+        let pending = match listing(client).map(|body| pending_members(&body, paused).join(", ")) {
             Ok(pending) if pending.is_empty() => return None,
             Ok(pending) => format!("{pending} did not apply it"),
             Err(silent) => silent.into(),
@@ -133,24 +134,24 @@ fn await_all(client: &Client, paused: bool, timeout: Duration) -> Option<String>
 }
 
 /// Returns the reachable members that have yet to apply the change, and the leader a resume awaits.
-fn pending_members(body: &Value, paused: bool) -> Vec<String> {
-    let surus = &body["surus"];
-    let waited = surus["resume_waits_for"].as_str();
-    let members = surus["members"].as_object().into_iter().flatten();
-    let is_pending = |member: &Value| {
-        let is_reachable =
-            member["heard_s_ago"].as_u64().is_some_and(|ago_s| ago_s <= LAST_CONTACT_MAX_S);
-        is_reachable && member["left"] != true && member["paused"] != paused
+fn pending_members(body: &Cluster, paused: bool) -> Vec<String> {
+    let is_pending = |member: &MemberDetails| {
+        let is_reachable = member.heard_s_ago.is_some_and(|ago_s| ago_s <= LAST_CONTACT_MAX_S);
+        is_reachable && !member.left && member.paused != Some(paused)
     };
+    let waited = body.surus.resume_waits_for.as_ref();
     let found =
-        members.filter(|(name, member)| waited == Some(name.as_str()) || is_pending(member));
+        body.surus.members.iter().filter(|(name, it)| waited == Some(name) || is_pending(it));
     found.map(|(name, _)| name.clone()).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
     use crate::ctl::testing;
+    use crate::ctl::testing::typed;
 
     /// The request was accepted, and members may restart while the command waits.
     #[test]
@@ -208,11 +209,11 @@ mod tests {
             "n5": {},
         });
         let mut body = json!({"surus": {"members": members}});
-        assert_eq!(pending_members(&body, true), ["n1"]);
-        assert_eq!(pending_members(&body, false), ["n2"]);
+        assert_eq!(pending_members(&typed(&body), true), ["n1"]);
+        assert_eq!(pending_members(&typed(&body), false), ["n2"]);
         body["surus"]["resume_waits_for"] = "n3".into();
         assert_eq!(
-            pending_members(&body, false),
+            pending_members(&typed(&body), false),
             ["n2", "n3"],
             "the leader's guard has no deadline yet"
         );

@@ -12,7 +12,6 @@ use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, input};
 use login::Login;
-use surus_host::postgres::client::error::sqlstate;
 use surus_host::postgres::client::session::{CONNECT_TIMEOUT, Session, Table};
 use surus_pure::config::value::scalar::python_text;
 use surus_pure::problem::{Problem, ResultExt};
@@ -85,8 +84,7 @@ fn describe_target(task: &Query) -> String {
 }
 
 fn sqlstate_of(problem: &Problem) -> String {
-    let text = problem.to_string();
-    sqlstate(&text).unwrap_or(&text).to_owned()
+    problem.sqlstate().map_or_else(|| problem.to_string(), str::to_owned)
 }
 
 /// Returns a session to the first matching member that responds and whose recovery state matches
@@ -210,11 +208,12 @@ mod tests {
     use super::*;
     use crate::ctl::args::{Arguments, Task};
     use crate::ctl::testing;
+    use crate::ctl::testing::typed;
     use surus_host::postgres::testing::{listening, server_with_row};
 
     #[test]
     fn error_is_reported_as_sqlstate() {
-        let problem = Problem::from("ERROR: no such table (SQLSTATE 42P01)");
+        let problem = Problem::from("ERROR: no such table").with_sqlstate("42P01");
         assert_eq!(sqlstate_of(&problem), "42P01");
     }
 
@@ -275,7 +274,7 @@ mod tests {
         let cached = Some((String::from("a"), silent.expect("the login succeeds")));
         let port = server_with_row(|_| vec!["f".into()]).await.port;
         let row = json!({"name": "a", "role": "leader", "host": "127.0.0.1", "port": port});
-        let all = select::all(&json!({"members": [row]}));
+        let all = select::all(&typed(&json!({"members": [row]})));
         let (task, login) = without_tls();
         let answer = async {
             let (_, open) = session(&all, &task, &login, cached).await.expect("a new session");
@@ -327,7 +326,9 @@ mod tests {
         let login = Login::of(&task).expect("no password prompt is needed");
         assert!(!login.user.is_empty() && !login.database.is_empty());
         let login = Login { sslmode: Some("verify-full".into()), ..login };
-        let to = login.at(&serde_json::json!({"host": "h", "port": 5432})).expect("an address");
+        let to = login
+            .at(&testing::typed(&serde_json::json!({"host": "h", "port": 5432})))
+            .expect("an address");
         assert!(to.options.contains(&("sslmode".into(), "verify-full".into())), "PGSSLMODE");
     }
 

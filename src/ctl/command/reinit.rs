@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 use super::restart::failed;
 use super::why;
 use crate::ctl::args::Reinit;
-use crate::ctl::client::{ACTION_WAIT, Client, OutageTimer, Response, parse};
+use crate::ctl::client::{ACTION_WAIT, Client, OutageTimer, Response, decode, parse};
 use crate::ctl::render::progress;
 use crate::ctl::render::table::{self, line};
 use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, Stop, prompt};
+use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::doctor::preflight::Report;
 use surus_pure::problem::Problem;
 
@@ -178,8 +179,9 @@ fn stage(build: &Value, before: Option<&Value>, has_started: bool) -> Stage {
     if has_transitioned && machine == "cancelled" {
         return Stage::Failed("it was cancelled".to_owned());
     }
-    if let Some(problem) = progress::wait_reason(&build["build"]).filter(|_| has_transitioned) {
-        let retry_s = build["build"]["next_attempt_s"].as_u64().unwrap_or_default();
+    let progress = progress_in(build).unwrap_or_default();
+    if let Some(problem) = progress::wait_reason(&progress).filter(|_| has_transitioned) {
+        let retry_s = progress.next_attempt_s.unwrap_or_default();
         return Stage::Failed(format!(
             "{problem}; the member retries in {retry_s} s and keeps retrying until `reinit --cancel`"
         ));
@@ -200,7 +202,7 @@ fn wait(client: &Client, member: &Member, before: Option<Value>) -> Outcome<bool
     loop {
         let build = outage.tolerate(build_of(client, member));
         if let Some(build) = build.inspect_err(|_| bar.finish_and_clear())? {
-            show(&bar, &build["build"]);
+            show(&bar, progress_in(&build));
             let stage = stage(&build, before.as_ref(), has_started);
             has_started |= stage == Stage::Running;
             if let Some(succeeded) = report_if_finished(member, &stage, requested_at) {
@@ -230,17 +232,20 @@ fn report_if_finished(member: &Member, stage: &Stage, requested_at: Instant) -> 
 }
 
 /// Updates the progress display: a bar once the total size is known, and only text before that.
-fn show(bar: &ProgressBar, build: &Value) {
-    let number = |key: &str| build[key].as_u64().unwrap_or_default();
-    let known = number("bytes_total") > 0;
+fn progress_in(body: &Value) -> Option<BuildProgress> {
+    decode(body["build"].clone()).ok()
+}
+
+fn show(bar: &ProgressBar, build: Option<BuildProgress>) {
+    let (done, total) = build.as_ref().map_or((0, 0), |it| (it.bytes_done, it.bytes_total));
+    let known = total > 0;
     let template = if known { "{prefix}: [{bar:30}] {msg}" } else { "{prefix}: {spinner} {msg}" };
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style.progress_chars("=> "));
     }
-    bar.set_length(number("bytes_total"));
-    bar.set_position(number("bytes_done"));
-    let waiting = build.is_null();
-    bar.set_message(if waiting { "waiting".to_owned() } else { progress::line(build) });
+    bar.set_length(total);
+    bar.set_position(done);
+    bar.set_message(build.as_ref().map_or_else(|| "waiting".to_owned(), progress::line));
 }
 
 #[cfg(test)]

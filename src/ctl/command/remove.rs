@@ -3,17 +3,17 @@
 //! Patroni deletes the DCS keys of a running cluster, and its members then recreate them. In Surus,
 //! all daemons must be stopped first, and the command then operates on the state directory of the
 //! local node. Patroni may be running, because this command is the last step of a return to it.
-use serde_json::{Value, json};
-
 use super::list;
 use crate::ctl::args::Remove;
-use crate::ctl::client::{Client, configured_endpoints, parse};
+use crate::ctl::client::{Client, configured_endpoints, decode, listing, parse};
 use crate::ctl::render::row::Layout;
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop, prompt};
 use surus_host::guard::orphans::kill_suspended_guards;
 use surus_host::storage::{decommission, offline_dump};
 use surus_pure::config::Config;
+use surus_pure::patroni::bodies::cluster::{Cluster, Row};
+use surus_pure::patroni::bodies::status::Status;
 
 const AWARE: &str = "Yes I am aware";
 
@@ -44,7 +44,7 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
         .into());
     }
     let layout = Layout { format: task.format, ..Layout::default() };
-    let running = client.cluster().ok().filter(|body| body.get("surus").is_some());
+    let running = listing(client).ok().filter(|body| body.surus.quorum.is_some());
     line(&list::text(scope, &running.unwrap_or_else(|| stored_members(config)), layout));
     if let Some(endpoint) = client.listening().find(|endpoint| !is_patroni(client, endpoint)) {
         let text = format!(
@@ -77,8 +77,8 @@ pub fn remove(client: &Client, task: &Remove) -> Outcome {
 /// Returns true if Patroni responds at this address. A listener that cannot be identified may be a
 /// Surus daemon.
 fn is_patroni(client: &Client, endpoint: &str) -> bool {
-    let status = client.get(endpoint, "/patroni").and_then(parse);
-    status.is_ok_and(|status| status.get("patroni").is_some() && status.get("surus").is_none())
+    let status = client.get(endpoint, "/patroni").and_then(parse).and_then(decode);
+    status.is_ok_and(|status: Status| status.patroni.is_some() && status.surus.is_none())
 }
 
 /// Asks Patroni's confirmation questions. The third question, for the leader's name, is omitted
@@ -97,20 +97,25 @@ fn confirm_removal(scope: &str, mut ask: impl FnMut(&str) -> Outcome<String>) ->
 }
 
 /// Returns the members recorded in the stopped daemon's state, in the format of `/cluster`.
-fn stored_members(config: &Config) -> Value {
+fn stored_members(config: &Config) -> Cluster {
     let cluster = offline_dump::from_state_dir(config).unwrap_or_default()["cluster"].take();
     let members = cluster["members"].as_object().into_iter().flatten().map(|(_, member)| {
         let url = member["conn_url"].as_str().unwrap_or_default();
         let at =
             url.split("://").last().and_then(|rest| rest.split('/').next()).unwrap_or_default();
-        json!({"name": member["name"], "host": at, "state": "unknown"})
+        let name = member["name"].as_str().unwrap_or_default().to_owned();
+        Row { name, host: Some(at.into()), state: "unknown".into(), ..Row::default() }
     });
-    let known = &cluster["initialize"]["Done"]["system_identifier"];
-    json!({"members": members.collect::<Vec<_>>(), "surus": {"initialize": known}})
+    let mut body = Cluster { members: members.collect(), ..Cluster::default() };
+    body.surus.initialize =
+        cluster["initialize"]["Done"]["system_identifier"].as_str().map(Into::into);
+    body
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     #[test]

@@ -9,6 +9,7 @@ use crate::ctl::render::table::{self, line};
 use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, Stop, prompt, schedule_time};
 use surus_pure::config::Dynamic;
+use surus_pure::patroni::bodies::cluster::Cluster;
 use surus_pure::problem::Problem;
 
 const SHORT_WAIT: Duration = Duration::from_secs(30);
@@ -19,11 +20,11 @@ pub fn restart(client: &Client, task: &Restart) -> Outcome {
     select::print(&scope, &body);
     let mut list = select::choose(&scope, &body, &chosen.members, chosen.role)?;
     let at = schedule_time::given_or_prompted(task.scheduled.as_deref(), "restart", chosen.force)?;
-    if at.is_some() && body["pause"] == true {
+    if at.is_some() && body.pause {
         return Err("Can't schedule restart in the paused state".into());
     }
     if task.pending && at.is_none() {
-        list.retain(|member| member.row["pending_restart"] == true);
+        list.retain(|member| member.row.pending_restart);
         if list.is_empty() {
             line("No restart is pending");
             return Ok(());
@@ -196,7 +197,7 @@ fn flush_restarts(
     client: &Client,
     task: &Flush,
     scope: &str,
-    body: &Value,
+    body: &Cluster,
     names: &[String],
 ) -> Outcome {
     let list = select::choose(scope, body, names, task.role)?;
@@ -209,7 +210,7 @@ fn flush_restarts(
     }
     for member in &list {
         let name = &member.name;
-        if member.row["scheduled_restart"].is_null() {
+        if member.row.scheduled_restart.is_none() {
             line(&format!("No scheduled restart for member {name}"));
             continue;
         }
@@ -224,8 +225,8 @@ fn flush_restarts(
     Ok(())
 }
 
-fn flush_switchover(client: &Client, body: &Value) -> Outcome {
-    if body["scheduled_switchover"].is_null() {
+fn flush_switchover(client: &Client, body: &Cluster) -> Outcome {
+    if body.scheduled_switchover.is_none() {
         line("No pending scheduled switchover");
         return Ok(());
     }

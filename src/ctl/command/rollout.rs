@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::ctl::args::Restart;
-use crate::ctl::client::{Client, OutageTimer, Response};
+use crate::ctl::client::{Client, OutageTimer, Response, listing};
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, prompt, schedule_time, select};
+use surus_pure::patroni::bodies::cluster::Rollout;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a step may last before its obstacle is printed, and the interval between such lines.
@@ -100,23 +101,20 @@ fn watch(client: &Client, previous: u64) -> Outcome {
     line("The rolling restart continues if you interrupt this command");
     let (started, mut outage) = (Instant::now(), OutageTimer::default());
     let report = |text: &str| line(&format!("{:6.1} s  {text}", started.elapsed().as_secs_f64()));
-    let (mut printed, mut printed_at) = (Value::Null, started);
+    let (mut printed, mut printed_at) = (None, started);
     loop {
-        let cluster = outage.tolerate(client.cluster())?.unwrap_or_default();
-        let restart = &cluster["surus"]["rollout"];
+        let cluster = outage.tolerate(listing(client))?.unwrap_or_default();
         // A member may not have applied the request yet.
-        if restart["version"].as_u64() > Some(previous) {
-            if let Some(outcome) = outcome(restart) {
+        if let Some(restart) = cluster.surus.rollout.filter(|it| it.version > previous) {
+            if let Some(outcome) = outcome(&restart) {
                 return outcome.map(|text| line(&text));
             }
-            let step = restart["step"].as_str().filter(|_| restart["step"] != printed);
+            let step = restart.step.clone().filter(|_| restart.step != printed);
             let is_slow = printed_at.elapsed() >= OBSTACLE_INTERVAL;
-            let obstacle = restart["waiting_for"].as_str().filter(|_| is_slow);
-            if let Some(text) =
-                step.map(str::to_owned).or(obstacle.map(|it| format!("waiting: {it}")))
-            {
+            let obstacle = restart.waiting_for.filter(|_| is_slow);
+            if let Some(text) = step.or(obstacle.map(|it| format!("waiting: {it}"))) {
                 report(&text);
-                (printed, printed_at) = (restart["step"].clone(), Instant::now());
+                (printed, printed_at) = (restart.step, Instant::now());
             }
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -124,17 +122,16 @@ fn watch(client: &Client, previous: u64) -> Outcome {
 }
 
 /// Returns the last line of a rolling restart that is over, or `None` while it continues.
-fn outcome(restart: &Value) -> Option<Outcome<String>> {
-    let done = restart["done"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let done = done.collect::<Vec<_>>().join(", ");
+fn outcome(restart: &Rollout) -> Option<Outcome<String>> {
+    let done = restart.done.join(", ");
     let done = format!("restarted {}", if done.is_empty() { "no member" } else { &done });
-    Some(match restart["state"].as_str()? {
+    Some(match restart.state.as_str() {
         "done" => Ok(format!("Success: {done}")),
         "cancelled" => Err(format!("the rolling restart was cancelled; it {done}").into()),
         "halted" => Err(format!(
             "the rolling restart has halted: {}\nIt {done}. Remove the cause and run the same \
              command to continue, or run `surus ctl restart --cancel`",
-            restart["reason"].as_str().unwrap_or_default()
+            restart.reason.as_deref().unwrap_or_default()
         )
         .into()),
         _ => return None,

@@ -7,11 +7,12 @@ use serde_json::{Value, json};
 pub use self::dsn::dsn;
 use crate::ctl::Outcome;
 use crate::ctl::args::{DcsGet, History, Version};
-use crate::ctl::client::{Client, parse};
+use crate::ctl::client::{Client, decode, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::units;
 use crate::ctl::select;
 use surus_pure::patroni::PATRONI_VERSION;
+use surus_pure::patroni::bodies::status::Status;
 
 const HISTORY: [Column; 5] = [
     Column::right("TL"),
@@ -78,7 +79,7 @@ pub fn version(client: &Client, task: &Version) -> Outcome {
     line("");
     for member in select::choose(&scope, &body, &task.members, None)? {
         let name = &member.name;
-        line(&match client.get(&member.base, "/patroni").and_then(parse) {
+        line(&match client.get(&member.base, "/patroni").and_then(parse).and_then(decode) {
             Err(error) => format!("{name}: failed to get version: {error}"),
             Ok(status) => format!("{name}: {}", versions(&status)),
         });
@@ -87,11 +88,11 @@ pub fn version(client: &Client, task: &Version) -> Outcome {
 }
 
 /// Formats Patroni's version columns, followed by the Surus version.
-fn versions(status: &Value) -> String {
-    let patroni = status["patroni"]["version"].as_str().unwrap_or("unknown");
-    let server = status["server_version"].as_u64();
+fn versions(status: &Status) -> String {
+    let patroni = status.patroni.as_ref().map_or("unknown", |it| &it.version);
+    let server = status.server_version.map(u64::from);
     let server = server.map(|n| format!(" PostgreSQL {}", release(n))).unwrap_or_default();
-    let surus = status["surus"]["version"].as_str();
+    let surus = status.surus.as_ref().map(|it| &it.version);
     let surus = surus.map(|surus| format!(" Surus {surus}")).unwrap_or_default();
     format!("Patroni {patroni}{server}{surus}")
 }
@@ -126,12 +127,13 @@ pub fn dcs_get(client: &Client, task: &DcsGet) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::testing::typed;
 
     /// Spec: CL-13.
     #[test]
     fn versions_use_patroni_columns() {
         let status = json!({"patroni": {"version": "4.1.4"}, "surus": {"version": "0.2.0"}, "server_version": 150_018});
-        assert_eq!(versions(&status), "Patroni 4.1.4 PostgreSQL 15.18 Surus 0.2.0");
+        assert_eq!(versions(&typed(&status)), "Patroni 4.1.4 PostgreSQL 15.18 Surus 0.2.0");
     }
 
     #[test]

@@ -9,11 +9,12 @@ use jiff::Zoned;
 use serde_json::{Value, json};
 
 use crate::ctl::args::{DemoteCluster, PromoteCluster};
-use crate::ctl::client::{Client, Response};
+use crate::ctl::client::{Client, Response, listing};
 use crate::ctl::render::table::line;
 use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, Stop, prompt};
 use surus_pure::flow::node::State;
+use surus_pure::patroni::bodies::cluster::{Cluster, Remote};
 use surus_pure::patroni::format::units;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -24,8 +25,8 @@ pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
     let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
     let wait = duration(&task.timeout)?;
     let now = leader(&body, "promotion")?;
-    let waits = !body["surus"]["standby"].is_null();
-    if now.row["role"] != "standby_leader" && !waits {
+    let waits = body.surus.standby.is_some();
+    if !now.row.is_standby_leader() && !waits {
         return Err("Cluster is already in the required state".into());
     }
     line("Current cluster topology");
@@ -41,7 +42,7 @@ pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
     check_accepted(client.change("POST", "/promote-cluster", Some(&options))?)?;
     wait_for_outcome(client, &scope, wait, "promoted", |body| {
         let new = leader(body, "promotion").ok()?;
-        let done = new.row["role"] == "leader" && new.row["state"] == "running";
+        let done = new.row.is_primary() && new.row.state == "running";
         done.then(|| successfully("promoted"))
     })
 }
@@ -53,7 +54,7 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
         return Err("At least --host, --port or --restore-command should be specified".into());
     }
     let old = leader(&body, "demotion").ok();
-    if old.as_ref().is_some_and(|old| old.row["role"] == "standby_leader") {
+    if old.as_ref().is_some_and(|old| old.row.is_standby_leader()) {
         return Err("Cluster is already in the required state".into());
     }
     line("Current cluster topology");
@@ -82,17 +83,17 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
     let change = json!({"standby_cluster": section});
     check_accepted(client.change("PATCH", "/config", Some(&change))?)?;
     wait_for_outcome(client, &scope, wait, "demoted", |body| {
-        let standby = &body["surus"]["standby"];
+        let standby = body.surus.standby.clone().unwrap_or_default();
         let is_done = follows_other_site(body, old.as_ref(), task.host.is_some());
-        is_done.then(|| match standby["accepts_writes"] == true {
+        is_done.then(|| match standby.accepts_writes() == Some(true) {
             true => successfully("demoted"),
-            false => demotion_message(&standby["handover_token"]),
+            false => demotion_message(standby.handover_token.as_deref()),
         })
     })
 }
 
 /// Has a member check that the other site could take over, and returns what the member found.
-fn check_other_site(client: &Client, body: &Value, task: &DemoteCluster) -> Outcome<String> {
+fn check_other_site(client: &Client, body: &Cluster, task: &DemoteCluster) -> Outcome<String> {
     let request = json!({"host": task.host, "port": task.port.unwrap_or(5432)});
     let mut members = select::all(body);
     members.sort_by_key(|member| !select::is_leader(member));
@@ -119,18 +120,19 @@ fn check_other_site(client: &Client, body: &Value, task: &DemoteCluster) -> Outc
 
 /// Returns true once the standby leader and the former primary, `old`, follow the other site. They
 /// cannot stream from a list of hosts until that site has been promoted.
-fn follows_other_site(body: &Value, old: Option<&Member>, has_host: bool) -> bool {
+fn follows_other_site(body: &Cluster, old: Option<&Member>, has_host: bool) -> bool {
     let Ok(new) = leader(body, "demotion") else { return false };
-    let remote = &body["surus"]["standby"];
-    let follows = |member: &Member| match member.row["state"].as_str() {
-        Some("streaming") => true,
-        Some("running" | "in archive recovery") => !has_host || remote["accepts_writes"] == false,
+    let remote_writes = body.surus.standby.as_ref().and_then(Remote::accepts_writes);
+    let follows = |member: &Member| match member.row.state.as_str() {
+        "streaming" => true,
+        "running" | "in archive recovery" => !has_host || remote_writes == Some(false),
         _ => false,
     };
     let is_old = |member: &&Member| old.is_some_and(|old| old.name == member.name);
-    let leads = body["surus"]["members"][&new.name]["node_state"] == State::StandbyLeading.name();
+    let state = body.surus.members.get(&new.name).and_then(|it| it.node_state.as_deref());
+    let leads = state == Some(State::StandbyLeading.name());
     let old_follows = select::all(body).iter().filter(is_old).all(follows);
-    new.row["role"] == "standby_leader" && leads && follows(&new) && old_follows
+    new.row.is_standby_leader() && leads && follows(&new) && old_follows
 }
 
 /// Parses a duration: `90`, `90s` or `2min`.
@@ -146,9 +148,9 @@ fn successfully(what: &str) -> String {
 }
 
 /// Returns the message printed after a demotion, including the handover token for the other site.
-fn demotion_message(token: &Value) -> String {
+fn demotion_message(token: Option<&str>) -> String {
     let done = successfully("demoted");
-    match token.as_str() {
+    match token {
         Some(token) => format!(
             "{done}\n\
              Handover token: {token}\n\
@@ -162,7 +164,7 @@ fn demotion_message(token: &Value) -> String {
 }
 
 /// Returns the leader. `change` names the operation in the error if there is no leader.
-fn leader(body: &Value, change: &str) -> Outcome<Member> {
+fn leader(body: &Cluster, change: &str) -> Outcome<Member> {
     let all = select::all(body);
     let found = all.into_iter().find(select::is_leader);
     found.ok_or_else(|| format!("Cluster has no leader, {change} is not possible").into())
@@ -183,12 +185,12 @@ fn wait_for_outcome(
     scope: &str,
     wait: Duration,
     what: &str,
-    done: impl Fn(&Value) -> Option<String>,
+    done: impl Fn(&Cluster) -> Option<String>,
 ) -> Outcome {
     let started = Instant::now();
     let mut last_reported = String::new();
     loop {
-        let body = client.cluster();
+        let body = listing(client);
         if let Ok(body) = &body {
             if let Some(text) = done(body) {
                 select::print(scope, body);
@@ -214,19 +216,12 @@ fn wait_for_outcome(
 }
 
 /// Returns the wait condition that the cluster reports, or else the role and state of each member.
-fn waits_for(body: &Value) -> String {
-    let standby = &body["surus"]["standby"];
-    if let Some(why) = standby["promotion_waits_for"].as_str() {
-        return why.to_owned();
+fn waits_for(body: &Cluster) -> String {
+    let standby = body.surus.standby.clone().unwrap_or_default();
+    if let Some(why) = standby.promotion_waits_for.or(standby.problems.into_iter().next()) {
+        return why;
     }
-    if let Some(problem) = standby["problems"][0].as_str() {
-        return problem.to_owned();
-    }
-    let all = select::all(body);
-    let states = all.iter().map(|member| {
-        let text = |key: &str| member.row[key].as_str().unwrap_or("?").to_owned();
-        format!("{} is {} ({})", member.name, text("role"), text("state"))
-    });
+    let states = body.members.iter().map(|it| format!("{} is {} ({})", it.name, it.role, it.state));
     states.collect::<Vec<_>>().join(", ")
 }
 
@@ -239,6 +234,7 @@ mod tests {
     use super::*;
     use crate::ctl::args::{Arguments, Task};
     use crate::ctl::testing;
+    use crate::ctl::testing::typed;
 
     /// Returns the request body that this command sends to a cluster whose leader has `role`.
     fn sent(args: &str, role: &'static str) -> Value {
@@ -281,9 +277,9 @@ mod tests {
         let row = |name: &str, role: &str| json!({"name": name, "role": role, "state": "running"});
         let body = json!({"scope": "e", "members": [row("a", "replica"), row("b", "replica")]});
         let refused = Err("Cluster has no leader, demotion is not possible".into());
-        assert_eq!(leader(&body, "demotion").map(|member| member.name), refused);
+        assert_eq!(leader(&typed(&body), "demotion").map(|member| member.name), refused);
         let body = json!({"scope": "e", "members": [row("a", "replica"), row("b", "leader")]});
-        assert_eq!(leader(&body, "demotion").map(|member| member.name), Ok("b".into()));
+        assert_eq!(leader(&typed(&body), "demotion").map(|member| member.name), Ok("b".into()));
         assert_eq!(duration("2min"), Ok(Duration::from_secs(120)));
         assert!(duration("soon").is_err());
     }

@@ -3,14 +3,15 @@ use serde_json::{Value, json};
 
 use super::{list, why};
 use crate::ctl::args::{Failover, Switchover};
-use crate::ctl::client::{Client, Response};
+use crate::ctl::client::{Client, Response, listing};
 use crate::ctl::render::failover_steps::Steps;
 use crate::ctl::render::table::{self, line};
 use crate::ctl::schedule_time;
 use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, Stop, prompt};
-use surus_pure::config::{SynchronousMode, Tags};
+use surus_pure::config::SynchronousMode;
 use surus_pure::doctor::preflight::Report;
+use surus_pure::patroni::bodies::cluster::{Cluster, Lag};
 use surus_pure::patroni::why::DryRun;
 
 #[derive(Default)]
@@ -32,7 +33,7 @@ struct SwitchRequest {
 pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
     // Version 0.2.0 would ignore the site, and promote any member.
-    if task.site.is_some() && body["sites"].is_null() {
+    if task.site.is_some() && body.sites.is_empty() {
         return Err(format!("No member of cluster {scope} has a site").into());
     }
     if task.dry_run {
@@ -43,7 +44,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     let all = select::all(&body);
     let leader = all.iter().find(|member| select::is_leader(member));
     let leader = leader.ok_or("This cluster has no leader")?;
-    let title = if leader.row["role"] == "standby_leader" { "Standby Leader" } else { "Primary" };
+    let title = if leader.row.is_standby_leader() { "Standby Leader" } else { "Primary" };
     let named = match &task.leader {
         Some(named) => named.clone(),
         None if task.force => leader.name.clone(),
@@ -57,7 +58,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
         None => candidate(&scope, &all, Some(leader), &task.candidate, task.force)?,
     };
     let at = schedule_time::given_or_prompted(task.scheduled.as_deref(), "switchover", task.force)?;
-    if at.is_some() && body["pause"] == true {
+    if at.is_some() && body.pause {
         return Err("Can't schedule switchover in the paused state".into());
     }
     let mut force = task.force;
@@ -87,7 +88,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
             if at.is_some() { "Aborting scheduled switchover" } else { "Aborting switchover" };
         prompt::confirm_or_fail(&question, declined)?;
     }
-    let replace = at.is_some() && (task.force || confirm_replace(&body["scheduled_switchover"])?);
+    let replace = at.is_some() && (task.force || confirm_replace(&body)?);
     let request = SwitchRequest {
         action: "switchover",
         leader: Some(named),
@@ -104,7 +105,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
 
 /// Validates the request that a confirmed switchover would send. This is a GET request, so a daemon
 /// that does not support dry runs cannot mistake it for a switchover.
-fn dry_run(client: &Client, task: &Switchover, body: &Value) -> Outcome {
+fn dry_run(client: &Client, task: &Switchover, body: &Cluster) -> Outcome {
     let all = select::all(body);
     let leader = all.iter().find(|member| select::is_leader(member)).map(|it| it.name.clone());
     let leader = task.leader.clone().or(leader);
@@ -117,7 +118,7 @@ fn dry_run(client: &Client, task: &Switchover, body: &Value) -> Outcome {
     let slots =
         slot_loss_warning(body, &in_site(&all, task.site.as_deref()), task.candidate.as_deref());
     result.warnings.extend(slots.filter(|_| at.is_none()));
-    let scheduled = body["scheduled_switchover"]["at"].as_str();
+    let scheduled = body.scheduled_switchover.as_ref().map(|it| &it.at);
     let replaced =
         scheduled.map(|at| format!("the switchover scheduled at {at} would be replaced"));
     result.warnings.extend(replaced);
@@ -128,7 +129,10 @@ fn dry_run(client: &Client, task: &Switchover, body: &Value) -> Outcome {
 
 /// Returns the members of `site`, or all members if it is `None`.
 fn in_site(all: &[Member], site: Option<&str>) -> Vec<Member> {
-    all.iter().filter(|it| site.is_none_or(|site| it.row["site"] == site)).cloned().collect()
+    all.iter()
+        .filter(|it| site.is_none_or(|site| it.row.site.as_deref() == Some(site)))
+        .cloned()
+        .collect()
 }
 
 fn dry_run_path(
@@ -159,16 +163,16 @@ fn print_findings(client: &Client, path: &str) {
 
 /// Returns a warning with the number of logical slots whose consumers would have to resynchronize
 /// on the candidate (by default the best one). Returns `None` if there are no such slots.
-fn slot_loss_warning(body: &Value, all: &[Member], candidate: Option<&str>) -> Option<String> {
+fn slot_loss_warning(body: &Cluster, all: &[Member], candidate: Option<&str>) -> Option<String> {
     let may_lead = |member: &&Member| {
         let is_selected = candidate.is_none_or(|name| name == member.name);
         // A member that is down has no WAL position and reports no slots.
-        let is_running_replica = member.row["lag"].is_u64() && !select::is_leader(member);
-        is_selected && is_running_replica && !Tags::from(&member.row["tags"]).nofailover()
+        let is_running_replica =
+            Lag::bytes(&member.row.lag).is_some() && !select::is_leader(member);
+        is_selected && is_running_replica && !member.row.nofailover()
     };
     let unready_slots = |member: &Member| {
-        let report = &body["surus"]["members"][&member.name]["logical_slots_not_ready"];
-        report.as_u64().unwrap_or_default()
+        body.surus.members.get(&member.name).map_or(0, |it| it.logical_slots_not_ready)
     };
     let slots = all.iter().filter(may_lead).map(unready_slots).min().filter(|slots| *slots > 0)?;
     let next = candidate.unwrap_or("the next leader");
@@ -176,8 +180,8 @@ fn slot_loss_warning(body: &Value, all: &[Member], candidate: Option<&str>) -> O
 }
 
 /// Asks whether to replace the scheduled switchover. Returns false if none is scheduled.
-fn confirm_replace(scheduled: &Value) -> Outcome<bool> {
-    let Some(at) = scheduled["at"].as_str() else { return Ok(false) };
+fn confirm_replace(body: &Cluster) -> Outcome<bool> {
+    let Some(at) = body.scheduled_switchover.as_ref().map(|it| &it.at) else { return Ok(false) };
     let question = format!("A switchover is already scheduled at {at}. Do you want to replace it?");
     prompt::confirm_or_fail(&question, "Aborting scheduled switchover").map(|()| true)
 }
@@ -222,7 +226,7 @@ pub fn failover(client: &Client, task: &Failover) -> Outcome {
 /// Describes the data loss of a failover to this member, or returns `None` if there is none.
 fn data_loss_warning(all: &[Member], candidate: &str) -> Option<String> {
     let row = &all.iter().find(|member| member.name == candidate)?.row;
-    match row["lag"].as_u64() {
+    match Lag::bytes(&row.lag) {
         Some(0) => None,
         Some(bytes) => Some(format!(
             "{candidate} is missing the last {bytes} bytes of the leader's WAL; transactions \
@@ -243,7 +247,7 @@ fn is_asynchronous(client: &Client, all: &[Member], candidate: &str) -> bool {
 fn lacks_commits(config: &Value, all: &[Member], candidate: &str) -> bool {
     let synchronous = SynchronousMode::parse(&config["synchronous_mode"]);
     let synchronous = synchronous.is_some_and(|mode| mode != SynchronousMode::Off);
-    let role = all.iter().find(|member| member.name == candidate).map(|m| m.row["role"].clone());
+    let role = all.iter().find(|member| member.name == candidate).map(|m| &m.row.role);
     let listed = role.is_some_and(|role| role == "sync_standby" || role == "quorum_standby");
     synchronous && !listed
 }
@@ -259,7 +263,7 @@ fn candidate(
     let is_leader = |name: &str| leader.is_some_and(|leader| leader.name == name);
     let eligible: Vec<&str> = all
         .iter()
-        .filter(|member| !is_leader(&member.name) && !Tags::from(&member.row["tags"]).nofailover())
+        .filter(|member| !is_leader(&member.name) && !member.row.nofailover())
         .map(|member| member.name.as_str())
         .collect();
     if eligible.is_empty() {
@@ -320,7 +324,7 @@ fn send_request(client: &Client, scope: &str, request: &SwitchRequest) -> Outcom
     }
     // No table follows a rejection, so that the reason is the last line, as in patronictl.
     if matches!(answer.code, 200 | 202)
-        && let Ok(body) = client.cluster()
+        && let Ok(body) = listing(client)
     {
         select::print(scope, &body);
     }
@@ -361,12 +365,13 @@ fn titled(action: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::testing::typed;
 
     /// Spec: SW-7.
     #[test]
     fn async_candidate_is_detected_for_every_mode_spelling() {
         let body = json!({"members": [{"name": "b", "role": "sync_standby"}, {"name": "c", "role": "replica"}]});
-        let all = select::all(&body);
+        let all = select::all(&typed(&body));
         let is_async =
             |mode: Value, name: &str| lacks_commits(&json!({"synchronous_mode": mode}), &all, name);
         for on in [json!(true), json!("true"), json!("yes"), json!(1), json!("Quorum")] {
@@ -390,7 +395,7 @@ mod tests {
             let slots = |number: u64| json!({ "logical_slots_not_ready": number });
             let own = json!({"members": {"a": {}, "b": slots(b), "c": slots(c)}});
             let body = json!({"members": rows, "surus": own});
-            slot_loss_warning(&body, &select::all(&body), candidate)
+            slot_loss_warning(&typed(&body), &select::all(&typed(&body)), candidate)
         };
         assert!(report(2, 0, Some("b")).is_some_and(|text| text.contains("2 logical slot(s)")));
         assert_eq!(
@@ -426,7 +431,7 @@ mod tests {
     fn failover_reports_data_loss_beforehand() {
         let body = json!({"members": [{"name": "b", "role": "replica", "lag": 0},
             {"name": "c", "role": "replica", "lag": 4096}, {"name": "d", "role": "replica", "lag": "unknown"}]});
-        let all = select::all(&body);
+        let all = select::all(&typed(&body));
         assert_eq!(data_loss_warning(&all, "b"), None);
         assert!(
             data_loss_warning(&all, "c")

@@ -5,12 +5,12 @@ mod evaluate;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use self::condition::Condition;
 use self::evaluate::{Observation, Status, obstacles};
 use crate::ctl::args::{Format, RoleChoice, Wait};
-use crate::ctl::client::{Client, parse};
+use crate::ctl::client::{Client, listing, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::terminal;
 use crate::ctl::select::{self, Member};
@@ -66,10 +66,10 @@ fn check<'a>(client: &Client, conditions: &'a [Condition]) -> Vec<Verdict<'a>> {
 /// Queries the cluster and then the members themselves, because `/cluster` repeats a member's last
 /// report for up to `ttl` after the member has failed.
 fn observe(client: &Client, needs_replicas: bool) -> Result<Observation, Problem> {
-    let cluster = client.cluster()?;
-    let is_initialized = cluster["surus"]["initialize"].as_str().is_some_and(|id| !id.is_empty());
+    let cluster = listing(client)?;
+    let is_initialized = cluster.surus.initialize.as_ref().is_some_and(|id| !id.is_empty());
     let mut observation = Observation { cluster, ..Observation::default() };
-    if observation.cluster["surus"]["quorum"] != true || !is_initialized {
+    if observation.cluster.surus.quorum != Some(true) || !is_initialized {
         return Ok(observation);
     }
     let config = client.any("/config").and_then(parse);
@@ -88,7 +88,7 @@ fn status(client: &Client, member: &Member) -> Result<Status, Problem> {
     let is_standby_leader = select::has_role(member, RoleChoice::StandbyLeader);
     let path = if is_standby_leader { "/standby-leader" } else { "/primary" };
     let response = client.get(&member.base, &format!("{path}?{NOT_A_BALANCER}"))?;
-    let body: Value = serde_json::from_str(&response.body)
+    let body = serde_json::from_str(&response.body)
         .context(format_args!("unexpected response with status code {}", response.code))?;
     Ok(Status { leads: response.code == 200, body })
 }

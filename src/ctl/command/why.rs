@@ -2,12 +2,13 @@
 pub(super) mod text;
 
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::ctl::args::Why;
 use crate::ctl::client::{Client, parse};
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop};
+use surus_pure::patroni::bodies::status::Status;
 use surus_pure::patroni::why::Explanation;
 
 /// The response to `GET /why`.
@@ -45,9 +46,8 @@ pub fn why(client: &Client, task: &Why) -> Outcome {
 /// as a health check and responds with its status.
 pub(super) fn fetch<T: DeserializeOwned>(client: &Client, path: &str, what: &str) -> Outcome<T> {
     let response = client.any(path)?;
-    let status: Value = serde_json::from_str(&response.body).unwrap_or_default();
-    if status["patroni"].is_object() {
-        let name = status["patroni"]["name"].as_str().unwrap_or("the member");
+    let status: Status = serde_json::from_str(&response.body).unwrap_or_default();
+    if let Some(name) = status.patroni.map(|it| it.name) {
         return Err(format!(
             "{name} runs an older version of Surus that does not support `{what}`; upgrade it, or \
              use -d with the address of an upgraded member"

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::ctl::client::Client;
+use crate::ctl::client::{Client, listing};
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -32,8 +32,7 @@ impl Drop for Steps {
 fn watch(client: &Client, stopped: &AtomicBool) {
     let (started, mut last) = (Instant::now(), None);
     while !stopped.load(Ordering::Relaxed) {
-        let body = client.cluster().unwrap_or_default();
-        let step = body["surus"]["switchover"]["phase"].as_str().map(str::to_owned);
+        let step = listing(client).ok().and_then(|body| Some(body.surus.switchover?.phase));
         if let Some(step) =
             step.as_ref().filter(|_| step != last && !stopped.load(Ordering::Relaxed))
         {

@@ -1,57 +1,55 @@
 //! Formats the footer of the member table: scheduled changes, running operations and warnings.
-use serde_json::Value;
-
 use super::progress::{source, wait_reason};
+use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::patroni::bodies::cluster::{
+    Cluster, FailedBootstrap, LeaderChange, MemberDetails, Remote, Rollout, Row,
+    ScheduledSwitchover,
+};
 use surus_pure::patroni::format::strip_output::OUTPUT_MARKERS;
 
 /// Returns the lines to print below the member table.
-pub fn footers(body: &Value) -> Vec<String> {
-    let mut lines = Vec::new();
-    if body["pause"] == true {
+pub fn footers(body: &Cluster) -> Vec<String> {
+    let (mut lines, surus) = (Vec::new(), &body.surus);
+    if body.pause {
         lines.push(" Maintenance mode: on".to_owned());
     }
-    lines.extend(scheduled(&body["scheduled_switchover"]));
-    let surus = &body["surus"];
-    lines.extend(leader_change(&surus["switchover"]));
-    lines.extend(rolling_restart(&surus["rollout"]));
-    lines.extend(surus["no_leader"].as_str().map(|reason| format!(" No leader: {reason}")));
-    lines.extend(surus["no_leader_members"].as_array().into_iter().flatten().filter_map(obstacle));
-    lines.extend(surus["no_leader_remedy"].as_str().map(|remedy| format!(" Remedy: {remedy}")));
-    if let Some(leader) = surus["resume_waits_for"].as_str() {
+    lines.extend(body.scheduled_switchover.iter().flat_map(scheduled));
+    lines.extend(surus.switchover.as_ref().map(leader_change));
+    lines.extend(surus.rollout.as_ref().and_then(rolling_restart));
+    lines.extend(surus.no_leader.iter().map(|reason| format!(" No leader: {reason}")));
+    let obstacles = surus.no_leader_members.iter().flatten();
+    lines.extend(obstacles.map(|it| format!("   {}: {}", it.member, it.reason)));
+    lines.extend(surus.no_leader_remedy.iter().map(|remedy| format!(" Remedy: {remedy}")));
+    if let Some(leader) = &surus.resume_waits_for {
         lines.push(format!(
             " Resume waits for {leader}, the leader, whose PostgreSQL may still be running; start \
              its daemon, or verify that PostgreSQL is stopped there and resume with \
              --leader-is-down {leader}"
         ));
     }
-    for one in surus["parallel_primaries"].as_array().into_iter().flatten() {
-        lines.extend(
-            one.as_str().map(|text| {
-                format!(" Second primary: {text} is running in addition to the leader")
-            }),
-        );
+    for text in &surus.parallel_primaries {
+        lines.push(format!(" Second primary: {text} is running in addition to the leader"));
     }
-    if surus["quorum"] == false {
-        let node = surus["node"].as_str().unwrap_or("?");
-        let age = surus["quorum_age_s"].as_u64().map(|s| format!(" {s} s ago")).unwrap_or_default();
+    let node = &surus.node;
+    if surus.quorum == Some(false) {
+        let age = surus.quorum_age_s.map(|s| format!(" {s} s ago")).unwrap_or_default();
         lines.push(format!(" No quorum: showing the state known to member {node}{age}"));
     }
-    if surus["votes"]["dead"].as_array().is_some_and(|dead| !dead.is_empty()) {
-        lines.extend(surus["votes"]["sentence"].as_str().map(|text| format!(" Votes: {text}")));
+    if !surus.votes.dead.is_empty() {
+        lines.push(format!(" Votes: {}", surus.votes.sentence));
     }
-    let no_sync_standby = surus["no_synchronous"].as_str();
-    lines.extend(no_sync_standby.map(|text| format!(" Synchronous mode: {text}")));
-    lines.extend(failed_bootstrap(&surus["initialize_failure"]));
-    if let (Some(node), Some(obstacle)) = (surus["node"].as_str(), surus["joining"].as_str()) {
+    lines.extend(surus.no_synchronous.iter().map(|text| format!(" Synchronous mode: {text}")));
+    if let Some(FailedBootstrap { node, reason, attempts, at }) = &surus.initialize_failure {
+        lines.push(format!(" Bootstrap failed on {node} (attempt {attempts}, {at}): {reason}"));
+    }
+    if let Some(obstacle) = &surus.joining {
         lines.push(format!(" {node} has not joined a cluster yet; waiting for {obstacle}"));
     }
     lines.extend(down_members(body));
-    lines.extend(remote(&surus["standby"]));
-    for (name, member) in surus["members"].as_object().into_iter().flatten() {
-        lines.extend(member_lines(name, member));
-    }
-    if let Some(error) = surus["initialize_failure"]["reason"].as_str() {
-        shorten_repetitions(&mut lines, error);
+    lines.extend(surus.standby.iter().flat_map(remote));
+    lines.extend(surus.members.iter().flat_map(|(name, member)| member_lines(name, member)));
+    if let Some(failure) = &surus.initialize_failure {
+        shorten_repetitions(&mut lines, &failure.reason);
     }
     lines
 }
@@ -65,128 +63,90 @@ fn shorten_repetitions(lines: &mut [String], error: &str) {
     }
 }
 
-/// Formats the reason why one member cannot be promoted.
-fn obstacle(entry: &Value) -> Option<String> {
-    Some(format!("   {}: {}", entry["member"].as_str()?, entry["reason"].as_str()?))
-}
-
-fn member_lines(name: &str, member: &Value) -> Vec<String> {
+fn member_lines(name: &str, member: &MemberDetails) -> Vec<String> {
     let mut lines = Vec::new();
-    lines.extend(member["recovery"].as_str().map(|text| format!(" Restoring {name}: {text}")));
-    let failure = member["sql_failure"].as_str();
+    lines.extend(member.recovery.iter().map(|text| format!(" Restoring {name}: {text}")));
+    let failure = member.sql_failure.iter();
     lines.extend(failure.map(|text| format!(" {name}: Surus could not query PostgreSQL: {text}")));
-    if member["watchdog_failed"] == true {
+    if member.watchdog_failed {
         lines.push(format!(
             " {name} cannot become the leader: its watchdog is required but unusable"
         ));
     }
-    if let Some(count) = member["logical_slots_not_ready"].as_u64() {
+    if let count @ 1.. = member.logical_slots_not_ready {
         lines.push(format!(" {name}: {count} logical slot(s) not ready for failover"));
     }
-    let texts = |key: &str| member[key].as_array().into_iter().flatten().filter_map(Value::as_str);
     let waits = |slot| format!(" {name}: slot {slot} does not exist yet (requires a restart)");
-    lines.extend(texts("slots_need_restart").map(waits));
-    lines.extend(texts("remarks").map(|text| format!(" {name}: {text}")));
-    lines.extend(build_line(name, &member["build"]));
+    lines.extend(member.slots_need_restart.iter().flatten().map(waits));
+    lines.extend(member.remarks.iter().map(|text| format!(" {name}: {text}")));
+    lines.extend(member.build.as_ref().and_then(|build| build_line(name, build)));
     lines
 }
 
 /// Formats a running leader change, for example ` Leader change: pg1 stops PostgreSQL (started 3.2
 /// s ago)`.
-fn leader_change(switchover: &Value) -> Option<String> {
-    let step = switchover["phase"].as_str()?;
-    let since = switchover["since"].as_str().map(|ago| format!(" (started {ago})"));
-    Some(format!(" Leader change: {step}{}", since.unwrap_or_default()))
+fn leader_change(change: &LeaderChange) -> String {
+    let since = change.since.as_ref().map(|ago| format!(" (started {ago})"));
+    format!(" Leader change: {}{}", change.phase, since.unwrap_or_default())
 }
 
 /// Formats a rolling restart that is not over, for example ` Rolling restart: draining pg2`.
-fn rolling_restart(restart: &Value) -> Option<String> {
-    let text = |key: &str| restart[key].as_str();
-    let progress = [text("step"), text("waiting_for")].into_iter().flatten().collect::<Vec<_>>();
-    Some(match text("state")? {
-        "scheduled" => {
-            format!(
-                " Rolling restart scheduled at: {}",
-                restart["options"]["scheduled_at"].as_str()?
-            )
-        }
+fn rolling_restart(restart: &Rollout) -> Option<String> {
+    let progress = restart.step.iter().chain(&restart.waiting_for).cloned();
+    let progress = progress.collect::<Vec<_>>().join("; ");
+    let scheduled_at = restart.options["scheduled_at"].as_str();
+    Some(match restart.state.as_str() {
+        "scheduled" => format!(" Rolling restart scheduled at: {}", scheduled_at?),
         "running" if progress.is_empty() => " Rolling restart: in progress".to_owned(),
-        "running" if text("step").is_none() => format!(" Rolling restart waits: {}", progress[0]),
-        "running" => format!(" Rolling restart: {}", progress.join("; ")),
-        "cancelling" => format!(" Rolling restart, cancelled: {}", progress.join("; ")),
-        "halted" => format!(" Rolling restart halted: {}", text("reason")?),
+        "running" if restart.step.is_none() => format!(" Rolling restart waits: {progress}"),
+        "running" => format!(" Rolling restart: {progress}"),
+        "cancelling" => format!(" Rolling restart, cancelled: {progress}"),
+        "halted" => format!(" Rolling restart halted: {}", restart.reason.as_ref()?),
         _ => return None,
     })
 }
 
 /// Formats the time of a scheduled switchover, with the old and new leader right-aligned below it.
-fn scheduled(switchover: &Value) -> Vec<String> {
-    let Some(at) = switchover["at"].as_str() else {
-        return Vec::new();
-    };
+fn scheduled(switchover: &ScheduledSwitchover) -> Vec<String> {
     let head = " Switchover scheduled at:";
-    let mut lines = vec![format!("{head} {at}")];
-    for key in ["from", "to"] {
-        if let Some(name) = switchover[key].as_str() {
-            lines.push(format!("{:>width$} {name}", format!("{key}:"), width = head.len()));
-        }
+    let mut lines = vec![format!("{head} {}", switchover.at)];
+    for (label, name) in [("from:", &switchover.from), ("to:", &switchover.to)] {
+        lines.extend(name.iter().map(|name| format!("{label:>0$} {name}", head.len())));
     }
     lines
-}
-
-/// Formats a bootstrap failure, for example ` Bootstrap failed on pg1 (attempt 2, 2026-11-22
-/// 10:00:00): reason`.
-fn failed_bootstrap(failure: &Value) -> Option<String> {
-    let (node, reason) = (failure["node"].as_str()?, failure["reason"].as_str()?);
-    let at = failure["at"].as_str().unwrap_or_default();
-    let attempt = failure["attempts"].as_u64().unwrap_or_default();
-    Some(format!(" Bootstrap failed on {node} (attempt {attempt}, {at}): {reason}"))
 }
 
 /// Formats a standby cluster's remote primary problems, pending promotion and handover token.
-fn remote(surus: &Value) -> Vec<String> {
-    let problems = surus["problems"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let mut lines: Vec<String> = problems.map(|text| format!(" Remote: {text}")).collect();
-    if let Some(why) = surus["promotion_waits_for"].as_str() {
-        lines.push(format!(" Promotion pending: {why}"));
-    }
-    if let Some(token) = surus["handover_token"].as_str() {
-        lines.push(format!(" Demoted; handover token: {token}"));
-    }
-    lines
+fn remote(remote: &Remote) -> impl Iterator<Item = String> {
+    let problems = remote.problems.iter().map(|text| format!(" Remote: {text}"));
+    let promotion = remote.promotion_waits_for.iter().map(|it| format!(" Promotion pending: {it}"));
+    let token = remote.handover_token.iter().map(|it| format!(" Demoted; handover token: {it}"));
+    problems.chain(promotion).chain(token)
 }
 
 /// Returns a status line for each member whose PostgreSQL is down or starting. Starting members are
 /// included because a server that fails repeatedly is in that state most of the time.
-fn down_members(body: &Value) -> Vec<String> {
-    let members = body["members"].as_array().into_iter().flatten();
-    let is_down = |member: &&Value| {
-        let state = member["state"].as_str().unwrap_or_default();
-        matches!(state, "stopped" | "crashed" | "starting") || state.ends_with("failed")
+fn down_members(body: &Cluster) -> impl Iterator<Item = String> {
+    let is_down = |Row { state, .. }: &&Row| {
+        matches!(state.as_str(), "stopped" | "crashed" | "starting") || state.ends_with("failed")
     };
-    let names = members.filter(is_down).filter_map(|member| member["name"].as_str());
-    let status =
-        |name: &str| body["surus"]["members"][name]["sentence"].as_str().map(str::to_owned);
-    let lines = names.filter_map(|name| Some(format!(" {name}: {}", status(name)?)));
-    lines.filter(|text| !text.ends_with(": ")).collect()
+    body.members.iter().filter(is_down).filter_map(|Row { name, .. }| {
+        let status = body.surus.members.get(name)?.sentence.as_ref()?;
+        (!status.is_empty()).then(|| format!(" {name}: {status}"))
+    })
 }
 
 /// Formats a replica build, for example ` Building pg2: basebackup from pg0, copying, 45 %`. After
 /// a failure, the reason is appended.
-fn build_line(name: &str, build: &Value) -> Option<String> {
-    let field = |key: &str| build[key].as_str().filter(|text| !text.is_empty());
-    let mut text = format!(" Building {name}: {}", field("method")?);
-    if let Some(source) = source(build) {
-        text.push_str(&format!(" from {source}"));
+fn build_line(name: &str, build: &BuildProgress) -> Option<String> {
+    let method = Some(&build.method).filter(|method| !method.is_empty())?;
+    let mut text = format!(" Building {name}: {method}");
+    text.extend(source(build).map(|source| format!(" from {source}")));
+    if !build.phase.is_empty() {
+        text.push_str(&format!(", {}", build.phase));
     }
-    if let Some(phase) = field("phase") {
-        text.push_str(&format!(", {phase}"));
-    }
-    let number = |key: &str| build[key].as_u64().unwrap_or_default();
-    if number("bytes_total") > 0 {
-        let percent = number("bytes_done").min(number("bytes_total")) * 100 / number("bytes_total");
-        text.push_str(&format!(", {percent} %"));
-    }
+    let done = build.bytes_done.min(build.bytes_total).saturating_mul(100);
+    text.extend(done.checked_div(build.bytes_total).map(|percent| format!(", {percent} %")));
     if let Some(why) = wait_reason(build).filter(|why| !why.is_empty()) {
         text.push_str(&format!("; {why}"));
         if omits_command_output(why) {
@@ -211,11 +171,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::ctl::testing::typed;
 
     #[test]
     fn footer_without_leader_shows_reason() {
         let body = serde_json::json!({"surus": {"no_leader": "waiting for n2"}});
-        assert_eq!(footers(&body), [" No leader: waiting for n2"]);
+        assert_eq!(footers(&typed(&body)), [" No leader: waiting for n2"]);
     }
 
     #[test]
@@ -225,14 +186,14 @@ mod tests {
         let body = json!({"surus": {"no_leader": "no candidate", "no_leader_members": members}});
         let wanted =
             [" No leader: no candidate", "   n1: is unreachable", "   n2: is 28 MB behind"];
-        assert_eq!(footers(&body), wanted);
+        assert_eq!(footers(&typed(&body)), wanted);
     }
 
     /// Spec: WD-5, WD-13.
     #[test]
     fn footer_reports_unusable_required_watchdog() {
         let members = json!({"n1": {}, "n2": {"watchdog_failed": true}});
-        let status = footers(&json!({"surus": {"members": members}}));
+        let status = footers(&typed(&json!({"surus": {"members": members}})));
         assert_eq!(status, [" n2 cannot become the leader: its watchdog is required but unusable"]);
     }
 
@@ -242,7 +203,7 @@ mod tests {
     #[test]
     fn footer_reports_replica_missing_logical_slot() {
         let slots = json!({"logical_slots_not_ready": 1, "slots_need_restart": ["cdc"]});
-        let status = footers(&json!({"surus": {"members": {"n1": {}, "n2": slots}}}));
+        let status = footers(&typed(&json!({"surus": {"members": {"n1": {}, "n2": slots}}})));
         let waits = " n2: 1 logical slot(s) not ready for failover";
         assert_eq!(status, [waits, " n2: slot cdc does not exist yet (requires a restart)"]);
     }
@@ -251,14 +212,14 @@ mod tests {
     #[test]
     fn footer_lists_member_notices() {
         let members = json!({"n1": {}, "n2": {"remarks": ["cannot follow n1"]}});
-        let status = footers(&json!({"surus": {"members": members}}));
+        let status = footers(&typed(&json!({"surus": {"members": members}})));
         assert_eq!(status, [" n2: cannot follow n1"]);
     }
 
     /// Spec: QC-21.
     #[test]
     fn footer_reports_missing_synchronous_standby() {
-        let status = footers(&json!({"surus": {"no_synchronous": "commits wait"}}));
+        let status = footers(&typed(&json!({"surus": {"no_synchronous": "commits wait"}})));
         assert_eq!(status, [" Synchronous mode: commits wait"]);
     }
 
@@ -269,7 +230,7 @@ mod tests {
             json!({"method": "basebackup", "phase": phase, "bytes_done": 9, "bytes_total": 9,
                 "problem": "its port is in use"})
         };
-        let status = |phase| build_line("pg2", &build(phase)).expect("a build line");
+        let status = |phase| build_line("pg2", &typed(&build(phase))).expect("a build line");
         let text = " Building pg2: basebackup, waiting to start, 100 %; its port is in use";
         assert_eq!(status("waiting to start"), text);
         assert_eq!(status("starting"), " Building pg2: basebackup, starting, 100 %");
@@ -279,8 +240,11 @@ mod tests {
     #[test]
     fn omitted_command_output_refers_to_member_log() {
         let status = |problem: &str| {
-            build_line("pg2", &json!({"method": "m", "phase": "backing off", "problem": problem}))
-                .expect("a build line")
+            build_line(
+                "pg2",
+                &typed(&json!({"method": "m", "phase": "backing off", "problem": problem})),
+            )
+            .expect("a build line")
         };
         for truncated in ["psql ended with exit code 2", "psql did not end within 1.5s"] {
             let wanted = format!("{truncated} (see the log of pg2 for the command's output)");
@@ -301,23 +265,23 @@ mod tests {
         let members =
             json!([{"name": "n1", "state": "running"}, {"name": "n2", "state": "stopped"}]);
         let surus = json!({"node": "n1", "members": {"n1": {"sentence": "no action"}, "n2": {"sentence": why}}});
-        let status = footers(&json!({"members": members, "surus": surus}));
+        let status = footers(&typed(&json!({"members": members, "surus": surus})));
         assert_eq!(status, [format!(" n2: {why}")]);
         let starts = json!([{"name": "n2", "state": "starting"}]);
         assert_eq!(
-            footers(&json!({"members": starts, "surus": surus})),
+            footers(&typed(&json!({"members": starts, "surus": surus}))),
             status,
             "a member that keeps restarting is reported too"
         );
         let outside = json!({"surus": {"node": "pg-1", "joining": "distinct node names"}});
         let step = json!({"phase": "pg-1 stops PostgreSQL", "since": "3.2 s ago"});
         let text = " Leader change: pg-1 stops PostgreSQL (started 3.2 s ago)";
-        assert_eq!(footers(&json!({"surus": {"switchover": step}})), [text]);
+        assert_eq!(footers(&typed(&json!({"surus": {"switchover": step}}))), [text]);
         let second = json!({"surus": {"parallel_primaries": ["pg2 (timeline 2 at 0/1)"]}});
         let text = " Second primary: pg2 (timeline 2 at 0/1) is running in addition to the leader";
-        assert_eq!(footers(&second), [text]);
+        assert_eq!(footers(&typed(&second)), [text]);
         assert_eq!(
-            footers(&outside),
+            footers(&typed(&outside)),
             [" pg-1 has not joined a cluster yet; waiting for distinct node names"]
         );
     }

@@ -1,20 +1,12 @@
 //! Formats the progress of a replica build as one line, for `list` and `reinit --wait`.
 use indicatif::{BinaryBytes, HumanDuration};
-use serde_json::Value;
 use std::time::Duration;
 
+use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::flow::replica_build::BASEBACKUP;
 
-fn number(build: &Value, key: &str) -> u64 {
-    build[key].as_u64().unwrap_or_default()
-}
-
-fn text<'a>(build: &'a Value, key: &str) -> &'a str {
-    build[key].as_str().unwrap_or_default()
-}
-
 /// Formats the progress, followed by the last failure if the build is waiting because of it.
-pub fn line(build: &Value) -> String {
+pub fn line(build: &BuildProgress) -> String {
     match wait_reason(build).filter(|reason| !reason.is_empty()) {
         Some(reason) => format!("{}, {reason}", summary(build)),
         None => summary(build),
@@ -23,60 +15,60 @@ pub fn line(build: &Value) -> String {
 
 /// Formats the progress, for example `basebackup from n1: copying, 10.00 MiB of 40.00 MiB, 5.00
 /// MiB/s, 6 seconds left`. Unknown values are omitted.
-pub fn summary(build: &Value) -> String {
+pub fn summary(build: &BuildProgress) -> String {
     let mut parts = vec![headline(build)];
     parts.extend(bytes(build));
-    let attempt = number(build, "attempt");
+    let attempt = build.attempt;
     if attempt > 1 {
         parts.push(format!("attempt {attempt}"));
     }
-    if let Some(seconds) = build["next_attempt_s"].as_u64() {
+    if let Some(seconds) = build.next_attempt_s {
         parts.push(format!("retrying in {seconds} s"));
     }
     parts.join(", ")
 }
 
 /// Returns the last failure if the build is waiting because of it.
-pub fn wait_reason(build: &Value) -> Option<&str> {
-    let waits = matches!(text(build, "phase"), "backing off" | "waiting to start");
-    Some(text(build, "problem")).filter(|_| waits)
+pub fn wait_reason(build: &BuildProgress) -> Option<&str> {
+    let waits = matches!(build.phase.as_str(), "backing off" | "waiting to start");
+    Some(build.problem.as_str()).filter(|_| waits)
 }
 
 /// Formats the method, source and phase, for example `basebackup from n1: copying`. If there are
 /// several methods, the method's number is included.
-pub fn headline(build: &Value) -> String {
-    let of = match number(build, "methods") {
+pub fn headline(build: &BuildProgress) -> String {
+    let of = match build.methods {
         0 | 1 => String::new(),
-        methods => format!(" ({} of {methods})", number(build, "method_number")),
+        methods => format!(" ({} of {methods})", build.method_number),
     };
     let from = source(build).map(|source| format!(" from {source}")).unwrap_or_default();
-    format!("{}{of}{from}: {}", text(build, "method"), text(build, "phase"))
+    format!("{}{of}{from}: {}", build.method, build.phase)
 }
 
 /// Returns the member from which the data is copied. That is unknown for a custom method, which is
 /// given a member's address but may read a backup repository instead.
-pub fn source(build: &Value) -> Option<&str> {
-    let is_built_in = build["method"] == BASEBACKUP || build["bytes_fetched"].is_u64();
-    Some(text(build, "source")).filter(|name| !name.is_empty() && is_built_in)
+pub fn source(build: &BuildProgress) -> Option<&str> {
+    let is_built_in = build.method == BASEBACKUP || build.bytes_fetched.is_some();
+    Some(build.source.as_str()).filter(|name| !name.is_empty() && is_built_in)
 }
 
-fn bytes(build: &Value) -> Vec<String> {
-    let (done, total) = (number(build, "bytes_done"), number(build, "bytes_total"));
+fn bytes(build: &BuildProgress) -> Vec<String> {
+    let (done, total) = (build.bytes_done, build.bytes_total);
     let mut parts = vec![];
     let amount = match (done, total) {
         (0, 0) => return parts,
         (done, 0) => format!("{} so far", BinaryBytes(done)),
         (done, total) => format!("{} of {}", BinaryBytes(done), BinaryBytes(total)),
     };
-    parts.push(match build["bytes_fetched"].as_u64() {
+    parts.push(match build.bytes_fetched {
         Some(fetched) => format!("{amount} compared, {} fetched", BinaryBytes(fetched)),
         None => amount,
     });
-    let rate = number(build, "bytes_per_second");
+    let rate = build.bytes_per_second;
     if rate > 0 {
         parts.push(format!("{}/s", BinaryBytes(rate)));
     }
-    if let Some(eta) = build["eta_s"].as_u64() {
+    if let Some(eta) = build.eta_s {
         parts.push(format!("{} left", HumanDuration(Duration::from_secs(eta))));
     }
     parts
@@ -85,7 +77,8 @@ fn bytes(build: &Value) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::ctl::testing::typed;
+    use serde_json::{Value, json};
 
     fn build() -> Value {
         json!({"method": "basebackup", "method_number": 1, "methods": 1, "attempt": 1,
@@ -95,19 +88,19 @@ mod tests {
 
     #[test]
     fn unknown_values_are_omitted() {
-        assert_eq!(line(&build()), "basebackup from n1: copying");
+        assert_eq!(line(&typed(&build())), "basebackup from n1: copying");
         let mut custom = build();
         custom["bytes_done"] = (10 << 20).into();
         custom["source"] = "".into();
         custom["methods"] = 2.into();
-        assert_eq!(line(&custom), "basebackup (1 of 2): copying, 10.00 MiB so far");
+        assert_eq!(line(&typed(&custom)), "basebackup (1 of 2): copying, 10.00 MiB so far");
     }
 
     #[test]
     fn custom_method_is_shown_without_source() {
         let mut restore = build();
         restore["method"] = "pgbackrest".into();
-        assert_eq!(line(&restore), "pgbackrest: copying");
+        assert_eq!(line(&typed(&restore)), "pgbackrest: copying");
     }
 
     #[test]
@@ -119,7 +112,7 @@ mod tests {
         copy["bytes_per_second"] = (5 << 20).into();
         let wanted =
             "basebackup from n1: copying, 10.00 MiB of 40.00 MiB, 5.00 MiB/s, 6 seconds left";
-        assert_eq!(line(&copy), wanted);
+        assert_eq!(line(&typed(&copy)), wanted);
     }
 
     /// Spec: CPY-12.
@@ -129,7 +122,7 @@ mod tests {
             "bytes_done": 10 << 20, "bytes_total": 40 << 20, "bytes_fetched": 1 << 20});
         let wanted = "delta from n1: copying, 10.00 MiB of 40.00 MiB compared, 1.00 MiB fetched, \
              6 seconds left";
-        assert_eq!(line(&copy), wanted);
+        assert_eq!(line(&typed(&copy)), wanted);
     }
 
     #[test]
@@ -141,6 +134,6 @@ mod tests {
         failed["problem"] = "basebackup from n1: disk full".into();
         let wanted = "basebackup from n1: backing off, attempt 2, retrying in 7 s, basebackup from n1: \
              disk full";
-        assert_eq!(line(&failed), wanted);
+        assert_eq!(line(&typed(&failed)), wanted);
     }
 }

@@ -1,9 +1,11 @@
 //! Converts a member from `/cluster` into a row of the listing.
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 use super::progress;
 use super::table::{self, Row};
 use crate::ctl::args::Format;
+use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::patroni::bodies::cluster::{Lag, Row as Member};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Layout {
@@ -14,37 +16,44 @@ pub struct Layout {
     pub tree: bool,
 }
 
-/// Builds the row of one member. `all` is used to decide whether hosts are shown with their ports.
-pub fn row(cluster: &str, member: &Value, all: &[Value], layout: Layout) -> Row {
+/// Builds the row of one member at `depth` in the tree. `all` is used to decide whether hosts are
+/// shown with their ports.
+pub fn row(
+    cluster: &str,
+    (member, depth): (&Member, usize),
+    build: Option<&BuildProgress>,
+    all: &[Member],
+    layout: Layout,
+) -> Row {
     let mut row = Row::new();
     let mut put = |key: &str, value: Value| row.insert(key.to_owned(), value);
-    let name = member["name"].as_str().unwrap_or_default();
-    let indent = member["indent"].as_str().unwrap_or_default();
+    let indent = depth.checked_sub(1).map(|above| format!("{}+ ", "  ".repeat(above)));
+    let [receive_lag, replay_lag] = [&member.receive_lag, &member.replay_lag].map(Lag::bytes);
     put("Cluster", cluster.into());
-    put("Site", member["site"].clone());
-    put("Member", format!("{indent}{name}").into());
+    put("Site", json!(member.site));
+    put("Member", (indent.unwrap_or_default() + &member.name).into());
     put("Host", host(member, all).into());
-    put("Role", title_case(member["role"].as_str().unwrap_or_default()).into());
-    put("State", member["state"].clone());
-    put("TL", member["timeline"].clone());
-    put("Receive LSN", member["receive_lsn"].clone());
-    put("Receive Lag", megabytes(&member["receive_lag"]));
-    put("receive_lag", member["receive_lag"].as_u64().into());
-    put("replay_lag", member["replay_lag"].as_u64().into());
-    put("Replay LSN", member["replay_lsn"].clone());
-    put("Replay Lag", megabytes(&member["replay_lag"]));
-    if member["pending_restart"] == true {
+    put("Role", title_case(&member.role).into());
+    put("State", json!(member.state));
+    put("TL", json!(member.timeline));
+    put("Receive LSN", json!(member.receive_lsn));
+    put("Receive Lag", receive_lag.map(megabytes).into());
+    put("receive_lag", receive_lag.into());
+    put("replay_lag", replay_lag.into());
+    put("Replay LSN", json!(member.replay_lsn));
+    put("Replay Lag", replay_lag.map(megabytes).into());
+    if member.pending_restart {
         put("Pending restart", "*".into());
-        put("Pending restart reason", reasons(&member["pending_restart_reason"], layout));
+        put("Pending restart reason", reasons(&member.pending_restart_reason, layout));
     }
-    put("Scheduled restart", scheduled(&member["scheduled_restart"]));
-    if member["build"].is_object() {
+    put("Scheduled restart", member.scheduled_restart.as_ref().map_or(Value::Null, scheduled));
+    if let Some(build) = build {
         // The pretty format shows the reason of a failure in its footer.
         let describe =
             if layout.format == Format::Pretty { progress::summary } else { progress::line };
-        put("Build", describe(&member["build"]).into());
+        put("Build", describe(build).into());
     }
-    let tags = &member["tags"];
+    let tags = &member.tags;
     put(
         "Tags",
         if layout.tree && !tags.is_null() { table::flow(tags).into() } else { tags.clone() },
@@ -53,12 +62,11 @@ pub fn row(cluster: &str, member: &Value, all: &[Value], layout: Layout) -> Row 
 }
 
 /// Returns the host, with the port if members share the host or any uses a non-default port.
-fn host(member: &Value, all: &[Value]) -> String {
-    let host = member["host"].as_str().unwrap_or_default();
-    let same = all.iter().filter(|other| other["host"] == member["host"]).count();
-    let has_custom_port =
-        all.iter().any(|other| other["port"].as_u64().is_some_and(|port| port != 5432));
-    match member["port"].as_u64() {
+fn host(member: &Member, all: &[Member]) -> String {
+    let host = member.host.as_deref().unwrap_or_default();
+    let same = all.iter().filter(|other| other.host == member.host).count();
+    let has_custom_port = all.iter().any(|other| other.port.is_some_and(|port| port != 5432));
+    match member.port {
         Some(port) if has_custom_port || same > 1 => format!("{host}:{port}"),
         _ => host.to_owned(),
     }
@@ -73,16 +81,14 @@ fn title_case(role: &str) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-fn megabytes(bytes: &Value) -> Value {
-    bytes
-        .as_f64()
-        .map_or(Value::Null, |bytes| Value::from((bytes / 1_048_576.0).round_ties_even() as u64))
+fn megabytes(bytes: u64) -> u64 {
+    (bytes as f64 / 1_048_576.0).round_ties_even() as u64
 }
 
-fn reasons(reasons: &Value, layout: Layout) -> Value {
-    let Some(reasons) = reasons.as_object() else {
+fn reasons(reasons: &Map<String, Value>, layout: Layout) -> Value {
+    if reasons.is_empty() {
         return Value::Null;
-    };
+    }
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let lines = reasons.iter().map(|(name, change)| {
         let full =

@@ -1,58 +1,32 @@
 //! Orders the members as a replication tree.
-use serde_json::Value;
-
 use surus_pure::config::Tags;
+use surus_pure::patroni::bodies::cluster::Row;
 
-/// Orders the members so that parents precede their children. A member's parent is the member named
-/// in its `replicatefrom` tag, or else the leader.
-pub fn tree(members: Vec<Value>) -> Vec<Value> {
-    let leads =
-        |member: &Value| matches!(member["role"].as_str(), Some("leader" | "standby_leader"));
-    let leader = members.iter().find(|m| leads(m)).map(|m| m["name"].clone());
-    let parent = |member: &Value| {
-        let wanted = Value::from(Tags::from(&member["tags"]).replicatefrom());
-        let other = members.iter().any(|m| {
-            m["name"] == wanted
-                && m["name"] != member["name"]
-                && Some(&m["name"]) != leader.as_ref()
-        });
-        if other { Some(wanted) } else { leader.clone() }
+/// Returns the members with their depths, so that parents precede their children. A member's parent
+/// is the member named in its `replicatefrom` tag, or else the leader.
+pub fn tree(members: &[Row]) -> Vec<(&Row, usize)> {
+    let (leaders, mut waiting): (Vec<&Row>, Vec<&Row>) =
+        members.iter().partition(|it| it.is_leader());
+    let parent = |member: &Row| {
+        let wanted = Tags::from(&member.tags).replicatefrom().filter(|name| *name != member.name);
+        members.iter().find(|it| Some(&it.name) == wanted.as_ref()).or(leaders.first().copied())
     };
-    let mut ordered: Vec<Value> = Vec::new();
-    for member in members.iter().filter(|m| leads(m)) {
-        ordered.push(member.clone());
-    }
-    let mut waiting: Vec<(Value, &Value)> =
-        members.iter().filter(|m| !leads(m)).map(|m| (parent(m).unwrap_or_default(), m)).collect();
-    while !waiting.is_empty() {
+    let mut ordered: Vec<(&Row, usize)> = leaders.iter().map(|leader| (*leader, 0)).collect();
+    loop {
         let before = waiting.len();
-        for (parent, member) in std::mem::take(&mut waiting) {
-            match ordered.iter().position(|m| m["name"] == parent) {
-                Some(at) => insert_below(&mut ordered, at, member),
-                None => waiting.push((parent, member)),
-            }
-        }
+        waiting.retain(|member| {
+            let Some(at) = ordered.iter().position(|(it, _)| Some(*it) == parent(member)) else {
+                return true;
+            };
+            let depth = ordered[at].1;
+            let below = ordered[at + 1..].iter().take_while(|(_, other)| *other > depth).count();
+            ordered.insert(at + 1 + below, (member, depth + 1));
+            false
+        });
         if waiting.len() == before {
-            let left = waiting.drain(..).map(|(_, member)| indented(member, 1));
-            ordered.extend(left.collect::<Vec<_>>());
+            // The parents of these members form a cycle, or there is no leader.
+            ordered.extend(waiting.into_iter().map(|member| (member, 1)));
+            return ordered;
         }
     }
-    ordered
-}
-
-fn depth(member: &Value) -> usize {
-    member["depth"].as_u64().unwrap_or_default() as usize
-}
-
-fn insert_below(ordered: &mut Vec<Value>, parent: usize, member: &Value) {
-    let level = depth(&ordered[parent]);
-    let below = ordered[parent + 1..].iter().take_while(|other| depth(other) > level).count();
-    ordered.insert(parent + 1 + below, indented(member, level + 1));
-}
-
-fn indented(member: &Value, depth: usize) -> Value {
-    let mut member = member.clone();
-    member["depth"] = depth.into();
-    member["indent"] = format!("{}+ ", "  ".repeat(depth.saturating_sub(1))).into();
-    member
 }

@@ -2,6 +2,10 @@
 use serde_json::{Map, Value, json};
 
 use super::admin::{pause, rollout};
+use super::bodies::cluster::{
+    Cluster, Extension, FailedBootstrap, Lag, LeaderChange as ChangeStep, MemberDetails,
+    MemberObstacle, Row, ScheduledSwitchover,
+};
 use super::format::units::ago;
 use super::snapshot::{Snapshot, valid_sql_facts};
 use super::why::outage;
@@ -13,9 +17,10 @@ use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::slots::cascade::{is_fed_by_archive, upstream_chain};
 use crate::cluster::slots::logical::wanted;
 use crate::cluster::slots::synchronization::streams_from_leader;
-use crate::cluster::state::{ClusterState, FailoverRequest, Member};
+use crate::cluster::state::{ClusterState, Member};
 use crate::postgres::state::PgState;
 use crate::postgres::version::{Feature, Version};
+use crate::postgres::wal::lsn::Lsn;
 use crate::view::ReceivedFacts;
 
 /// Returns the body of `/cluster`. Its last key, `surus`, shows how recent the information is.
@@ -26,31 +31,22 @@ pub fn body(snapshot: &Snapshot) -> Value {
         .members()
         .into_iter()
         .partition(|(_, _, heard)| heard.is_some() || !snapshot.fresh());
-    let rows = |members: Vec<(RaftId, &Member, Option<&ReceivedFacts>)>| -> Vec<Value> {
+    let rows = |members: Vec<(RaftId, &Member, Option<&ReceivedFacts>)>| -> Vec<Row> {
         members.into_iter().map(|(_, member, heard)| row(snapshot, member, heard)).collect()
     };
-    let mut body = Map::new();
-    body.insert("members".into(), rows(members).into());
-    if let Some(mut scheduled) =
-        snapshot.view.cluster.failover.as_ref().and_then(scheduled_switchover)
-    {
-        if let Some(site) = &snapshot.view.cluster.failover_site {
-            scheduled["site"] = site.as_str().into();
-        }
-        body.insert("scheduled_switchover".into(), scheduled);
-    }
-    if snapshot.view.cluster.pause_is_active() {
-        body.insert("pause".into(), true.into());
-    }
-    body.insert("scope".into(), snapshot.config.scope.as_str().into());
-    let sites = sites::losses(snapshot);
-    if !sites.is_empty() {
-        body.insert("sites".into(), json!(sites));
-    }
-    let mut own = own(snapshot);
-    own["silent_members"] = rows(silent).into();
-    body.insert("surus".into(), own);
-    Value::Object(body)
+    let cluster = &snapshot.view.cluster;
+    let mut body = json!(Cluster {
+        members: rows(members),
+        scheduled_switchover: scheduled_switchover(cluster),
+        pause: cluster.pause_is_active(),
+        scope: snapshot.config.scope.clone(),
+        sites: sites::losses(snapshot).iter().map(|loss| json!(loss)).collect(),
+        surus: extension(snapshot),
+    });
+    // A row contains no output of a command, and its tags must stay as they are.
+    body["surus"] = snapshot.redact_output(body["surus"].take());
+    body["surus"]["silent_members"] = json!(rows(silent));
+    body
 }
 
 /// Returns `/history`, with one row `[timeline, lsn, reason, timestamp, new leader]` per promotion.
@@ -91,34 +87,39 @@ fn unobserved_switch_point(cluster: &ClusterState, index: usize) -> Option<(u32,
     Some((row.timeline, row.lsn.0))
 }
 
-fn row(snapshot: &Snapshot, member: &Member, heard: Option<&ReceivedFacts>) -> Value {
+fn row(snapshot: &Snapshot, member: &Member, heard: Option<&ReceivedFacts>) -> Row {
     let facts = heard.map(|heard| &*heard.facts);
     let sql = facts.and_then(valid_sql_facts);
     let leads = snapshot.leader() == Some(member.name.as_str());
-    let mut row = Map::new();
-    let mut put = |key: &str, value: Value| row.insert(key.to_owned(), value);
-    put("name", member.name.as_str().into());
-    put("role", role(snapshot, member, leads, sql).into());
     let writes = leads && !snapshot.in_standby_cluster();
-    let shown = if writes && facts.is_some_and(is_being_promoted) {
-        "promoting".into()
-    } else {
-        state(facts, writes)
-    };
-    put("state", shown.into());
-    put("api_url", member.api_url.as_str().into());
-    if let Some(at) = member.host_port() {
-        put("host", at.host.into());
-        put("port", at.port.into());
+    let is_promoting = writes && facts.is_some_and(is_being_promoted);
+    let (host, port) = member.host_port().map(|at| (at.host, at.port)).unzip();
+    let reasons = facts.map(|facts| facts.pending_restart.clone()).unwrap_or_default();
+    let tags = facts.map_or(&member.tags, |facts| &facts.tags).shown();
+    let position = |of: fn(&SqlFacts) -> Lsn| (!leads).then(|| position(snapshot, sql, of)).unzip();
+    let (receive_lag, receive_lsn) = position(|sql| sql.receive_lsn);
+    let (replay_lag, replay_lsn) = position(|sql| sql.replay_lsn);
+    let (lag, lsn) = position(SqlFacts::position);
+    Row {
+        name: member.name.clone(),
+        role: role(snapshot, member, leads, sql).into(),
+        state: if is_promoting { "promoting".into() } else { state(facts, writes) },
+        api_url: member.api_url.clone(),
+        host,
+        port,
+        timeline: sql.map(|sql| sql.timeline).filter(|timeline| *timeline > 0),
+        pending_restart: !reasons.is_empty(),
+        pending_restart_reason: reasons,
+        scheduled_restart: facts.and_then(|facts| facts.scheduled_restart.clone()),
+        tags: if tags.is_empty() { Value::Null } else { tags.into() },
+        site: member.site().map(Into::into),
+        receive_lag,
+        receive_lsn,
+        replay_lag,
+        replay_lsn,
+        lag,
+        lsn,
     }
-    if let Some(timeline) = sql.map(|sql| sql.timeline).filter(|timeline| *timeline > 0) {
-        put("timeline", timeline.into());
-    }
-    optional_fields(&mut row, member, facts);
-    if !leads {
-        positions(&mut row, snapshot, sql);
-    }
-    Value::Object(row)
 }
 
 /// Clients must not treat a member that is being promoted as the primary until it accepts writes.
@@ -126,24 +127,6 @@ pub fn is_being_promoted(facts: &Facts) -> bool {
     match valid_sql_facts(facts) {
         Some(sql) => sql.in_recovery,
         None => facts.phase == Phase::Promoting,
-    }
-}
-
-/// Adds the optional fields, which most members do not have.
-fn optional_fields(row: &mut Map<String, Value>, member: &Member, facts: Option<&Facts>) {
-    if let Some(facts) = facts.filter(|facts| !facts.pending_restart.is_empty()) {
-        row.insert("pending_restart".into(), true.into());
-        row.insert("pending_restart_reason".into(), facts.pending_restart.clone().into());
-    }
-    if let Some(schedule) = facts.and_then(|facts| facts.scheduled_restart.as_ref()) {
-        row.insert("scheduled_restart".into(), schedule.clone());
-    }
-    let tags = facts.map_or(&member.tags, |facts| &facts.tags).shown();
-    if !tags.is_empty() {
-        row.insert("tags".into(), tags.into());
-    }
-    if let Some(site) = member.site() {
-        row.insert("site".into(), site.into());
     }
 }
 
@@ -171,87 +154,73 @@ pub fn state(facts: Option<&Facts>, writes: bool) -> String {
     }
 }
 
-/// Adds each kind of LSN and its lag in bytes. Both are the text `unknown` if the LSN is unknown.
-fn positions(row: &mut Map<String, Value>, snapshot: &Snapshot, sql: Option<&SqlFacts>) {
-    let leader = snapshot.leader_lsn();
-    let pairs = [
-        ("receive_lag", "receive_lsn", sql.map(|sql| sql.receive_lsn)),
-        ("replay_lag", "replay_lsn", sql.map(|sql| sql.replay_lsn)),
-        ("lag", "lsn", sql.map(SqlFacts::position)),
-    ];
-    for (lag, lsn, position) in pairs {
-        let known = position.filter(|lsn| lsn.0 > 0);
-        let shared = sql.zip(known).map(|(sql, lsn)| snapshot.shared_position(sql, lsn));
-        let bytes = shared.map_or("unknown".into(), |lsn| Value::from(leader.since(lsn)));
-        row.insert(lag.into(), bytes);
-        row.insert(lsn.into(), known.map_or("unknown".into(), |lsn| lsn.to_string().into()));
+/// Returns the lag in bytes and the LSN of one position. Both may be the text `unknown`.
+fn position(
+    snapshot: &Snapshot,
+    sql: Option<&SqlFacts>,
+    of: fn(&SqlFacts) -> Lsn,
+) -> (Lag, String) {
+    match sql.filter(|sql| of(sql).0 > 0) {
+        Some(sql) => {
+            let shared = snapshot.shared_position(sql, of(sql));
+            (Lag::Bytes(snapshot.leader_lsn().since(shared)), of(sql).to_string())
+        }
+        None => (Lag::Unknown("unknown".into()), "unknown".into()),
     }
 }
 
-fn scheduled_switchover(request: &FailoverRequest) -> Option<Value> {
-    let mut scheduled = Map::new();
-    scheduled.insert("at".into(), request.scheduled_at.as_deref()?.into());
-    if let Some(leader) = &request.leader {
-        scheduled.insert("from".into(), leader.as_str().into());
-    }
-    if let Some(candidate) = &request.candidate {
-        scheduled.insert("to".into(), candidate.as_str().into());
-    }
-    Some(Value::Object(scheduled))
+fn scheduled_switchover(cluster: &ClusterState) -> Option<ScheduledSwitchover> {
+    let request = cluster.failover.as_ref()?;
+    Some(ScheduledSwitchover {
+        at: request.scheduled_at.clone()?,
+        from: request.leader.clone(),
+        to: request.candidate.clone(),
+        site: cluster.failover_site.clone(),
+    })
 }
 
 /// Returns the Surus-specific part of the body: the responding node, whether a majority confirms
 /// the arbiter, and what each member is doing.
-fn own(snapshot: &Snapshot) -> Value {
-    let raft = &snapshot.view.raft;
-    let age = |at: u64| snapshot.now.saturating_sub(at) / 1000;
-    let quorum_age = (raft.quorum_at > 0).then(|| age(raft.quorum_at));
-    let members: Map<String, Value> = snapshot
-        .view
-        .cluster
-        .members
-        .iter()
-        .map(|(id, member)| (member.name.clone(), member_extra(snapshot, *id, member)))
-        .collect();
-    let mut own = json!({"node": snapshot.config.name, "initialize": snapshot.view.cluster.initialize_key(),
-        "quorum": snapshot.fresh(), "quorum_age_s": quorum_age, "votes": members::votes(snapshot),
-        "members": members});
-    if let Some((phase, since)) = switchover_phase(snapshot) {
-        own["switchover"] = json!({"phase": phase, "since": since});
+fn extension(snapshot: &Snapshot) -> Extension {
+    let (raft, cluster) = (&snapshot.view.raft, &snapshot.view.cluster);
+    let details =
+        |(id, member): (&RaftId, &Member)| (member.name.clone(), details(snapshot, *id, member));
+    let outage = snapshot.unlocked().then(|| outage::current(snapshot, false)).flatten();
+    let is_confirmed = snapshot.fresh() && cluster.system_identifier().is_some();
+    let obstacle = |it: &outage::MemberReason| MemberObstacle {
+        member: it.member.clone(),
+        reason: it.reason.clone(),
+        lag_bytes: it.lag_bytes,
+    };
+    Extension {
+        node: snapshot.config.name.clone(),
+        initialize: cluster.initialize_key(),
+        quorum: Some(snapshot.fresh()),
+        quorum_age_s: (raft.quorum_at > 0)
+            .then(|| snapshot.now.saturating_sub(raft.quorum_at) / 1000),
+        votes: members::count_votes(snapshot),
+        members: cluster.members.iter().map(details).collect(),
+        switchover: switchover_phase(snapshot).map(|(phase, since)| ChangeStep { phase, since }),
+        no_leader: outage.as_ref().filter(|_| is_confirmed).map(|it| it.description.clone()),
+        no_leader_members: outage.as_ref().map(|it| it.members.iter().map(obstacle).collect()),
+        no_leader_remedy: outage.map(|it| it.remedy),
+        parallel_primaries: pause::second_primaries(snapshot)
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        resume_waits_for: cluster.resume_waits_for().map(Into::into),
+        no_synchronous: snapshot.without_synchronous().map(Into::into),
+        rollout: rollout::status(snapshot),
+        joining: snapshot.view.joining.clone(),
+        standby: standby::remote(snapshot),
+        initialize_failure: cluster.initialize_failure.clone().map(|it| FailedBootstrap {
+            node: it.node,
+            reason: it.reason,
+            attempts: it.attempts,
+            at: it.at,
+        }),
+        silent_members: Vec::new(),
     }
-    let cluster = &snapshot.view.cluster;
-    if snapshot.unlocked()
-        && let Some(outage) = outage::current(snapshot, false)
-    {
-        if snapshot.fresh() && cluster.system_identifier().is_some() {
-            own["no_leader"] = outage.description.as_str().into();
-        }
-        own["no_leader_members"] = json!(outage.members);
-        own["no_leader_remedy"] = outage.remedy.into();
-    }
-    let second = pause::second_primaries(snapshot);
-    if !second.is_empty() {
-        own["parallel_primaries"] = second.iter().map(ToString::to_string).collect();
-    }
-    if let Some(leader) = snapshot.view.cluster.resume_waits_for() {
-        own["resume_waits_for"] = leader.into();
-    }
-    if let Some(text) = snapshot.without_synchronous() {
-        own["no_synchronous"] = text.into();
-    }
-    if let Some(restart) = rollout::body(snapshot) {
-        own["rollout"] = restart;
-    }
-    if let Some(waiting) = &snapshot.view.joining {
-        own["joining"] = waiting.as_str().into();
-    }
-    if let Some(remote) = standby::own(snapshot) {
-        own["standby"] = remote;
-    }
-    if let Some(failure) = &snapshot.view.cluster.initialize_failure {
-        own["initialize_failure"] = serde_json::to_value(failure).unwrap_or_default();
-    }
-    snapshot.redact_output(own)
 }
 
 /// Returns a description of the current step of a leader change, or `None` if no change is in
@@ -276,48 +245,37 @@ fn switchover_phase(snapshot: &Snapshot) -> Option<(String, Option<String>)> {
     Some((format!("{name} {step}"), since))
 }
 
-fn member_extra(snapshot: &Snapshot, id: u64, member: &Member) -> Value {
-    let mut extra = json!({"api_url": member.api_url, "version": member.version});
-    extra["vote"] = snapshot.view.raft.voters.contains(&id).into();
-    if member.witness {
-        extra["witness"] = true.into();
-    }
-    if member.left {
-        extra["left"] = true.into();
-    }
-    let Some(heard) = snapshot.view.facts.get(&id) else {
-        return extra;
+fn details(snapshot: &Snapshot, id: RaftId, member: &Member) -> MemberDetails {
+    let recorded = MemberDetails {
+        api_url: member.api_url.clone(),
+        version: member.version.clone(),
+        vote: snapshot.view.raft.voters.contains(&id),
+        witness: member.witness,
+        left: member.left,
+        ..MemberDetails::default()
     };
-    let heard_age =
-        if id == snapshot.view.own_id { 0 } else { snapshot.now.saturating_sub(heard.heard_at) };
-    extra["heard_s_ago"] = (heard_age / 1000).into();
-    extra["paused"] = heard.facts.paused.into();
-    extra["node_state"] = heard.facts.node_state.as_str().into();
-    extra["sentence"] = heard.facts.sentence.as_str().into();
-    if let Some(failure) = &heard.facts.sql_failure {
-        extra["sql_failure"] = failure.text.as_str().into();
+    let Some(heard) = snapshot.view.facts.get(&id) else { return recorded };
+    let (facts, is_own) = (&heard.facts, id == snapshot.view.own_id);
+    let not_ready = slots_not_ready(snapshot, id, facts);
+    MemberDetails {
+        heard_s_ago: Some(if is_own {
+            0
+        } else {
+            snapshot.now.saturating_sub(heard.heard_at) / 1000
+        }),
+        paused: Some(facts.paused),
+        node_state: Some(facts.node_state.as_str().into()),
+        sentence: Some(facts.sentence.as_str().into()),
+        sql_failure: facts.sql_failure.as_ref().map(|failure| failure.text.clone()),
+        certificate: facts.certificate.clone(),
+        watchdog_failed: facts.watchdog_failed,
+        remarks: facts.remarks.clone(),
+        logical_slots_not_ready: not_ready,
+        slots_need_restart: (not_ready > 0).then(|| slots_for_restart(snapshot, facts)),
+        recovery: facts.recovery.as_ref().map(|recovery| recovery.text()),
+        build: facts.build.as_deref().cloned(),
+        ..recorded
     }
-    if let Some(certificate) = &heard.facts.certificate {
-        extra["certificate"] = certificate.as_str().into();
-    }
-    if heard.facts.watchdog_failed {
-        extra["watchdog_failed"] = true.into();
-    }
-    if !heard.facts.remarks.is_empty() {
-        extra["remarks"] = heard.facts.remarks.clone().into();
-    }
-    let not_ready = slots_not_ready(snapshot, id, &heard.facts);
-    if not_ready > 0 {
-        extra["logical_slots_not_ready"] = not_ready.into();
-        extra["slots_need_restart"] = slots_for_restart(snapshot, &heard.facts).into();
-    }
-    if let Some(recovery) = &heard.facts.recovery {
-        extra["recovery"] = recovery.text().into();
-    }
-    if let Some(build) = &heard.facts.build {
-        extra["build"] = serde_json::to_value(build).unwrap_or_default();
-    }
-    extra
 }
 
 /// Returns the names of the permanent logical slots that this replica gets only at its next

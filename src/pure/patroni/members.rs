@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::admin::upgrade;
+use super::bodies::cluster::Votes;
 use super::snapshot::Snapshot;
 use super::{Answer, arbiter, sites};
 use crate::cluster::state::Member;
@@ -106,19 +107,18 @@ fn vote(view: &View, id: RaftId, member: &Member) -> &'static str {
 /// Returns the cluster's fault tolerance: the number of voters, the size of a majority, the dead
 /// voters, and a summary message.
 pub fn votes(snapshot: &Snapshot) -> Value {
+    json!(count_votes(snapshot))
+}
+
+pub(super) fn count_votes(snapshot: &Snapshot) -> Votes {
     let voters = &snapshot.view.raft.voters;
     let (alive, dead): (Vec<RaftId>, Vec<RaftId>) =
         voters.iter().copied().partition(|id| snapshot.is_responsive(*id));
     let majority = voters.len() / 2 + 1;
     let dead: Vec<String> = dead.into_iter().map(|id| name_of(snapshot.view, id)).collect();
-    let can_lose = alive.len() as i64 - majority as i64;
-    json!({
-        "voters": voters.len(),
-        "majority": majority,
-        "can_lose": can_lose.max(0),
-        "dead": dead,
-        "sentence": tolerance_message(snapshot, &alive, majority, &dead),
-    })
+    let sentence = tolerance_message(snapshot, &alive, majority, &dead);
+    let can_lose = alive.len().saturating_sub(majority);
+    Votes { voters: voters.len(), majority, can_lose, dead, sentence }
 }
 
 fn name_of(view: &View, id: RaftId) -> String {

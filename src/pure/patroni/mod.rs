@@ -6,6 +6,7 @@
 pub mod admin;
 pub mod arbiter;
 pub mod auth;
+pub mod bodies;
 pub mod cluster;
 pub mod events;
 pub mod failsafe;

@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::Answer;
 use super::admin::fields::flag;
+use super::bodies::cluster::{Remote, RemoteAnswer};
 use super::snapshot::Snapshot;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::standby::handover::Token;
@@ -15,24 +16,27 @@ use crate::postgres::wal::lsn::Lsn;
 /// Returns the remote, its problems and the unmet promotion conditions. A demoted cluster also
 /// includes its handover token. Returns `None` for a primary cluster.
 pub fn own(snapshot: &Snapshot) -> Option<Value> {
+    remote(snapshot).map(|remote| json!(remote))
+}
+
+pub(super) fn remote(snapshot: &Snapshot) -> Option<Remote> {
     let section = snapshot.dynamic.standby_cluster.as_ref()?;
     let facts = leader(snapshot).and_then(|facts| facts.remote.as_deref());
-    let mut own = json!({"remote": section.address(), "slot": section.primary_slot_name,
-        "problems": facts.map(|facts| facts.problems.clone()).unwrap_or_default()});
-    if let Some(facts) = facts.filter(|facts| facts.answered_by.is_some()) {
-        own["answered_by"] = json!(facts.answered_by);
-        own["system_identifier"] = facts.system_identifier.as_str().into();
-        own["timeline"] = facts.timeline.into();
-        own["server_version"] = facts.server_version.into();
-        own["accepts_writes"] = json!(facts.accepts_writes);
-    }
-    if let Some(token) = snapshot.view.cluster.handover.as_ref().filter(|it| it.timeline > 0) {
-        own["handover_token"] = token.to_string().into();
-    }
-    if let Some(why) = waits_for(snapshot) {
-        own["promotion_waits_for"] = why.into();
-    }
-    Some(own)
+    let token = snapshot.view.cluster.handover.as_ref().filter(|it| it.timeline > 0);
+    Some(Remote {
+        remote: section.address(),
+        slot: section.primary_slot_name.clone(),
+        problems: facts.map(|facts| facts.problems.clone()).unwrap_or_default(),
+        answer: facts.filter(|facts| facts.answered_by.is_some()).map(|facts| RemoteAnswer {
+            answered_by: facts.answered_by.clone(),
+            system_identifier: facts.system_identifier.clone(),
+            timeline: facts.timeline,
+            server_version: facts.server_version,
+            accepts_writes: facts.accepts_writes,
+        }),
+        handover_token: token.map(ToString::to_string),
+        promotion_waits_for: waits_for(snapshot),
+    })
 }
 
 pub(crate) fn leader<'a>(snapshot: &Snapshot<'a>) -> Option<&'a Facts> {

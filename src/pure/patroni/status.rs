@@ -6,96 +6,74 @@ use serde_json::{Map, Value, json};
 
 use super::PATRONI_VERSION;
 use super::admin::restart;
+use super::bodies::status::{Extension, Identity, Sender, Status, Xlog};
 use super::format::units::{ago, seconds};
-use super::snapshot::Snapshot;
+use super::snapshot::{Snapshot, SyncDuty};
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::{Millis, RaftId};
 use crate::view::Promises;
 
 pub fn body(snapshot: &Snapshot) -> Value {
-    let mut body = Map::new();
-    put(&mut body, "state", snapshot.state_text());
-    postgres(&mut body, snapshot);
-    cluster(&mut body, snapshot);
-    pending_restart(&mut body, snapshot);
-    let version = json!({"version": PATRONI_VERSION, "scope": snapshot.config.scope,
-        "name": snapshot.config.name});
-    put(&mut body, "patroni", version);
-    if let Some(schedule) = snapshot.facts().and_then(|facts| facts.scheduled_restart.as_ref()) {
-        put(&mut body, "scheduled_restart", restart::without_start_time(schedule));
-    }
-    if snapshot.facts().is_some_and(|facts| facts.watchdog_failed) {
-        put(&mut body, "watchdog_failed", true);
-    }
-    put(&mut body, "surus", own(snapshot));
-    Value::Object(body)
+    let (sql, facts, tags) = (snapshot.sql(), snapshot.facts(), snapshot.tags());
+    let duty = sql.and_then(|_| snapshot.own_sync_duty());
+    let reasons = facts.map(|facts| facts.pending_restart.clone()).unwrap_or_default();
+    let schedule = facts.and_then(|facts| facts.scheduled_restart.as_ref());
+    let mut body = json!(Status {
+        state: snapshot.state_text().into(),
+        postmaster_start_time: sql.map(|sql| sql.postmaster_start_time.clone()),
+        role: snapshot.role().text().into(),
+        server_version: sql.map(|sql| sql.server_version),
+        xlog: sql.map(xlog),
+        sync_standby: matches!(duty, Some(SyncDuty::Sync)),
+        quorum_standby: matches!(duty, Some(SyncDuty::Quorum)),
+        timeline: sql.map(|sql| sql.timeline).filter(|timeline| *timeline > 0),
+        replication_state: sql
+            .filter(|it| it.in_recovery)
+            .and_then(|it| it.replication_state.clone()),
+        replication: sql.iter().flat_map(|sql| &sql.replication).map(walsender).collect(),
+        cluster_unlocked: snapshot.unlocked(),
+        pause: snapshot.view.cluster.pause_is_active(),
+        failsafe_mode_is_active: snapshot.view.lease.failsafe,
+        dcs_last_seen: snapshot.view.raft.quorum_at_epoch_s,
+        tags: if tags.is_empty() { Value::Null } else { tags.into() },
+        site: snapshot.config.tags.site().map(Into::into),
+        database_system_identifier: system_identifier(snapshot),
+        pending_restart: !reasons.is_empty(),
+        pending_restart_reason: reasons,
+        patroni: Some(Identity {
+            version: PATRONI_VERSION.into(),
+            scope: snapshot.config.scope.clone(),
+            name: snapshot.config.name.clone(),
+        }),
+        scheduled_restart: schedule.map(restart::without_start_time),
+        watchdog_failed: facts.is_some_and(|facts| facts.watchdog_failed),
+        surus: Some(extension(snapshot)),
+    });
+    body["surus"] = snapshot.redact_output(body["surus"].take());
+    body
 }
 
-fn put(body: &mut Map<String, Value>, key: &str, value: impl Into<Value>) {
-    body.insert(key.to_owned(), value.into());
-}
-
-/// Adds the facts reported by PostgreSQL, or only the role if it does not respond.
-fn postgres(body: &mut Map<String, Value>, snapshot: &Snapshot) {
-    let Some(sql) = snapshot.sql() else {
-        put(body, "role", snapshot.role().text());
-        return;
-    };
-    put(body, "postmaster_start_time", sql.postmaster_start_time.as_str());
-    put(body, "role", snapshot.role().text());
-    put(body, "server_version", sql.server_version);
-    put(body, "xlog", xlog(sql));
-    if let Some(duty) = snapshot.own_sync_duty() {
-        put(body, duty.text(), true);
-    }
-    if sql.timeline > 0 {
-        put(body, "timeline", sql.timeline);
-    }
-    if let Some(state) = sql.replication_state.as_deref().filter(|_| sql.in_recovery) {
-        put(body, "replication_state", state);
-    }
-    if !sql.replication.is_empty() {
-        put(body, "replication", sql.replication.iter().map(walsender).collect::<Vec<_>>());
-    }
-}
-
-fn xlog(sql: &SqlFacts) -> Value {
+fn xlog(sql: &SqlFacts) -> Xlog {
     if !sql.in_recovery {
-        return json!({"location": sql.flush_lsn.0});
+        return Xlog::Primary { location: sql.flush_lsn.0 };
     }
     let received = if sql.receive_lsn.0 > 0 { sql.receive_lsn } else { sql.replay_lsn };
-    json!({"received_location": received.0, "replayed_location": sql.replay_lsn.0,
-        "replayed_timestamp": sql.replay_timestamp, "paused": sql.replay_paused})
+    Xlog::Standby {
+        received_location: Some(received.0),
+        replayed_location: Some(sql.replay_lsn.0),
+        replayed_timestamp: sql.replay_timestamp.clone(),
+        paused: Some(sql.replay_paused),
+    }
 }
 
-fn walsender(row: &Walsender) -> Value {
-    json!({"usename": row.usename, "application_name": row.application_name,
-        "client_addr": row.client_addr, "state": row.state, "sync_state": row.sync_state,
-        "sync_priority": row.sync_priority})
-}
-
-fn cluster(body: &mut Map<String, Value>, snapshot: &Snapshot) {
-    if snapshot.unlocked() {
-        put(body, "cluster_unlocked", true);
-    }
-    if snapshot.view.cluster.pause_is_active() {
-        put(body, "pause", true);
-    }
-    if snapshot.view.lease.failsafe {
-        put(body, "failsafe_mode_is_active", true);
-    }
-    if snapshot.view.raft.quorum_at_epoch_s > 0 {
-        put(body, "dcs_last_seen", snapshot.view.raft.quorum_at_epoch_s);
-    }
-    let tags = snapshot.tags();
-    if !tags.is_empty() {
-        put(body, "tags", tags);
-    }
-    if let Some(site) = snapshot.config.tags.site() {
-        put(body, "site", site);
-    }
-    if let Some(identifier) = system_identifier(snapshot) {
-        put(body, "database_system_identifier", identifier);
+fn walsender(row: &Walsender) -> Sender {
+    Sender {
+        usename: Some(row.usename.clone()),
+        application_name: row.application_name.clone(),
+        client_addr: row.client_addr.clone(),
+        state: Some(row.state.clone()),
+        sync_state: Some(row.sync_state.clone()),
+        sync_priority: Some(row.sync_priority),
     }
 }
 
@@ -111,56 +89,27 @@ pub fn system_identifier(snapshot: &Snapshot) -> Option<String> {
     sql.or(data).or(snapshot.view.cluster.system_identifier()).map(str::to_owned)
 }
 
-fn pending_restart(body: &mut Map<String, Value>, snapshot: &Snapshot) {
-    let Some(facts) = snapshot.facts().filter(|facts| !facts.pending_restart.is_empty()) else {
-        return;
-    };
-    put(body, "pending_restart", true);
-    put(body, "pending_restart_reason", facts.pending_restart.clone());
-}
-
 /// Returns the Surus extension, which includes the node flow's state, its status message, the lease
 /// deadline and any running build.
-fn own(snapshot: &Snapshot) -> Value {
-    let mut own = Map::new();
-    put(&mut own, "version", env!("CARGO_PKG_VERSION"));
-    let facts = snapshot.facts();
-    put(&mut own, "node_state", facts.map_or("", |facts| facts.node_state.as_str()));
-    put(&mut own, "sentence", snapshot.local.sentence.as_str());
-    if let Some(deadline) = snapshot.view.lease.deadline.filter(|_| snapshot.lease()) {
-        put(&mut own, "lease_deadline_ms", deadline.saturating_sub(snapshot.now));
+fn extension(snapshot: &Snapshot) -> Extension {
+    let (facts, view) = (snapshot.facts(), snapshot.view);
+    let deadline = view.lease.deadline.filter(|_| snapshot.lease());
+    Extension {
+        version: env!("CARGO_PKG_VERSION").into(),
+        node_state: facts.map_or("", |facts| facts.node_state.as_str()).into(),
+        sentence: snapshot.local.sentence.clone(),
+        lease_deadline_ms: deadline.map(|deadline| deadline.saturating_sub(snapshot.now)),
+        failsafe: view.lease.promises.as_ref().map(|promises| failsafe(snapshot, promises)),
+        standby: super::standby::remote(snapshot).filter(|_| snapshot.lease()),
+        watchdog: facts.filter(|facts| facts.has_postgres).map(|_| watchdog(snapshot)),
+        cluster_id: view.raft.cluster_id.clone(),
+        joining: view.joining.clone(),
+        witness: facts.is_some_and(|facts| !facts.has_postgres),
+        sql_failure: facts.and_then(|facts| Some(facts.sql_failure.as_ref()?.text.clone())),
+        recovery: json!(facts.and_then(|facts| facts.recovery.as_ref())),
+        initialize_failure: json!(view.cluster.initialize_failure),
+        build: facts.and_then(|facts| facts.build.as_deref().cloned()),
     }
-    if let Some(promises) = &snapshot.view.lease.promises {
-        put(&mut own, "failsafe", failsafe(snapshot, promises));
-    }
-    if let Some(remote) = super::standby::own(snapshot).filter(|_| snapshot.lease()) {
-        put(&mut own, "standby", remote);
-    }
-    if facts.is_some_and(|facts| facts.has_postgres) {
-        put(&mut own, "watchdog", watchdog(snapshot));
-    }
-    if !snapshot.view.raft.cluster_id.is_empty() {
-        put(&mut own, "cluster_id", snapshot.view.raft.cluster_id.as_str());
-    }
-    if let Some(waiting) = &snapshot.view.joining {
-        put(&mut own, "joining", waiting.as_str());
-    }
-    if facts.is_some_and(|facts| !facts.has_postgres) {
-        put(&mut own, "witness", true);
-    }
-    if let Some(failure) = facts.and_then(|facts| facts.sql_failure.as_ref()) {
-        put(&mut own, "sql_failure", failure.text.as_str());
-    }
-    if let Some(recovery) = facts.and_then(|facts| facts.recovery.as_ref()) {
-        put(&mut own, "recovery", serde_json::to_value(recovery).unwrap_or_default());
-    }
-    if let Some(failure) = &snapshot.view.cluster.initialize_failure {
-        put(&mut own, "initialize_failure", serde_json::to_value(failure).unwrap_or_default());
-    }
-    if let Some(build) = facts.and_then(|facts| facts.build.as_ref()) {
-        put(&mut own, "build", serde_json::to_value(build).unwrap_or_default());
-    }
-    snapshot.redact_output(Value::Object(own))
 }
 
 /// Returns the promises on which this leader relies without an arbiter, and the members whose

@@ -1,10 +1,9 @@
 //! Queries the other surviving daemons, so that the most up-to-date Raft log is recovered (CON-15).
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
-use crate::ctl::client::{Client, base, concurrently, is_listening, parse};
+use crate::ctl::client::{Client, base, concurrently, is_listening, listing, parse};
 use surus_pure::config::Config;
+use surus_pure::patroni::bodies::status::{Status, Xlog};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
@@ -36,13 +35,13 @@ struct Positions {
 /// stopped or their host is lost, are omitted.
 pub fn query_survivors(config: &Config) -> Vec<Survivor> {
     let client = Client::of(config.clone());
-    let body = client.cluster().unwrap_or_default();
-    let Some(members) = body["surus"]["members"].as_object() else {
+    let body = listing(&client).ok().filter(|body| body.surus.quorum.is_some());
+    let Some(members) = body.map(|body| body.surus.members) else {
         let found: BTreeSet<String> = client.listening().collect();
         return found.into_iter().map(|endpoint| unnamed_survivor(&client, endpoint)).collect();
     };
     let others: Vec<_> = members.iter().filter(|(name, _)| **name != config.name).collect();
-    let found = concurrently(&others, |(name, member)| survivor(&client, name, member));
+    let found = concurrently(&others, |(name, member)| survivor(&client, name, &member.api_url));
     found.into_iter().flatten().collect()
 }
 
@@ -56,8 +55,8 @@ fn unnamed_survivor(client: &Client, endpoint: String) -> Survivor {
 }
 
 /// Queries one member. Returns `None` if its address does not accept connections.
-fn survivor(client: &Client, name: &str, member: &Value) -> Option<Survivor> {
-    let endpoint = base(member["api_url"].as_str()?);
+fn survivor(client: &Client, name: &str, api_url: &str) -> Option<Survivor> {
+    let endpoint = base(api_url);
     is_listening(&endpoint)
         .then(|| Survivor { name: name.to_owned(), positions: positions(client, &endpoint, name) })
 }
@@ -74,14 +73,17 @@ fn positions(client: &Client, endpoint: &str, name: &str) -> Result<Positions, P
     let (last_index, last_term, is_witness) = last;
     // Without a quorum the status code indicates an error, but the body is still valid.
     let status = client.get(endpoint, "/patroni").ok();
-    let status: Value =
+    let status: Status =
         status.and_then(|answer| serde_json::from_str(&answer.body).ok()).unwrap_or_default();
-    let at = |key: &str| status["xlog"][key].as_u64();
+    let position = status.xlog.and_then(|xlog| match xlog {
+        Xlog::Primary { location } => Some(location),
+        Xlog::Standby { received_location, .. } => received_location,
+    });
     Ok(Positions {
         last_index,
         last_term,
-        timeline: status["timeline"].as_u64().unwrap_or(0),
-        position: Lsn(at("location").or(at("received_location")).unwrap_or(0)),
+        timeline: status.timeline.map_or(0, u64::from),
+        position: Lsn(position.unwrap_or(0)),
         is_witness,
     })
 }
@@ -153,8 +155,6 @@ fn line(Survivor { name, positions }: &Survivor) -> String {
 #[cfg(test)]
 mod tests {
     use std::net::TcpListener;
-
-    use serde_json::json;
 
     use super::*;
     use surus_pure::config::load;
@@ -231,7 +231,7 @@ mod tests {
         let config = load("surus.yml".as_ref(), &text, &Default::default())
             .expect("the configuration is valid");
         let client = Client::new(None, vec![]);
-        let n2 = |at: &str| survivor(&client, "n2", &json!({"api_url": format!("http://{at}/")}));
+        let n2 = |at: &str| survivor(&client, "n2", &format!("http://{at}/"));
         assert_eq!(n2("127.0.0.1:1"), None);
         let endpoint = format!("http://{at}");
         for (survivors, name) in

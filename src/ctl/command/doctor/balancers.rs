@@ -6,7 +6,6 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use serde_json::Value;
 
 use crate::ctl::select::Member;
-use surus_pure::config::Tags;
 use surus_pure::doctor::{Finding, Severity};
 
 /// Longest acceptable health check interval. A slower load balancer detects a new leader late.
@@ -32,7 +31,7 @@ impl HealthChecks {
             let address = if is_own { Ipv4Addr::LOCALHOST.into() } else { address };
             Some((address, row["every_ms"].as_u64()?))
         };
-        let may_lead = !Tags::from(&member.row["tags"]).nofailover();
+        let may_lead = !member.row.nofailover();
         let intervals_ms = rows.iter().filter_map(balancer).collect();
         may_lead.then(|| HealthChecks { member: member.name.clone(), intervals_ms })
     }
@@ -103,6 +102,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::ctl::testing::typed;
 
     /// Returns the findings for members that observed the given load balancers and intervals (ms).
     fn found(seen: &[&[(&str, u64)]]) -> Vec<(Severity, Option<String>, String)> {
@@ -117,7 +117,7 @@ mod tests {
             |(address, every_ms): &(&str, u64)| json!({"address": address, "every_ms": every_ms});
         let rows: Vec<Value> = seen.iter().map(row).collect();
         let base = format!("http://10.0.0.{at}:8008");
-        let member = Member { name: format!("n{at}"), base, row: json!({}) };
+        let member = Member { name: format!("n{at}"), base, row: Default::default() };
         HealthChecks::of(&member, &json!({ "balancers": rows }))
             .expect("the member can become the leader")
     }
@@ -147,10 +147,13 @@ mod tests {
     fn nofailover_and_non_reporting_members_are_skipped() {
         let member = |row| Member { name: "n1".into(), base: String::new(), row };
         let reported = json!({"balancers": []});
-        assert!(HealthChecks::of(&member(json!({})), &json!({"balancers": null})).is_none());
-        assert!(HealthChecks::of(&member(json!({})), &reported).is_some());
         assert!(
-            HealthChecks::of(&member(json!({"tags": {"nofailover": true}})), &reported).is_none()
+            HealthChecks::of(&member(typed(&json!({}))), &json!({"balancers": null})).is_none()
+        );
+        assert!(HealthChecks::of(&member(typed(&json!({}))), &reported).is_some());
+        assert!(
+            HealthChecks::of(&member(typed(&json!({"tags": {"nofailover": true}}))), &reported)
+                .is_none()
         );
     }
 }

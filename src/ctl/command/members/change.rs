@@ -6,7 +6,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use crate::ctl::args::{RemoveMember, ReplaceMember};
-use crate::ctl::client::{ACTION_WAIT, Client, base, parse};
+use crate::ctl::client::{ACTION_WAIT, Client, base, listing, parse};
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop, prompt};
 
@@ -167,8 +167,8 @@ pub fn move_arbiter(client: &Client, to: &str) -> Outcome {
         "no arbiter is known because a majority of the voters is unreachable; start the \
              members that are down",
     )?;
-    let cluster = client.cluster()?;
-    let url = cluster["surus"]["members"][now]["api_url"].as_str();
+    let cluster = listing(client)?;
+    let url = cluster.surus.members.get(now).map(|member| &member.api_url);
     let url = url.ok_or_else(|| format!("the REST address of {now} is not known"))?;
     let request = json!({"member": to});
     let answer = client.call("POST", &base(url), "/arbiter", Some(&request), ACTION_WAIT)?;

@@ -3,9 +3,7 @@ use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::Duration;
 
-use serde_json::Value;
-
-use crate::ctl::client::{Client, base, parse};
+use crate::ctl::client::{Client, base, listing, parse};
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop};
 
@@ -19,12 +17,11 @@ type State = (u64, String);
 
 /// Compares the members' states. An unreachable member may differ, so it also causes exit code 1.
 pub fn check(client: &Client) -> Outcome {
-    let body = client.cluster()?;
-    let members = body["surus"]["members"].as_object().cloned().unwrap_or_default();
+    let members = listing(client)?.surus.members;
     for _ in 0..POLLS_MAX {
         let (mut states, mut unreachable) = (BTreeMap::new(), Vec::new());
         for (name, member) in &members {
-            match state(client, member) {
+            match state(client, &member.api_url) {
                 Some(state) => drop(states.insert(name.clone(), state)),
                 None => unreachable.push(name.as_str()),
             }
@@ -43,8 +40,8 @@ pub fn check(client: &Client) -> Outcome {
         .into())
 }
 
-fn state(client: &Client, member: &Value) -> Option<State> {
-    let answer = client.get(&base(member["api_url"].as_str()?), "/members").and_then(parse).ok()?;
+fn state(client: &Client, api_url: &str) -> Option<State> {
+    let answer = client.get(&base(api_url), "/members").and_then(parse).ok()?;
     let state = &answer["state"];
     Some((state["entry"].as_u64()?, state["digest"].as_str()?.to_owned()))
 }

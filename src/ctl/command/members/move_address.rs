@@ -7,7 +7,7 @@ use serde_json::json;
 use super::change::path_of;
 use crate::ctl::Outcome;
 use crate::ctl::args::MoveMember;
-use crate::ctl::client::{Client, Response, base};
+use crate::ctl::client::{Client, Response, base, listing};
 use crate::ctl::render::table::line;
 use surus_pure::problem::Problem;
 
@@ -43,12 +43,11 @@ fn notify_members(
     args: &MoveMember,
     wait: Duration,
 ) -> Outcome<Vec<MemberResponse>> {
-    let body = client.cluster()?;
-    let members = body["surus"]["members"].as_object().cloned().unwrap_or_default();
+    let members = listing(client)?.surus.members;
     let others = members.into_iter().filter(|(name, _)| *name != args.name);
     let calls = others.map(|(name, member)| {
         let (client, path) = (client.clone(), path_of(&args.name));
-        let endpoint = base(member["api_url"].as_str().unwrap_or_default());
+        let endpoint = base(&member.api_url);
         let wanted = json!({"address": args.address});
         let call = move || client.call("PATCH", &endpoint, &path, Some(&wanted), wait);
         (name, thread::spawn(call))

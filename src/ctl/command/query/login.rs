@@ -1,13 +1,12 @@
 //! Connection credentials for `query`.
 use std::env;
 
-use serde_json::Value;
-
 use crate::ctl::args::Query;
 use crate::ctl::{Outcome, prompt};
 use surus_host::postgres::Connection;
 use surus_host::postgres::client::libpq_defaults::with_home_files;
-use surus_pure::config::Secret;
+use surus_pure::config::{HostPort, Secret};
+use surus_pure::patroni::bodies::cluster::Row;
 
 /// User, password, database and SSL mode, resolved by libpq's rules: command-line options, then
 /// PGUSER and related variables, then ~/.pgpass. Empty values are treated as unset.
@@ -38,9 +37,8 @@ impl Login {
     }
 
     /// Returns the connection parameters for a `/cluster` row, or `None` if its address is unknown.
-    pub fn at(&self, row: &Value) -> Option<Connection> {
-        let host = row["host"].as_str()?.to_owned();
-        let port = u16::try_from(row["port"].as_u64()?).ok()?;
+    pub fn at(&self, row: &Row) -> Option<Connection> {
+        let HostPort { host, port } = row.address()?;
         let sslmode = self.sslmode.iter().map(|mode| (String::from("sslmode"), mode.clone()));
         Some(with_home_files(
             None,

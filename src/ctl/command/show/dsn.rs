@@ -7,6 +7,7 @@ use crate::ctl::client::{Client, parse};
 use crate::ctl::render::table::{self, line};
 use crate::ctl::select::{self, Member};
 use surus_pure::config::HostPort;
+use surus_pure::patroni::bodies::cluster::{Cluster, Row};
 use surus_pure::problem::ResultExt;
 
 /// A member's name and the address to which clients connect.
@@ -19,7 +20,7 @@ pub fn dsn(client: &Client, task: &Dsn) -> Outcome {
     let (_, body) = select::cluster(client, task.cluster.as_deref())?;
     let role = task.role.unwrap_or(RoleChoice::Leader);
     let (text, hosts) = if task.multi {
-        let target = target(role, body["surus"]["standby"].is_object())?;
+        let target = target(role, body.surus.standby.is_some())?;
         let hosts = all_hosts(client, &body, task.pooled)?;
         (if task.jdbc { jdbc(&hosts, target) } else { libpq(&hosts, target) }, hosts)
     } else {
@@ -36,30 +37,22 @@ pub fn dsn(client: &Client, task: &Dsn) -> Outcome {
     Ok(())
 }
 
-fn one_host(body: &Value, name: Option<&str>, role: RoleChoice) -> Option<Host> {
+fn one_host(body: &Cluster, name: Option<&str>, role: RoleChoice) -> Option<Host> {
     let is_match = |member: &Member| match name {
         Some(name) => member.name == name,
         None => select::has_role(member, role),
     };
     let member = select::all(body).into_iter().find(is_match)?;
-    Some((member.name, address_in(&member.row)?))
-}
-
-fn address_in(row: &Value) -> Option<HostPort> {
-    let port = u16::try_from(row["port"].as_u64()?).ok()?;
-    Some(HostPort { host: row["host"].as_str()?.to_owned(), port })
+    Some((member.name, member.row.address()?))
 }
 
 /// Returns the address of every member that is not a witness, ordered by name. Members that are
 /// down are included, because the string outlives the outage.
-fn all_hosts(client: &Client, body: &Value, pooled: bool) -> Outcome<Vec<Host>> {
-    let lists = [&body["members"], &body["surus"]["silent_members"]];
-    let rows: Vec<&Value> = lists.into_iter().filter_map(Value::as_array).flatten().collect();
-    let members = body["surus"]["members"].as_object().into_iter().flatten();
+fn all_hosts(client: &Client, body: &Cluster, pooled: bool) -> Outcome<Vec<Host>> {
     let mut hosts = Vec::new();
-    for (name, _) in members.filter(|(_, member)| member["witness"] != true) {
-        let row = rows.iter().find(|row| row["name"] == *name);
-        let at = match row.and_then(|row| address_in(row)).filter(|_| !pooled) {
+    for (name, _) in body.surus.members.iter().filter(|(_, member)| !member.witness) {
+        let row = body.members.iter().chain(&body.surus.silent_members).find(|it| it.name == *name);
+        let at = match row.and_then(Row::address).filter(|_| !pooled) {
             Some(at) => at,
             // `/cluster` has no row for a member that was stopped cleanly, and no pooler address.
             None => {
@@ -73,7 +66,6 @@ fn all_hosts(client: &Client, body: &Value, pooled: bool) -> Outcome<Vec<Host>> 
     if hosts.is_empty() {
         return Err("the cluster has no database members yet".into());
     }
-    hosts.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(hosts)
 }
 
@@ -148,6 +140,7 @@ fn joined(hosts: &[Host], part: impl Fn(&HostPort) -> String) -> String {
 mod tests {
     use super::*;
     use crate::ctl::testing;
+    use crate::ctl::testing::typed;
 
     fn hosts(addresses: &[&str]) -> Vec<Host> {
         addresses.iter().map(|at| (String::new(), at.parse().expect("an address"))).collect()
@@ -182,9 +175,9 @@ mod tests {
                 "members": {"c": {}, "w": {"witness": true}, "b": {}, "a": {"left": true}}}});
         let key = json!({"conn_url": "postgres://[fd00::1]:1/postgres", "state": "unknown"});
         let client = testing::client(move |_| Some(key.clone()));
-        let found = all_hosts(&client, &body, false).expect("every address is known");
+        let found = all_hosts(&client, &typed(&body), false).expect("every address is known");
         assert_eq!(joined(&found, HostPort::to_string), "[fd00::1]:1,h2:2,h3:3");
-        let error = format!("{:?}", all_hosts(&client, &body, true));
+        let error = format!("{:?}", all_hosts(&client, &typed(&body), true));
         assert!(error.contains("is unknown while it is down"), "{error}");
     }
 }

@@ -1,18 +1,18 @@
 //! Decides whether a condition of `wait` holds. Whatever could not be checked is an obstacle.
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
 use super::condition::Condition;
 use crate::ctl::render::units;
 use surus_pure::cluster::rollout::readiness::{self, Replica};
 use surus_pure::config::{Dynamic, Tags};
+use surus_pure::patroni::bodies::cluster::{Cluster, Lag, MemberDetails};
+use surus_pure::patroni::bodies::status::{self, Sender};
 
 /// The responses that one poll has collected.
 #[derive(Debug, Default)]
 pub(super) struct Observation {
     /// The body of `/cluster`.
-    pub(super) cluster: Value,
+    pub(super) cluster: Cluster,
     pub(super) dynamic: Dynamic,
     /// Each queried member's own response, or the error of the request.
     pub(super) statuses: BTreeMap<String, Result<Status, String>>,
@@ -24,19 +24,19 @@ pub(super) struct Status {
     /// Whether the check passed.
     pub(super) leads: bool,
     /// The body, which is the same as that of `/patroni`.
-    pub(super) body: Value,
+    pub(super) body: status::Status,
 }
 
 /// Returns the reasons why the condition does not hold. The list is empty if it holds.
 pub(super) fn obstacles(condition: &Condition, seen: &Observation) -> Vec<String> {
-    let surus = &seen.cluster["surus"];
-    if let Some(obstacle) = surus["joining"].as_str() {
+    let surus = &seen.cluster.surus;
+    if let Some(obstacle) = &surus.joining {
         return vec![format!("the node has not joined a cluster yet; waiting for {obstacle}")];
     }
-    if surus["quorum"] != true {
+    if surus.quorum != Some(true) {
         return vec!["no member that responds has a quorum".into()];
     }
-    if surus["initialize"].as_str().is_none_or(str::is_empty) {
+    if surus.initialize.as_deref().is_none_or(str::is_empty) {
         return vec!["the cluster is not initialized yet".into()];
     }
     let checked = match condition {
@@ -61,7 +61,7 @@ fn leader(seen: &Observation, wanted: Option<&str>) -> Checked {
 }
 
 fn blocked_commits(seen: &Observation) -> Option<String> {
-    let lacks_standby = seen.cluster["surus"]["no_synchronous"].is_string();
+    let lacks_standby = seen.cluster.surus.no_synchronous.is_some();
     (seen.is_strict() && lacks_standby)
         .then(|| "commits are blocked until there is a synchronous standby".into())
 }
@@ -82,9 +82,9 @@ fn streaming(seen: &Observation, wanted: usize) -> Checked {
 fn pending_restarts(seen: &Observation) -> Vec<String> {
     let obstacle = |name: &str| match seen.running(name) {
         Err(obstacle) => Some(obstacle),
-        Ok(status) if status.body["pending_restart"] == true => {
-            let reasons = status.body["pending_restart_reason"].as_object().into_iter().flatten();
-            let names: Vec<&str> = reasons.map(|(parameter, _)| parameter.as_str()).collect();
+        Ok(status) if status.body.pending_restart => {
+            let reasons = status.body.pending_restart_reason.keys();
+            let names: Vec<&str> = reasons.map(String::as_str).collect();
             Some(format!("{name} needs a restart for {}", names.join(", ")))
         }
         Ok(_) => None,
@@ -101,7 +101,7 @@ fn may_stop(seen: &Observation, name: &str) -> Checked {
             "{name} is the leader; make another member the leader first, with `surus ctl switchover`"
         ));
     }
-    if seen.cluster["pause"] == true {
+    if seen.cluster.pause {
         missing.push("the cluster is paused and would not react; run `surus ctl resume`".into());
     }
     let others: Vec<&str> = seen.servers().filter(|it| ![name, leader].contains(it)).collect();
@@ -116,11 +116,11 @@ fn may_stop(seen: &Observation, name: &str) -> Checked {
 /// Checks that the other voters are a majority. A daemon gives up its vote when it stops cleanly,
 /// but that is not counted on, because the host may be reset before the daemon has finished.
 fn lost_majority(seen: &Observation, name: &str) -> Option<String> {
-    let votes = &seen.cluster["surus"]["votes"];
-    let is_dead = |voter: &str| list(&votes["dead"]).any(|dead| dead == voter);
-    let others = seen.members().filter(|(other, member)| *other != name && member["vote"] == true);
+    let votes = &seen.cluster.surus.votes;
+    let is_dead = |voter: &str| votes.dead.iter().any(|dead| dead == voter);
+    let others = seen.members().filter(|(other, member)| *other != name && member.vote);
     let (dead, alive): (Vec<&str>, Vec<&str>) = others.map(|it| it.0).partition(|it| is_dead(it));
-    if votes["majority"].as_u64().is_some_and(|majority| alive.len() as u64 >= majority) {
+    if (1..=alive.len()).contains(&votes.majority) {
         return None;
     }
     let remedy = match dead.is_empty() {
@@ -130,13 +130,13 @@ fn lost_majority(seen: &Observation, name: &str) -> Option<String> {
     Some(format!(
         "without {name}, only {} of {} voters would be running, which is not a majority; {remedy}",
         alive.len(),
-        votes["voters"]
+        votes.voters
     ))
 }
 
 /// Checks that a replica is complete and streams within `maximum_lag_on_failover`.
 fn check_replica(seen: &Observation, name: &str, leader: &Status) -> Result<(), String> {
-    if seen.member(name)?["build"].is_object() {
+    if seen.member(name)?.build.is_some() {
         return Err(format!("{name} is being built"));
     }
     let size = |bytes: u64| units::size(&bytes.into()).unwrap_or_default();
@@ -145,30 +145,27 @@ fn check_replica(seen: &Observation, name: &str, leader: &Status) -> Result<(), 
 
 /// Returns true if the replica streams directly from the leader and no tag excludes it.
 fn can_be_synchronous(seen: &Observation, name: &str, leader: &Status) -> bool {
-    let is_sender = |row: &Value| row["application_name"] == name && row["state"] == "streaming";
-    list(&leader.body["replication"]).any(is_sender)
-        && seen.running(name).is_ok_and(|status| !Tags::from(&status.body["tags"]).nosync())
-}
-
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
+    let is_sender =
+        |row: &Sender| row.application_name == name && row.state.as_deref() == Some("streaming");
+    leader.body.replication.iter().any(is_sender)
+        && seen.running(name).is_ok_and(|status| !Tags::from(&status.body.tags).nosync())
 }
 
 impl Observation {
     /// Returns all members, including those that the `members` array of `/cluster` omits.
-    fn members(&self) -> impl Iterator<Item = (&str, &Value)> {
-        let members = self.cluster["surus"]["members"].as_object().into_iter().flatten();
+    fn members(&self) -> impl Iterator<Item = (&str, &MemberDetails)> {
+        let members = self.cluster.surus.members.iter();
         members.map(|(name, member)| (name.as_str(), member))
     }
 
-    fn member(&self, name: &str) -> Result<&Value, String> {
-        let member = self.cluster["surus"]["members"].get(name);
+    fn member(&self, name: &str) -> Result<&MemberDetails, String> {
+        let member = self.cluster.surus.members.get(name);
         member.ok_or_else(|| format!("{name} is not a member of the cluster"))
     }
 
     /// Returns the names of the members that are not witnesses.
     fn servers(&self) -> impl Iterator<Item = &str> {
-        self.members().filter(|(_, member)| member["witness"] != true).map(|(name, _)| name)
+        self.members().filter(|(_, member)| !member.witness).map(|(name, _)| name)
     }
 
     fn is_strict(&self) -> bool {
@@ -179,7 +176,7 @@ impl Observation {
     fn running(&self, name: &str) -> Result<&Status, String> {
         let status = self.statuses.get(name).ok_or_else(|| format!("{name} is down"))?;
         let status = status.as_ref().map_err(|error| format!("could not check {name}: {error}"))?;
-        match status.body["state"].as_str().unwrap_or("unknown") {
+        match status.body.state.as_str() {
             "running" => Ok(status),
             state => Err(format!("PostgreSQL on {name} is in the state \"{state}\"")),
         }
@@ -187,14 +184,13 @@ impl Observation {
 
     /// Returns the name and status of the leader, if it passes its own health check.
     fn running_leader(&self) -> Result<(&str, &Status), String> {
-        let surus = &self.cluster["surus"];
-        if let Some(phase) = surus["switchover"]["phase"].as_str() {
+        let surus = &self.cluster.surus;
+        if let Some(phase) = surus.switchover.as_ref().map(|it| &it.phase) {
             return Err(format!("a leader change is in progress: {phase}"));
         }
-        let leads = |row: &&Value| row["role"] == "leader" || row["role"] == "standby_leader";
-        let row = list(&self.cluster["members"]).find(leads);
-        let Some(name) = row.and_then(|row| row["name"].as_str()) else {
-            let reason = surus["no_leader"].as_str().map(|reason| format!(": {reason}"));
+        let row = self.cluster.members.iter().find(|row| row.is_leader());
+        let Some(name) = row.map(|row| row.name.as_str()) else {
+            let reason = surus.no_leader.as_ref().map(|reason| format!(": {reason}"));
             return Err(format!("there is no leader{}", reason.unwrap_or_default()));
         };
         let status = self.running(name)?;
@@ -206,13 +202,13 @@ impl Observation {
 
     fn replica<'a>(&self, name: &'a str, leader: &Status) -> Result<Replica<'a>, String> {
         let body = &self.running(name)?.body;
-        let row = list(&self.cluster["members"]).find(|row| row["name"] == name);
+        let row = self.cluster.members.iter().find(|row| row.name == name);
         Ok(Replica {
             name,
-            nostream: Tags::from(&body["tags"]).nostream(),
-            streams: body["replication_state"] == "streaming",
-            is_on_leaders_timeline: body["timeline"] == leader.body["timeline"],
-            lag: row.and_then(|row| row["lag"].as_u64()),
+            nostream: Tags::from(&body.tags).nostream(),
+            streams: body.replication_state.as_deref() == Some("streaming"),
+            is_on_leaders_timeline: body.timeline == leader.body.timeline,
+            lag: row.and_then(|row| Lag::bytes(&row.lag)),
         })
     }
 

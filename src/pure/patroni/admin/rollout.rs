@@ -9,6 +9,7 @@ use crate::cluster::rollout::{Change, Options, RollingRestart, Stage, Status, Wa
 use crate::cluster::state::command::Command;
 use crate::cluster::{Millis, RaftId};
 use crate::patroni::Answer;
+use crate::patroni::bodies::cluster::Rollout;
 use crate::patroni::format::units;
 use crate::patroni::snapshot::Snapshot;
 
@@ -145,6 +146,10 @@ fn described(survey: &Survey, turns: &[Planned]) -> Vec<Value> {
 
 /// Returns the description of the current or last rolling restart, if there has been one.
 pub fn body(snapshot: &Snapshot) -> Option<Value> {
+    Some(snapshot.redact_output(json!(status(snapshot)?)))
+}
+
+pub(crate) fn status(snapshot: &Snapshot) -> Option<Rollout> {
     let restart = snapshot.view.cluster.rollout.as_deref()?;
     let survey = survey(snapshot).filter(|_| restart.is_active());
     let is_scheduled = restart.epoch == 0 && restart.options.scheduled_at.is_some();
@@ -170,15 +175,15 @@ pub fn body(snapshot: &Snapshot) -> Option<Value> {
         None => restart.is_active().then(|| "there is no leader".to_owned()),
     };
     let remaining = survey.map(|survey| described(&survey, &plan::turns(&survey, restart)));
-    Some(snapshot.redact_output(json!({
-        "state": state,
-        "version": restart.version,
-        "options": restart.options,
-        "done": restart.done.iter().map(|done| &done.name).collect::<Vec<_>>(),
-        "member": restart.turn.as_ref().map(|turn| &turn.name),
-        "step": step,
-        "waiting_for": waiting_for,
-        "plan": remaining.unwrap_or_default(),
-        "reason": restart.halt_reason(),
-    })))
+    Some(Rollout {
+        state: state.into(),
+        version: restart.version,
+        options: json!(restart.options),
+        done: restart.done.iter().map(|done| done.name.clone()).collect(),
+        member: restart.turn.as_ref().map(|turn| turn.name.clone()),
+        step,
+        waiting_for,
+        plan: remaining.unwrap_or_default(),
+        reason: restart.halt_reason().map(str::to_owned),
+    })
 }

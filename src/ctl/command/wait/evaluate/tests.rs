@@ -1,7 +1,21 @@
 //! Tests the conditions of `wait`.
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
+use crate::ctl::testing::typed;
+
+/// A [`super::Observation`] whose bodies are still JSON.
+#[derive(Default)]
+struct Observation {
+    cluster: Value,
+    dynamic: Dynamic,
+    statuses: BTreeMap<String, Result<Status, String>>,
+}
+
+struct Status {
+    leads: bool,
+    body: Value,
+}
 
 /// Returns a healthy cluster with the primary `a` and the replicas `b` and `c`.
 fn healthy() -> Observation {
@@ -43,6 +57,10 @@ fn make_c_witness(seen: &mut Observation) {
 fn missing(condition: &str, change: impl FnOnce(&mut Observation)) -> String {
     let mut seen = healthy();
     change(&mut seen);
+    let status = |Status { leads, body }| super::Status { leads, body: typed(&body) };
+    let statuses = seen.statuses.into_iter().map(|(name, it)| (name, it.map(status))).collect();
+    let seen =
+        super::Observation { cluster: typed(&seen.cluster), dynamic: seen.dynamic, statuses };
     obstacles(&condition.parse().expect("a condition"), &seen).join(" | ")
 }
 
@@ -167,7 +185,7 @@ fn may_stop_keeps_standby_for_strict_mode() {
     let changes: [fn(&mut Observation); 3] = [
         make_c_witness,
         |seen| status(seen, "c").body["tags"] = json!({"nosync": true}),
-        |seen| status(seen, "a").body["replication"][1] = Value::Null,
+        |seen| status(seen, "a").body["replication"][1] = json!({}),
     ];
     for change in changes {
         let text = missing("may-stop=b", |seen| {

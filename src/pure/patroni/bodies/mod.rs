@@ -1,0 +1,10 @@
+//! The response bodies that the REST server writes and the commands read.
+//!
+//! The order of the fields is that of the response. A client may read the response of another
+//! version or of Patroni, so a missing field has a default and an unknown field is ignored.
+pub mod cluster;
+pub mod status;
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
