@@ -7,9 +7,8 @@
 //! [`statechart`] is the stable library API and follows semantic versioning. It loads, validates,
 //! steps and draws statecharts, and is also available as the crate `surus-statechart`.
 //!
-//! All other modules are internal, and are public for the binary, the tests and the fuzz targets.
-//! Paths that were public in a release keep compiling; `src/compat/paths.tsv` lists the paths that
-//! have moved.
+//! All other modules are internal. Paths that were public in a release keep compiling, and no new
+//! ones are exported; `src/compat/paths.tsv` lists the paths that have moved.
 #[doc(hidden)]
 pub mod cli;
 mod compat;

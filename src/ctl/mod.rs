@@ -160,4 +160,4 @@ fn perform(arguments: &Arguments) -> Outcome {
 }
 
 // Released paths of the modules that have moved.
-pub use crate::compat::ctl::*;
+pub use crate::compat::current::ctl::*;

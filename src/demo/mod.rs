@@ -203,7 +203,7 @@ fn exit_message(dir_argument: &str) -> String {
 }
 
 // Released paths of the modules that have moved.
-pub use crate::compat::demo::*;
+pub use crate::compat::current::demo::*;
 
 #[cfg(test)]
 mod tests {

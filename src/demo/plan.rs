@@ -231,7 +231,7 @@ impl Passwords {
 }
 
 // Released names of the items that were renamed.
-pub use crate::compat::demo::plan::*;
+pub use crate::compat::current::demo::plan::*;
 
 #[cfg(test)]
 mod tests {

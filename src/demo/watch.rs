@@ -148,7 +148,7 @@ fn members(body: Cluster) -> Vec<Member> {
 }
 
 // Released names of the items that were renamed.
-pub use crate::compat::demo::watch::*;
+pub use crate::compat::current::demo::watch::*;
 
 #[cfg(test)]
 mod tests {

@@ -18,6 +18,7 @@ pub mod peer;
 pub mod postgres;
 pub mod rest;
 pub mod rest_client;
+pub mod state_files;
 pub mod storage;
 #[cfg(test)]
 mod testing;
@@ -25,3 +26,6 @@ pub mod tls;
 
 #[path = "../compat/host_methods.rs"]
 mod compat;
+#[doc(hidden)]
+#[path = "../compat/host_functions.rs"]
+pub mod compat_functions;

@@ -1,11 +1,11 @@
 //! A model of PostgreSQL: a data directory with its WAL, and an optional postmaster.
-pub(crate) mod blocking;
+pub mod blocking;
 pub mod commits;
 pub mod data_directory;
 pub(crate) mod foreign_data;
 pub(crate) mod logical_slots;
 pub(crate) mod postmaster;
-pub(crate) mod recovery;
+pub mod recovery;
 pub(crate) mod replication;
 pub mod slots;
 pub mod wal;

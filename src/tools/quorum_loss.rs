@@ -18,6 +18,7 @@ use crate::ctl::config_file::ConfigOption;
 use crate::ctl::render::table::line;
 use crate::ctl::{self, client, prompt};
 use surus_host::os::clock;
+use surus_host::state_files;
 use surus_host::storage::journal::Journal;
 use surus_host::storage::load::{founding_record_of, restored};
 use surus_host::storage::raft_log::{Identity, Loaded, LogStore, LogWrite, SledLog};
@@ -141,7 +142,7 @@ fn preview(state_dir: &Path) -> Result<(Identity, Recovery), Problem> {
 }
 
 fn log_path(state_dir: &Path) -> Result<PathBuf, Problem> {
-    let path = state_dir.join("log");
+    let path = state_dir.join(state_files::LOG);
     if !path.join("db").try_exists().context(path.display())? {
         return Err(problem!(
             "{}: no Raft log found; check that raft.data_dir is correct",
@@ -261,7 +262,7 @@ pub(super) fn record_in_journal(
     cause: &str,
     knowledge: &Value,
 ) -> io::Result<()> {
-    let (mut journal, aside) = Journal::open_or_recreate(&state_dir.join("journal"))?;
+    let (mut journal, aside) = Journal::open_or_recreate(&state_dir.join(state_files::JOURNAL))?;
     if let Some(message) = aside {
         line(&message);
     }
@@ -286,7 +287,7 @@ pub(super) fn keep_owner(state_dir: &Path) -> io::Result<()> {
     // owner could replace entries while root changes their ownership.
     let root_dir = File::open(state_dir)?;
     let owner = root_dir.metadata()?;
-    let mut open = vec![PathBuf::from("log"), PathBuf::from("journal")];
+    let mut open = vec![PathBuf::from(state_files::LOG), PathBuf::from(state_files::JOURNAL)];
     while let Some(path) = open.pop() {
         let resolve_flags = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;

@@ -24,6 +24,7 @@ use surus_host::os::fs::Files;
 use surus_host::os::private_file;
 use surus_host::os::rng::random_id;
 use surus_host::peer::OwnKeys;
+use surus_host::state_files;
 use surus_host::storage::decommission;
 use surus_host::storage::journal::Journal;
 use surus_host::storage::load::{founding_record_of, restored};
@@ -120,7 +121,7 @@ fn with_key(
 
 fn from_stopped_node(config: Option<&Config>) -> Result<Saved, Problem> {
     let config = config.ok_or("there is no configuration")?;
-    let path = config.raft.data_dir.join("log");
+    let path = config.raft.data_dir.join(state_files::LOG);
     let loaded =
         SledLog::read_stopped(&path).context(format_args!("could not read {}", path.display()))?;
     let cluster_id = founding_record_of(&loaded)?.cluster_id.unwrap_or_default();
@@ -257,7 +258,7 @@ fn create_state_dir(state_dir: &Path) -> io::Result<()> {
 /// Writes the new cluster's Raft log atomically. The log is checked again under its lock, because a
 /// daemon may have been started since the confirmation prompt.
 fn write_restored_log(state_dir: &Path, id: u64, restoration: &Restoration) -> Result<(), Problem> {
-    let path = state_dir.join("log");
+    let path = state_dir.join(state_files::LOG);
     let (mut log, found) = SledLog::open(&path).context(path.display())?;
     if found != Loaded::default() {
         return Err(problem!(
@@ -266,7 +267,7 @@ fn write_restored_log(state_dir: &Path, id: u64, restoration: &Restoration) -> R
             path.display()
         ));
     }
-    let journal = state_dir.join("journal");
+    let journal = state_dir.join(state_files::JOURNAL);
     if let Some(aside) = Journal::move_aside_if_used(&journal).context(journal.display())? {
         table::line(&format!("The journal of the old state was moved to {}.", aside.display()));
     }

@@ -8,6 +8,7 @@ mod exhaustive;
 mod fuzz;
 mod linearizability;
 mod operations;
+mod repairs;
 mod replay;
 mod rollout;
 mod round_trips;

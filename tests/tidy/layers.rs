@@ -18,8 +18,16 @@ const LAYERS: &[(&str, Rows)] = &[
 ];
 
 /// Modules that all of their siblings may import.
-const SHARED: &[&str] =
-    &["pure/input", "pure/problem", "host/log", "host/os", "host/tls", "host/node/state"];
+const SHARED: &[&str] = &[
+    "pure/input",
+    "pure/problem",
+    "host/log",
+    "host/os",
+    "host/tls",
+    "host/state_files",
+    "host/node/state",
+    "host/node/task",
+];
 
 const FLOWS: &str = "bootstrap cluster_init demote node promote rejoin replica_build restart \
                      rollout standby_leader switchover";
@@ -89,15 +97,14 @@ const NODE: Rows = &[
     ("diagnostics", "health maintenance provision"),
     ("config_files", "source health hooks"),
     ("standby", "source remote_choice config_files"),
-    ("slots", "source health config_files"),
+    ("slots", "source health config_files standby/repair"),
     ("api", "watchdog health diagnostics config_files provision"),
     ("status", "provision slots"),
     ("transitions", "hooks"),
     ("flow_actor", "health transitions"),
     (
         "ha_loop",
-        "archive hooks maintenance watchdog health diagnostics config_files standby slots \
-         flow_actor provision takeover",
+        "hooks maintenance watchdog health config_files standby slots flow_actor provision takeover",
     ),
 ];
 
@@ -106,7 +113,7 @@ const COMMANDS: Rows = &[
     (
         "ctl",
         "pure host/config host/os/account host/os/fs host/os/procfs host/peer/OwnKeys \
-         host/postgres/Connection host/postgres/client/error/sqlstate \
+         host/postgres/Connection \
          host/postgres/client/libpq_defaults host/postgres/client/session \
          host/postgres/datadir/bootstrap_marker host/postgres/provision/initdb host/rest_client \
          host/postgres/provision/custom_method host/rest/ui/document \
@@ -118,6 +125,7 @@ const COMMANDS: Rows = &[
         "pure ctl host/config/check_ports host/config/examine host/config/whole \
          host/config/local_member/member_of host/os/account host/os/clock host/os/fs \
          host/os/private_file host/os/rng host/peer/OwnKeys host/rest_client/plain_agent \
+         host/state_files \
          host/storage/decommission host/storage/journal host/storage/load host/storage/raft_log",
     ),
 ];
@@ -264,4 +272,20 @@ fn restricted_names_stay_in_their_modules() {
             users.filter(move |(module, _)| !allowed.split(' ').any(|it| is_within(module, it)));
         others.map(move |(module, _)| format!("{module} must not use `{name}`: {reason}"))
     }));
+}
+
+/// No other test would notice a task that is never started.
+#[test]
+fn every_task_is_registered() {
+    let registry = super::read("src/host/daemon/tasks.rs");
+    let mut errors = Vec::new();
+    for file in super::files_under(&["src/host"], ".rs") {
+        for line in super::read(&file).lines() {
+            let name =
+                line.strip_prefix("impl Task for ").map(|it| it.trim_end_matches([' ', '{']));
+            let missing = name.filter(|name| !registry.contains(&format!("::{name}>(context);")));
+            errors.extend(missing.map(|name| format!("start {name} in src/host/daemon/tasks.rs")));
+        }
+    }
+    assert_none(errors);
 }

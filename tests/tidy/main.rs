@@ -16,6 +16,7 @@ mod links;
 mod mutations;
 #[path = "../common/prerequisite.rs"]
 mod prerequisite;
+mod public_api;
 mod routes;
 mod service;
 mod source;

@@ -32,7 +32,7 @@ pub fn modules() -> Modules {
         let files = [".rs", "/mod.rs", "/lib.rs"].map(|suffix| format!("src/{module}{suffix}"));
         let file = files.iter().find(|file| root().join(file).exists());
         let source = parse(&module, &read(file.unwrap_or(&files[0])));
-        pending.extend(source.children.iter().filter(|it| !it.ends_with("/compat")).cloned());
+        pending.extend(source.children.iter().filter(|it| !it.contains("/compat")).cloned());
         modules.insert(module, source);
     }
     modules
@@ -52,7 +52,7 @@ pub fn is_within(path: &str, module: &str) -> bool {
 }
 
 /// Returns true for `#[cfg(test)]` and for conditions on the `testing` feature.
-fn is_test_only(attributes: &[Attribute]) -> bool {
+pub fn is_test_only(attributes: &[Attribute]) -> bool {
     let mut lists = attributes.iter().filter_map(|attribute| attribute.meta.require_list().ok());
     lists.any(|list| list.path.is_ident("cfg") && list.tokens.to_string().contains("test"))
 }

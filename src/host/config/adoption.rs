@@ -1,6 +1,7 @@
 //! Predicts the adoption of a node's existing data, for `validate`.
 use crate::config::settings::with_scratch_server;
 use crate::postgres::Server;
+use crate::state_files;
 use surus_pure::adoption::{CACHE, Manager, Plan};
 use surus_pure::config::{Bootstrap, Config, Fault};
 
@@ -40,7 +41,7 @@ impl AdoptionCheck {
             }
         };
         let is_ours = found.as_ref().is_ok_and(|it| it.manager() == Some(Manager::Surus));
-        if is_ours && config.raft.data_dir.join("log").try_exists().unwrap_or(true) {
+        if is_ours && config.raft.data_dir.join(state_files::LOG).try_exists().unwrap_or(true) {
             return check;
         }
         let plan = Plan::new(config, own, found.as_ref());

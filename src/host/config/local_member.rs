@@ -9,6 +9,7 @@ use crate::postgres::client::connect::Socket;
 use crate::postgres::client::libpq_defaults::with_home_files;
 use crate::postgres::process::pidfd::PostmasterTracker;
 use crate::postgres::{Connection, Server};
+use crate::state_files;
 use surus_pure::cluster::state::Member;
 pub use surus_pure::config::hba_check::local_host;
 use surus_pure::config::{Config, Postgresql};
@@ -54,7 +55,7 @@ pub fn scheme(config: &Config) -> &'static str {
 pub fn server_of(config: &Postgresql, state_dir: &Path) -> Result<Server, Problem> {
     directories::refuse_overlap(&config.data_dir, state_dir).context("postgresql.data_dir")?;
     let run_as = Account::for_data_dir(&config.data_dir)?;
-    let own = state_dir.join("postgresql");
+    let own = state_dir.join(state_files::SERVER);
     directories::make_state_subdir(&own, run_as.as_ref()).context(own.display())?;
     let bin_dir = config::find_bin_dir(config)?;
     if let Some((key, reason)) = unknown_security_setting(config, &bin_dir) {

@@ -1,6 +1,7 @@
 //! Finds the reasons for which the daemon refuses to start with a configuration that it can parse.
 //! The checks change nothing, and `validate` reports the same reasons.
 use super::bin_dir::{data_version, select_bin_dir, version_of};
+use crate::state_files;
 use surus_pure::config::{Config, Dynamic, Postgresql};
 use surus_pure::postgres::version::{MANAGED, Version};
 
@@ -36,7 +37,8 @@ pub(super) fn malformed_initial_values(config: &Config) -> Vec<(String, String)>
     };
     let raft = &config.raft;
     let is_absent = |path: std::path::PathBuf| path.try_exists().is_ok_and(|exists| !exists);
-    let is_new = is_absent(raft.data_dir.join("log")) && is_absent(own.data_dir.join("PG_VERSION"));
+    let is_new = is_absent(raft.data_dir.join(state_files::LOG))
+        && is_absent(own.data_dir.join("PG_VERSION"));
     if !is_new || raft.token.is_some() || raft.token_file.is_some() {
         return Vec::new();
     }

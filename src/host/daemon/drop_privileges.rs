@@ -21,6 +21,7 @@ use crate::config::load_file;
 use crate::guard::orphans::{is_called_guard, kill_orphaned_guards};
 use crate::os::account::Account;
 use crate::os::fs::Files;
+use crate::state_files;
 use surus_pure::config::Config;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -76,7 +77,7 @@ fn owner(config: &Config) -> Option<Account> {
 /// running as root would not recognize that guard, which would then stop PostgreSQL at its
 /// deadline. There is no time to validate the configuration first, either.
 fn has_guard(files: Files<'_>, state: &Path, uid: u32) -> bool {
-    let pid_file = files.read(&state.join("guard.pid")).ok().flatten().unwrap_or_default();
+    let pid_file = files.read(&state.join(state_files::GUARD)).ok().flatten().unwrap_or_default();
     let recorded_pid = pid_file.lines().next().and_then(|pid| pid.parse::<i32>().ok());
     let runs_as = |pid: i32| fs::metadata(format!("/proc/{pid}")).map(|meta| meta.uid()).ok();
     recorded_pid.is_some_and(|pid| is_called_guard(pid) && runs_as(pid) == Some(uid))
@@ -87,7 +88,7 @@ fn has_guard(files: Files<'_>, state: &Path, uid: u32) -> bool {
 /// here. A guard with nothing left to guard is killed instead.
 fn has_root_guard(data_dir: Option<&Path>, state: &Path, files: Files<'_>) -> bool {
     // Surus 0.1.0 kept the PID file in the subdirectory.
-    let homes = [state.to_owned(), state.join("postgresql")];
+    let homes = [state.to_owned(), state.join(state_files::SERVER)];
     data_dir.map_or(0, |dir| kill_orphaned_guards(dir, None, None)) == 0
         && homes.iter().any(|home| has_guard(files, home, 0))
 }

@@ -16,6 +16,7 @@ use crate::postgres::Server;
 use crate::rest::Interface;
 use crate::rest::handle::Handle;
 use crate::rest_client::{Client, base, parse};
+use crate::state_files;
 use crate::storage::decommission;
 use crate::storage::load::{founding_record_of, restored};
 use crate::storage::raft_log::SledLog;
@@ -99,7 +100,7 @@ async fn patroni_files(server: &Server) -> Result<Vec<PathBuf>, Problem> {
 
 /// Reads the Raft log. Returns `None` if no PostgreSQL cluster has been created or adopted yet.
 fn stored_cluster(state_dir: &Path, own: &str) -> Result<Option<StoredCluster>, Problem> {
-    let path = state_dir.join("log");
+    let path = state_dir.join(state_files::LOG);
     let loaded =
         SledLog::read_stopped(&path).context(format_args!("could not read {}", path.display()))?;
     let Some(id) = founding_record_of(&loaded)?.cluster_id else { return Ok(None) };

@@ -8,20 +8,15 @@ use actix::prelude::*;
 use super::drop_privileges::drop_root_privileges;
 use super::signals::Signals;
 use super::startup::{Built, build};
+use super::tasks;
 use crate::fatal::arm_exit_alarm;
 use crate::guard::watchdog_device;
 use crate::node::api::requests;
-use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
-use crate::node::health::{
-    disk_probe, disk_space, login_probe, monitor, peer_monitor, postmaster_probe, remote_monitor,
-    restored_data,
-};
+use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
-use crate::node::maintenance::daily_snapshot;
-use crate::node::standby::{foreign_history, stalled_replay, torn_record};
 use crate::node::{NodeContext, config_files, ha_loop, pooler};
-use crate::operations::{guard, inspect, propose};
+use crate::operations::{inspect, propose};
 use crate::os::systemd::Notifier;
 use crate::{config, log};
 use surus_pure::config::Config;
@@ -129,8 +124,7 @@ async fn run_node(built: Built) {
     let (ended, end) = tokio::sync::oneshot::channel();
     actix::spawn(monitor::keep_polling(context.clone(), words));
     actix::spawn(requests::serve_requests(context.clone(), requests));
-    actix::spawn(ha_loop::status_log::log_changes(context.clone()));
-    actix::spawn(daily_snapshot::run_daily_snapshots(context.clone()));
+    tasks::start_for_member(&context);
     context.wake.poll.notify_one();
     if context.config().postgresql.is_none() {
         tracing::info!("running as a witness: a voter without PostgreSQL");
@@ -147,16 +141,10 @@ async fn run_node(built: Built) {
             tracing::warn!("the first inspection failed: {problem}");
         }
         monitor::poll(&context, 0).await;
-        actix::spawn(ha_loop::rejoin_note::record_rejoins(context.clone()));
-        actix::spawn(login_probe::watch_logins(context.clone()));
-        actix::spawn(peer_monitor::watch_peer(context.clone()));
-        actix::spawn(torn_record::keep_repairing(context.clone()));
-        actix::spawn(stalled_replay::keep_reporting(context.clone()));
-        actix::spawn(foreign_history::keep_checking(context.clone()));
         let on_end = Box::new(move |_| {
             ended.send(()).ok();
         });
-        spawn_tasks(&context, FlowActor::node(context.clone(), on_end).start());
+        tasks::start_for_server(&context, FlowActor::node(context.clone(), on_end).start());
         end.await.ok();
         context.is_over.set(true);
         tokio::time::timeout(SAVE_TIMEOUT, prepare_for_patroni(&context)).await.ok();
@@ -176,18 +164,6 @@ async fn prepare_for_patroni(context: &NodeContext) {
     }
 }
 
-/// Spawns the tasks that run concurrently with the node's flow.
-fn spawn_tasks(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
-    actix::spawn(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
-    actix::spawn(guard::watch_guard(context.clone()));
-    actix::spawn(disk_probe::watch_disk(context.clone()));
-    actix::spawn(restored_data::watch_for_data(context.clone()));
-    actix::spawn(disk_space::watch_free_space(context.clone()));
-    actix::spawn(postmaster_probe::watch_new_connections(context.clone()));
-    actix::spawn(remote_monitor::watch_remote(context.clone()));
-    actix::spawn(ha_loop::run_cycles(context.clone(), node));
-}
-
 /// Runs a witness, which has no flows. It votes until a stop is requested and serves the REST API
 /// with the effective configuration.
 async fn witness(context: &Rc<NodeContext>) {
@@ -195,7 +171,6 @@ async fn witness(context: &Rc<NodeContext>) {
     while !context.asked.requests.borrow().stop {
         view.mark_unchanged();
         ha_loop::refresh_dynamic(context);
-        certificate_expiry::watch_as_witness(context);
         tokio::select! {
             changed = view.changed() => if changed.is_err() { break },
             () = context.wake.cycle.notified() => {}
@@ -231,7 +206,6 @@ mod tests {
 
     use super::*;
     use crate::log::redact::redact;
-    use crate::node::state::expiry_warnings::ExpiryWarnings;
     use crate::node::testing::FakeNode;
     use crate::postgres::process::callback::{Action, Call};
     use surus_pure::cluster::facts::sql::SqlFacts;
@@ -247,9 +221,7 @@ mod tests {
         let owners = Rc::strong_count(&node.context);
         let context = node.context.clone();
         let running = actix::spawn(run_node(Built { context, words, requests }));
-        // Four references are added: the node and the tasks for requests, logging and snapshots.
-        // The polling task has exited.
-        while Rc::strong_count(&node.context) != owners + 4 {
+        while Rc::strong_count(&node.context) <= owners + 1 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         before();
@@ -284,15 +256,6 @@ mod tests {
         assert!(node.context.callbacks.borrow_mut().take_running().is_empty());
     }
 
-    /// A witness runs no periodic maintenance, but it loses its vote when its certificate expires.
-    #[actix::test]
-    async fn witness_warns_about_expiring_certificate() {
-        let node = FakeNode::new("");
-        node.update_view(|view| view.raft.certificate_ends_at = Some(1));
-        run_until(&node, || ()).await;
-        assert!(node.context.seen.borrow().upkeep.certificates != ExpiryWarnings::default());
-    }
-
     /// Helper process, not a test. Acts as a starting daemon with a low descriptor limit.
     #[test]
     #[ignore = "a helper process, not a test"]
@@ -322,15 +285,5 @@ mod tests {
         daemon.args(crate::testing::only_test(module_path!(), "daemon")).env(ROLE, file);
         let ended = daemon.output().expect("the subprocess runs");
         assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stdout));
-    }
-
-    /// No other test would notice if one of these watcher tasks were never started.
-    #[actix::test]
-    async fn all_background_tasks_are_started() {
-        let node = FakeNode::new("");
-        let owners = Rc::strong_count(&node.context);
-        spawn_tasks(&node.context, Context::<FlowActor>::new().address());
-        // Each task holds a reference to the context.
-        assert_eq!(Rc::strong_count(&node.context), owners + 8);
     }
 }

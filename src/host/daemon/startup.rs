@@ -23,6 +23,7 @@ use crate::postgres::Server;
 use crate::postgres::process::callback::Callbacks;
 use crate::rest;
 use crate::rest::handle::{Handle, Request};
+use crate::state_files;
 use crate::storage::journal::Journal;
 use crate::storage::load::restored;
 use crate::storage::raft_log::{Loaded, SledLog};
@@ -143,7 +144,7 @@ async fn start_consensus(
 /// Opens the journal. If the Raft log is new, the journal is reset too, because the entries of an
 /// earlier journal would make this node treat every leader as a leader that it has already left.
 fn open_journal(state_dir: &Path, log_is_new: bool) -> Result<Journal, Problem> {
-    let path = state_dir.join("journal");
+    let path = state_dir.join(state_files::JOURNAL);
     let aside = if log_is_new { Journal::move_aside_if_used(&path) } else { Ok(None) };
     if let Some(aside) = aside.context(path.display())? {
         tracing::warn!("moved the journal of an earlier Raft log to {}", aside.display());
@@ -156,7 +157,7 @@ fn open_journal(state_dir: &Path, log_is_new: bool) -> Result<Journal, Problem> 
 }
 
 fn open_log(state_dir: &Path, config: &Config) -> Result<(SledLog, Loaded), Problem> {
-    let path = state_dir.join("log");
+    let path = state_dir.join(state_files::LOG);
     SledLog::open(&path).map_err(|error| open_log_error(&path, &error, config))
 }
 

@@ -37,6 +37,7 @@ use self::pidfd::Watched;
 use self::shared_page::Memory;
 use super::os::clock;
 use super::os::procfs::start_ticks;
+use crate::state_files;
 use surus_pure::cluster::Millis;
 use surus_pure::doctor::GuardFacts;
 use surus_pure::guard::Grant;
@@ -138,7 +139,7 @@ impl Guard {
 
     /// Returns true if an earlier daemon with the state directory `home` may have left a guard.
     pub(crate) fn is_recorded(home: &Path) -> io::Result<bool> {
-        Ok(home.join("guard.pid").try_exists()? || LegacyGuard::find(home)?.is_some())
+        Ok(home.join(state_files::GUARD).try_exists()? || LegacyGuard::find(home)?.is_some())
     }
 
     /// Takes over the deadline of a guard of Surus 0.1.0, then kills that guard.
@@ -157,7 +158,7 @@ impl Guard {
     }
 
     fn find_or_start(data_dir: PathBuf, home: &Path, binary: Option<&Path>) -> io::Result<Guard> {
-        let pid_file = home.join("guard.pid");
+        let pid_file = home.join(state_files::GUARD);
         let Some(old) = find(&pid_file)? else {
             return start(&data_dir, &pid_file, binary, None);
         };

@@ -2,6 +2,7 @@
 //! it to the `node` flow. Also runs housekeeping once per `loop_wait`.
 pub(crate) mod rejoin_note;
 mod rollout;
+pub(crate) mod second_primaries;
 pub(crate) mod status_log;
 
 use std::collections::BTreeMap;
@@ -14,16 +15,14 @@ use actix::Recipient;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use crate::node::archive::{history_files, pending_wal};
 use crate::node::config_files;
-use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::SituationChanged;
 use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
 use crate::node::maintenance::patroni_dynamic_json;
 use crate::node::provision::preflight;
 use crate::node::slots::{logical, physical, synchronized};
-use crate::node::standby::{paused_replay, streaming_check};
+use crate::node::standby::paused_replay;
 use crate::node::{NodeContext, takeover, watchdog};
 use crate::operations::guard;
 use crate::os::{clock, pulse};
@@ -34,7 +33,6 @@ use surus_pure::doctor::preflight::Action;
 use surus_pure::node::lease_in_pause::Leadership;
 use surus_pure::node::situation::{Situation, Sources};
 use surus_pure::operation::Method;
-use surus_pure::patroni::admin::pause::second_primaries;
 use surus_pure::patroni::admin::restart::{self, STARTED};
 use surus_pure::view::View;
 
@@ -124,24 +122,17 @@ async fn run_housekeeping(context: &Rc<NodeContext>) {
     } else {
         maintain_server(context).await;
     }
-    monitor::limit_log_size(context);
     guard::replace_dead_guard(context).await;
     guard::retry_guard_record(context).await;
     watchdog::maintain_watchdog(context, true);
-    if let Some(found) = new_second_primaries(context) {
-        tracing::error!(
-            "a member other than the leader is running as a primary, and its commits exist on no \
-             other member: {found}"
-        );
-    }
     context.publish();
-    certificate_expiry::warn_of_expiry(context);
     if status_log::is_status_informative(context) {
         context.log_status();
     }
 }
 
-/// Runs the part of housekeeping that depends on the cluster's configuration.
+/// Applies the cluster's configuration to the server. These steps must run in this order and with
+/// one configuration. Other periodic work belongs in a [`crate::node::task::Task`].
 async fn maintain_server(context: &Rc<NodeContext>) {
     save_for_patroni(context).await;
     follow_configuration(context).await;
@@ -150,24 +141,9 @@ async fn maintain_server(context: &Rc<NodeContext>) {
     // block every consumer.
     synchronized::update_awaited_slots(context).await;
     physical::maintain_slots(context).await;
-    logical::maintain_logical_slots(context);
     paused_replay::check_paused_replay(context).await;
-    history_files::archive_histories(context);
-    pending_wal::retry_retained(context);
-    streaming_check::diagnose_upstream(context);
+    context.seen.borrow().housekeeping.notify_waiters();
     takeover::import_history(context).await;
-}
-
-/// Returns the primaries other than the leader, if they have changed since the last call. During a
-/// pause Surus does not act on a manually promoted member, so an operator must be informed.
-fn new_second_primaries(context: &NodeContext) -> Option<String> {
-    let found = context.with_snapshot(|snapshot| {
-        let found: Vec<_> = second_primaries(snapshot).iter().map(ToString::to_string).collect();
-        found.join(", ")
-    });
-    let known = &mut context.seen.borrow_mut().upkeep.second_primaries;
-    let before = std::mem::replace(known, found.clone());
-    (!found.is_empty() && found != before).then_some(found)
 }
 
 /// Makes the replicated configuration effective for subsequent decisions.

@@ -21,6 +21,7 @@ pub mod standby;
 pub mod state;
 mod status;
 pub(crate) mod takeover;
+pub(crate) mod task;
 #[cfg(test)]
 pub mod testing;
 pub mod transitions;

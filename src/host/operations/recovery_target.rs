@@ -14,6 +14,7 @@ use crate::postgres::datadir::bootstrap_marker::RestoreRecord;
 use crate::postgres::{Connection, Server};
 use archive::Archive;
 use surus_pure::operation::Report;
+use surus_pure::postgres::format::process_title::awaited_file;
 use surus_pure::postgres::guc::recovery_target::{
     PARAMETERS, RecoveryEnd, RecoveryProgress, last_switch, left_by_restores,
 };
@@ -147,7 +148,7 @@ fn hint(
              {port}, user {user}; no password is needed from this host)"
         );
     }
-    let file = progress.doing.strip_prefix("waiting for ");
+    let file = awaited_file(&progress.doing);
     if let (true, Some(file)) = (is_stalled, file) {
         return format!(
             "recovery is waiting for {file}; check that it is in the archive and that \

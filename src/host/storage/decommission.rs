@@ -19,12 +19,10 @@ use super::durable;
 use crate::os::fs::Files;
 use crate::postgres::datadir::external_dirs::external_dirs;
 use crate::postgres::process::backends::real_path;
+use crate::state_files::LOG;
+use crate::state_files::REMOVED_PREFIX;
 use surus_pure::adoption::history::SAVED;
 use surus_pure::problem::{Problem, ResultExt, problem};
-
-/// Name prefix of the directories that hold an earlier state.
-const ASIDE_PREFIX: &str = "removed-";
-const LOG: &str = "log";
 
 /// Returns true if this directory contains a cluster's state.
 ///
@@ -55,7 +53,7 @@ pub fn move_aside(state_dir: &Path, data_dir: Option<&Path>) -> Result<PathBuf, 
         }
         _ => problem!("{}: {error}", log.display()),
     })?;
-    let name = format!("{ASIDE_PREFIX}{}", Timestamp::now().strftime("%Y%m%dT%H%M%SZ"));
+    let name = format!("{REMOVED_PREFIX}{}", Timestamp::now().strftime("%Y%m%dT%H%M%SZ"));
     let data = data_dir.map_or(Ok(Vec::new()), data_locations)?;
     let aside = move_into(state_dir, &data, &name)
         .context(format_args!("could not move {} aside", state_dir.display()))?;
@@ -80,7 +78,7 @@ fn move_into(state_dir: &Path, data: &[PathBuf], name: &str) -> io::Result<Strin
         let entry = entry?.file_name().to_owned();
         let text = entry.to_string_lossy().into_owned();
         let has_data = contains_postgres_data(&state_dir.join(&text), data);
-        if text.starts_with(ASIDE_PREFIX) {
+        if text.starts_with(REMOVED_PREFIX) {
             earlier.push(text);
         } else if !has_data && ![".", "..", LOG, SAVED].contains(&&*text) {
             state.push(entry);

@@ -5,6 +5,7 @@ use super::journal::Journal;
 use super::load::restored;
 use super::raft_log::SledLog;
 use crate::os::clock;
+use crate::state_files;
 use surus_pure::config::{Config, redact};
 use surus_pure::consensus::recovery::quorum_loss::last_state;
 use surus_pure::problem::{Problem, ResultExt};
@@ -15,12 +16,12 @@ use surus_pure::problem::{Problem, ResultExt};
 /// Returns an error that names the unreadable directory and the reason.
 pub fn from_state_dir(config: &Config) -> Result<Value, Problem> {
     let dir = &config.raft.data_dir;
-    let log_path = dir.join("log");
+    let log_path = dir.join(state_files::LOG);
     let loaded = SledLog::read_stopped(&log_path)
         .context(format_args!("could not read {}", log_path.display()))?;
     let log = restored(&loaded)?;
     let cluster = last_state(&log)?;
-    let journal_path = dir.join("journal");
+    let journal_path = dir.join(state_files::JOURNAL);
     let machines = Journal::read_stopped(&journal_path)
         .context(format_args!("could not read {}", journal_path.display()))?;
     let machines: Vec<Value> = machines

@@ -7,6 +7,7 @@ pub mod outdated_state;
 pub mod paused_replay;
 pub mod promotion_restarts;
 pub mod recovery_timeline;
+pub mod repair;
 pub mod requests;
 pub mod running_flows;
 pub mod situation;

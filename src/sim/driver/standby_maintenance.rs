@@ -11,12 +11,18 @@ use surus_pure::cluster::facts::Phase;
 use surus_pure::config::{Dynamic, Tags};
 use surus_pure::consensus::io::Input;
 use surus_pure::node::archive_bypass::{RUNNING_RESTORE_MS_MAX, Standby};
-use surus_pure::node::{paused_replay, status};
+use surus_pure::node::recovery_timeline::Target;
+use surus_pure::node::repair::{self, Repair, Symptom};
+use surus_pure::node::status;
+use surus_pure::node::torn_record::Fork;
 use surus_pure::postgres::version::Version;
+use surus_pure::postgres::wal::timeline_history::Switch;
+
+const VERSION: Version = Version(150_000);
 
 /// Returns a simulated standby as the input of the archive bypass rules.
 pub(crate) fn standby<'a>(tags: &'a Tags, dynamic: &'a Dynamic, phase: Phase) -> Standby<'a> {
-    Standby { tags, dynamic, phase, version: Version::major_release(15) }
+    Standby { tags, dynamic, phase, version: VERSION }
 }
 
 /// Runs one round. Returns true if it requested a restart or made PostgreSQL exit.
@@ -28,8 +34,62 @@ pub(crate) fn maintain_standby(world: &mut World, at: usize) -> bool {
         responds && world.network.reaches(at, from)
     });
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
-    let phase = host.state().map(status::phase).unwrap_or_default();
-    resume_replay(host, phase, ctx) || bypass_archive(host, phase, can_log_in, ctx)
+    maintain_archive_bypass(host, ctx);
+    let Some(server) = host.postgres.server.as_ref().filter(|it| it.accepts) else { return false };
+    let (recovery, timeout) = (&server.recovery, Some(RUNNING_RESTORE_MS_MAX));
+    let has_hung = can_log_in && recovery.has_timed_out(Blocker::RestoreCommand, timeout, ctx.now);
+    let Some(blocker) = recovery.blocker() else { return false };
+    let sql = host.daemon.as_ref().and_then(|daemon| daemon.published.as_ref()?.sql.as_ref());
+    let Some((timeline, at)) = sql.map(|sql| (sql.timeline, sql.replay_lsn)) else { return false };
+    let fork = Fork { switch: Switch { timeline, at }, next: timeline + 1 };
+    let target = &Target { timeline: fork.next, foreign: Vec::new() };
+    let symptom = match blocker {
+        Blocker::Limits => {
+            Symptom::PausedReplay { setting: "max_connections", running: "100", needed: "200" }
+        }
+        Blocker::RestoreCommand if has_hung => Symptom::HungRestoreCommand,
+        Blocker::TornRecord => Symptom::Fork(Some((fork, false))),
+        Blocker::OldTarget => Symptom::TargetTimeline { running: Some(timeline), target },
+        Blocker::RestoreCommand | Blocker::EndCommand => return false,
+    };
+    report(host, symptom, ctx)
+}
+
+/// Carries out the repair that `symptom` calls for. Returns true if there is one.
+pub(crate) fn report(host: &mut Host, symptom: Symptom, ctx: &mut Context) -> bool {
+    let (now, phase) = (host.local(ctx), host.state().map(status::phase).unwrap_or_default());
+    let Some(Daemon { core, published, repairs, archive_bypass, requests, .. }) = &mut host.daemon
+    else {
+        return false;
+    };
+    let Some((facts, sql)) = published.as_ref().and_then(|it| Some((it, it.sql.as_ref()?))) else {
+        return false;
+    };
+    let standby = repair::Standby {
+        now,
+        tags: &host.member.tags,
+        dynamic: core.dynamic(),
+        cluster: core.cluster(),
+        is_failsafe: core.founding_record().promise.is_some(),
+        phase,
+        copy: facts.copy,
+        version: VERSION,
+        sql,
+    };
+    let Some((repair, reason)) = repairs.decide(archive_bypass, standby, symptom) else {
+        return false;
+    };
+    ctx.log(host.at, &reason);
+    match repair {
+        Repair::Restart => {
+            requests.restart = true;
+            host.notify_soon(ctx);
+        }
+        Repair::ResumeReplay => host.end_postgres(false, ctx),
+        Repair::BeginTimeline(fork) => return report(host, Symptom::TimelineBegun(fork), ctx),
+        Repair::Postpone => {}
+    }
+    true
 }
 
 fn discard_obsolete_demotion(world: &mut World, at: usize) {
@@ -41,43 +101,16 @@ fn discard_obsolete_demotion(world: &mut World, at: usize) {
     }
 }
 
-fn resume_replay(host: &mut Host, phase: Phase, ctx: &mut Context) -> bool {
-    let (Some(daemon), Some(server)) = (&host.daemon, &host.postgres.server) else { return false };
-    let sql = daemon.published.as_ref().and_then(|facts| facts.sql.as_ref());
-    let is_paused = daemon.core.dynamic().pause;
-    let needed = if server.recovery.blocker() == Some(Blocker::Limits) { "200" } else { "100" };
-    let resumes = sql.is_some_and(|sql| paused_replay::needs_check(sql, phase, is_paused))
-        && paused_replay::is_too_low("100", needed);
-    if resumes {
-        ctx.log(host.at, "replay is resumed, and PostgreSQL exits because its limits are too low");
-        host.end_postgres(false, ctx);
-    }
-    resumes
-}
-
-fn bypass_archive(host: &mut Host, phase: Phase, can_log_in: bool, ctx: &mut Context) -> bool {
-    let now = host.local(ctx);
-    let Some(Daemon { core, published, archive_bypass, requests, .. }) = &mut host.daemon else {
-        return false;
-    };
+fn maintain_archive_bypass(host: &mut Host, ctx: &Context) {
+    let (now, phase) = (host.local(ctx), host.state().map(status::phase).unwrap_or_default());
+    let Some(Daemon { published, archive_bypass, .. }) = &mut host.daemon else { return };
     let sql = published.as_ref().and_then(|facts| facts.sql.as_ref());
     let streams = sql.is_some_and(|sql| sql.replication_state.as_deref() == Some("streaming"));
     archive_bypass.record_streaming(streams);
     archive_bypass.reenable_if_due(now, phase, streams, None);
-    let Some(server) = host.postgres.server.as_mut().filter(|server| server.accepts) else {
-        return false;
-    };
-    let recovery = &mut server.recovery;
-    if phase == Phase::Following {
-        recovery.lacks_archive = archive_bypass.is_command_disabled(); // the files are rewritten
+    let server = host.postgres.server.as_mut().filter(|server| server.accepts);
+    if let Some(server) = server.filter(|_| phase == Phase::Following) {
+        // The files are rewritten.
+        server.recovery.lacks_archive = archive_bypass.is_command_disabled();
     }
-    let restarts = can_log_in
-        && recovery.has_timed_out(Blocker::RestoreCommand, Some(RUNNING_RESTORE_MS_MAX), ctx.now)
-        && archive_bypass.request_restart(standby(&host.member.tags, core.dynamic(), phase));
-    if restarts {
-        ctx.log(host.at, "a restart is requested because restore_command hangs");
-        requests.restart = true;
-        host.notify_soon(ctx);
-    }
-    restarts
 }

@@ -18,6 +18,7 @@ use surus_pure::machine::stack::Frame;
 use surus_pure::machine::{Flow, Machine};
 use surus_pure::node::archive_bypass::ArchiveBypass;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
+use surus_pure::node::repair::Repairs;
 use surus_pure::node::situation::OperatorRequests;
 use surus_pure::operation::{Operation, Report};
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -113,8 +114,10 @@ pub struct Daemon {
     /// The unclaimed slots as the check independently tracks them, each with the host time in ms
     /// since which it has been unclaimed.
     pub unclaimed: BTreeMap<String, Millis>,
-    /// The restarts that make copies of logical slots take effect.
+    #[doc(hidden)]
+    #[deprecated(note = "unused")]
     pub restarts: Restarts,
+    pub(crate) repairs: Repairs,
     /// The bypass of a hanging restore_command.
     pub(crate) archive_bypass: ArchiveBypass,
     pub(crate) pooler: Driver,
@@ -140,7 +143,9 @@ impl Daemon {
             leader_at: (0, Lsn(0)),
             orphans: Orphans::default(),
             unclaimed: BTreeMap::new(),
+            #[allow(deprecated)]
             restarts: Restarts::default(),
+            repairs: Repairs::default(),
             archive_bypass: ArchiveBypass::default(),
             pooler: Driver::default(),
             pooler_facts: PoolerFacts::default(),

@@ -8,7 +8,8 @@ use crate::model::host::Host;
 use crate::model::remote_site::REMOTE;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::replication::{copy_of, needs_more_wal, node_of, responding_source};
-use surus_pure::operation::{BUILT_IN_DELTA, Report, Source, StartFault};
+use surus_pure::node::repair::FailedCopy;
+use surus_pure::operation::{BUILT_IN_DELTA, Report, Source};
 
 /// The number of copies per thousand that need WAL from their source to become consistent.
 const INCONSISTENT_PER_THOUSAND: u64 = 400;
@@ -116,12 +117,14 @@ pub fn examine_copy(world: &mut World, at: usize) -> Progress {
     let host = &mut world.hosts[at];
     let is_complete =
         host.postgres.cluster().is_some() && host.holds_known_cluster() != Some(false);
-    let is_stuck = lacks_wal || host.postgres.runs_as_primary();
-    let has_ended = !host.postgres.runs() && std::mem::take(&mut host.postgres.has_read);
-    let fault = match has_ended {
-        _ if !is_complete || is_stuck => StartFault::Copy,
-        true => StartFault::Unclear,
-        false => StartFault::Elsewhere,
+    let (runs, is_primary) = (host.postgres.runs(), host.postgres.runs_as_primary());
+    let has_read = !runs && std::mem::take(&mut host.postgres.has_read);
+    let copy = match () {
+        () if !is_complete => FailedCopy::Invalid,
+        () if runs => FailedCopy::Running { is_primary, awaits_wal: lacks_wal },
+        () if lacks_wal => FailedCopy::Stranded,
+        () if has_read => FailedCopy::ExitedInRecovery { has_diverged: false },
+        () => FailedCopy::NotRead,
     };
-    Done(Report::Examined(fault))
+    Done(Report::Examined(copy.fault()))
 }

@@ -4,7 +4,7 @@ use crate::engine::context::Context;
 use crate::model::host::Host;
 
 /// Blocks the recovery of the host's server, unless it is already blocked.
-pub(crate) fn block(host: &mut Host, blocker: Blocker, ctx: &mut Context) {
+pub fn block(host: &mut Host, blocker: Blocker, ctx: &mut Context) {
     let Some(server) = &mut host.postgres.server else { return };
     if server.recovery.blocked.is_none() {
         server.recovery.blocked = Some((blocker, ctx.now));

@@ -11,16 +11,18 @@ use super::data_directory::Cluster;
 use super::slots::LogicalSlot;
 use crate::check::safety::logical_continuity::{dropped_slot, skipped, stale_copy};
 use crate::driver::facts::{sql, walsenders};
+use crate::driver::standby_maintenance::report;
 use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::consumer::Consumer;
-use crate::model::daemon::Daemon;
 use crate::model::host::Host;
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical::{LogicalSlotTracker, Step, wanted};
 use surus_pure::cluster::slots::replica::Replica;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::Decoding;
+use surus_pure::node::repair::Symptom;
 use surus_pure::postgres::slot::slot_name;
 
 /// A consumer may disconnect or reconnect after this many ms. It is away for one period in three.
@@ -169,7 +171,7 @@ fn follow(
         }
     }
     world.hosts[at].disk.slots.known = known;
-    restart_for(world, at, &waits);
+    restart_for(&mut world.hosts[at], &waits, &mut world.ctx);
     stale_copy(&world.hosts[at], sql.replay_lsn)
 }
 
@@ -200,15 +202,11 @@ fn leaders_slot(world: &World, at: usize, name: &str) -> Option<LogicalSlot> {
 }
 
 /// Restarts this replica when its turn comes, if staged slot copies need a restart.
-fn restart_for(world: &mut World, at: usize, waits: &[&str]) {
-    let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
-    let now = host.local(ctx);
-    let Some(Daemon { core, restarts, requests, .. }) = &mut host.daemon else { return };
-    let (own, others) = (core.id(), core.reports(now).others());
-    let must_not_restart = core.cluster().is_paused() || core.founding_record().promise.is_some();
-    if restarts.is_due(waits, own, &others, must_not_restart, now) {
-        restarts.record_restart(waits, now);
-        requests.restart = true;
-        host.notify_soon(ctx);
-    }
+fn restart_for(host: &mut Host, names: &[&str], ctx: &mut Context) {
+    let Some(core) = host.daemon.as_ref().map(|daemon| &daemon.core) else { return };
+    // The reports are copied only if they matter, because this runs in every round.
+    let others = core.reports(host.local(ctx)).others().into_iter().filter(|_| !names.is_empty());
+    let (own, others): (_, Vec<Facts>) = (core.id(), others.cloned().collect());
+    let others = &Vec::from_iter(&others);
+    report(host, Symptom::StagedSlots { names, own, others, has_clients: false }, ctx);
 }

@@ -1,14 +1,18 @@
-//! Models what can block the recovery of a standby: a hanging command, or limits that are lower
-//! than the primary's. The simulated archive contains no WAL.
+//! Models what can block the recovery of a standby: a hanging command, limits that are lower
+//! than the primary's, or a timeline switch. The simulated archive contains no WAL.
 use surus_pure::cluster::Millis;
 
 /// What the startup process is waiting for. The wait lasts until the server exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Blocker {
+pub enum Blocker {
     RestoreCommand,
     EndCommand,
     /// Replay has paused because the primary's `max_connections` exceeds the standby's.
     Limits,
+    /// Replay waits for the rest of a record that the former primary did not finish.
+    TornRecord,
+    /// The server was started with a target timeline that the cluster has left.
+    OldTarget,
 }
 
 /// The recovery state of one server.

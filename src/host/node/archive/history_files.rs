@@ -2,7 +2,7 @@
 use std::rc::Rc;
 
 use crate::node::NodeContext;
-use crate::node::state::local::ArchivedHistories;
+use crate::node::task::{Schedule, Task};
 use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::recovery::timelines::name;
@@ -15,32 +15,28 @@ use surus_pure::problem::Problem;
 const RETRY_INTERVAL_MS: Millis = 10_000;
 const RETRY_INTERVAL_MS_MAX: Millis = 60_000;
 
-/// Starts archiving the history files below the leader's timeline in the background. Called by
-/// housekeeping; returns immediately.
-pub fn archive_histories(context: &Rc<NodeContext>) {
-    let Ok(server) = context.server() else { return };
-    let leads = context.view().lease.held;
-    let mut seen = context.seen.borrow_mut();
-    if !leads {
-        seen.server.failures.history_not_archived = None;
-        return;
+#[derive(Default)]
+pub(crate) struct HistoryArchiver {
+    /// The leader's timeline and its server's start time. A restart may change archive_mode.
+    of: (u32, String),
+    /// The number of attempts that the archive has rejected.
+    attempts: u32,
+    /// The earliest time of the next attempt; the maximum value if nothing is left to do.
+    not_before: Millis,
+}
+
+impl Task for HistoryArchiver {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::AfterHousekeeping
     }
-    let Some(sql) = seen.server.sql.as_ref().filter(|sql| !sql.in_recovery) else { return };
-    let of = (sql.timeline, sql.postmaster_start_time.clone());
-    if seen.upkeep.histories.of != of {
-        seen.upkeep.histories =
-            ArchivedHistories { of: of.clone(), ..ArchivedHistories::default() };
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        if self.is_due(context) {
+            let outcome = archive_missing(context, &context.server()?, self.of.0).await;
+            self.record_outcome(context, outcome);
+        }
+        Ok(())
     }
-    let now = clock::now();
-    if of.0 < 2 || seen.upkeep.histories.rests || now < seen.upkeep.histories.not_before {
-        return;
-    }
-    seen.upkeep.histories.rests = true;
-    let context = context.clone();
-    actix::spawn(async move {
-        let outcome = archive_missing(&context, &server, of.0).await;
-        record_outcome(&context, &of, outcome);
-    });
 }
 
 async fn archive_missing(
@@ -52,49 +48,64 @@ async fn archive_missing(
     server.archive_missing_histories(timeline, &archiving, restore.as_deref()).await
 }
 
-fn record_outcome(
-    context: &NodeContext,
-    of: &(u32, String),
-    outcome: Result<HistoryArchiving, Problem>,
-) {
-    let seen = &mut *context.seen.borrow_mut();
-    let (progress, reported) =
-        (&mut seen.upkeep.histories, &mut seen.server.failures.history_not_archived);
-    if progress.of != *of {
-        return;
+impl HistoryArchiver {
+    fn is_due(&mut self, context: &NodeContext) -> bool {
+        let mut seen = context.seen.borrow_mut();
+        if !context.view().lease.held {
+            seen.server.failures.history_not_archived = None;
+            return false;
+        }
+        let Some(sql) = seen.server.sql.as_ref().filter(|sql| !sql.in_recovery) else {
+            return false;
+        };
+        let of = (sql.timeline, sql.postmaster_start_time.clone());
+        if self.of != of {
+            *self = HistoryArchiver { of, ..HistoryArchiver::default() };
+        }
+        self.of.0 >= 2 && clock::now() >= self.not_before
     }
-    match outcome {
-        Ok(HistoryArchiving::Whole) => {
-            if reported.take().is_some() {
-                tracing::info!("archived the remaining timeline history files");
+
+    fn record_outcome(
+        &mut self,
+        context: &NodeContext,
+        outcome: Result<HistoryArchiving, Problem>,
+    ) {
+        let reported = &mut context.seen.borrow_mut().server.failures.history_not_archived;
+        self.not_before = match outcome {
+            Ok(HistoryArchiving::Whole) => {
+                if reported.take().is_some() {
+                    tracing::info!("archived the remaining timeline history files");
+                }
+                Millis::MAX
             }
-            return;
-        }
-        Ok(HistoryArchiving::NotYet) => {}
-        Ok(HistoryArchiving::Lost) => {
-            tracing::error!(
-                file = name(of.0),
-                "the history file of the leader's timeline is missing from pg_wal, so no replica \
-                 can be built; restore it from the archive or from pg_wal of another member"
-            );
-            return;
-        }
-        Ok(HistoryArchiving::Lacks(numbers, problem)) => {
-            let finding = history_not_archived(&names(&numbers), &problem);
-            if reported.is_none() {
-                tracing::warn!("{}; {}", finding.sentence, finding.remedy);
+            Ok(HistoryArchiving::NotYet) => 0,
+            Ok(HistoryArchiving::Lost) => {
+                tracing::error!(
+                    file = name(self.of.0),
+                    "the history file of the leader's timeline is missing from pg_wal, so no \
+                     replica can be built; restore it from the archive or from pg_wal of another \
+                     member"
+                );
+                Millis::MAX
             }
-            *reported = Some(finding);
-            progress.attempts = progress.attempts.saturating_add(1);
-            let interval = RETRY_INTERVAL_MS * Millis::from(progress.attempts);
-            progress.not_before = clock::now() + interval.min(RETRY_INTERVAL_MS_MAX);
-        }
-        Err(problem) => {
-            tracing::warn!("could not archive the history files of skipped timelines: {problem}");
-            progress.not_before = clock::now() + RETRY_INTERVAL_MS;
-        }
+            Ok(HistoryArchiving::Lacks(numbers, problem)) => {
+                let finding = history_not_archived(&names(&numbers), &problem);
+                if reported.is_none() {
+                    tracing::warn!("{}; {}", finding.sentence, finding.remedy);
+                }
+                *reported = Some(finding);
+                self.attempts = self.attempts.saturating_add(1);
+                let interval = RETRY_INTERVAL_MS * Millis::from(self.attempts);
+                clock::now() + interval.min(RETRY_INTERVAL_MS_MAX)
+            }
+            Err(problem) => {
+                tracing::warn!(
+                    "could not archive the history files of skipped timelines: {problem}"
+                );
+                clock::now() + RETRY_INTERVAL_MS
+            }
+        };
     }
-    progress.rests = false;
 }
 
 /// Returns the names of the history files of these timelines.
@@ -108,40 +119,20 @@ mod tests {
     use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::sql::SqlFacts;
 
-    #[actix::test]
-    async fn leader_past_first_timeline_archives_history_files() {
-        let node = FakeNode::new("");
-        let starts_archiving = |timeline: u32, in_recovery: bool, not_before: Millis| {
-            let of = (timeline, String::new());
-            let known = ArchivedHistories { of, not_before, ..ArchivedHistories::default() };
-            node.context.seen.borrow_mut().upkeep.histories = known;
-            node.set_sql_facts(SqlFacts { timeline, in_recovery, ..SqlFacts::default() });
-            archive_histories(&node.context);
-            node.context.seen.borrow().upkeep.histories.rests
-        };
-        assert!(!starts_archiving(2, false, 0), "the node is not the leader");
-        node.lease(1);
-        assert!(starts_archiving(2, false, 0) && starts_archiving(3, false, 0));
-        assert!(!starts_archiving(1, false, 0) && !starts_archiving(2, true, 0));
-        assert!(
-            !starts_archiving(2, false, clock::now() + 60_000),
-            "the last attempt has just failed"
-        );
-    }
-
     /// Otherwise a restore to `latest` stops at the second promotion.
     #[actix::test]
-    async fn archiving_starts_again_after_next_promotion() {
-        let node = FakeNode::new("");
+    async fn leader_archives_history_files_after_each_promotion() {
+        let (node, mut task) = (FakeNode::new(""), HistoryArchiver::default());
+        let mut is_due = |timeline: u32, in_recovery: bool| {
+            node.set_sql_facts(SqlFacts { timeline, in_recovery, ..SqlFacts::default() });
+            let is_due = task.is_due(&node.context);
+            task.record_outcome(&node.context, Ok(HistoryArchiving::Whole));
+            is_due
+        };
+        assert!(!is_due(2, false), "the node is not the leader");
         node.lease(1);
-        let (of, attempts) = ((2, String::new()), 3);
-        let known = ArchivedHistories { of, attempts, not_before: 0, rests: true };
-        node.context.seen.borrow_mut().upkeep.histories = known;
-        node.set_sql_facts(SqlFacts { timeline: 3, ..SqlFacts::default() });
-        archive_histories(&node.context);
-        let started =
-            ArchivedHistories { of: (3, String::new()), rests: true, ..Default::default() };
-        assert_eq!(node.context.seen.borrow().upkeep.histories, started);
+        assert!(!is_due(1, false) && !is_due(2, true));
+        assert!(is_due(2, false) && !is_due(2, false) && is_due(3, false));
     }
 
     /// A file named with the decimal number would belong to a different timeline.
@@ -152,31 +143,20 @@ mod tests {
 
     #[actix::test]
     async fn rejected_history_is_reported_and_retried_until_archived() {
-        let node = FakeNode::new("");
-        let of = (2, String::from("its start"));
-        let known = ArchivedHistories { of: of.clone(), ..ArchivedHistories::default() };
-        node.context.seen.borrow_mut().upkeep.histories = known;
-        let after = |outcome: Result<HistoryArchiving, Problem>| {
-            node.context.seen.borrow_mut().upkeep.histories.rests = true;
-            record_outcome(&node.context, &of, outcome);
-            let progress = &mut node.context.seen.borrow_mut().upkeep.histories;
-            let soon = clock::now() + 1..=clock::now() + RETRY_INTERVAL_MS_MAX;
-            (progress.rests, soon.contains(&std::mem::take(&mut progress.not_before)))
+        let (node, mut task) = (FakeNode::new(""), HistoryArchiver::default());
+        let mut delay_after = |outcome| {
+            task.record_outcome(&node.context, outcome);
+            task.not_before.saturating_sub(clock::now())
         };
+        let soon = 1..=RETRY_INTERVAL_MS_MAX;
         let lacks = || Ok(HistoryArchiving::Lacks(vec![3], String::new()));
-        assert_eq!(
-            after(Ok(HistoryArchiving::NotYet)),
-            (false, false),
-            "the next attempt is not delayed"
-        );
         let reported = || node.context.seen.borrow().server.failures.history_not_archived.clone();
-        assert!((0..100).all(|_| after(lacks()) == (false, true)));
+        assert_eq!(delay_after(Ok(HistoryArchiving::NotYet)), 0);
+        assert!((0..100).all(|_| soon.contains(&delay_after(lacks()))));
         assert!(reported().is_some_and(|it| it.sentence.contains("00000003.history")));
-        assert_eq!(after(Err("it does not answer".into())), (false, true));
-        assert!(after(Ok(HistoryArchiving::Whole)).0, "nothing is left to do");
+        assert!(soon.contains(&delay_after(Err("it does not answer".into()))));
+        assert!(delay_after(Ok(HistoryArchiving::Whole)) > *soon.end(), "nothing is left to do");
         assert_eq!(reported(), None);
-        assert!(after(Ok(HistoryArchiving::Lost)).0, "the loss is logged only once");
-        record_outcome(&node.context, &(3, String::new()), Err("of another server".into()));
-        assert!(node.context.seen.borrow().upkeep.histories.rests);
+        assert!(delay_after(Ok(HistoryArchiving::Lost)) > *soon.end(), "it is logged only once");
     }
 }

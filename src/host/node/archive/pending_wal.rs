@@ -3,6 +3,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
+use crate::node::task::{Schedule, Task};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -13,7 +14,7 @@ use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::settings::parameter_text;
 use surus_pure::postgres::state::Role;
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Total timeout for archiving all files. The remainder is retained in a separate directory, so
 /// that a faulty archive cannot keep a node out of service.
@@ -140,11 +141,6 @@ async fn archive_or_retain(
         "could not archive this WAL, and no other node will archive it; it is retained in the \
          given directory and will be retried"
     );
-    let offer_at = &mut context.seen.borrow_mut().upkeep.offer_at;
-    // A running attempt schedules the next one when it finishes.
-    if *offer_at != Millis::MAX {
-        *offer_at = clock::now() + RETRY_INTERVAL_MS;
-    }
     Ok(())
 }
 
@@ -193,63 +189,68 @@ fn is_on(mode: String) -> bool {
     ["on", "always", "true", "yes", "1"].contains(&mode.to_lowercase().as_str())
 }
 
-/// Starts an attempt to archive the retained WAL in the background. Called by housekeeping; returns
-/// immediately.
-pub fn retry_retained(context: &Rc<NodeContext>) {
-    let Ok(server) = context.server() else { return };
-    let now = clock::now();
-    if now < context.seen.borrow().upkeep.offer_at {
-        return;
-    }
-    context.seen.borrow_mut().upkeep.offer_at = Millis::MAX;
-    let context = context.clone();
-    actix::spawn(async move {
-        if let Err(problem) = archive_retained(&context, &server).await {
-            let message = format!("could not archive retained WAL: {problem}");
-            context.warn_once(&message);
-        }
-        context.seen.borrow_mut().upkeep.offer_at = clock::now() + RETRY_INTERVAL_MS;
-    });
+/// Archives the WAL that was retained.
+#[derive(Default)]
+pub(crate) struct RetainedWal {
+    /// The earliest time of the next attempt.
+    due_at: Millis,
+    /// The earliest time of the next attempt through archive_library.
+    library_at: Millis,
+    /// The file at which the last attempt ran out of time; empty if it reached all files.
+    refused_last: String,
 }
 
-async fn archive_retained(context: &NodeContext, server: &Server) -> Result<(), Problem> {
-    let poll = server.clone();
-    if blocking(move || poll.preserved_files()).await??.is_empty() {
-        return Ok(());
+impl Task for RetainedWal {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::AfterHousekeeping
     }
-    let archiving = archive(context, server).await;
-    let refused_max = match archiving {
-        Archiving::Off => return Ok(()),
-        Archiving::Library if !leads(context) => {
-            return Err(problem!(
-                "archive_library will archive the files in {} once this member is the leader; \
-                 alternatively, copy them to the archive and remove them from that directory",
-                server.unarchived_dir().display()
-            ));
-        }
-        Archiving::Library if clock::now() < context.seen.borrow().upkeep.library_at => {
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        if clock::now() < self.due_at {
             return Ok(());
         }
-        Archiving::Library => Duration::ZERO,
-        _ => REJECTED_FILES_TIMEOUT,
-    };
-    let mut last = std::mem::take(&mut context.seen.borrow_mut().upkeep.refused_last);
-    let outcome = server.archive_preserved(&archiving, refused_max, &mut last).await;
-    context.seen.borrow_mut().upkeep.refused_last = last;
-    let outcome = outcome?;
-    if archiving == Archiving::Library && !outcome.left.is_empty() {
-        context.seen.borrow_mut().upkeep.library_at = clock::now() + LIBRARY_BACKOFF_MS;
+        let archived = self.archive(context, &context.server()?).await;
+        self.due_at = clock::now() + RETRY_INTERVAL_MS;
+        archived.context("could not archive retained WAL")
     }
-    if !outcome.archived.is_empty() {
-        tracing::info!(files = ?outcome.archived, "archived retained WAL");
-    }
-    match outcome.left.len() {
-        0 => Ok(()),
-        left => Err(problem!(
-            "{left} files in {} are not in the archive: {}",
-            server.unarchived_dir().display(),
-            outcome.problem
-        )),
+}
+
+impl RetainedWal {
+    async fn archive(&mut self, context: &NodeContext, server: &Server) -> Result<(), Problem> {
+        let poll = server.clone();
+        if blocking(move || poll.preserved_files()).await??.is_empty() {
+            return Ok(());
+        }
+        let archiving = archive(context, server).await;
+        let refused_max = match archiving {
+            Archiving::Off => return Ok(()),
+            Archiving::Library if !leads(context) => {
+                return Err(problem!(
+                    "archive_library will archive the files in {} once this member is the leader; \
+                 alternatively, copy them to the archive and remove them from that directory",
+                    server.unarchived_dir().display()
+                ));
+            }
+            Archiving::Library if clock::now() < self.library_at => return Ok(()),
+            Archiving::Library => Duration::ZERO,
+            _ => REJECTED_FILES_TIMEOUT,
+        };
+        let outcome =
+            server.archive_preserved(&archiving, refused_max, &mut self.refused_last).await?;
+        if archiving == Archiving::Library && !outcome.left.is_empty() {
+            self.library_at = clock::now() + LIBRARY_BACKOFF_MS;
+        }
+        if !outcome.archived.is_empty() {
+            tracing::info!(files = ?outcome.archived, "archived retained WAL");
+        }
+        match outcome.left.len() {
+            0 => Ok(()),
+            left => Err(problem!(
+                "{left} files in {} are not in the archive: {}",
+                server.unarchived_dir().display(),
+                outcome.problem
+            )),
+        }
     }
 }
 

@@ -6,15 +6,11 @@ use super::*;
 use crate::guard::deadline::lock;
 use crate::guard::{Guard, GuardHandle};
 use crate::node::flow_actor::FlowActor;
-use crate::node::state::expiry_warnings::ExpiryWarnings;
 use crate::node::testing::{FakeNode, within};
-use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::sql::{Slot, SqlFacts, Walsender};
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::flow::node::State;
-use surus_pure::node::archive_bypass::Standby;
 use surus_pure::postgres::state::Role;
-use surus_pure::postgres::version::Version;
 
 /// Sets up a primary with a slot through which n2 streams, and a slot that belongs to no member.
 fn make_leader(node: &FakeNode) {
@@ -51,11 +47,9 @@ async fn leader_housekeeping_runs_every_step() {
     node.context.seen.borrow_mut().versions.dynamic = Some(3);
     node.context.seen.borrow_mut().settings.loaded = String::from("before");
     node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
-    node.update_view(|view| view.raft.certificate_ends_at = Some(1));
     run_housekeeping(&node.context).await;
     assert!(node.context.guarding.missing_since.get().is_some(), "the leader has no guard");
     let seen = node.context.seen.borrow();
-    assert!(seen.upkeep.certificates != ExpiryWarnings::default(), "a certificate has expired");
     assert!(seen.server.data_is_gone, "the data directory has no data");
     assert_eq!(seen.versions.applied, Some(3));
     assert_eq!(
@@ -63,7 +57,6 @@ async fn leader_housekeeping_runs_every_step() {
         "pending-restart settings were queried and will be queried again"
     );
     assert!(seen.upkeep.orphans != Orphans::default(), "slot `old` belongs to no member");
-    assert!(seen.upkeep.histories.of.0 == 2 && seen.upkeep.offer_at > 0, "the archive tasks ran");
     let conf = std::fs::read_to_string(node.dir.path().join("data/postgresql.conf"));
     let conf = conf.expect("the file was written for the consumers of `cdc`");
     assert!(conf.contains("synchronized_standby_slots = 'n2'"), "{conf}");
@@ -120,29 +113,19 @@ async fn standby_housekeeping_runs_every_step() {
     let node = FakeNode::new("");
     node.lease(2);
     node.context.seen.borrow_mut().node_state = Some(State::Following);
-    let log = node.context.server().expect("the node has a server").log_path();
-    let file = std::fs::File::create(&log).expect("made");
-    file.set_len(1 << 30).expect("a sparse file");
     let replication_state = Some(String::from("streaming"));
     let sql = SqlFacts { replication_state, in_recovery: true, ..SqlFacts::default() };
     node.set_sql_facts(SqlFacts { replay_paused: true, ..sql });
-    let (tags, dynamic) = (&Default::default(), &Default::default());
-    let standby = Standby { tags, dynamic, phase: Phase::Following, version: Version(160_004) };
-    let may_restart = || node.context.seen.borrow_mut().archive_bypass.request_restart(standby);
-    assert!(may_restart());
-    node.context.seen.borrow_mut().archive_bypass.record_streaming(true);
+    let housekeeping = node.context.seen.borrow().housekeeping.clone();
+    let tasks = housekeeping.notified();
     run_housekeeping(&node.context).await;
+    tokio::time::timeout(SOON, tasks).await.expect("the waiting tasks are started");
     let warned = node.context.seen.borrow().warned.clone();
     assert!(warned.starts_with("could not determine why replay is paused"), "{warned}");
-    assert!(may_restart(), "the upstream is monitored");
     assert!(
         !node.context.local.borrow().sentence.is_empty(),
         "the current status is published to the REST API"
     );
-    while node.context.seen.borrow().upkeep.shortens_log {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    assert_eq!(std::fs::metadata(log).expect("the log file exists").len(), 0);
 }
 
 /// Otherwise a callback that manages the leader's address would never release or acquire it.

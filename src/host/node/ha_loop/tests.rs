@@ -160,7 +160,7 @@ async fn configuration_stays_pending_while_upstream_is_unknown() {
 
 #[actix::test]
 async fn second_primary_is_reported_once() {
-    let node = FakeNode::new("");
+    let (node, mut task) = (FakeNode::new(""), second_primaries::SecondPrimaries::default());
     node.lease(1);
     let sql = SqlFacts { system_identifier: "7".into(), ..SqlFacts::default() };
     let primary = |raft_id| {
@@ -170,18 +170,18 @@ async fn second_primary_is_reported_once() {
     };
     node.update_view(|view| view.facts = [primary(1), primary(2)].into());
     assert_eq!(
-        new_second_primaries(&node.context),
+        task.changed(&node.context),
         None,
         "outside a pause a second primary is stopped immediately"
     );
     node.update_view(|view| view.cluster.pause = Some(Pause::default()));
-    let observed = new_second_primaries(&node.context).expect("there is a second primary");
+    let observed = task.changed(&node.context).expect("there is a second primary");
     assert!(observed.contains("n2") && !observed.contains("n1"), "{observed}");
-    assert_eq!(new_second_primaries(&node.context), None, "already reported");
+    assert_eq!(task.changed(&node.context), None, "already reported");
     node.update_view(|view| view.cluster.pause = None);
-    assert_eq!(new_second_primaries(&node.context), None);
+    assert_eq!(task.changed(&node.context), None);
     node.update_view(|view| view.cluster.pause = Some(Pause::default()));
-    assert!(new_second_primaries(&node.context).is_some(), "reported again in the next pause");
+    assert!(task.changed(&node.context).is_some(), "reported again in the next pause");
 }
 
 /// Otherwise every configuration change would close a leader's open watchdog.

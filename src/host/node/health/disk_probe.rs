@@ -6,33 +6,39 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::rc::Rc;
-use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::health::hang_detector::{Part, watch};
+use crate::node::task::{Schedule, Task};
 use crate::os::procfs::blocking;
-use crate::os::pulse;
 use crate::postgres::Server;
 use crate::postgres::datadir::external_dirs::DISK_PROBE;
+use surus_pure::problem::{Problem, ResultExt};
 use writer::Writer;
 
 /// The probe file on the data disk. Backups skip the contents of this directory.
 const DATA_PROBE: &str = "pg_dynshmem/surus.disk";
 
-/// Writes a probe block in pg_wal, and on the data disk if that is another, once per `loop_wait`
-/// while PostgreSQL is running.
-pub async fn watch_disk(context: Rc<NodeContext>) {
-    let mut writer = None;
-    loop {
-        pulse::wait(Duration::from_millis(context.dynamic().loop_wait_ms)).await;
-        let runs = context.seen.borrow().server.postmaster_alive;
-        let Some(server) = context.server().ok().filter(|_| runs) else {
-            writer = None;
-            continue;
-        };
-        if let Err(error) = probe(&context, server, &mut writer).await {
-            context.warn_once(&format!("could not probe the disk of the data directory: {error}"));
+/// Writes a probe block in pg_wal, and on the data disk if that is another, while PostgreSQL is
+/// running.
+#[derive(Default)]
+pub(crate) struct DiskProbe {
+    /// The writer of the previous probe, unless that one failed.
+    writer: Option<Writer>,
+}
+
+impl Task for DiskProbe {
+    fn schedule(&self, context: &NodeContext) -> Schedule {
+        Schedule::every_loop_wait(context)
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        if !context.seen.borrow().server.postmaster_alive {
+            self.writer = None;
+            return Ok(());
         }
+        let probed = probe(context, context.server()?, &mut self.writer).await;
+        probed.context("could not probe the disk of the data directory")
     }
 }
 
@@ -42,7 +48,6 @@ fn has_separate_wal_disk(server: &Server) -> bool {
     device(&server.data_dir.join("global")).zip(wal).is_some_and(|(data, wal)| data != wal)
 }
 
-/// Probes the disk once. `idle` contains the writer of the previous probe, unless that one failed.
 async fn probe(context: &NodeContext, server: Server, idle: &mut Option<Writer>) -> io::Result<()> {
     let mut writer = match idle.take_if(Writer::is_running) {
         Some(writer) => writer,
@@ -80,9 +85,11 @@ async fn probe(context: &NodeContext, server: Server, idle: &mut Option<Writer>)
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+    use std::time::Duration;
 
     use super::*;
     use crate::node::health::hang_detector::STEP;
+    use crate::node::task::repeat;
     use crate::node::testing::{FakeNode, within};
     use surus_pure::cluster::facts::sql::SqlFacts;
 
@@ -94,7 +101,7 @@ mod tests {
         std::fs::create_dir(probe).expect("a directory makes the write fail");
         node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);
         node.context.seen.borrow_mut().server.postmaster_alive = true;
-        actix::spawn(watch_disk(node.context.clone()));
+        actix::spawn(repeat::<DiskProbe>(node.context.clone()));
         let warned = || node.context.seen.borrow().warned.clone();
         let is_logged =
             || warned().contains("could not write to the disk") && warned().contains(DISK_PROBE);
@@ -116,7 +123,7 @@ mod tests {
             seen.server.sql = Some(SqlFacts { in_recovery, ..SqlFacts::default() });
         };
         runs(true);
-        actix::spawn(watch_disk(node.context.clone()));
+        actix::spawn(repeat::<DiskProbe>(node.context.clone()));
         let is_reported = || node.context.facts(0).disk_hangs;
         assert!(
             within(Duration::from_secs(30), is_reported).await,
@@ -137,7 +144,7 @@ mod tests {
         let node = FakeNode::new("");
         let block = node.dir.path().join("data/pg_wal").join(DISK_PROBE);
         node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);
-        actix::spawn(watch_disk(node.context.clone()));
+        actix::spawn(repeat::<DiskProbe>(node.context.clone()));
         tokio::time::sleep(STEP).await;
         assert!(!block.exists(), "PostgreSQL is not running");
         node.context.seen.borrow_mut().server.postmaster_alive = true;

@@ -9,13 +9,14 @@ use rustix::fs::statvfs;
 
 use crate::node::NodeContext;
 use crate::node::state::local::FreeSpaceHistory;
+use crate::node::task::{Schedule, Task};
 use crate::os::fs::Files;
 use crate::os::procfs::blocking;
-use crate::os::pulse;
 use crate::postgres::Server;
 use surus_pure::config::Config;
 use surus_pure::doctor::disk::{DATA, RAFT, WAL, full_notice};
 use surus_pure::doctor::{Disk, Trend};
+use surus_pure::problem::Problem;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval is short because the daemon may exit soon after raft.data_dir is full.
@@ -25,15 +26,24 @@ const RELAXED_INTERVAL: Duration = Duration::from_secs(10);
 const AMPLE_BYTES: u64 = 10 << 30;
 
 /// Records the free space once per minute, and publishes a notice while a disk is full.
-pub async fn watch_free_space(context: Rc<NodeContext>) {
-    let (mut sampled_at, mut interval) = (Instant::now(), CHECK_INTERVAL);
-    loop {
-        pulse::wait(interval).await;
-        interval = publish_full_disks(&context).await;
-        if sampled_at.elapsed() >= SAMPLE_INTERVAL {
-            sampled_at = Instant::now();
-            record_free_space(&context).await;
+#[derive(Default)]
+pub(crate) struct FreeSpace {
+    interval: Option<Duration>,
+    sampled_at: Option<Instant>,
+}
+
+impl Task for FreeSpace {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(self.interval.unwrap_or(CHECK_INTERVAL))
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        self.interval = Some(publish_full_disks(context).await);
+        if self.sampled_at.get_or_insert_with(Instant::now).elapsed() >= SAMPLE_INTERVAL {
+            self.sampled_at = Some(Instant::now());
+            record_free_space(context).await;
         }
+        Ok(())
     }
 }
 

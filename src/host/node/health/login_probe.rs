@@ -3,7 +3,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::os::{clock, pulse};
+use crate::node::task::{Schedule, Task};
+use crate::os::clock;
 use crate::postgres::Connection;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
@@ -21,28 +22,35 @@ const LONG_INTERVAL: u32 = 15;
 const FULL_DISK_INTERVAL: u32 = 3;
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Tests logins while PostgreSQL is running, and publishes a lasting failure. Runs forever.
-pub(crate) async fn watch_logins(context: Rc<NodeContext>) {
-    let (mut logins, mut waited) = (Logins::default(), 0);
-    loop {
-        pulse::wait(SHORT_INTERVAL).await;
-        let is_running = context.pg_state() == PgState::Running && !context.is_bootstrapping();
-        let Some(server) = context.server.borrow().clone().filter(|_| is_running) else {
-            logins = Logins::default();
-            publish(&context, None);
-            continue;
-        };
-        waited += 1;
-        let is_full = context.seen.borrow().remarks.full_disk.is_some();
-        if !logins.are_failing()
-            && waited < if is_full { FULL_DISK_INTERVAL } else { LONG_INTERVAL }
-        {
-            continue;
+/// Tests logins while PostgreSQL is running, and publishes a lasting failure.
+#[derive(Default)]
+pub(crate) struct LoginProbe {
+    logins: Logins,
+    /// The number of rounds since the last login.
+    waited: u32,
+}
+
+impl Task for LoginProbe {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(SHORT_INTERVAL)
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        if context.pg_state() != PgState::Running || context.is_bootstrapping() {
+            self.logins = Logins::default();
+            publish(context, None);
+            return Ok(());
         }
-        waited = 0;
-        let (login, problem) = log_in(&server.connection).await;
-        let is_locked_out = logins.observe(clock::now(), login, &context.dynamic());
-        publish(&context, problem.filter(|_| is_locked_out));
+        let is_full = context.seen.borrow().remarks.full_disk.is_some();
+        let interval = if is_full { FULL_DISK_INTERVAL } else { LONG_INTERVAL };
+        self.waited += 1;
+        if self.logins.are_failing() || self.waited >= interval {
+            self.waited = 0;
+            let (login, problem) = log_in(&context.server()?.connection).await;
+            let is_locked_out = self.logins.observe(clock::now(), login, &context.dynamic());
+            publish(context, problem.filter(|_| is_locked_out));
+        }
+        Ok(())
     }
 }
 

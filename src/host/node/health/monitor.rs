@@ -235,22 +235,5 @@ async fn query(context: &NodeContext) -> PollResult {
     }
 }
 
-/// Truncates PostgreSQL's log file so that it does not fill the disk that it shares with the Raft
-/// log. Runs in a separate task, because the disk may be slow.
-pub fn limit_log_size(context: &Rc<NodeContext>) {
-    let Ok(server) = context.server() else { return };
-    if std::mem::replace(&mut context.seen.borrow_mut().upkeep.shortens_log, true) {
-        return;
-    }
-    let context = context.clone();
-    actix::spawn(async move {
-        let shortened = blocking(move || server.truncate_log()).await;
-        if let Err(problem) = shortened.and_then(|done| done) {
-            context.warn_once(&problem.to_string());
-        }
-        context.seen.borrow_mut().upkeep.shortens_log = false;
-    });
-}
-
 #[cfg(test)]
 mod tests;

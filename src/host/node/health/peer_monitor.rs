@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::remote_choice::choose;
-use crate::os::pulse;
+use crate::node::task::{Schedule, Task};
 use surus_pure::cluster::facts::{Facts, Phase, RemoteFacts};
 use surus_pure::cluster::standby::peer::demotion_command;
 use surus_pure::config::StandbyCluster;
@@ -18,21 +18,31 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// The number of intervals between the leader's polls.
 const LEADER_INTERVALS: u32 = 5;
 
-/// Polls the peer while this node is the leader or has seen none in service. Runs forever.
-pub(crate) async fn watch_peer(context: Rc<NodeContext>) {
-    let mut skipped = 0;
-    loop {
-        let is_returning = is_returning(&context);
-        let view = context.view();
+/// Polls the peer while this node is the leader or has seen none in service.
+#[derive(Default)]
+pub(crate) struct PeerMonitor {
+    /// The number of rounds until the next poll.
+    skipped: u32,
+}
+
+impl Task for PeerMonitor {
+    const RUNS_AT_START: bool = true;
+
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(INTERVAL)
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let (is_returning, view) = (is_returning(context), context.view());
         match view.cluster.peer().filter(|_| is_returning || view.lease.held) {
-            Some(_) if skipped > 0 => skipped -= 1,
+            Some(_) if self.skipped > 0 => self.skipped -= 1,
             Some(peer) => {
-                poll(&context, &peer).await;
-                skipped = if is_returning { 0 } else { LEADER_INTERVALS - 1 };
+                poll(context, &peer).await;
+                self.skipped = if is_returning { 0 } else { LEADER_INTERVALS - 1 };
             }
-            None => (context.seen.borrow_mut().peer.poll, skipped) = (None, 0),
+            None => (context.seen.borrow_mut().peer.poll, self.skipped) = (None, 0),
         }
-        pulse::wait(INTERVAL).await;
+        Ok(())
     }
 }
 

@@ -5,17 +5,23 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::health::hang_detector::{Part, watch};
-use crate::os::pulse;
+use crate::node::task::{Schedule, Task};
 use crate::postgres::Server;
 use crate::postgres::client::probe::wait_for_response;
+use surus_pure::problem::Problem;
 
 /// Opens a new connection once per ttl while PostgreSQL is running.
-pub async fn watch_new_connections(context: Rc<NodeContext>) {
-    loop {
-        pulse::wait(Duration::from_millis(context.dynamic().ttl_ms)).await;
-        if let Ok(server) = context.server() {
-            probe_postmaster(&context, &server).await;
-        }
+#[derive(Default)]
+pub(crate) struct PostmasterProbe;
+
+impl Task for PostmasterProbe {
+    fn schedule(&self, context: &NodeContext) -> Schedule {
+        Schedule::Every(Duration::from_millis(context.dynamic().ttl_ms))
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        probe_postmaster(context, &context.server()?).await;
+        Ok(())
     }
 }
 

@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
+use crate::node::task::{Schedule, Task};
 use crate::os::procfs::blocking;
-use crate::os::pulse;
 use crate::postgres::Server;
 use crate::postgres::datadir::size::exact_bytes_in;
 use surus_pure::cluster::facts::{DataDirectory, Phase};
@@ -15,16 +15,24 @@ use surus_pure::problem::{Problem, problem};
 /// `cp` may write the control file long before the last table, and a server needs complete data.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Checks for such data periodically while the daemon runs.
-pub async fn watch_for_data(context: Rc<NodeContext>) {
-    let mut bytes = None;
-    loop {
-        match bytes {
+#[derive(Default)]
+pub(crate) struct SuppliedData {
+    /// The size of the data at the last check, if there was any.
+    bytes: Option<u64>,
+}
+
+impl Task for SuppliedData {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        match self.bytes {
             // The size must be stable for the whole interval.
-            Some(_) => tokio::time::sleep(CHECK_INTERVAL).await,
-            None => pulse::wait(CHECK_INTERVAL).await,
+            Some(_) => Schedule::After(CHECK_INTERVAL),
+            None => Schedule::Every(CHECK_INTERVAL),
         }
-        bytes = check_returned_data(&context, bytes).await;
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        self.bytes = check_returned_data(context, self.bytes).await;
+        Ok(())
     }
 }
 

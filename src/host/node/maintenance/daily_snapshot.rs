@@ -17,13 +17,13 @@ use tokio::time::timeout;
 use crate::consensus::snapshot_key::GenerateSnapshotKey;
 use crate::node::NodeContext;
 use crate::node::maintenance::key_rotation;
+use crate::node::task::{Schedule, Task};
 use crate::os::procfs::blocking;
-use crate::os::{clock, private_file, pulse};
+use crate::os::{clock, private_file};
+use crate::state_files::SNAPSHOTS;
 use surus_pure::consensus::recovery::snapshot_file::{Saved, SnapshotKey};
 use surus_pure::problem::{Problem, ResultExt};
 
-/// Name of the snapshot directory in `raft.data_dir`.
-const BACKUP_DIR: &str = "backup";
 const RETAINED_SNAPSHOTS: usize = 7;
 /// Length of the date prefix of a formatted wall-clock time.
 const DATE_CHARS: usize = 10;
@@ -32,30 +32,31 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout for consensus to generate a snapshot key.
 const KEY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Writes one snapshot per day until the daemon exits.
-pub async fn run_daily_snapshots(context: Rc<NodeContext>) {
-    let mut last_error: Option<Problem> = None;
-    while !context.is_over.get() {
+/// Renews the node key when that is due, and writes one snapshot per day.
+#[derive(Default)]
+pub(crate) struct DailySnapshot;
+
+impl Task for DailySnapshot {
+    const RUNS_AT_START: bool = true;
+
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(CHECK_INTERVAL)
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         // Old members trust a snapshot only by this node's current key, so rewrite it on renewal.
-        match key_rotation::renew(&context).await {
-            Ok(true) => remove_today(&context).await,
+        match key_rotation::renew(context).await {
+            Ok(true) => remove_today(context).await,
             Ok(false) => {}
-            Err(problem) => {
-                tracing::debug!(%problem, "could not renew the node key; keeping the current key for now")
-            }
+            Err(problem) => tracing::debug!(%problem, "could not renew the node key"),
         }
-        if let Err(problem) = write_today(&context).await
-            && last_error.replace(problem.clone()).as_ref() != Some(&problem)
-        {
-            tracing::warn!("could not write today's snapshot of the cluster state: {problem}");
-        }
-        pulse::wait(CHECK_INTERVAL).await;
+        write_today(context).await.context("could not write today's snapshot of the cluster state")
     }
 }
 
 /// Returns the snapshot directory and the path of today's snapshot.
 fn today_paths(context: &NodeContext) -> (PathBuf, PathBuf) {
-    let (dir, today) = (context.config().raft.data_dir.join(BACKUP_DIR), clock::wall());
+    let (dir, today) = (context.config().raft.data_dir.join(SNAPSHOTS), clock::wall());
     let file = dir.join(format!("{}.json", &today[..DATE_CHARS]));
     (dir, file)
 }
@@ -153,7 +154,7 @@ mod tests {
     #[actix::test]
     async fn daily_snapshots_are_retained_for_one_week() {
         let node = FakeNode::new("");
-        let dir = node.dir.path().join("state").join(BACKUP_DIR);
+        let dir = node.dir.path().join("state").join(SNAPSHOTS);
         write_today(&node.context).await.expect("nothing to do");
         assert!(!dir.exists(), "the cluster does not exist yet");
         node.lease(1);
@@ -205,7 +206,7 @@ mod tests {
     #[test]
     fn todays_snapshot_survives_future_dated_snapshots() {
         let home = tempfile::tempdir().expect("a directory");
-        let dir = home.path().join(BACKUP_DIR);
+        let dir = home.path().join(SNAPSHOTS);
         let file = |day: &str| dir.join(format!("{day}.json"));
         fs::create_dir(&dir).expect("mkdir");
         (1..=RETAINED_SNAPSHOTS)

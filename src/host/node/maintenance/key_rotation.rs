@@ -14,10 +14,9 @@ use crate::consensus::key_rotation::Rekey;
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use crate::os::{clock, private_file};
+use crate::state_files::KEY_SINCE;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// The file in `raft.data_dir` that holds the key and the Unix time at which it was first observed.
-const STATE_FILE: &str = "key-since";
 /// Minimum key age for rotation, in seconds. Each node authenticates with only its last few keys,
 /// so a member that was away for longer than those lasted could not communicate with any other. It
 /// is also easy to write `365` instead of `365d`.
@@ -36,7 +35,7 @@ pub async fn renew(context: &NodeContext) -> Result<bool, Problem> {
     let own = members.get(&view.own_id).and_then(|own| own.key);
     let Some(key) = own.filter(|_| after_s > 0) else { return Ok(false) };
     let place = members.keys().take_while(|id| **id != view.own_id).count() as u64;
-    let (state_file, now_s) = (context.config().raft.data_dir.join(STATE_FILE), clock::epoch_s());
+    let (state_file, now_s) = (context.config().raft.data_dir.join(KEY_SINCE), clock::epoch_s());
     let shown = state_file.display().to_string();
     let since_s = blocking(move || in_use_since(&state_file, &key.to_string(), now_s))
         .await?
@@ -80,7 +79,7 @@ mod tests {
     #[test]
     fn key_age_starts_when_key_is_first_observed() {
         let place = tempfile::tempdir().expect("a directory");
-        let state_file = place.path().join(STATE_FILE);
+        let state_file = place.path().join(KEY_SINCE);
         let seen = |key: &str, now_s: u64| {
             in_use_since(&state_file, key, now_s).expect("the state file is writable")
         };
@@ -110,7 +109,7 @@ mod tests {
             drop(view.cluster.members.insert(1, Member { key, ..Member::default() }))
         });
         assert_eq!(renew(&node.context).await, Ok(false));
-        assert!(!node.dir.path().join("state").join(STATE_FILE).exists());
+        assert!(!node.dir.path().join("state").join(KEY_SINCE).exists());
     }
 
     /// Otherwise every check would generate a new key, and a member that was away for a minute
@@ -127,9 +126,9 @@ mod tests {
         std::fs::create_dir_all(&place).expect("mkdir");
         assert_eq!(renew(&node.context).await, Ok(false), "the key was first observed just now");
         let recorded =
-            std::fs::read_to_string(place.join(STATE_FILE)).expect("the state file exists");
+            std::fs::read_to_string(place.join(KEY_SINCE)).expect("the state file exists");
         let (key, _) = recorded.split_once(' ').expect("the state file contains a time");
-        std::fs::write(place.join(STATE_FILE), format!("{key} 1\n")).expect("written");
+        std::fs::write(place.join(KEY_SINCE), format!("{key} 1\n")).expect("written");
         renew(&node.context).await.expect_err("no consensus is running to generate a new key");
     }
 }

@@ -11,10 +11,9 @@ use tokio::sync::Mutex;
 
 use crate::os::procfs::blocking_serialized;
 use crate::os::{private_file, shared_file};
+use crate::state_files::POOLER;
 use surus_pure::cluster::pooler::driver::Marker;
 use surus_pure::problem::{Problem, ResultExt, problem};
-
-const MARKER_FILE: &str = "pooler.json";
 
 /// Timeout for a write, so that a hung disk cannot keep the pooler paused.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,7 +32,7 @@ struct Stored {
 /// to be paused, because that does less harm than a pause that never ends.
 pub fn load_marker(state_dir: &Path) -> Marker {
     let unreadable = Marker { paused: true, killed: Vec::new() };
-    match private_file::read(&state_dir.join(MARKER_FILE)) {
+    match private_file::read(&state_dir.join(POOLER)) {
         Ok(None) => Marker::default(),
         Ok(Some(text)) => serde_json::from_str::<Stored>(&text).map_or(unreadable, |it| it.marker),
         Err(_) => unreadable,
@@ -43,7 +42,7 @@ pub fn load_marker(state_dir: &Path) -> Marker {
 pub async fn save_marker(state_dir: &Path, marker: Marker) -> Result<(), Problem> {
     let text = serde_json::to_string(&Stored { version: 1, marker });
     let text = text.context("could not serialize the pooler's marker")?;
-    write(&MARKER_ACCESS, state_dir.join(MARKER_FILE), move |path| private_file::write(path, &text))
+    write(&MARKER_ACCESS, state_dir.join(POOLER), move |path| private_file::write(path, &text))
         .await
 }
 
@@ -75,7 +74,7 @@ mod tests {
         assert_eq!(load_marker(dir.path()), Marker::default());
         let marker = Marker { paused: false, killed: vec!["app".into()] };
         save_marker(dir.path(), marker.clone()).await.expect("written");
-        let file = dir.path().join(MARKER_FILE);
+        let file = dir.path().join(POOLER);
         let stored = r#"{"version":1,"paused":false,"killed":["app"]}"#;
         assert_eq!(fs::read_to_string(&file).expect("readable"), stored);
         assert_eq!(load_marker(dir.path()), marker);
@@ -86,7 +85,7 @@ mod tests {
     /// An unreadable marker would also count as paused, so the test parses the file directly.
     #[test]
     fn marker_of_0_4_0_is_read() {
-        let text = fs::read(crate::testing::golden("0.4.0/markers").join(MARKER_FILE));
+        let text = fs::read(crate::testing::golden("0.4.0/markers").join(POOLER));
         let stored: Stored = serde_json::from_slice(&text.expect("read")).expect("a valid marker");
         assert_eq!(stored.marker, Marker { paused: true, killed: Vec::new() });
     }

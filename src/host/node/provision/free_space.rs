@@ -6,7 +6,7 @@ use crate::node::archive::pending_wal;
 use crate::node::provision::preflight::{PlannedCopy, has_usable_data};
 use crate::node::source;
 use crate::postgres::Server;
-use crate::postgres::client::error::{Refusal, sqlstate};
+use crate::postgres::client::error::Refusal;
 use crate::postgres::provision::rewind_space::source_files;
 use crate::postgres::wal::prune::retained_wal_bytes;
 use surus_pure::cluster::facts::Phase;
@@ -143,8 +143,7 @@ pub(crate) async fn for_rewind_from(
 /// Separates errors that the source will report again from a lost connection (SQLSTATE class 08 or
 /// none), a cancelled statement or a shutdown (class 57).
 fn classify(problem: Problem) -> Refusal {
-    let text = problem.to_string();
-    match sqlstate(&text).is_none_or(|code| code.starts_with("08") || code.starts_with("57")) {
+    match problem.sqlstate().is_none() || problem.is_of_class(&["08", "57"]) {
         true => Refusal::Failed(problem),
         false => Refusal::Denied(problem),
     }

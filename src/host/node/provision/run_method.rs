@@ -41,10 +41,15 @@ pub async fn basebackup(
     let mut last_progress = LastProgress { bytes_done: 0, at: Instant::now() };
     loop {
         tokio::select! {
-            done = &mut copying => return done,
-            Some(news) = receiver.recv() => progress::record_progress(context, news),
-            () = tokio::time::sleep(Duration::from_secs(5)) => {}
-        }
+        done = &mut copying => {
+                        while let Ok(news) = receiver.try_recv() {
+                            progress::record_progress(context, news);
+                        }
+                        return done;
+                    }
+                    Some(news) = receiver.recv() => progress::record_progress(context, news),
+                    () = tokio::time::sleep(Duration::from_secs(5)) => {}
+                }
         if last_progress.is_stalled(&context.copying.borrow().seen, Instant::now()) {
             return Err(problem!(
                 "aborted after receiving no data for {} s",

@@ -1,7 +1,6 @@
 //! Manages a node's permanent logical slots. They are created on the leader and copied to the
 //! replicas, and a copy is never offered to a consumer that would miss changes.
 mod promotion;
-mod restart;
 pub(crate) mod synchronization;
 
 use std::rc::Rc;
@@ -9,26 +8,26 @@ use std::rc::Rc;
 use crate::node::NodeContext;
 use crate::node::health::monitor;
 use crate::node::source;
+use crate::node::standby::repair;
+use crate::node::task::{Schedule, Task};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::client::error::sqlstate;
 use crate::postgres::conf::files::ConfFiles;
+use crate::state_files::LOGICAL_SLOTS;
 use promotion::evaluate_slots;
-use restart::restart_for_slots;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical::{LogicalSlotTracker, Step};
 use surus_pure::cluster::slots::replica::Replica;
 use surus_pure::cluster::slots::unusable::unusable;
 use surus_pure::config::Decoding;
+use surus_pure::node::repair::Symptom;
 use surus_pure::operation::Source;
 use surus_pure::problem::{Problem, ResultExt};
 
 pub use promotion::{check_slots_after_promotion, drop_unready};
 pub use surus_pure::cluster::slots::logical::wanted;
 
-/// Name of the file in the state directory that stores this node's record of the slots.
-const STATE_FILE: &str = "logical_slots";
 /// SQLSTATEs for a slot copy that cannot be advanced: its WAL is gone, or its state is unusable.
 const UNUSABLE_SQLSTATES: [&str; 2] = ["58P01", "55000"];
 
@@ -49,7 +48,7 @@ pub fn known(context: &NodeContext) -> Result<LogicalSlotTracker, Problem> {
         return Ok(known.clone());
     }
     let server = context.server()?;
-    let note = server.state_dir.join(STATE_FILE);
+    let note = server.state_dir.join(LOGICAL_SLOTS);
     let text = server.files().read(&note)?;
     let known: LogicalSlotTracker = text.map_or(Ok(LogicalSlotTracker::default()), |text| {
         serde_json::from_str(&text)
@@ -75,7 +74,7 @@ async fn store_slot_state(
     };
     note(now.clone(), true);
     let server = server.clone();
-    blocking(move || server.files().write_state_file(&server.state_dir.join(STATE_FILE), &text))
+    blocking(move || server.files().write_state_file(&server.state_dir.join(LOGICAL_SLOTS), &text))
         .await??;
     note(now, false);
     Ok(())
@@ -95,24 +94,25 @@ pub async fn mark_slots_unready(context: &NodeContext, server: &Server) {
     }
 }
 
-/// Maintains the logical slots. Called by housekeeping; runs in a separate task, because PostgreSQL
-/// may take a long time to create or advance a slot.
-pub fn maintain_logical_slots(context: &Rc<NodeContext>) {
-    let idle = wanted(&context.dynamic()).is_empty()
-        && known(context).is_ok_and(|known| known.is_empty())
-        && unusable_slots(context).is_empty()
-        && synchronization::superseded(context).is_empty();
-    if idle || context.seen.borrow().upkeep.logical.is_busy {
-        return;
+/// Maintains the logical slots. PostgreSQL may take a long time to create or advance one.
+#[derive(Default)]
+pub(crate) struct LogicalSlots;
+
+impl Task for LogicalSlots {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::AfterHousekeeping
     }
-    context.seen.borrow_mut().upkeep.logical.is_busy = true;
-    let context = context.clone();
-    actix::spawn(async move {
-        if let Err(problem) = reconcile_slots(&context).await {
-            context.warn_once(&format!("could not maintain the logical slots: {problem}"));
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let is_idle = wanted(&context.dynamic()).is_empty()
+            && known(context).is_ok_and(|known| known.is_empty())
+            && unusable_slots(context).is_empty()
+            && synchronization::superseded(context).is_empty();
+        if is_idle {
+            return Ok(());
         }
-        context.seen.borrow_mut().upkeep.logical.is_busy = false;
-    });
+        reconcile_slots(context).await.context("could not maintain the logical slots")
+    }
 }
 
 fn unusable_slots(context: &NodeContext) -> Vec<String> {
@@ -197,7 +197,7 @@ async fn follow(
             Step::Advance(to) => {
                 let moved = server.advance_logical_slot(name, &decoding.database, to).await;
                 match moved {
-                    Err(problem) if is_unusable_error(&problem.to_string()) => {
+                    Err(problem) if is_unusable_error(&problem) => {
                         tracing::warn!(name, %problem, "dropping an unusable copy of a logical slot");
                         drop_copy(context, server, name).await?;
                     }
@@ -206,11 +206,16 @@ async fn follow(
             }
         }
     }
-    restart_for_slots(context, server, &staged).await
+    let has_clients = !staged.is_empty() && server.is_busy().await?;
+    let view = context.view();
+    // An unreachable member does not block the restart, whatever it last reported.
+    let (own, others) = (context.id, &context.reports(&view).others());
+    repair::report(context, Symptom::StagedSlots { names: &staged, own, others, has_clients });
+    Ok(())
 }
 
-fn is_unusable_error(refusal: &str) -> bool {
-    sqlstate(refusal).is_some_and(|code| UNUSABLE_SQLSTATES.contains(&code))
+fn is_unusable_error(problem: &Problem) -> bool {
+    problem.sqlstate().is_some_and(|code| UNUSABLE_SQLSTATES.contains(&code))
 }
 
 /// Drops this replica's copy of a slot. The slot is marked as not ready immediately, not at the

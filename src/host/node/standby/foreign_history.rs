@@ -4,8 +4,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
+use crate::node::standby::repair;
+use crate::node::task::{Schedule, Task};
+use crate::os::clock;
 use crate::os::procfs::blocking;
-use crate::os::{clock, pulse};
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::recovery::timelines::name;
@@ -15,6 +17,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::wal::foreign_history;
 use surus_pure::node::recovery_timeline::{Known, Target};
+use surus_pure::node::repair::Symptom;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
@@ -108,43 +111,38 @@ fn log(finding: &Finding) {
     tracing::warn!("{}; {}", finding.sentence, finding.remedy);
 }
 
-/// Checks a server in service after each start or timeline change, and periodically. Runs forever.
-pub(crate) async fn keep_checking(context: Rc<NodeContext>) {
-    let (mut checked, mut due_at, mut restarted_for) = (None, 0, None);
-    loop {
-        pulse::wait(POLL_INTERVAL).await;
-        let Some((sql, timeline)) = subject(&context) else { continue };
+/// Checks a server in service after each start or timeline change, and periodically.
+#[derive(Default)]
+pub(crate) struct TimelineCheck {
+    /// The server's start time and the cluster's timeline at the last check.
+    checked: Option<(String, u32)>,
+    due_at: Millis,
+}
+
+impl Task for TimelineCheck {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(POLL_INTERVAL)
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let Some((sql, timeline)) = subject(context) else { return Ok(()) };
         let current = Some((sql.postmaster_start_time.clone(), timeline));
-        if current == checked && clock::now() < due_at {
-            continue;
+        if current == self.checked && clock::now() < self.due_at {
+            return Ok(());
         }
-        let result = check(&context, &sql).await;
-        (checked, due_at) = (current, clock::now() + CHECK_INTERVAL_MS);
-        let (running, target) = match result {
-            Ok(Some(found)) => found,
-            Ok(None) => continue,
-            Err(problem) => {
-                tracing::debug!(%problem, "could not check the timeline history files");
-                continue;
-            }
-        };
-        let is_standby = |(sql, _): &(SqlFacts, u32)| sql.in_recovery;
-        let Some((sql, _)) = subject(&context).filter(is_standby) else { continue };
-        // One restart per target is enough, even if the check before the start fails.
-        let reason = Some((context.seen.borrow().local_copy.id, target.timeline, running));
-        if !target.needs_restart(running, &sql) || reason == restarted_for {
-            // The history of the leader's new timeline is about to arrive.
-            if running.is_some() && target.timeline < timeline {
-                due_at = 0;
-            }
-        } else if !context.view().cluster.is_paused() {
-            tracing::warn!(
-                "restarting PostgreSQL so that it follows only this cluster's timelines"
-            );
-            restarted_for = reason;
-            context.asked.requests.borrow_mut().restart = true;
-            context.wake.cycle.notify_one();
+        let result = check(context, &sql).await.unwrap_or_else(|problem| {
+            tracing::debug!(%problem, "could not check the timeline history files");
+            None
+        });
+        (self.checked, self.due_at) = (current, clock::now() + CHECK_INTERVAL_MS);
+        let is_standby = subject(context).is_some_and(|(sql, _)| sql.in_recovery);
+        let Some((running, target)) = result.filter(|_| is_standby) else { return Ok(()) };
+        let repair = repair::report(context, Symptom::TargetTimeline { running, target: &target });
+        // The history of the leader's new timeline is about to arrive.
+        if repair.is_none() && running.is_some() && target.timeline < timeline {
+            self.due_at = 0;
         }
+        Ok(())
     }
 }
 

@@ -1,6 +1,7 @@
 //! Keeps a standby replicating: detects and repairs stalled recovery.
 pub(crate) mod foreign_history;
 pub mod paused_replay;
+pub(crate) mod repair;
 pub mod restore_command;
 pub(crate) mod stalled_replay;
 pub mod streaming_check;

@@ -3,7 +3,9 @@
 use std::rc::Rc;
 
 use crate::node::NodeContext;
-use surus_pure::node::paused_replay::{is_too_low, needs_check};
+use crate::node::standby::repair;
+use surus_pure::node::paused_replay::needs_check;
+use surus_pure::node::repair::{Repair, Symptom};
 use surus_pure::problem::Problem;
 
 /// Resumes replay if it is paused because a limit is too low. PostgreSQL then shuts down and is
@@ -24,12 +26,9 @@ async fn resume_if_settings_too_low(context: &NodeContext) -> Result<(), Problem
     for (name, needed) in server.control().await?.settings {
         let running =
             session.value(&format!("SELECT pg_catalog.current_setting('{name}')")).await?;
-        let running = running.unwrap_or_default();
-        if is_too_low(&running, &needed) {
-            tracing::warn!(
-                "replay is paused because {name} is {running} on this node but {needed} on the \
-                 primary; restarting PostgreSQL with {needed}"
-            );
+        let running = &running.unwrap_or_default();
+        let symptom = Symptom::PausedReplay { setting: &name, running, needed: &needed };
+        if repair::report(context, symptom) == Some(Repair::ResumeReplay) {
             return session.run("SELECT pg_catalog.pg_wal_replay_resume()").await;
         }
     }

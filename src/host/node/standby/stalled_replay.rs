@@ -2,14 +2,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::node::task::{Schedule, Task};
 use crate::node::{NodeContext, remote_choice, source};
-use crate::os::{clock, pulse};
+use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
 use surus_pure::cluster::Millis;
 use surus_pure::doctor::wal::wal_removed;
 use surus_pure::node::catch_up::{Activity, Stall, divergence_from, segment_in, timeline_at};
 use surus_pure::operation::Source;
+use surus_pure::postgres::format::process_title::awaited_file;
 use surus_pure::postgres::wal;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
@@ -61,7 +63,7 @@ impl ReplayWatch {
         // A server that is not consistent yet accepts no connections, so only the title is known.
         let (position, is_waiting) = match self.query_replay(&server).await {
             Some(answer) => answer,
-            None => (wanted?, title.starts_with("waiting for ")),
+            None => (wanted?, awaited_file(&title).is_some()),
         };
         let activity = match server.running_restore_command().await {
             Ok(Some(pid)) => Activity::Fetching(pid),
@@ -124,18 +126,26 @@ async fn diagnose(
     }
 }
 
-/// Reports a standby in service whose upstream has removed WAL that it needs. Runs forever.
-pub(crate) async fn keep_reporting(context: Rc<NodeContext>) {
-    let (mut watch, mut previous) = (ReplayWatch::default(), None);
-    loop {
-        pulse::wait(POLL_INTERVAL).await;
-        let upstream = upstream_while_stalled(&context);
-        if upstream != previous {
-            (watch, previous) = (ReplayWatch::default(), upstream.clone());
+/// Reports a standby in service whose upstream has removed WAL that it needs.
+#[derive(Default)]
+pub(crate) struct RemovedWalCheck {
+    upstream: Option<Source>,
+    watch: ReplayWatch,
+}
+
+impl Task for RemovedWalCheck {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(POLL_INTERVAL)
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let upstream = upstream_while_stalled(context);
+        if upstream != self.upstream {
+            *self = RemovedWalCheck { upstream, watch: ReplayWatch::default() };
         }
         let mut finding = None;
-        if let Some(source) = &upstream
-            && let Some((Obstacle::Removed(segment), _)) = watch.poll(&context, source).await
+        if let Some(source) = &self.upstream
+            && let Some((Obstacle::Removed(segment), _)) = self.watch.poll(context, source).await
         {
             finding = Some(wal_removed(&context.config(), &source.member, &segment));
         }
@@ -144,6 +154,7 @@ pub(crate) async fn keep_reporting(context: Rc<NodeContext>) {
             tracing::error!("{}; {}", new.sentence, new.remedy);
         }
         *known = finding;
+        Ok(())
     }
 }
 

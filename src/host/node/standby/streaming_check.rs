@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::source;
-use surus_pure::node::archive_bypass::{self, RUNNING_RESTORE_MS_MAX, Standby};
+use crate::node::standby::repair;
+use crate::node::task::{Schedule, Task};
+use surus_pure::node::archive_bypass::{self, RUNNING_RESTORE_MS_MAX};
+use surus_pure::node::repair::Symptom;
 use surus_pure::operation::Source;
-use surus_pure::postgres::version::Version;
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Duration after which a run of restore_command is reported as hung and, if possible, bypassed.
 const RESTORE_MAX: Duration = Duration::from_millis(RUNNING_RESTORE_MS_MAX);
@@ -17,29 +19,27 @@ const RESTORE_MAX: Duration = Duration::from_millis(RUNNING_RESTORE_MS_MAX);
 pub const ADVISED_LIMIT_S: u64 = 15;
 
 /// While this replica is not streaming, logs in to the upstream as the walreceiver does, and warns
-/// about a rejected login or a hanging restore_command. Does not wait for the result.
-pub fn diagnose_upstream(context: &Rc<NodeContext>) {
-    let streams = streams(context);
-    context.seen.borrow_mut().archive_bypass.record_streaming(streams);
-    let Some(source) = stalled_upstream(context) else {
-        context.seen.borrow_mut().server.failures.streaming = None;
-        return;
-    };
-    if std::mem::replace(&mut context.seen.borrow_mut().upkeep.asks_upstream, true) {
-        return;
+/// about a rejected login or a hanging restore_command.
+#[derive(Default)]
+pub(crate) struct StreamingCheck;
+
+impl Task for StreamingCheck {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::AfterHousekeeping
     }
-    let context = context.clone();
-    actix::spawn(async move {
-        let problem = find_reason(&context, &source, RESTORE_MAX).await.err();
-        let member = &source.member;
-        let message =
-            problem.map(|it| format!("this replica is not streaming from {member}: {it}"));
-        if let Some(message) = &message {
-            context.warn_once(message);
-        }
-        context.seen.borrow_mut().server.failures.streaming = message;
-        context.seen.borrow_mut().upkeep.asks_upstream = false;
-    });
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let streams = streams(context);
+        context.seen.borrow_mut().archive_bypass.record_streaming(streams);
+        let found = match stalled_upstream(context) {
+            Some(source) => find_reason(context, &source, RESTORE_MAX)
+                .await
+                .context(format_args!("this replica is not streaming from {}", source.member)),
+            None => Ok(()),
+        };
+        context.seen.borrow_mut().server.failures.streaming = found.clone().err().map(String::from);
+        found
+    }
 }
 
 /// Returns the member that this replica should be streaming from but is not.
@@ -61,20 +61,6 @@ pub fn may_bypass_archive(context: &NodeContext) -> bool {
     archive_bypass::is_allowed(&context.config().tags, &context.dynamic())
 }
 
-/// Requests a restart that continues without the archive, if [`archive_bypass`] calls for one.
-fn bypass_archive(context: &NodeContext) {
-    let (config, dynamic, mut seen) =
-        (context.config(), context.dynamic(), context.seen.borrow_mut());
-    let Some(sql) = &seen.server.sql else { return };
-    let (phase, version) = (seen.phase(), Version(sql.server_version));
-    let standby = Standby { tags: &config.tags, dynamic: &dynamic, phase, version };
-    if seen.archive_bypass.request_restart(standby) {
-        tracing::warn!("restarting PostgreSQL to continue without restore_command");
-        context.asked.requests.borrow_mut().restart = true;
-        context.wake.cycle.notify_one();
-    }
-}
-
 /// Determines why no WAL arrives from `source`. An archive that blocks PostgreSQL for longer than
 /// `at_most` is bypassed if possible.
 ///
@@ -87,7 +73,10 @@ async fn find_reason(
 ) -> Result<(), Problem> {
     login(context, source).await?;
     let restored = restores_in_time(context, at_most).await;
-    restored.inspect_err(|_| bypass_archive(context))
+    if restored.is_err() {
+        repair::report(context, Symptom::HungRestoreCommand);
+    }
+    restored
 }
 
 async fn login(context: &Rc<NodeContext>, source: &Source) -> Result<(), Problem> {
@@ -145,13 +134,7 @@ mod tests {
         assert_eq!((stalled(true, Some("streaming")), stalled(false, None)), (None, None));
         login(&node.context, &leader).await.expect_err("nothing listens there");
         assert_eq!(stalled(true, None), Some(leader.clone()));
-        diagnose_upstream(&node.context);
-        let is_probing = || node.context.seen.borrow().upkeep.asks_upstream;
-        assert!(is_probing(), "only one probe runs at a time");
-        while is_probing() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        let warned = node.context.seen.borrow().warned.clone();
+        let warned = StreamingCheck.run(&node.context).await.expect_err("it fails").to_string();
         assert!(warned.starts_with("this replica is not streaming from n2: "), "{warned}");
         node.follow(&Source::remote("10.1.0.1", 5432, None));
         assert_eq!(stalled(true, None), None, "a remote is monitored by the standby leader");
@@ -169,7 +152,7 @@ mod tests {
         };
         answer(160_004, None);
         let bypasses = || {
-            bypass_archive(&node.context);
+            repair::report(&node.context, Symptom::HungRestoreCommand);
             std::mem::take(&mut node.context.asked.requests.borrow_mut().restart)
         };
         assert!(!bypasses(), "another flow is running");
@@ -189,7 +172,7 @@ mod tests {
             (Some("streaming"), true),
         ] {
             answer(160_004, state);
-            diagnose_upstream(&node.context);
+            StreamingCheck.run(&node.context).await.expect("there is no upstream");
             assert_eq!(bypasses(), may_bypass, "{state:?}");
         }
     }

@@ -4,25 +4,35 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::os::{clock, pulse};
-use surus_pure::node::torn_record::{ForkWatch, suspect_position};
+use crate::node::standby::repair;
+use crate::node::task::{Schedule, Task};
+use surus_pure::node::repair::{Repair, Symptom};
+use surus_pure::node::torn_record::suspect_position;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::problem::Problem;
+use surus_pure::problem::{Problem, ResultExt};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Checks the standby periodically, forever. This is a separate task as it may wait for the disk.
-pub(crate) async fn keep_repairing(context: Rc<NodeContext>) {
-    let (mut watch, mut previous) = (ForkWatch::default(), None);
-    loop {
-        pulse::wait(INTERVAL).await;
-        let position = suspect(&context);
+#[derive(Default)]
+pub(crate) struct TornRecordCheck {
+    /// The suspect replay position of the previous round.
+    previous: Option<Lsn>,
+}
+
+impl Task for TornRecordCheck {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(INTERVAL)
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let position = suspect(context);
         // pg_wal is read only while replay does not advance or is at the leader's switch point.
-        let stalled_at = position.filter(|_| position == previous || position == switch(&context));
-        previous = position;
-        if let Err(problem) = repair_if_due(&context, &mut watch, stalled_at).await {
-            context.warn_once(&format!("could not check or repair stalled WAL replay: {problem}"));
-        }
+        let stalled_at =
+            position.filter(|_| position == self.previous || position == switch(context));
+        self.previous = position;
+        repair_if_due(context, stalled_at)
+            .await
+            .context("could not check or repair stalled WAL replay")
     }
 }
 
@@ -39,34 +49,14 @@ fn suspect(context: &NodeContext) -> Option<Lsn> {
     suspect_position(seen.server.sql.as_ref()?, seen.phase(), is_paused)
 }
 
-async fn repair_if_due(
-    context: &NodeContext,
-    watch: &mut ForkWatch,
-    stalled_at: Option<Lsn>,
-) -> Result<(), Problem> {
+async fn repair_if_due(context: &NodeContext, stalled_at: Option<Lsn>) -> Result<(), Problem> {
     let fork = match stalled_at {
         Some(position) => context.server()?.fork_at(position).await?,
         None => None,
     };
-    let copy = context.seen.borrow().local_copy.id;
-    let due = match fork {
-        Some((fork, true)) => watch.observe_long_record(fork, copy),
-        _ => watch.observe(clock::now(), fork.map(|(fork, _)| fork), copy),
-    };
-    let Some(fork) = due else { return Ok(()) };
-    context.server()?.begin_timeline(fork).await?;
-    // The standby may have advanced, or may have been chosen for promotion, during the copy.
-    if suspect(context) == stalled_at {
-        tracing::warn!(
-            "WAL replay is waiting for an incomplete record at {} on timeline {}; restarting \
-             PostgreSQL to follow timeline {}",
-            fork.switch.at,
-            fork.switch.timeline,
-            fork.next
-        );
-        watch.record_repair(fork, copy);
-        context.asked.requests.borrow_mut().restart = true;
-        context.wake.cycle.notify_one();
+    if let Some(Repair::BeginTimeline(fork)) = repair::report(context, Symptom::Fork(fork)) {
+        context.server()?.begin_timeline(fork).await?;
+        repair::report(context, Symptom::TimelineBegun(fork));
     }
     Ok(())
 }

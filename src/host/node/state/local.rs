@@ -1,8 +1,10 @@
 //! The last observed state of the local PostgreSQL, and the state of this node's callbacks,
 //! bootstrap and settings.
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
 use crate::log::rate_limit::LogRateLimiter;
@@ -22,7 +24,6 @@ use surus_pure::cluster::failover::reception::Reception;
 use surus_pure::cluster::pooler::PoolerFacts;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
-use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::cluster::sync::waits_for_nobody;
@@ -30,6 +31,7 @@ use surus_pure::config::Dynamic;
 use surus_pure::doctor::Trend;
 use surus_pure::flow::node::State;
 use surus_pure::node::archive_bypass::ArchiveBypass;
+use surus_pure::node::repair::Repairs;
 use surus_pure::node::status;
 use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
 use surus_pure::postgres::guc::settings::Parameters;
@@ -91,6 +93,10 @@ pub struct LocalState {
     /// The remote host that `primary_conninfo` lists first; `None` for the configured order.
     pub(crate) first_remote_host: Option<String>,
     pub(crate) peer: PeerState,
+    /// The repairs of this standby.
+    pub(crate) repairs: Repairs,
+    /// Notified when housekeeping has applied the configuration to the server.
+    pub(crate) housekeeping: Arc<Notify>,
 }
 
 /// What this node knows about `peer_cluster`.
@@ -156,7 +162,7 @@ pub struct Observed {
     pub held_wal: Option<HeldWal>,
     /// The time until which polls wait for the search for `held_wal`, and a channel that closes
     /// when the search ends.
-    pub(crate) wal_search: Option<(tokio::time::Instant, tokio::sync::watch::Receiver<()>)>,
+    pub(crate) wal_search: Option<(tokio::time::Instant, watch::Receiver<()>)>,
     /// Progress of a standby's WAL reception.
     pub(crate) reception: Reception,
     /// Progress of the standbys, as a primary sees it.
@@ -291,21 +297,26 @@ pub struct HousekeepingState {
     pub orphans: Orphans,
     /// The permanent logical slots.
     pub logical: SlotMaintenance,
-    /// Progress of archiving the history files below this node's timeline.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; the task keeps this state")]
     pub histories: ArchivedHistories,
-    /// Time (CLOCK_BOOTTIME, ms) of the next attempt to archive WAL that was moved aside; the
-    /// maximum value while an attempt is running.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; the task keeps this state")]
     pub offer_at: u64,
-    /// Time (CLOCK_BOOTTIME, ms) of the next attempt to archive that WAL through archive_library
-    /// after a failure; 0 means immediately.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; the task keeps this state")]
     pub library_at: Millis,
-    /// The retained file at which the last attempt ran out of time; empty if it reached all files.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; the task keeps this state")]
     pub refused_last: String,
-    /// The most recently logged primaries other than the leader.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; the task keeps this state")]
     pub second_primaries: String,
-    /// The certificates whose expiry has been logged.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; the task keeps this state")]
     pub certificates: ExpiryWarnings,
-    /// True while the upstream is being queried for why this replica is not streaming.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; the task keeps this state")]
     pub asks_upstream: bool,
     #[doc(hidden)]
     #[deprecated(note = "unused; see `LocalState::archive_bypass`")]
@@ -313,7 +324,8 @@ pub struct HousekeepingState {
     #[doc(hidden)]
     #[deprecated(note = "unused; see `LocalState::archive_bypass`")]
     pub streamed: bool,
-    /// True while PostgreSQL's log file is being checked, and truncated if it is too large.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; the task keeps this state")]
     pub shortens_log: bool,
 }
 
@@ -324,10 +336,6 @@ pub struct SlotMaintenance {
     pub(in crate::node) known: Option<LogicalSlotTracker>,
     /// True while the state file is out of date because it could not be written.
     pub(in crate::node) is_unwritten: bool,
-    /// True while a task is maintaining the slots.
-    pub(in crate::node) is_busy: bool,
-    /// The restarts that make slot copies take effect on this node.
-    pub(in crate::node) restarts: Restarts,
 }
 
 /// Per-minute history of each disk's free bytes, keyed by device number.
@@ -372,16 +380,13 @@ impl LocalState {
     }
 }
 
-/// Progress of archiving the history files of the timelines below the leader's timeline.
+/// Unused; the task keeps this state.
+#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchivedHistories {
-    /// The leader's timeline and its server's start time. A restart may change archive_mode.
     pub of: (u32, String),
-    /// Number of attempts that the archive rejected.
     pub attempts: u32,
-    /// Earliest time (CLOCK_BOOTTIME, ms) of the next attempt; 0 means immediately.
     pub not_before: Millis,
-    /// True if nothing is left to do or an attempt is running.
     pub rests: bool,
 }
 

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 
 use crate::os::private_file;
+use crate::state_files::TRIED_METHODS;
 use surus_pure::problem::{Problem, ResultExt};
 
-const FILE: &str = "tried-methods.json";
 /// How long a successful build counts as a test of its method, in seconds (30 days).
 const VALIDITY_S: u64 = 30 * 86_400;
 
@@ -23,7 +23,7 @@ pub struct TriedMethods {
 impl TriedMethods {
     /// Loads the record that earlier daemon runs left in `state_dir`.
     pub fn load(state_dir: &Path) -> TriedMethods {
-        let file = state_dir.join(FILE);
+        let file = state_dir.join(TRIED_METHODS);
         let last = read(&file).unwrap_or_else(|problem| {
             tracing::warn!(%problem, "could not read the record of tested replica methods; it is lost");
             BTreeMap::new()

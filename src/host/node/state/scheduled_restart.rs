@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use crate::os::private_file;
+use crate::state_files::SCHEDULED_RESTART;
 use surus_pure::problem::{Problem, ResultExt};
-
-const FILE: &str = "restart.json";
 
 /// The request as the REST API received it, with its time under `schedule` and the server that it
 /// applies to.
@@ -20,7 +19,7 @@ pub struct ScheduledRestart {
 impl ScheduledRestart {
     /// Loads the schedule that an earlier daemon run left in `state_dir`.
     pub fn load(state_dir: &Path) -> ScheduledRestart {
-        let file = state_dir.join(FILE);
+        let file = state_dir.join(SCHEDULED_RESTART);
         let value = read(&file).unwrap_or_else(|problem| {
             tracing::warn!(%problem, "could not read the scheduled restart; it is lost");
             None

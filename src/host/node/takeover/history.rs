@@ -11,7 +11,8 @@ use crate::node::NodeContext;
 use crate::os::input_file::read_limited;
 use crate::os::procfs::blocking;
 use crate::postgres::recovery::timelines;
-use surus_pure::adoption::history::{SAVED, commands};
+use crate::state_files::PATRONI_HISTORY;
+use surus_pure::adoption::history::commands;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::problem::Problem;
 
@@ -52,7 +53,7 @@ async fn read_rows(context: &NodeContext, timeline: u32) -> Result<Vec<Command>,
     let (server, config) = (context.server()?, context.config());
     blocking(move || {
         let text = server.files().read(&timelines::file(&server.wal_dir(), timeline))?;
-        let saved = saved_history(&config.raft.data_dir.join(SAVED));
+        let saved = saved_history(&config.raft.data_dir.join(PATRONI_HISTORY));
         let rows = commands((timeline, &text.unwrap_or_default()), &saved, &config.name)?;
         Ok(rows.into_iter().rev().collect())
     })

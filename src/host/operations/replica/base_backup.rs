@@ -45,11 +45,12 @@ pub(super) async fn take(
         let compression = compressions.next();
         let mut options = options.clone();
         options.extend(compression.map(|(_, option)| (*option).to_owned()));
+        context.copying.borrow_mut().lines.clear();
         let Err(problem) = basebackup(context, server, remote, &options).await else {
             return Ok(());
         };
         // A replication connection cannot query the libraries that the source was built with.
-        let is_unsupported = compression.is_some_and(|(library, _)| lacks(&problem, library));
+        let is_unsupported = compression.is_some_and(|(library, _)| lacks(context, library));
         if is_unsupported || cleans_up {
             remove_unless_resumable(server).await;
         }
@@ -62,8 +63,8 @@ pub(super) async fn take(
 
 /// Returns true if the output of pg_basebackup names the compression library, which it does if
 /// either side was built without it. The rest of the server's message may be translated.
-fn lacks(problem: &Problem, library: &str) -> bool {
-    let output = problem.to_string();
+fn lacks(context: &NodeContext, library: &str) -> bool {
+    let output = context.copying.borrow().lines.join(" ");
     output.split(|c: char| !c.is_alphanumeric()).any(|word| word.eq_ignore_ascii_case(library))
 }
 

@@ -12,8 +12,10 @@ use surus_pure::cluster::Millis;
 use surus_pure::doctor::wal::build_stalled;
 use surus_pure::node::archive_bypass::RUNNING_RESTORE_MS_MAX;
 use surus_pure::node::catch_up::{Completion, Supply, patience_ms};
-use surus_pure::operation::{Report, Source, StartAs, StartFault};
+use surus_pure::node::repair::FailedCopy;
+use surus_pure::operation::{Report, Source, StartAs};
 use surus_pure::postgres::format::controldata::Control;
+use surus_pure::postgres::format::process_title::awaited_file;
 use surus_pure::problem::{Problem, problem};
 
 /// Bounds of the polling interval, which grows because replaying an archive can take long.
@@ -169,9 +171,13 @@ async fn is_inaccessible(
 /// Returns an error if the data directory cannot be inspected, which implies nothing about the
 /// data.
 pub async fn examine_copy(context: &NodeContext) -> Result<Report, Problem> {
+    Ok(Report::Examined(observe_copy(context).await?.fault()))
+}
+
+async fn observe_copy(context: &NodeContext) -> Result<FailedCopy, Problem> {
     let stranded = context.seen.borrow_mut().server.stranded_copy.take();
     if stranded == Some(context.seen.borrow().local_copy.id) {
-        return Ok(Report::Examined(StartFault::Copy));
+        return Ok(FailedCopy::Stranded);
     }
     let server = context.server()?;
     let found = server.inspect().await?;
@@ -180,27 +186,21 @@ pub async fn examine_copy(context: &NodeContext) -> Result<Report, Problem> {
     let ours = |control: &Control| cluster.is_none_or(|it| it == control.system_identifier);
     let Some(control) = found.control.filter(|control| found.major.is_some() && ours(control))
     else {
-        return Ok(Report::Examined(StartFault::Copy));
+        return Ok(FailedCopy::Invalid);
     };
     if found.postmaster.is_some() {
         let doing = server.startup_activity().await.unwrap_or_default();
-        let is_stuck = found.running_as_primary || doing.starts_with("waiting for ");
-        let fault = if is_stuck { StartFault::Copy } else { StartFault::Elsewhere };
-        return Ok(Report::Examined(fault));
+        let (is_primary, awaits_wal) = (found.running_as_primary, awaited_file(&doing).is_some());
+        return Ok(FailedCopy::Running { is_primary, awaits_wal });
     }
     // PostgreSQL writes this file after it has its port, memory and libraries, immediately before
     // it reads the data.
     let options = server.data_dir.join("postmaster.opts");
     let has_read = server.files().exists(&options)?;
     let label = found.backup_label.as_ref();
-    let is_useless = has_read && server.diverges_from_newest_timeline(&control, label)?;
+    let has_diverged = has_read && server.diverges_from_newest_timeline(&control, label)?;
     server.files().remove(&options)?;
-    let fault = match has_read {
-        _ if is_useless => StartFault::Copy,
-        true => StartFault::Unclear,
-        false => StartFault::Elsewhere,
-    };
-    Ok(Report::Examined(fault))
+    Ok(if has_read { FailedCopy::ExitedInRecovery { has_diverged } } else { FailedCopy::NotRead })
 }
 
 #[cfg(test)]

@@ -4,9 +4,6 @@ use tokio_postgres::error::SqlState;
 
 use crate::tls::limits;
 
-/// The text that precedes the SQLSTATE in an error message.
-const SQLSTATE_PREFIX: &str = "(SQLSTATE ";
-
 /// The reason why there is no usable connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -29,15 +26,14 @@ impl Refusal {
     pub fn is_transient(&self) -> bool {
         match self {
             Refusal::NotThere(_) | Refusal::Failed(_) => true,
-            Refusal::Denied(problem) => is_of_class(&problem.to_string(), "53"),
+            Refusal::Denied(problem) => problem.is_of_class(&["53"]),
         }
     }
 
     /// Returns true if the cause is the server's host: a lack of disk space or memory, an I/O error,
     /// or damaged data. The connection limit (53300) is not such a cause.
     pub(crate) fn is_fault_of_host(&self) -> bool {
-        let text = Problem::from(self.clone()).to_string();
-        ["530", "531", "532", "58", "XX"].iter().any(|class| is_of_class(&text, class))
+        Problem::from(self.clone()).is_of_class(&["530", "531", "532", "58", "XX"])
     }
 
     /// Returns true if the server may have accepted the login and then refused the session, as a
@@ -45,8 +41,7 @@ impl Refusal {
     /// class 28) nor a resource limit (class 53).
     pub fn is_after_login(&self) -> bool {
         let Refusal::Denied(problem) = self else { return false };
-        let text = problem.to_string();
-        sqlstate(&text).is_some() && !is_of_class(&text, "28") && !is_of_class(&text, "53")
+        problem.sqlstate().is_some() && !problem.is_of_class(&["28", "53"])
     }
 }
 
@@ -70,7 +65,7 @@ pub(crate) fn refusal(address: &str, error: &tokio_postgres::Error) -> Refusal {
         error.code().is_none() && gave_up.iter().any(|phrase| message.contains(phrase));
     // A failed TLS negotiation also means that the server is up.
     let tls_failed = error.code().is_none() && message.contains("TLS");
-    let problem = problem!("{address}: {message}");
+    let problem = problem!("{address}: {message}").with_sqlstate(code);
     if up || auth_requested || tls_failed {
         Refusal::Denied(problem)
     } else {
@@ -78,25 +73,15 @@ pub(crate) fn refusal(address: &str, error: &tokio_postgres::Error) -> Refusal {
     }
 }
 
-/// Returns the SQLSTATE at the end of a server error, or `None` for other text. Only the end is
-/// examined, because a role or slot name earlier in the text may look like a SQLSTATE.
-pub fn sqlstate(text: &str) -> Option<&str> {
-    text.strip_suffix(')')?.rsplit_once(SQLSTATE_PREFIX).map(|(_, code)| code)
-}
-
-fn is_of_class(text: &str, class: &str) -> bool {
-    sqlstate(text).is_some_and(|code| code.starts_with(class))
+/// Converts the error of a statement, and keeps its SQLSTATE.
+pub(crate) fn statement_error(error: &tokio_postgres::Error) -> Problem {
+    Problem::new(describe_error(error)).with_sqlstate(error.code().map_or("", SqlState::code))
 }
 
 /// Returns the server's error message, or else the complete chain of causes.
 pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
     if let Some(db) = error.as_db_error() {
-        return format!(
-            "{}: {} {SQLSTATE_PREFIX}{})",
-            db.severity(),
-            db.message(),
-            db.code().code()
-        );
+        return format!("{}: {} (SQLSTATE {})", db.severity(), db.message(), db.code().code());
     }
     let mut text = error.to_string();
     if let Some(cause) = limits::tls_error_in(error) {
@@ -130,18 +115,6 @@ mod tests {
             config.connect_raw(near, tokio_postgres::NoTls).await.err().expect("no response");
         let refused = refusal("the host TLS-1", &error);
         assert!(matches!(refused, Refusal::NotThere(_)), "{refused:?}");
-    }
-
-    /// A role, database or slot can have any name.
-    #[test]
-    fn sqlstate_is_taken_from_end_of_message() {
-        let denied = |code: &str| {
-            let text = format!("here: FATAL: no role \"a (SQLSTATE 25006)\" (SQLSTATE {code})");
-            Refusal::Denied(text.into())
-        };
-        assert!(denied("25006").is_after_login() && !denied("28000").is_after_login());
-        let ours = Refusal::Denied("the file \"(SQLSTATE 25006)\" is not there".into());
-        assert!(!ours.is_after_login(), "the error did not come from a server");
     }
 
     /// Otherwise Surus would keep waiting for a server that will never accept this login.

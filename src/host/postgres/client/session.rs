@@ -5,7 +5,7 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Config, SimpleQueryMessage, SimpleQueryRow};
 
 use super::connect;
-use super::error::{Refusal, describe_error};
+use super::error::{Refusal, statement_error};
 use crate::postgres::Connection;
 use surus_pure::postgres::guc::session_options::{
     LATER_TIMEOUTS, NO_EVENT_TRIGGERS, STATEMENT_MS, session_options,
@@ -183,7 +183,7 @@ impl Session {
                 .await
                 .map_err(|_| format!("PostgreSQL did not respond within {limit:?}"))?,
         };
-        let messages = messages.map_err(|error| describe_error(&error))?;
+        let messages = messages.map_err(|error| statement_error(&error))?;
         if let Some(column) = messages.iter().find_map(non_utf8_column) {
             return Err(problem!(
                 "column `{column}` in the query result is not UTF-8; it contains text from a \

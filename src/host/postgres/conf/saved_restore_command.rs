@@ -7,10 +7,9 @@ use std::path::PathBuf;
 
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::state_files::RESTORE_COMMAND;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
-
-const NAME: &str = "restore_command";
 
 impl Server {
     /// Returns the contents of postgresql.auto.conf, which ALTER SYSTEM and backup tools write, or
@@ -23,7 +22,8 @@ impl Server {
 
     /// Returns the restore_command that the tool left in postgresql.auto.conf, if any.
     pub async fn restore_command_of_tool(&self) -> Result<Option<String>, Problem> {
-        Ok(setting_in(&self.auto_conf().await?, NAME).filter(|command| !command.is_empty()))
+        Ok(setting_in(&self.auto_conf().await?, RESTORE_COMMAND)
+            .filter(|command| !command.is_empty()))
     }
 
     /// Saves the command for the lifetime of this copy. `None` removes an earlier copy's command.
@@ -46,7 +46,7 @@ impl Server {
     }
 
     fn restore_command_path(&self) -> PathBuf {
-        self.state_dir.join(NAME)
+        self.state_dir.join(RESTORE_COMMAND)
     }
 }
 

@@ -14,6 +14,7 @@ use crate::postgres::Server;
 use crate::postgres::conf::files::without_missing_includes;
 use surus_pure::config::CustomMethod;
 use surus_pure::postgres::connection_security::requires_channel_binding;
+use surus_pure::postgres::format::process_title;
 use surus_pure::problem::{Problem, problem};
 
 pub(crate) use record::RestoreRecord;
@@ -217,11 +218,10 @@ impl Server {
         let server = self.clone();
         let scan = move || server.place(None)?.processes();
         let running = blocking(scan).await.and_then(|found| found).ok()?;
-        running.iter().find_map(|one| {
-            let (_, activity) = one.title.split_once("startup ")?;
-            Some(activity.trim_matches(['\0', ' ']).to_string())
-                .filter(|activity| !activity.is_empty())
-        })
+        running
+            .iter()
+            .find_map(|one| process_title::startup_activity(&one.title))
+            .map(str::to_owned)
     }
 
     /// Returns the contents of the history file of `timeline`, or `None` if it does not exist, as

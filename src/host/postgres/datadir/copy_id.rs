@@ -7,16 +7,13 @@
 use crate::os::procfs::blocking;
 use crate::os::rng::random_id;
 use crate::postgres::Server;
+use crate::state_files::COPY_ID;
+use crate::state_files::SECOND_PRIMARY;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
 const COPY_ID_FILE: &str = "surus.copy";
-/// File in the state directory with the same ID, by which this node recognizes the copy as its own.
-const OWN_COPY_ID_FILE: &str = "copy";
-/// File in the state directory with a copy ID and the timeline on which that copy accepted writes
-/// while another member was the leader.
-const SECOND_PRIMARY_FILE: &str = "beside";
 
 /// The timeline on which a copy acted as a second primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +29,7 @@ impl Server {
         let (server, id) = (self.clone(), random_id());
         blocking(move || {
             let text = format!("{id:016x}\n");
-            server.files().write_state_file(&server.state_dir.join(OWN_COPY_ID_FILE), &text)?;
+            server.files().write_state_file(&server.state_dir.join(COPY_ID), &text)?;
             server.files().write(&server.data_dir.join(COPY_ID_FILE), &text)?;
             server.record_locations();
             Ok::<_, Problem>(())
@@ -58,10 +55,8 @@ impl Server {
             return Ok(());
         }
         let text = format!("{id:016x}\n");
-        blocking(move || {
-            server.files().write_state_file(&server.state_dir.join(OWN_COPY_ID_FILE), &text)
-        })
-        .await?
+        blocking(move || server.files().write_state_file(&server.state_dir.join(COPY_ID), &text))
+            .await?
     }
 
     /// Returns true if this node assigned `id` to its copy. An ID left by an earlier cluster, an
@@ -71,7 +66,7 @@ impl Server {
     /// Returns an error if the state file cannot be read.
     pub async fn knows_copy(&self, id: CopyId) -> Result<bool, Problem> {
         let server = self.clone();
-        let read = move || server.files().read(&server.state_dir.join(OWN_COPY_ID_FILE));
+        let read = move || server.files().read(&server.state_dir.join(COPY_ID));
         let recorded = blocking(read).await??;
         let recorded = recorded.and_then(|text| CopyId::from_str_radix(text.trim(), 16).ok());
         Ok(id != 0 && recorded == Some(id))
@@ -86,7 +81,7 @@ impl Server {
         let text = format!("{:016x} {timeline}\n", self.copy_id().await?);
         let server = self.clone();
         blocking(move || {
-            let (files, state_file) = (server.files(), server.state_dir.join(SECOND_PRIMARY_FILE));
+            let (files, state_file) = (server.files(), server.state_dir.join(SECOND_PRIMARY));
             let is_known = files.read(&state_file)?.as_ref() == Some(&text);
             if is_known { Ok(()) } else { files.write_state_file(&state_file, &text) }
         })
@@ -99,7 +94,7 @@ impl Server {
     /// Returns an error if the state file cannot be read.
     pub async fn second_primary_timeline(&self, id: CopyId) -> Result<Option<u32>, Problem> {
         let server = self.clone();
-        let read = move || server.files().read(&server.state_dir.join(SECOND_PRIMARY_FILE));
+        let read = move || server.files().read(&server.state_dir.join(SECOND_PRIMARY));
         let text = blocking(read).await??.unwrap_or_default();
         let recorded = text.trim().split_once(' ');
         let recorded = recorded.filter(|(copy, _)| CopyId::from_str_radix(copy, 16) == Ok(id));

@@ -8,6 +8,7 @@ use crate::os::procfs::{blocking, with_suffix};
 use crate::postgres::process::backends::{DirId, DirMatcher};
 use crate::postgres::process::command::quoted;
 use crate::postgres::{Server, TOOL_TIMEOUT};
+use crate::state_files::UNFINISHED_SUFFIX;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::postgres::delta::control_file;
 use surus_pure::postgres::format::backup_label::{self, BackupLabel};
@@ -330,8 +331,8 @@ impl Server {
         let name: String = self.data_dir.display().to_string();
         let flat = name.trim_matches('/').replace('/', "-");
         [
-            with_suffix(&self.data_dir, ".surus-incomplete"),
-            self.state_dir.join(format!("{flat}.surus-incomplete")),
+            with_suffix(&self.data_dir, UNFINISHED_SUFFIX),
+            self.state_dir.join(format!("{flat}{UNFINISHED_SUFFIX}")),
         ]
     }
 }

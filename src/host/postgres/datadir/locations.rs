@@ -19,10 +19,9 @@ use super::external_dirs::{external_dirs, is_in_tablespace, wal_in};
 use crate::os::fs::Files;
 use crate::postgres::Server;
 use crate::postgres::process::backends::real_path;
+use crate::state_files::LOCATIONS;
 use surus_pure::problem::{Problem, ResultExt};
 
-/// File in the state directory. Each line contains one of the following keys and a path.
-const LOCATIONS_FILE: &str = "locations";
 /// Key of the data directory that the other entries belong to.
 const DATA: &str = "data";
 /// Key of the mount point of the data directory's file system.
@@ -205,7 +204,7 @@ impl Server {
     }
 
     fn locations_file(&self) -> PathBuf {
-        self.state_dir.join(LOCATIONS_FILE)
+        self.state_dir.join(LOCATIONS)
     }
 }
 

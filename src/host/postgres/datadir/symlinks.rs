@@ -12,6 +12,7 @@ use super::remove::remove;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::process::command::option_name;
+use crate::state_files;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The only symlink that survives a rewind and that pg_basebackup can create itself.
@@ -215,7 +216,7 @@ impl Server {
     }
 
     fn links_file(&self) -> PathBuf {
-        self.state_dir.join("own.links")
+        self.state_dir.join(state_files::LINKS)
     }
 }
 

@@ -18,6 +18,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use crate::os::fs::inside;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::state_files;
 use crate::tls::libpq::expires_at;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -118,7 +119,7 @@ impl Server {
     }
 
     fn saved_tls_files_path(&self) -> PathBuf {
-        self.state_dir.join("own-certificate")
+        self.state_dir.join(state_files::TLS_FILES)
     }
 }
 

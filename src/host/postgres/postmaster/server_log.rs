@@ -17,6 +17,7 @@ use std::process::ExitStatus;
 use crate::os::procfs;
 use crate::postgres::Server;
 use crate::postgres::process::command::{TAIL_LINES, quoted};
+use crate::state_files;
 use lines::{is_fatal, public_lines};
 use surus_pure::patroni::format::strip_output::{EXITED, KILLED};
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -35,7 +36,7 @@ const FIRST_LINE: &str = ", compiled by ";
 impl Server {
     /// Returns the server log's path. PostgreSQL writes it until the logging collector takes over.
     pub fn log_path(&self) -> PathBuf {
-        self.state_dir.join("postgresql.log")
+        self.state_dir.join(state_files::SERVER_LOG)
     }
 
     /// Returns an exited server's last log lines as a message suffix. This call blocks.

@@ -20,6 +20,7 @@ use crate::postgres::client::session::Session;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::datadir::inspect::Presence;
 use crate::postgres::process::pidfd::ProcessHandle;
+use crate::state_files;
 use surus_pure::postgres::format::postmaster_pid::Status;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::settings::directories;
@@ -319,7 +320,7 @@ impl Server {
     }
 
     pub(crate) fn started_marker_path(&self) -> PathBuf {
-        self.state_dir.join("postmaster.own")
+        self.state_dir.join(state_files::STARTED)
     }
 }
 

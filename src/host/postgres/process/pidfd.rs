@@ -20,6 +20,8 @@ use tokio::sync::watch;
 use super::backends::{DirId, is_alive, is_server};
 use crate::os::private_file;
 use crate::os::procfs::{blocking, identity, is_gone, parent};
+use crate::state_files::POSTMASTER;
+use crate::state_files::PROMOTED;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Polling interval that is used if the reactor cannot report the exit.
@@ -120,11 +122,6 @@ pub struct PostmasterTracker {
     /// Whether this run of the daemon has marked the data directory as unfinished.
     marked: Arc<AtomicBool>,
 }
-
-/// State file that identifies the postmaster to the next run of the daemon.
-const POSTMASTER_FILE: &str = "postmaster.held";
-/// State file that identifies the postmaster that was asked to promote.
-const PROMOTED_FILE: &str = "postmaster.promoted";
 
 impl PostmasterTracker {
     /// Returns an instance that records the postmaster in `state_dir` for the next run of the
@@ -246,7 +243,7 @@ impl PostmasterTracker {
     /// Returns an error if this cannot be determined.
     pub fn recorded_pid(&self) -> Result<Option<i32>, Problem> {
         let Some(state_dir) = &self.state_dir else { return Ok(None) };
-        let record = state_dir.join(POSTMASTER_FILE);
+        let record = state_dir.join(POSTMASTER);
         let read = private_file::read(&record);
         let Some(text) = read.context(format_args!("could not read {}", record.display()))? else {
             return Ok(None);
@@ -261,7 +258,7 @@ impl PostmasterTracker {
     }
 
     fn record_postmaster(&self, pid: i32) -> Result<(), Problem> {
-        self.record(POSTMASTER_FILE, pid)
+        self.record(POSTMASTER, pid)
     }
 
     fn record(&self, name: &str, pid: i32) -> Result<(), Problem> {
@@ -279,7 +276,7 @@ impl PostmasterTracker {
     /// Returns an error if the state file cannot be written. The promotion must then not be
     /// requested.
     pub fn record_promotion(&self, pid: i32) -> Result<(), Problem> {
-        self.record(PROMOTED_FILE, pid)
+        self.record(PROMOTED, pid)
     }
 
     /// Returns true if this or an earlier run of the daemon asked the postmaster `pid` to promote.
@@ -290,7 +287,7 @@ impl PostmasterTracker {
     /// Returns an error if this cannot be determined.
     pub fn is_promoted(&self, pid: i32) -> Result<bool, Problem> {
         let Some(state_dir) = &self.state_dir else { return Ok(false) };
-        let record = state_dir.join(PROMOTED_FILE);
+        let record = state_dir.join(PROMOTED);
         let text = private_file::read(&record)
             .context(format_args!("could not read {}", record.display()))?;
         Ok(text.is_some() && text == identity(pid)?)

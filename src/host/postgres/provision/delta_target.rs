@@ -14,6 +14,8 @@ use crate::postgres::datadir::inspect::COPIED;
 use crate::postgres::datadir::remove::{STAGING, make_data_dir, remove};
 use crate::postgres::datadir::size::bytes_in;
 use crate::postgres::datadir::staging::move_up;
+use crate::state_files::DELTA_PREVIEW;
+use crate::state_files::DELTA_RECORD;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::flow::replica_build::{Attempts, BASEBACKUP, RESUMED_BYTES_MIN};
 use surus_pure::operation::BUILT_IN_DELTA;
@@ -23,11 +25,7 @@ use surus_pure::problem::{Problem, ResultExt};
 
 /// The marker of an unfinished delta copy. It differs from that of a custom method named `delta`.
 const MARKER: &str = BUILT_IN_DELTA;
-/// The file in the state directory that contains the [`DeltaRecord`].
-const RECORD_FILE: &str = "delta-copy.json";
 const RECORD_VERSION: u32 = 1;
-/// The directory in the state directory that a check examines in place of the data directory.
-const PREVIEW_DIR: &str = "delta-preview";
 const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The state of a delta copy that outlasts an attempt.
@@ -91,7 +89,7 @@ impl Server {
         if files.exists(&dir)? && !has_links {
             return Ok(dir);
         }
-        let preview = self.state_dir.join(PREVIEW_DIR);
+        let preview = self.state_dir.join(DELTA_PREVIEW);
         remove(files, &preview)?;
         make_data_dir(&preview, self.run_as.as_ref())?;
         make_data_dir(&preview.join("pg_tblspc"), self.run_as.as_ref())?;
@@ -164,8 +162,8 @@ impl Server {
         let finish = move || {
             server.mark_unfinished(COPIED)?;
             server.forget_tablespaces()?;
-            remove(server.files(), &server.state_dir.join(PREVIEW_DIR))?;
-            server.files().remove(&server.state_dir.join(RECORD_FILE))
+            remove(server.files(), &server.state_dir.join(DELTA_PREVIEW))?;
+            server.files().remove(&server.state_dir.join(DELTA_RECORD))
         };
         self.held.changing(finish).await?
     }
@@ -193,12 +191,12 @@ impl Server {
 
     fn write_delta_record(&self, record: &DeltaRecord) -> Result<(), Problem> {
         let text = serde_json::to_string(record).context("could not encode the delta baseline")?;
-        self.files().write_state_file(&self.state_dir.join(RECORD_FILE), &text)
+        self.files().write_state_file(&self.state_dir.join(DELTA_RECORD), &text)
     }
 
     /// Reads the record. An unusable record counts as empty, so that pages are compared by hash.
     fn read_delta_record(&self) -> Result<DeltaRecord, Problem> {
-        let text = self.files().read(&self.state_dir.join(RECORD_FILE))?.unwrap_or_default();
+        let text = self.files().read(&self.state_dir.join(DELTA_RECORD))?.unwrap_or_default();
         match serde_json::from_str::<DeltaRecord>(&text) {
             Ok(it) if it.version == RECORD_VERSION && it.data_dir == self.data_dir => Ok(it),
             _ => self.new_delta_record(),

@@ -8,6 +8,7 @@ use std::fs;
 
 use crate::os::procfs::with_suffix;
 use crate::postgres::Server;
+use crate::state_files;
 use surus_pure::problem::{Problem, ResultExt};
 
 impl Server {
@@ -29,7 +30,7 @@ impl Server {
                 existing.push(path);
             }
         }
-        let marker = self.state_dir.join("conf.made");
+        let marker = self.state_dir.join(state_files::GENERATED_CONF);
         if !files.exists(&marker)? {
             return if existing.is_empty() { files.write_state_file(&marker, "") } else { Ok(()) };
         }
@@ -54,6 +55,6 @@ impl Server {
 
     /// Removes the marker, leaving the files to the cluster or the operator. This call blocks.
     pub(crate) fn keep_generated_conf(&self) -> Result<(), Problem> {
-        self.files().remove(&self.state_dir.join("conf.made"))
+        self.files().remove(&self.state_dir.join(state_files::GENERATED_CONF))
     }
 }

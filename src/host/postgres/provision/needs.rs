@@ -1,7 +1,6 @@
 //! Queries a running server for what its cluster needs from a host.
 use std::path::{Path, PathBuf};
 
-use crate::postgres::client::error::sqlstate;
 use crate::postgres::client::session::{Session, literal};
 use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::problem::Problem;
@@ -61,8 +60,7 @@ pub(crate) async fn unreadable_entries(session: &Session) -> Result<Vec<String>,
             "t" => format!("SELECT pg_catalog.count(*) FROM pg_catalog.pg_ls_dir({path})"),
             _ => format!("SELECT pg_catalog.pg_read_binary_file({path}, 0, 0, true)"),
         };
-        let error = session.run(&read).await.err().map(String::from).unwrap_or_default();
-        if sqlstate(&error) == Some(INSUFFICIENT_PRIVILEGE) {
+        if session.run(&read).await.is_err_and(|it| it.sqlstate() == Some(INSUFFICIENT_PRIVILEGE)) {
             found.push(name);
         }
     }

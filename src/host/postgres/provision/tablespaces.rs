@@ -19,13 +19,12 @@ use crate::postgres::datadir::external_dirs::{ExternalDir, external_dirs, wal_in
 use crate::postgres::datadir::move_aside::{move_entries, retarget_symlink};
 use crate::postgres::datadir::remove::{STAGING, remove};
 use crate::postgres::process::backends::real_path;
+use crate::state_files::TABLESPACES;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Takes the place of the prefix in the line for the WAL directory. Earlier versions read it as a
 /// prefix that matches no file.
 const WAL_KEY: &str = "WAL/";
-/// State file in which each line has a directory and the prefix of the base backup's names in it.
-const TABLESPACES_FILE: &str = "copied-tablespaces";
 const LOCATIONS_QUERY: &str = "SELECT string_agg(pg_tablespace_location(oid), E'\\n') FROM pg_catalog.pg_tablespace \
      WHERE pg_tablespace_location(oid) LIKE '/%'";
 
@@ -210,13 +209,13 @@ impl Server {
         }
         match lines.is_empty() {
             true => self.forget_tablespaces(),
-            false => self.files().write_state_file(&self.state_dir.join(TABLESPACES_FILE), &lines),
+            false => self.files().write_state_file(&self.state_dir.join(TABLESPACES), &lines),
         }
     }
 
     /// Returns the external directories of an interrupted base backup. This call blocks.
     pub(crate) fn recorded_tablespaces(&self) -> Result<Vec<PathBuf>, Problem> {
-        let record = self.files().read(&self.state_dir.join(TABLESPACES_FILE))?.unwrap_or_default();
+        let record = self.files().read(&self.state_dir.join(TABLESPACES))?.unwrap_or_default();
         Ok(record.lines().filter_map(|line| Some(line.split_once(' ')?.1.into())).collect())
     }
 
@@ -227,7 +226,7 @@ impl Server {
         for dir in self.recorded_dirs().unwrap_or_default().iter().filter(|dir| !dir.wal) {
             remove(self.files(), &dir.target.join(STAGING)).ok();
         }
-        self.files().remove_durably(&self.state_dir.join(TABLESPACES_FILE))
+        self.files().remove_durably(&self.state_dir.join(TABLESPACES))
     }
 
     /// Removes the files that an interrupted base backup left in its tablespaces and its WAL
@@ -253,7 +252,7 @@ impl Server {
     }
 
     fn recorded_dirs(&self) -> Result<Vec<ExternalDir>, Problem> {
-        let record = self.files().read(&self.state_dir.join(TABLESPACES_FILE))?.unwrap_or_default();
+        let record = self.files().read(&self.state_dir.join(TABLESPACES))?.unwrap_or_default();
         let mut found = Vec::new();
         for (prefix, dir) in record.lines().filter_map(|line| line.split_once(' ')) {
             let (target, wal) = (real_path(Path::new(dir))?, prefix == WAL_KEY);

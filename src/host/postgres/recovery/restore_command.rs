@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use crate::os::procfs::{blocking, parent, pids, read, start_ticks};
 use crate::postgres::Server;
 use surus_pure::cluster::failover::promotion_progress::has_begun;
+use surus_pure::postgres::format::process_title::awaited_file;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
@@ -75,7 +76,7 @@ impl Server {
     async fn wanted_segment(&self) -> (Option<String>, bool) {
         let activity = self.startup_activity().await.unwrap_or_default();
         let fetches = self.running_restore_command().await != Ok(None);
-        (activity.strip_prefix("waiting for ").map(str::to_owned), fetches)
+        (awaited_file(&activity).map(str::to_owned), fetches)
     }
 
     /// Returns the PID of the restore_command that recovery is waiting for, if any.

@@ -17,6 +17,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::{Connection, TOOL_TIMEOUT};
+use crate::state_files::STAGED_SLOT_PREFIX;
 use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::config::Decoding;
 use surus_pure::postgres::format::slot_state::{self, SlotState};
@@ -26,8 +27,6 @@ use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
 
 const APPLICATION_NAME: &str = "Surus slots";
-/// Name prefix of the staged files in the state directory. Each holds a slot's state in Base64.
-const STAGED_PREFIX: &str = "slot.";
 /// Separator between the state and the Base64-encoded snapshot in a staged file.
 const SNAPSHOT_SEPARATOR: char = ':';
 /// Maximum size of a file that is read from the primary. A snapshot has four bytes per transaction.
@@ -109,7 +108,7 @@ impl Server {
     }
 
     fn staged(&self, name: &str) -> PathBuf {
-        self.state_dir.join(format!("{STAGED_PREFIX}{name}"))
+        self.state_dir.join(format!("{STAGED_SLOT_PREFIX}{name}"))
     }
 
     /// Returns true if pg_wal contains the segment with `lsn`, on any timeline.
@@ -134,7 +133,7 @@ impl Server {
         let mut installed = Vec::new();
         for staged in self.files().entries(&self.state_dir)? {
             let name = staged.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let Some(name) = name.strip_prefix(STAGED_PREFIX) else { continue };
+            let Some(name) = name.strip_prefix(STAGED_SLOT_PREFIX) else { continue };
             let has_capacity = self.files().entries(&dir)?.len() < most;
             let exists = self.files().exists(&dir.join(name))?;
             let text = self.files().read(&staged)?.unwrap_or_default();

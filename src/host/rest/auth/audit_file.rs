@@ -5,12 +5,12 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::log::{self, Queue};
+use crate::state_files::AUDIT;
 use surus_pure::cluster::state::events::Event;
 use surus_pure::config::Config;
 use surus_pure::patroni::events;
 use surus_pure::patroni::format::python_json;
 
-const NAME: &str = "audit.jsonl";
 /// Size in bytes at which the file is rotated. One old file is kept.
 const BYTES_MAX: usize = 1 << 20;
 /// Maximum number of lines per [`WINDOW`]. Further requests are only counted.
@@ -34,7 +34,7 @@ struct Written {
 impl AuditFile {
     pub fn open(config: &Config) -> AuditFile {
         let dir = Some(&config.raft.data_dir).filter(|dir| dir.is_dir());
-        let file = dir.map(|dir| log::file(&dir.join(NAME), BYTES_MAX)).transpose();
+        let file = dir.map(|dir| log::file(&dir.join(AUDIT), BYTES_MAX)).transpose();
         let file = file.unwrap_or_else(|problem| {
             tracing::warn!(%problem, "could not open the audit file; refused changes will not be recorded");
             None
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn audit_file_is_private_and_reports_omitted_lines() {
         let dir = tempfile::tempdir().expect("a directory");
-        let path = dir.path().join(NAME);
+        let path = dir.path().join(AUDIT);
         let file = log::file(&path, BYTES_MAX).expect("open succeeds");
         let written = Mutex::new(Written { window: None, omitted: 1 });
         let refused = AuditFile { file: Some(file.clone()), written };

@@ -22,12 +22,11 @@ use rustls::sign::CertifiedKey;
 
 use crate::os::rng::random_id;
 use crate::os::{clock, private_file};
+use crate::state_files::REST_CERTIFICATE;
 use crate::tls::libpq::{check_validity, expires_at, fingerprint};
 use surus_pure::config::Config;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Name of the file in `raft.data_dir` that contains the certificate and its key.
-const NAME: &str = "rest.pem";
 const DAY_S: u64 = 24 * 3600;
 const VALIDITY_S: u64 = 3650 * DAY_S;
 /// How long before its expiry the certificate is renewed, in seconds.
@@ -68,7 +67,7 @@ impl OwnCertificate {
         if !dir.try_exists().context(format_args!("raft.data_dir: {}", dir.display()))? {
             return Ok(None);
         }
-        let (path, names) = (dir.join(NAME), names(config));
+        let (path, names) = (dir.join(REST_CERTIFICATE), names(config));
         let cached = Mutex::new(Cached::new(load_or_generate(&path, &names, clock::epoch_s())?));
         Ok(Some(OwnCertificate { path, names, cached, renewal: Mutex::default() }))
     }

@@ -14,7 +14,7 @@ use rustix::net::{
 use surus_pure::config::Config;
 
 /// Name of the socket in `raft.data_dir`.
-pub const NAME: &str = "ctl.sock";
+pub const NAME: &str = crate::state_files::SOCKET;
 const BACKLOG: i32 = 64;
 
 /// Marks a connection on the Unix socket with the UID of its client.

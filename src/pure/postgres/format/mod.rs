@@ -4,4 +4,5 @@ pub mod backup_manifest;
 pub mod basebackup_progress;
 pub mod controldata;
 pub mod postmaster_pid;
+pub mod process_title;
 pub mod slot_state;

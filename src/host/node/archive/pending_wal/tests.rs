@@ -11,25 +11,6 @@ fn archive_mode_is_parsed_like_postgres() {
     assert!(!["off", "false", "0", ""].iter().any(|mode| is_on(mode.to_string())));
 }
 
-#[actix::test]
-async fn retained_wal_is_retried_after_interval() {
-    let node = FakeNode::new("");
-    let offer_at = || node.context.seen.borrow().upkeep.offer_at;
-    let later = clock::now() + 60_000;
-    node.context.seen.borrow_mut().upkeep.offer_at = later;
-    retry_retained(&node.context);
-    assert_eq!(offer_at(), later, "the next attempt is not due yet");
-    node.context.seen.borrow_mut().upkeep.offer_at = 0;
-    let started = clock::now();
-    retry_retained(&node.context);
-    assert_eq!(offer_at(), Millis::MAX, "an attempt is running");
-    while offer_at() == Millis::MAX {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    let next = started + RETRY_INTERVAL_MS..=clock::now() + RETRY_INTERVAL_MS;
-    assert!(next.contains(&offer_at()));
-}
-
 /// Creates a segment that is ready to be archived.
 fn segment(server: &Server) -> &'static str {
     let (wal, name) = (server.data_dir.join("pg_wal"), "000000010000000000000001");
@@ -43,16 +24,14 @@ async fn retained_wal_is_removed_once_archived() {
     let archive = "archive_mode: 'on', archive_command: 'test -e DIR/mended'";
     let node = FakeNode::new(&format!("  parameters: {{{archive}}}\n"));
     let server = node.context.server().expect("the node has a server");
-    let (name, started) = (segment(&server), clock::now());
+    let (name, mut task) = (segment(&server), RetainedWal::default());
     archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is retained");
-    let next = started + RETRY_INTERVAL_MS..=clock::now() + RETRY_INTERVAL_MS;
-    assert!(next.contains(&node.context.seen.borrow().upkeep.offer_at));
-    let refused =
-        archive_retained(&node.context, &server).await.expect_err("the archive is still failing");
+    let refused = task.run(&node.context).await.expect_err("the archive is still failing");
+    assert_eq!(task.run(&node.context).await, Ok(()), "the next attempt is not due yet");
     assert!(refused.says("1 files in"), "{refused}");
     assert_eq!(server.preserved_files(), Ok(vec![name.to_owned()]));
     std::fs::write(node.dir.path().join("mended"), "").expect("written");
-    assert_eq!(archive_retained(&node.context, &server).await, Ok(()));
+    assert_eq!(task.archive(&node.context, &server).await, Ok(()));
     segment(&server);
     archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is archived");
     let left = (server.preserved_files(), server.waiting_for_archive());
@@ -85,18 +64,6 @@ async fn former_primary_archives_wal_without_status_file() {
     }
 }
 
-/// Two attempts would move the same files.
-#[actix::test]
-async fn retaining_wal_during_attempt_starts_no_second_attempt() {
-    let archive = "archive_mode: 'on', archive_command: 'false'";
-    let node = FakeNode::new(&format!("  parameters: {{{archive}}}\n"));
-    let server = node.context.server().expect("the node has a server");
-    segment(&server);
-    node.context.seen.borrow_mut().upkeep.offer_at = Millis::MAX;
-    archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is retained");
-    assert_eq!(node.context.seen.borrow().upkeep.offer_at, Millis::MAX);
-}
-
 /// No command can archive the WAL in place of the library.
 #[actix::test]
 async fn wal_for_archive_library_is_retained() {
@@ -127,10 +94,11 @@ async fn wal_retained_for_library_is_archived_once_member_leads() {
         format!("cd pg_wal/archive_status; test -e ../{name} && mv {name}.ready {name}.done");
     let script = format!("trap '({takes})' HUP\nwhile :; do sleep 0.01; done");
     let _running = Process::start(&server, "postgres", &script);
-    assert!(archive_retained(&node.context, &server).await.is_err(), "a standby archives nothing");
+    let mut task = RetainedWal::default();
+    assert!(task.archive(&node.context, &server).await.is_err(), "a standby archives nothing");
     node.lease(1);
     node.set_sql_facts(SqlFacts::default());
-    assert_eq!(archive_retained(&node.context, &server).await, Ok(()));
+    assert_eq!(task.archive(&node.context, &server).await, Ok(()));
     assert_eq!((server.preserved_files(), wal.exists()), (Ok(Vec::new()), true));
 }
 
@@ -145,14 +113,13 @@ async fn library_rejection_causes_backoff() {
     archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is retained");
     node.lease(1);
     node.set_sql_facts(SqlFacts::default());
-    let refused = archive_retained(&node.context, &server)
-        .await
-        .expect_err("the segment is still being written");
+    let mut task = RetainedWal::default();
+    let refused =
+        task.archive(&node.context, &server).await.expect_err("the segment is still being written");
     assert!(refused.says("not part of the WAL"), "{refused}");
-    let last = node.context.seen.borrow().upkeep.refused_last.clone();
-    assert_eq!(last, name, "the next attempt starts with other files");
+    assert_eq!(task.refused_last, name, "the next attempt starts with other files");
     assert_eq!(
-        archive_retained(&node.context, &server).await,
+        task.archive(&node.context, &server).await,
         Ok(()),
         "the library is not called during the backoff"
     );
@@ -183,20 +150,13 @@ async fn wal_is_archived_with_primary_archive_command() {
     }
 }
 
-/// Only one attempt runs at a time, even with a slow archive.
 #[actix::test]
-async fn wal_is_retained_during_attempt_with_mixed_case_settings() {
+async fn wal_is_retained_with_mixed_case_settings() {
     let node = FakeNode::new("  parameters: {Archive_Mode: 'on', ARCHIVE_COMMAND: 'false'}\n");
     let server = node.context.server().expect("the node has a server");
     let name = segment(&server);
-    node.context.seen.borrow_mut().upkeep.offer_at = Millis::MAX;
     archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is retained");
     assert_eq!(server.preserved_files(), Ok(vec![name.to_owned()]));
-    assert_eq!(
-        node.context.seen.borrow().upkeep.offer_at,
-        Millis::MAX,
-        "the attempt is still running"
-    );
 }
 
 /// A running PostgreSQL archives its own WAL and may be writing to that same file.

@@ -199,18 +199,3 @@ async fn server_state_change_triggers_ha_iteration() {
     poll(&node.context, 0).await;
     assert!(!node.is_woken().await, "the state is unchanged");
 }
-
-#[actix::test]
-async fn only_one_log_truncation_task_runs_at_a_time() {
-    let node = FakeNode::new("");
-    let is_busy = || node.context.seen.borrow().upkeep.shortens_log;
-    // Each task holds a reference to the context.
-    let owners = Rc::strong_count(&node.context);
-    for _ in 0..2 {
-        limit_log_size(&node.context);
-        assert_eq!((is_busy(), Rc::strong_count(&node.context)), (true, owners + 1));
-    }
-    while is_busy() {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}

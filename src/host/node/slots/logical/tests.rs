@@ -122,10 +122,8 @@ async fn slots_are_copied_and_advanced_unless_postgres_syncs_them() {
     assert_eq!(count_ready(context), 1, "a failed advance does not drop the copy");
     enable_failover(&node);
     assert!(!fails(standby(vec![])).await, "PostgreSQL copies the slot");
-    assert!(is_unusable_error(
-        "ERROR: requested WAL segment has already been removed (SQLSTATE 58P01)"
-    ));
-    assert!(!is_unusable_error("ERROR: replication slot \"cdc_55000\" is active (SQLSTATE 55006)"));
+    let failure = |code| Problem::new("slot 55000 (SQLSTATE 58P01)").with_sqlstate(code);
+    assert!(is_unusable_error(&failure("58P01")) && !is_unusable_error(&failure("55006")));
 }
 
 /// Returns true if slot maintenance has work to do, which fails because no PostgreSQL is running.
@@ -152,6 +150,13 @@ async fn leader_creates_slots_and_eligible_replica_copies_them() {
     assert!(!has_work(&leader, SqlFacts { slots: vec![slot("cdc")], ..SqlFacts::default() }).await);
 }
 
+/// Runs one round of the task, and returns true if that polled PostgreSQL.
+async fn polls(node: &FakeNode) -> bool {
+    let before = node.context.seen.borrow().serial;
+    crate::node::task::run_once(&mut LogicalSlots, &node.context).await;
+    node.context.seen.borrow().serial > before
+}
+
 /// Each run polls PostgreSQL, which is a large part of an idle daemon's CPU time.
 #[actix::test]
 async fn replica_without_logical_slots_starts_no_maintenance() {
@@ -159,32 +164,24 @@ async fn replica_without_logical_slots_starts_no_maintenance() {
     let server = node.context.server().expect("the node has a server");
     mark_slots_unready(&node.context, &server).await;
     node.set_sql_facts(standby(vec![]));
-    maintain_logical_slots(&node.context);
-    assert!(!node.context.seen.borrow().upkeep.logical.is_busy);
+    assert!(!polls(&node).await);
 }
 
 /// The slot retains WAL, and no consumer can resume from it.
 #[actix::test]
 async fn former_leader_slot_is_dropped_unless_paused() {
     let node = FakeNode::new("");
-    let is_busy = || node.context.seen.borrow().upkeep.logical.is_busy;
-    maintain_logical_slots(&node.context);
-    assert!(!is_busy(), "there is nothing to do");
+    assert!(!polls(&node).await, "there is nothing to do");
     assert!(!has_work(&node, before_17(vec![])).await);
     assert!(has_work(&node, before_17(vec![slot("left")])).await);
-    maintain_logical_slots(&node.context);
-    assert!(is_busy());
-    while is_busy() {
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-    }
+    assert!(polls(&node).await);
     let warned = node.context.seen.borrow().warned.clone();
     assert!(warned.starts_with("could not maintain the logical slots"), "{warned}");
     node.update_view(|view| view.cluster.pause = Some(Pause::default()));
     assert!(!has_work(&node, before_17(vec![slot("left")])).await);
     node.set_sql_facts(SqlFacts::default());
     n2_leads(&node);
-    maintain_logical_slots(&node.context);
-    assert!(is_busy(), "a slot is configured");
+    assert!(polls(&node).await, "a slot is configured");
 }
 
 /// Otherwise the consumer would silently miss changes.
@@ -220,7 +217,7 @@ async fn staged_slots_are_consumed_by_start() {
 #[actix::test]
 async fn slot_state_applies_even_if_it_cannot_be_stored() {
     let (node, server) = with_ready_copy().await;
-    let state_file = server.state_dir.join(STATE_FILE);
+    let state_file = server.state_dir.join(LOGICAL_SLOTS);
     std::fs::remove_file(&state_file)
         .and_then(|()| std::fs::create_dir(&state_file))
         .expect("a directory blocks the state file");

@@ -6,6 +6,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::flow::node::Node;
 use surus_pure::flow::replica_build::{BASEBACKUP, ReplicaBuild};
 use surus_pure::machine::{Machine, Record};
+use surus_pure::operation::StartFault;
 use surus_pure::operation::{Method, ReinitOptions, WipePermission};
 
 /// In this test PostgreSQL responds but has no walreceiver.

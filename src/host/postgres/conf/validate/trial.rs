@@ -17,6 +17,7 @@ use crate::os::fs::is_absent;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::prerequisites::exceeds_memory;
+use crate::state_files;
 use surus_pure::postgres::guc::entries::{Entry, Kind};
 use surus_pure::postgres::guc::settings::{Parameters, command_line, conf_settings, quoted};
 use surus_pure::postgres::version::Feature;
@@ -91,7 +92,7 @@ pub(super) struct Trial<'a> {
 impl<'a> Trial<'a> {
     pub async fn begin(server: &'a Server, scope: Scope) -> Result<Trial<'a>, Problem> {
         let lock = TRIAL_LOCK.lock().await;
-        let dir = server.state_dir.join("settings");
+        let dir = server.state_dir.join(state_files::SETTINGS_TRIAL);
         let base = server.config_dir().join(server.base_conf());
         let trial = Trial {
             server,

@@ -97,9 +97,9 @@ fn record_of_0_4_0_is_read() {
     let dir = tempfile::tempdir().expect("a directory");
     let data_dir = "/tmp/golden/c/node2/pg/data".into();
     let server = Server { data_dir, ..Server::example(dir.path()) };
-    let sample = crate::testing::golden("0.4.0/markers").join(RECORD_FILE);
+    let sample = crate::testing::golden("0.4.0/markers").join(DELTA_RECORD);
     fs::create_dir_all(&server.state_dir).expect("mkdir");
-    fs::copy(sample, server.state_dir.join(RECORD_FILE)).expect("copied");
+    fs::copy(sample, server.state_dir.join(DELTA_RECORD)).expect("copied");
     let baseline = server.read_delta_record().expect("the record is readable").baseline;
     assert_eq!(baseline.map(|it| (it.timeline, it.bound.0)), Some((2, 50_333_240)));
 }

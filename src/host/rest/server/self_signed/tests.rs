@@ -14,7 +14,7 @@ fn server_names(names: &[&'static str]) -> Vec<ServerName<'static>> {
 #[test]
 fn certificate_is_kept_until_last_year_or_new_name() {
     let dir = tempfile::tempdir().expect("a directory");
-    let path = dir.path().join(NAME);
+    let path = dir.path().join(REST_CERTIFICATE);
     let names = server_names(&["pg1", "10.0.0.11", "::1"]);
     let certificate_for = |names: &[ServerName<'static>], now_s| {
         load_or_generate(&path, names, now_s).expect("a certificate is available").cert.clone()
@@ -72,7 +72,7 @@ fn certificate_covers_all_node_addresses() {
 #[test]
 fn certificate_of_earlier_version_is_kept() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (path, text) = (dir.path().join(NAME), include_str!("earlier.pem"));
+    let (path, text) = (dir.path().join(REST_CERTIFICATE), include_str!("earlier.pem"));
     private_file::write(&path, text).expect("written");
     let names = server_names(&["pg1", "localhost", "127.0.0.1", "::1"]);
     load_or_generate(&path, &names, NOW_S + 365 * DAY_S).expect("the certificate loads");
@@ -92,7 +92,7 @@ fn unreadable_certificate_is_not_replaced() {
 #[test]
 fn openssl_parses_generated_certificate() {
     let dir = tempfile::tempdir().expect("a directory");
-    let path = dir.path().join(NAME);
+    let path = dir.path().join(REST_CERTIFICATE);
     generate(&path, &server_names(&["pg1", "10.0.0.11"]), NOW_S)
         .expect("a certificate is generated");
     let mut openssl = std::process::Command::new("openssl");

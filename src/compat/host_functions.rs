@@ -1,0 +1,61 @@
+//! Deprecated functions of `surus_host`, most of them entry points of background tasks. The daemon
+//! starts its tasks itself. A function that runs one round does so with a new state.
+use std::rc::Rc;
+
+use crate::node::archive::{history_files, pending_wal};
+use crate::node::diagnostics::certificate_expiry::CertificateExpiry;
+use crate::node::health::{disk_probe, disk_space, postmaster_probe, restored_data};
+use crate::node::maintenance::{daily_snapshot, log_size};
+use crate::node::slots::logical;
+use crate::node::standby::streaming_check;
+use crate::node::{NodeContext, task};
+
+macro_rules! repeating {
+    ($($name:ident $task:ty,)*) => {$(
+        #[deprecated(note = "the daemon runs this task")]
+        pub async fn $name(context: Rc<NodeContext>) {
+            task::repeat::<$task>(context).await;
+        }
+    )*};
+}
+
+macro_rules! one_round {
+    ($($name:ident $task:ty,)*) => {$(
+        #[deprecated(note = "the daemon runs this task")]
+        pub fn $name(context: &Rc<NodeContext>) {
+            let context = context.clone();
+            actix::spawn(async move { task::run_once(&mut <$task>::default(), &context).await });
+        }
+    )*};
+}
+
+repeating! {
+    run_daily_snapshots daily_snapshot::DailySnapshot,
+    watch_disk disk_probe::DiskProbe,
+    watch_for_data restored_data::SuppliedData,
+    watch_free_space disk_space::FreeSpace,
+    watch_new_connections postmaster_probe::PostmasterProbe,
+}
+
+one_round! {
+    archive_histories history_files::HistoryArchiver,
+    diagnose_upstream streaming_check::StreamingCheck,
+    limit_log_size log_size::LogSize,
+    maintain_logical_slots logical::LogicalSlots,
+    retry_retained pending_wal::RetainedWal,
+}
+
+#[deprecated(note = "the daemon runs this task")]
+#[allow(deprecated)]
+pub fn warn_of_expiry(context: &NodeContext) {
+    let warnings = std::mem::take(&mut context.seen.borrow_mut().upkeep.certificates);
+    let mut task = CertificateExpiry { warnings };
+    task.check(context);
+    context.seen.borrow_mut().upkeep.certificates = task.warnings;
+}
+
+/// Returns the SQLSTATE at the end of the text of a server error.
+#[deprecated(note = "use `Problem::sqlstate`")]
+pub fn sqlstate(text: &str) -> Option<&str> {
+    text.strip_suffix(')')?.rsplit_once("(SQLSTATE ").map(|(_, code)| code)
+}

@@ -1,0 +1,56 @@
+//! Lists and starts everything that runs beside the flows.
+use std::rc::Rc;
+
+use actix::Addr;
+
+use crate::node::NodeContext;
+use crate::node::archive::{history_files, pending_wal};
+use crate::node::diagnostics::certificate_expiry;
+use crate::node::flow_actor::FlowActor;
+use crate::node::ha_loop::{self, rejoin_note, second_primaries, status_log};
+use crate::node::health::{
+    disk_probe, disk_space, login_probe, monitor, peer_monitor, postmaster_probe, remote_monitor,
+    restored_data,
+};
+use crate::node::maintenance::{daily_snapshot, log_size};
+use crate::node::slots::logical;
+use crate::node::standby::{foreign_history, stalled_replay, streaming_check, torn_record};
+use crate::node::task::{Task, repeat};
+use crate::operations::guard;
+
+/// Starts the tasks of every node, including a witness.
+pub(super) fn start_for_member(context: &Rc<NodeContext>) {
+    start::<certificate_expiry::CertificateExpiry>(context);
+    start::<daily_snapshot::DailySnapshot>(context);
+    // This loop waits for events instead of a schedule.
+    actix::spawn(status_log::log_changes(context.clone()));
+}
+
+/// Starts the tasks of a node with PostgreSQL, after its first inspection.
+pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
+    start::<disk_probe::DiskProbe>(context);
+    start::<disk_space::FreeSpace>(context);
+    start::<foreign_history::TimelineCheck>(context);
+    start::<history_files::HistoryArchiver>(context);
+    start::<log_size::LogSize>(context);
+    start::<logical::LogicalSlots>(context);
+    start::<login_probe::LoginProbe>(context);
+    start::<peer_monitor::PeerMonitor>(context);
+    start::<pending_wal::RetainedWal>(context);
+    start::<postmaster_probe::PostmasterProbe>(context);
+    start::<rejoin_note::RejoinNote>(context);
+    start::<restored_data::SuppliedData>(context);
+    start::<second_primaries::SecondPrimaries>(context);
+    start::<stalled_replay::RemovedWalCheck>(context);
+    start::<streaming_check::StreamingCheck>(context);
+    start::<torn_record::TornRecordCheck>(context);
+    // These loops wait for events instead of a schedule.
+    actix::spawn(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
+    actix::spawn(guard::watch_guard(context.clone()));
+    actix::spawn(remote_monitor::watch_remote(context.clone()));
+    actix::spawn(ha_loop::run_cycles(context.clone(), node));
+}
+
+fn start<T: Task + 'static>(context: &Rc<NodeContext>) {
+    actix::spawn(repeat::<T>(context.clone()));
+}

@@ -1,0 +1,38 @@
+//! Truncates PostgreSQL's log file, so that it does not fill the disk of the Raft log.
+use std::rc::Rc;
+
+use crate::node::NodeContext;
+use crate::node::task::{Schedule, Task};
+use crate::os::procfs::blocking;
+use surus_pure::problem::Problem;
+
+#[derive(Default)]
+pub(crate) struct LogSize;
+
+impl Task for LogSize {
+    const RUNS_AT_START: bool = true;
+
+    fn schedule(&self, context: &NodeContext) -> Schedule {
+        Schedule::every_loop_wait(context)
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let server = context.server()?;
+        blocking(move || server.truncate_log()).await?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::FakeNode;
+
+    #[actix::test]
+    async fn large_log_is_truncated() {
+        let node = FakeNode::new("");
+        let log = node.context.server().expect("the node has a server").log_path();
+        std::fs::File::create(&log).and_then(|file| file.set_len(1 << 30)).expect("a sparse file");
+        assert_eq!(LogSize.run(&node.context).await, Ok(()));
+        assert_eq!(std::fs::metadata(log).expect("the log file exists").len(), 0);
+    }
+}
