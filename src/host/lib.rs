@@ -29,3 +29,5 @@ mod compat;
 #[doc(hidden)]
 #[path = "../compat/host_functions.rs"]
 pub mod compat_functions;
+#[path = "../compat/server_methods.rs"]
+mod compat_server;

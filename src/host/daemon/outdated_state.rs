@@ -85,13 +85,13 @@ pub(super) async fn resolve(
 async fn patroni_files(server: &Server) -> Result<Vec<PathBuf>, Problem> {
     let server = server.clone();
     let reading = blocking(move || -> Result<Vec<PathBuf>, Problem> {
-        if server.unfinished()?.is_some() {
+        if server.data().unfinished()?.is_some() {
             return Ok(Vec::new());
         }
         let cache = server.data_dir.join(CACHE);
         let has_conf = server.conf_text()?.is_some_and(|text| is_patroni_conf(&text));
         let has_cache = server.files().read(&cache)?.is_some_and(|text| is_patroni_cache(&text));
-        let found = [has_conf.then(|| server.conf_file()), has_cache.then_some(cache)];
+        let found = [has_conf.then(|| server.conf().conf_file()), has_cache.then_some(cache)];
         Ok(found.into_iter().flatten().collect())
     });
     let read = tokio::time::timeout(READ_TIMEOUT, reading).await;

@@ -149,7 +149,7 @@ async fn files_in_role(
     omit_refused(&mut recovery, &verdict, &[Kind::Recovery, Kind::StandbyCluster]);
     adjust_restore_command(context, server, standby, &control, &mut recovery)?;
     keep_delay_instead_of_target(context, server, &settings, &mut recovery)?;
-    let include = base.map_or_else(|| server.base_conf(), |path| path.display().to_string());
+    let include = base.map_or_else(|| server.conf().base_conf(), |path| path.display().to_string());
     Ok(ConfFiles {
         postgresql_conf: Some(
             conf_settings(&defaults) + &conf_text(&include, &parameters, &recovery),
@@ -189,7 +189,7 @@ fn adjust_restore_command(
 /// Turns archiving off while a restore can still be rejected. PostgreSQL keeps the completed files
 /// until a later reload gives it a command.
 fn suspend_archiving(server: &Server, parameters: &mut Parameters) -> Result<(), Problem> {
-    if server.is_unaccepted_restore()? {
+    if server.data().is_unaccepted_restore()? {
         parameters.insert("archive_command".into(), String::new());
         parameters.entry("archive_library".into()).and_modify(String::clear);
     }

@@ -61,8 +61,8 @@ pub async fn create_cluster(context: &Rc<NodeContext>, method: &str) -> Result<R
         return initdb(context, &server).await;
     }
     let method = custom(context, method)?;
-    if let Some(known) = server.bootstrap_marker()?.filter(BootstrapMarker::is_worth_keeping)
-        && server.restore_fits(&known, &method)?
+    if let Some(known) = server.data().bootstrap_marker()?.filter(BootstrapMarker::is_worth_keeping)
+        && server.data().restore_fits(&known, &method)?
     {
         tracing::info!(mark = known.text(), "continuing with the previously restored data");
         return Ok(Report::Done);
@@ -76,7 +76,7 @@ pub async fn create_cluster(context: &Rc<NodeContext>, method: &str) -> Result<R
 
 /// Empties the data directory. A completed restore by another method is moved aside for inspection.
 async fn empty(context: &Rc<NodeContext>, server: &Server) -> Result<(), Problem> {
-    let done = match server.bootstrap_marker()? {
+    let done = match server.data().bootstrap_marker()? {
         Some(bootstrap_marker) if bootstrap_marker.is_worth_keeping() => {
             // Avoid the suffix `failed`, because only the first few such directories are kept.
             data_directory::move_aside(context, "failed_bootstrap").await
@@ -171,7 +171,7 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
     }
     if server.files().exists(&server.data_dir.join("patroni.dynamic.json"))? {
         tracing::info!("ignoring the restored patroni.dynamic.json; bootstrap.dcs applies");
-        server.preserve_cache(false)?;
+        server.data().preserve_cache(false)?;
     }
     let auto_conf = server.files().read(&server.data_dir.join("postgresql.auto.conf"))?;
     let target = describe_target(&method, &auto_conf.unwrap_or_default());
@@ -257,9 +257,9 @@ async fn prepare_recovery(
             server.data_dir.display()
         ));
     }
-    let known = server.bootstrap_marker()?;
+    let known = server.data().bootstrap_marker()?;
     if let Some(known) = &known
-        && !server.restore_fits(known, method)?
+        && !server.data().restore_fits(known, method)?
     {
         return Err(problem!(
             "bootstrap.{} has changed since the backup was restored",
@@ -269,7 +269,7 @@ async fn prepare_recovery(
     let phase = known.map_or(Phase::Restored, |known| known.phase);
     let mut files = recovery_files(context, server, method).await?;
     let mut record = match phase >= Phase::Recovering {
-        true => server.restore_record()?,
+        true => server.data().restore_record()?,
         false => Some(RestoreRecord::new(launch::read_backup(server).await?)),
     };
     if let Some(record) = &mut record {
@@ -279,7 +279,7 @@ async fn prepare_recovery(
     }
     // The messages of this server decide whether the restore is kept.
     files.arguments.push("--lc_messages=C".into());
-    if phase >= Phase::Recovering && !server.is_unreplayed_backup()? {
+    if phase >= Phase::Recovering && !server.data().is_unreplayed_backup()? {
         // PostgreSQL removes the signal file when recovery ends. Writing it again would restart
         // recovery.
         files.signal = Signal::Keep;
@@ -315,7 +315,7 @@ pub async fn post_bootstrap(context: &Rc<NodeContext>) -> Result<Report, Problem
         let address = surus_pure::config::HostPort { host: to.host.clone(), port: own.port };
         pgpass(&own.superuser, &address)
     };
-    let bootstrap_marker = server.bootstrap_marker()?;
+    let bootstrap_marker = server.data().bootstrap_marker()?;
     if bootstrap_marker
         .as_ref()
         .is_some_and(|bootstrap_marker| bootstrap_marker.phase == Phase::Scripted)

@@ -51,7 +51,10 @@ pub async fn clear(
             return Ok(Report::Done);
         }
         (WipePermission::OwnLeftovers, DataDirectory::Incomplete)
-            if server.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping()) =>
+            if server
+                .data()
+                .bootstrap_marker()?
+                .is_some_and(|marker| marker.is_worth_keeping()) =>
         {
             let aside = server.move_aside("failed_bootstrap").await?;
             tracing::warn!(to = %aside.display(), "moved aside the locally restored data, because another node has since \
@@ -104,7 +107,7 @@ async fn ensure_rebuild_possible(context: &NodeContext) -> Result<(), Problem> {
 /// operator's reinitialize applies wherever the directory is now.
 async fn ensure_disk_mounted(server: &Server) -> Result<(), Problem> {
     let server = server.clone();
-    blocking(move || server.refuse_missing_disk()).await?
+    blocking(move || server.data().refuse_missing_disk()).await?
 }
 
 /// Refuses to remove a member's data while no other member leads, because the cluster may need this
@@ -115,7 +118,7 @@ pub(super) fn ensure_replaceable(
     permission: &WipePermission,
 ) -> Result<(), Problem> {
     let is_permitted = evaluate_clearing(context, permission) == Clearing::Permitted;
-    if is_permitted || server.unfinished()?.as_deref() == Some(CLEARING) {
+    if is_permitted || server.data().unfinished()?.as_deref() == Some(CLEARING) {
         return Ok(());
     }
     let dir = server.data_dir.display();

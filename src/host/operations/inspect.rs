@@ -34,10 +34,10 @@ pub async fn inspect_after_build(context: &Rc<NodeContext>) -> Result<Report, Pr
     guard::find_guard(context).await;
     let server = context.server()?;
     let marked = server.clone();
-    let is_marked = blocking(move || marked.unfinished()).await??.is_some();
+    let is_marked = blocking(move || marked.data().unfinished()).await??.is_some();
     if is_marked && matches!(server.inspect().await?.data, DataDirectory::Present { .. }) {
         let again = server.clone();
-        server.held.changing(move || again.mark_finished()).await??;
+        server.held.changing(move || again.data().mark_finished()).await??;
     }
     inspect_and_record(context).await
 }
@@ -66,7 +66,8 @@ pub async fn inspect_and_record(context: &Rc<NodeContext>) -> Result<Report, Pro
     {
         found = context.server()?.inspect().await?;
     }
-    let restored = server.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping());
+    let restored =
+        server.data().bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping());
     let restored = restored || is_restored_by_operator(context, &server, &found.data)?;
     let copy = server.copy_id().await?;
     let unmanaged = found.postmaster.is_some() && !found.started_by_us;
@@ -110,7 +111,9 @@ fn is_restored_by_operator(
     if !is_new || !matches!(data, DataDirectory::Present { was_primary: false, .. }) {
         return Ok(false);
     }
-    let Some(NewData::Restored { is_standby }) = server.new_data()? else { return Ok(false) };
+    let Some(NewData::Restored { is_standby }) = server.data().new_data()? else {
+        return Ok(false);
+    };
     if is_standby && context.dynamic().standby_cluster.is_none() {
         context.seen.borrow_mut().remarks.restored_backup = Some(String::from(
             "the data directory is a restored backup with standby.signal; to create the cluster \

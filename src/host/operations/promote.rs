@@ -259,7 +259,7 @@ async fn exit_cause(
 
 /// Logs the restart after an exit of PostgreSQL. A hanging command is logged when it is detected.
 fn log_exit(context: &NodeContext, server: &Server, step: (Obstacle, Restart), limit: Duration) {
-    let log = server.log_path();
+    let log = server.log().log_path();
     match step {
         (Obstacle::RestoreCommandHangs | Obstacle::EndCommandHangs, _) => {}
         (_, Restart::WithArchive) => context.warn_once(&format!(

@@ -109,7 +109,7 @@ pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem
                 }
                 // The reason is remembered, because only the end of the log is read.
                 if progress.paused && pause != Some(Pause::AtTarget) {
-                    pause = latest_pause(&server.log_lines()).or(pause);
+                    pause = latest_pause(&server.log().log_lines()).or(pause);
                 }
                 progress.hint = hint(&server, &progress, pause, since.elapsed() > STALL_THRESHOLD);
                 publish_progress(context, progress);
@@ -196,7 +196,7 @@ pub async fn check_target(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     let server = context.server()?.under_trusting_hba();
     let _doing = context.override_state(PgState::StartingAfterBootstrap);
     let mut end = recovery_end(&server).await?;
-    let record = server.restore_record()?;
+    let record = server.data().restore_record()?;
     if record.as_ref().is_some_and(|record| end.lsn < record.backup.checkpoint) {
         // The history file came with the backup, so it describes an earlier recovery.
         end.reached.clear();
@@ -230,7 +230,7 @@ async fn session_for_times(server: &Server) -> Result<Session, Problem> {
 
 /// Returns a rejection if the backup is newer than the target time, as PostgreSQL interprets it.
 async fn newer_backup(server: &Server) -> Result<Option<Problem>, Problem> {
-    let Some(record) = server.restore_record()? else { return Ok(None) };
+    let Some(record) = server.data().restore_record()? else { return Ok(None) };
     let target = record.target.filter(|target| target.name == "recovery_target_time");
     let Some(target) = target else { return Ok(None) };
     let query = format!(
@@ -250,7 +250,7 @@ async fn early_end(
     end: &RecoveryEnd,
 ) -> Result<Option<Problem>, Problem> {
     if let Some(archive) = Archive::of(server, &[]).await? {
-        let text = server.history_text(end.timeline)?.unwrap_or_default();
+        let text = server.wal().history_text(end.timeline)?.unwrap_or_default();
         let end = EndOfWal {
             history: &timeline_history::parse(&text)?,
             archived: record.archived,
@@ -271,7 +271,7 @@ async fn skipped_commits(server: &Server, end: &RecoveryEnd) -> Result<Option<Pr
     if !end.asked.starts_with("recovery_target_time = ") {
         return Ok(None);
     }
-    let history = server.history_text(end.timeline)?.unwrap_or_default();
+    let history = server.wal().history_text(end.timeline)?.unwrap_or_default();
     for (timeline, since) in left_by_restores(&history, end.lsn) {
         let session = session_for_times(server).await?;
         let left_out = format!("{}::pg_catalog.timestamptz", literal(&since));
@@ -309,7 +309,7 @@ async fn recovery_end(server: &Server) -> Result<RecoveryEnd, Problem> {
         Some(format!("{name} = {value}"))
     });
     let asked = targets.last().unwrap_or_default();
-    let switch = server.history_text(timeline)?.as_deref().and_then(last_switch);
+    let switch = server.wal().history_text(timeline)?.as_deref().and_then(last_switch);
     let (lsn, reached) = switch.unwrap_or((lsn, String::new()));
     let time = row.get(2).map(str::to_string);
     Ok(RecoveryEnd { timeline, lsn, time, asked, reached })

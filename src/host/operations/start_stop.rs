@@ -60,7 +60,8 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
     adoption::warn_before_start(context, &server).await?;
     if let Some(held) = server.postmaster_handle().await? {
         // A child forked just before its postmaster exited looks like a postmaster until it exits.
-        let named = server.pid_file().ok().flatten().filter(|file| file.pid == held.pid);
+        let named =
+            server.postmaster().pid_file().ok().flatten().filter(|file| file.pid == held.pid);
         if named.is_some() || !held.exited_within(CHILD_EXIT_TIMEOUT).await {
             let server = context.listening_at(named.and_then(|file| file.port))?;
             ensure_same_cluster(context, &server).await?;

@@ -1,6 +1,7 @@
 //! Operations on a single PostgreSQL data directory.
 //!
-//! [`Server`] is plain data, and its methods are spread over the submodules by topic. The caller
+//! [`Server`] is plain data. Its methods and those of its parts (`parts.rs`) are spread over the
+//! submodules by topic. The caller
 //! supplies finished text (postgresql.conf, pg_hba.conf, connection strings, password file lines);
 //! this module does not decide its content. Every method can safely be run again after a crash.
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ pub mod client;
 pub mod conf;
 pub mod datadir;
 pub mod delta;
+mod parts;
 pub mod postmaster;
 pub mod process;
 pub mod provision;
@@ -28,6 +30,7 @@ pub mod wal;
 
 use super::os::account::Account;
 use super::os::fs::Files;
+pub(crate) use parts::{Conf, DataDir, Postmaster, ServerLog, Wal};
 use process::command::Program;
 
 /// A data directory, its PostgreSQL binaries, and the connection settings for its server.

@@ -156,8 +156,6 @@ fn line(Survivor { name, positions }: &Survivor) -> String {
 mod tests {
     use std::net::TcpListener;
 
-    use serde_json::json;
-
     use super::*;
     use surus_pure::config::load;
 

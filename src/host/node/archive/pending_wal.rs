@@ -106,7 +106,7 @@ async fn archive_or_retain(
     originals: Originals,
     may_remove: impl Fn() -> Result<(), Problem>,
 ) -> Result<(), Problem> {
-    if server.is_unaccepted_restore()? {
+    if server.data().is_unaccepted_restore()? {
         return Ok(());
     }
     let lost = segments_without_status(context, server).await?;
@@ -116,7 +116,7 @@ async fn archive_or_retain(
         server.held.changing(move || writer.mark_ready_for_archive(&lost)).await??;
     }
     let reader = server.clone();
-    let waiting = blocking(move || reader.waiting_for_archive()).await??;
+    let waiting = blocking(move || reader.wal().waiting_for_archive()).await??;
     if waiting.is_empty() || server.postmaster_handle().await?.is_some() {
         return Ok(());
     }
@@ -228,7 +228,7 @@ impl RetainedWal {
                 return Err(problem!(
                     "archive_library will archive the files in {} once this member is the leader; \
                  alternatively, copy them to the archive and remove them from that directory",
-                    server.unarchived_dir().display()
+                    server.wal().unarchived_dir().display()
                 ));
             }
             Archiving::Library if clock::now() < self.library_at => return Ok(()),
@@ -247,7 +247,7 @@ impl RetainedWal {
             0 => Ok(()),
             left => Err(problem!(
                 "{left} files in {} are not in the archive: {}",
-                server.unarchived_dir().display(),
+                server.wal().unarchived_dir().display(),
                 outcome.problem
             )),
         }

@@ -41,7 +41,7 @@ pub(crate) async fn prepare_first_start(
     may_write: impl Fn() -> Result<(), Problem>,
 ) -> Result<(), Problem> {
     let reader = server.clone();
-    let Some(data) = blocking(move || reader.new_data()).await?? else { return Ok(()) };
+    let Some(data) = blocking(move || reader.data().new_data()).await?? else { return Ok(()) };
     match (standby, data) {
         (Some(upstream), NewData::Rewound) if !upstream.as_ref().is_some_and(Source::is_remote) => {
             Ok(())
@@ -101,8 +101,9 @@ async fn prepare_standby(
 /// Marks the settings in a member's copy that depend on the node as not inherited. These are the
 /// settings in the generated file, which is replaced, and in included files of this host.
 fn exclude_files_of_node(server: &Server, settings: &mut [Setting]) -> Result<(), Problem> {
-    let conf = server.conf_file();
-    let is_generated = server.files().exists(&server.config_dir().join(server.base_conf()))?;
+    let conf = server.conf().conf_file();
+    let is_generated =
+        server.files().exists(&server.config_dir().join(server.conf().base_conf()))?;
     for setting in settings {
         let is_replaced = is_generated && Path::new(&setting.file).file_name() == conf.file_name();
         setting.is_inherited &= !is_replaced && setting.included_by.is_none();

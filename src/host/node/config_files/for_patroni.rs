@@ -23,7 +23,7 @@ pub(crate) async fn leave_conninfo_for_patroni(context: &NodeContext) -> Result<
         let Some(theirs) = as_written_by_patroni(&own, version) else { return Ok(false) };
         writer.held.record_conf_generation(writer.held.next_conf_generation());
         let text = text.replace(&quoted(&own), &quoted(&theirs));
-        writer.files().write_if_changed(&writer.conf_file(), &text)
+        writer.files().write_if_changed(&writer.conf().conf_file(), &text)
     };
     match server.held.changing(rewrite).await?? {
         true => server.reload().await,

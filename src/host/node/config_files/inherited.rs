@@ -45,7 +45,7 @@ pub(super) async fn override_inherited(
                  there, run ALTER SYSTEM RESET archive_mode and restart each member"
             );
         }
-        writer.disable_settings(&edits, &policy)
+        writer.conf().disable_settings(&edits, &policy)
     };
     server.held.changing(apply).await?
 }

@@ -54,7 +54,7 @@ fn plan(
 }
 
 fn has_begun(server: &Server) -> Result<bool, Problem> {
-    Ok(server.bootstrap_marker()?.is_some_and(|marker| marker.phase >= Phase::Recovering))
+    Ok(server.data().bootstrap_marker()?.is_some_and(|marker| marker.phase >= Phase::Recovering))
 }
 
 fn is_backup_of_standby(server: &Server) -> Result<bool, Problem> {

@@ -20,7 +20,7 @@ pub async fn warn_before_start(context: &NodeContext, server: &Server) -> Result
     let (files, is_cached) = (server.clone(), plan.as_ref().is_some_and(|plan| plan.is_cached));
     // Without a plan, a running server may not have been examined, so its file is left in place.
     let is_used = is_cached || plan.is_none() && server.postmaster_handle().await?.is_some();
-    blocking(move || files.preserve_cache(is_used)).await??;
+    blocking(move || files.data().preserve_cache(is_used)).await??;
     let Some(plan) = plan else { return Ok(()) };
     warn(context, server).await;
     let dynamic = context.dynamic();

@@ -74,7 +74,7 @@ async fn probe(context: &NodeContext, server: Server, idle: &mut Option<Writer>)
     }
     // The disk has just responded, so this call is unlikely to hang.
     let check = move || {
-        server.apply_file_mode(&path);
+        server.data().apply_file_mode(&path);
         server.has_space_for_segment()
     };
     let fits = blocking(check).await.unwrap_or(true);

@@ -68,7 +68,7 @@ fn supplied_data_size(server: &Server, runs: bool) -> Result<Option<u64>, Proble
     let files = server.files();
     let is_cluster = files.exists(&server.data_dir.join("global/pg_control"))?;
     let bytes = || if runs { Ok(0) } else { exact_bytes_in(files, &server.data_dir) };
-    let is_supplied = is_cluster && server.unfinished()?.is_none();
+    let is_supplied = is_cluster && server.data().unfinished()?.is_none();
     is_supplied.then(bytes).transpose().map_err(|problem| {
         problem!(
             "the data that was placed in the data directory cannot be used yet: {problem}; \

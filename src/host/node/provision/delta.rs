@@ -40,7 +40,7 @@ pub(crate) async fn check(
     let mut request = request(context, server, source)?;
     request.data_dir = server.dir_for_delta_check().await?;
     // These files are moved aside before the copy begins.
-    let left = server.left_behind()?;
+    let left = server.data().left_behind()?;
     request.claimed.extend(left.iter().filter_map(|path| Some(path.parent()?.to_owned())));
     run_check(server, &request).await.map(drop)
 }
@@ -127,9 +127,9 @@ fn request(context: &NodeContext, server: &Server, source: &Source) -> Result<Re
         system_identifier: context.view().cluster.system_identifier().map(str::to_owned),
         jobs: settings.jobs,
         max_rate: settings.max_rate,
-        waldir: settings.waldir.map(|dir| server.usable_waldir(&dir)).transpose()?,
+        waldir: settings.waldir.map(|dir| server.data().usable_waldir(&dir)).transpose()?,
         tablespace_mapping: settings.tablespace_mapping,
-        claimed: server.recorded_tablespaces()?,
+        claimed: server.data().recorded_tablespaces()?,
         ..Request::default()
     })
 }

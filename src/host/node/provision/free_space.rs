@@ -50,15 +50,15 @@ pub async fn for_copy(
 /// then moved aside (P4). Such contents are the result of a failed pg_rewind, a restored backup, a
 /// cluster that the operator put there, or the remainder of an interrupted move.
 pub(crate) fn must_preserve(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
-    if server.is_partly_moved()? {
+    if server.data().is_partly_moved()? {
         return Ok(true);
     }
     let permission = context.flows.borrow().running_build().map(|(_, it)| it.permission.clone());
     if matches!(permission, Some(WipePermission::Operator { .. })) {
         return Ok(false);
     }
-    Ok(server.unfinished()?.as_deref() == Some("rewind")
-        || server.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping())
+    Ok(server.data().unfinished()?.as_deref() == Some("rewind")
+        || server.data().bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping())
         || server.has_foreign_data()?)
 }
 

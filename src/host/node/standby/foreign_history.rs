@@ -85,7 +85,7 @@ async fn find_target(
     let own = control.timeline.max(control.min_recovery_timeline);
     let found = server.histories_from(own, command, timeout).await?;
     let reader = server.clone();
-    let local_wal = blocking(move || reader.newest_timeline()).await??;
+    let local_wal = blocking(move || reader.wal().newest_timeline()).await??;
     // Read the cluster state last, because a leader may have started a timeline meanwhile.
     Ok(known(context, local_wal.max(own)).map(|known| {
         let target = known.target(own, &found);

@@ -121,7 +121,7 @@ async fn diagnose(
         true => Ok(Obstacle::Removed(segment)),
         false => Err(problem!(
             "recovery is waiting for WAL segment {segment}; see {}",
-            server.log_path().display()
+            server.log().log_path().display()
         )),
     }
 }

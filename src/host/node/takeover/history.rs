@@ -52,7 +52,7 @@ async fn propose_rows(context: &NodeContext) {
 async fn read_rows(context: &NodeContext, timeline: u32) -> Result<Vec<Command>, Problem> {
     let (server, config) = (context.server()?, context.config());
     blocking(move || {
-        let text = server.files().read(&timelines::file(&server.wal_dir(), timeline))?;
+        let text = server.files().read(&timelines::file(&server.wal().wal_dir(), timeline))?;
         let saved = saved_history(&config.raft.data_dir.join(PATRONI_HISTORY));
         let rows = commands((timeline, &text.unwrap_or_default()), &saved, &config.name)?;
         Ok(rows.into_iter().rev().collect())

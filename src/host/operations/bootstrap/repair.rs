@@ -48,8 +48,8 @@ fn why_abandoned(context: &NodeContext, name: &str) -> Result<Option<Problem>, P
         return Ok(Some("the restored data was removed from the data directory".into()));
     }
     let method = config.bootstrap.as_ref().and_then(|section| section.custom(name));
-    let fits = match (method, server.bootstrap_marker()?) {
-        (Some(method), Some(marker)) => server.restore_fits(&marker, method)?,
+    let fits = match (method, server.data().bootstrap_marker()?) {
+        (Some(method), Some(marker)) => server.data().restore_fits(&marker, method)?,
         (method, _) => method.is_some(),
     };
     Ok((!fits).then(|| problem!("bootstrap.{name} has changed since the backup was restored")))

@@ -81,8 +81,11 @@ async fn ensure_server(context: &Rc<NodeContext>, needs: Needs) -> Result<Report
         return Ok(Report::Done);
     }
     let restart = async || {
-        let method =
-            server.bootstrap_marker()?.ok_or("no cluster has been restored on this node")?.method;
+        let method = server
+            .data()
+            .bootstrap_marker()?
+            .ok_or("no cluster has been restored on this node")?
+            .method;
         bootstrap::start_restored(context, epoch, &method).await
     };
     match needs {

@@ -25,7 +25,7 @@ pub(super) async fn setting(
     name: &str,
 ) -> Result<String, Problem> {
     let program = server.tool("postgres").args(["-C", name, "-D"]).arg(&server.data_dir);
-    let program = program.args(server.conf_argument()).args(arguments);
+    let program = program.args(server.conf().conf_argument()).args(arguments);
     let output = program.timeout(TOOL_TIMEOUT).run().await?;
     Ok(output.stdout.trim_end_matches('\n').to_owned())
 }

@@ -78,14 +78,14 @@ pub(super) async fn has_low_limits(server: &Server) -> Result<bool, Problem> {
 /// # Errors
 /// Returns an error in all other cases, in which recovery can continue after a repair.
 pub(crate) async fn examine_exit(server: &Server, exit: Problem) -> Result<Report, Problem> {
-    let log = server.log_lines();
+    let log = server.log().log_lines();
     if !blames_data(&log) {
         return Err(exit);
     }
     if has_low_limits(server).await? {
         return Ok(Report::LimitsTooLow);
     }
-    let Some(record) = server.restore_record()? else { return Ok(Report::Rejected(exit)) };
+    let Some(record) = server.data().restore_record()? else { return Ok(Report::Rejected(exit)) };
     if let Some(archive) = Archive::of(server, &[]).await?
         && let Some(failure) = archive.failure(&record.backup).await?
     {

@@ -86,7 +86,7 @@ fn is_distant(context: &NodeContext, source: &Source) -> bool {
 /// disk. A failure is only logged, because the next attempt also empties the directory.
 async fn remove_unless_resumable(server: &Server) {
     let remove = async {
-        let is_ours = server.unfinished()?.as_deref() == Some(BASEBACKUP);
+        let is_ours = server.data().unfinished()?.as_deref() == Some(BASEBACKUP);
         let has_space = server.check_free_space(None, false).await.is_ok();
         if !is_ours || has_space && server.has_resumable_copy().await? {
             return Ok(());

@@ -53,7 +53,7 @@ pub(super) async fn is_resumable(context: &NodeContext, server: &Server) -> Resu
 }
 
 fn is_reusable(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
-    Ok(server.has_reusable_contents()? && !free_space::must_preserve(context, server)?)
+    Ok(server.data().has_reusable_contents()? && !free_space::must_preserve(context, server)?)
 }
 
 /// Gives the contents of the data directory to a delta copy, under the conditions for emptying it
@@ -68,11 +68,12 @@ pub(crate) async fn reuse_data_directory(
 ) -> Result<Report, Problem> {
     let server = context.server()?;
     server.kill_orphaned_commands().await?;
-    let is_covered = permission != WipePermission::OwnLeftovers || server.unfinished()?.is_some();
+    let is_covered =
+        permission != WipePermission::OwnLeftovers || server.data().unfinished()?.is_some();
     if !is_covered || !is_reusable(context, &server)? {
         return data_directory::clear(context, permission).await;
     }
-    server.refuse_running()?;
+    server.postmaster().refuse_running()?;
     server.ensure_exclusive().await?;
     let may_overwrite = || ensure_replaceable(context, &server, &permission);
     await_leader(context, &permission, may_overwrite).await?;
@@ -88,7 +89,7 @@ pub(crate) async fn reuse_data_directory(
 
 /// Makes the data directory ready for the copier. Only this node's unfinished copy is reused.
 pub(super) async fn prepare(context: &Rc<NodeContext>, server: &Server) -> Result<(), Problem> {
-    if server.has_delta_copy()? && is_reusable(context, server)? {
+    if server.data().has_delta_copy()? && is_reusable(context, server)? {
         // The daemon may have died before the last step of this call.
         return server.reuse_for_delta().await;
     }
@@ -124,7 +125,7 @@ mod tests {
         reuses(WipePermission::OwnLeftovers).await.expect_err("the cluster is complete");
         assert_eq!(server.unfinished(), Ok(None));
         reuses(operator).await.expect("n2 is the leader");
-        assert_eq!((version.exists(), server.has_delta_copy()), (true, Ok(true)));
+        assert_eq!((version.exists(), server.data().has_delta_copy()), (true, Ok(true)));
         assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
     }
 

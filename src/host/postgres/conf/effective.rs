@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::os::fs::is_absent;
-use crate::postgres::Server;
+use crate::postgres::{Conf, Server};
 use surus_pure::postgres::format::backup_manifest::unchanged_prefix;
 use surus_pure::postgres::guc::inherited::{Policy, Setting, Written, parse_line, without_lines};
 use surus_pure::postgres::guc::recovery::setting_in;
@@ -51,18 +51,18 @@ impl Server {
         &self,
         custom_conf: Option<&Path>,
     ) -> Result<Vec<Setting>, Problem> {
-        let Some(data_dir) = self.resolve(&self.data_dir)? else { return Ok(Vec::new()) };
+        let Some(data_dir) = self.conf().resolve(&self.data_dir)? else { return Ok(Vec::new()) };
         // The manifest is optional evidence, and that of a large cluster exceeds the size limit.
         let manifest = self.files().read(&data_dir.join("backup_manifest")).ok().flatten();
         let (manifest, visited) = (manifest.unwrap_or_default(), BTreeSet::new());
         let (spare, included_by, settings) = Default::default();
         let mut reader =
             Reader { server: self, data_dir, manifest, visited, spare, included_by, settings };
-        let (base, conf) = (self.base_conf(), self.conf_file());
+        let (base, conf) = (self.conf().base_conf(), self.conf().conf_file());
         let spares = [&format!("{base}.backup"), "postgresql.base.conf.backup", "postgresql.conf"];
-        let main = self.resolve(&conf)?;
+        let main = self.conf().resolve(&conf)?;
         for path in spares.map(|name| self.data_dir.join(name)) {
-            if self.resolve(&path)? != main {
+            if self.conf().resolve(&path)? != main {
                 reader.read(&path, Part::Spare)?;
             }
         }
@@ -84,12 +84,12 @@ impl Server {
         &self,
         custom_conf: Option<&Path>,
     ) -> Result<Vec<Setting>, Problem> {
-        let base = self.config_dir().join(self.base_conf());
+        let base = self.config_dir().join(self.conf().base_conf());
         let first = match custom_conf {
             Some(path) => self.config_dir().join(path),
             None if self.files().exists(&base)? => base,
             // This file becomes the base file.
-            None => self.conf_file(),
+            None => self.conf().conf_file(),
         };
         let (manifest, visited, spare, included_by, settings) = Default::default();
         let data_dir = self.data_dir.clone();
@@ -99,7 +99,9 @@ impl Server {
         reader.read(&self.data_dir.join(AUTO_CONF), Part::Auto)?;
         Ok(reader.settings)
     }
+}
 
+impl Conf<'_> {
     /// Disables the lines of `settings`, and makes postgresql.auto.conf contain the policy's
     /// recovery settings. That file is written first, so that a crash cannot lose a setting that
     /// moves there. This call blocks.
@@ -157,7 +159,7 @@ impl Server {
 
 impl Reader<'_> {
     fn read(&mut self, path: &Path, part: Part) -> Result<(), Problem> {
-        let Some(real) = self.server.resolve(path)? else { return Ok(()) };
+        let Some(real) = self.server.conf().resolve(path)? else { return Ok(()) };
         if !self.visited.insert(real.clone()) && part != Part::Auto {
             return Ok(());
         }

@@ -4,7 +4,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use crate::os::fs::Files;
-use crate::postgres::Server;
+use crate::postgres::{Conf, DataDir, Server};
 use surus_pure::postgres::guc::recovery::{NAMES, setting_in, without, without_recovery};
 use surus_pure::postgres::guc::settings::quoted;
 use surus_pure::problem::{Problem, ResultExt};
@@ -52,18 +52,13 @@ pub enum Signal {
 const SYNC_NAMES: &str = "synchronous_standby_names";
 
 impl Server {
-    /// Returns the path of postgresql.conf under its configured name.
-    pub fn conf_file(&self) -> PathBuf {
-        self.config_dir().join(format!("{}.conf", self.conf_name))
-    }
-
     /// Returns the contents of postgresql.conf. Falls back to the default file name until the file
     /// with the configured name has been written.
     ///
     /// # Errors
     /// Returns an error if the file cannot be read.
     pub fn conf_text(&self) -> Result<Option<String>, Problem> {
-        match self.files().read(&self.conf_file())? {
+        match self.files().read(&self.conf().conf_file())? {
             None => self.files().read(&self.config_dir().join("postgresql.conf")),
             text => Ok(text),
         }
@@ -72,25 +67,12 @@ impl Server {
     /// Returns true if a server started with the configuration file `running` does not read the
     /// files written here, because its directory or name differs. This call blocks.
     pub fn is_read_elsewhere(&self, running: &str) -> bool {
-        let (running, own) = (Path::new(running), self.conf_file());
+        let (running, own) = (Path::new(running), self.conf().conf_file());
         let file_id = |file: &Path| {
             let meta = self.files().at(file, || fs::metadata(file)).ok()?;
             Some((meta.dev(), meta.ino()))
         };
         running.is_absolute() && running != own && file_id(running) != file_id(&own)
-    }
-
-    /// Returns the name of the original configuration file, which the generated one includes.
-    pub fn base_conf(&self) -> String {
-        format!("{}.base.conf", self.conf_name)
-    }
-
-    /// Returns the argument that `postgres` needs to find the configuration file, or `None` if the
-    /// file is in the default location.
-    pub(crate) fn conf_argument(&self) -> Option<String> {
-        let file = self.conf_file();
-        let is_found = file == self.data_dir.join("postgresql.conf");
-        (!is_found).then(|| format!("--config_file={}", file.display()))
     }
 
     /// Writes the files that differ. Returns false if all three were up to date. This call blocks.
@@ -101,36 +83,26 @@ impl Server {
         if files.postgresql_conf.is_some() {
             preserve_base_conf(
                 (dir, self.conf_name.as_str()),
-                &self.base_conf_backup_path()?,
+                &self.conf().base_conf_backup_path()?,
                 self.files(),
             )?;
         }
-        let conf = files.postgresql_conf.as_ref().map(|text| self.with_data_directory(text));
+        let conf = files.postgresql_conf.as_ref().map(|text| self.conf().with_data_directory(text));
         if let Some(text) = &conf {
-            changed |= self.files().write_if_changed(&self.conf_file(), text)?;
+            changed |= self.files().write_if_changed(&self.conf().conf_file(), text)?;
         }
         for (name, text) in [("pg_hba.conf", &files.pg_hba), ("pg_ident.conf", &files.pg_ident)] {
             if let Some(text) = text {
                 changed |= self.files().write_through_symlink(&dir.join(name), text)?;
             }
         }
-        self.fill_missing(&files.hba_where_missing)?;
-        self.write_backup_copies()?;
-        self.write_signal(files.signal)?;
+        self.conf().fill_missing(&files.hba_where_missing)?;
+        self.conf().write_backup_copies()?;
+        self.data().write_signal(files.signal)?;
         if !files.keep_auto_conf {
-            self.scrub_auto_conf(files.owns_sync_names)?;
+            self.conf().scrub_auto_conf(files.owns_sync_names)?;
         }
         Ok(changed)
-    }
-
-    /// Returns the path of the backup copy of the original configuration. Falls back to the default
-    /// name if only that file exists, because the source of the base backup, or this server at an
-    /// earlier time, may have used the default name.
-    fn base_conf_backup_path(&self) -> Result<PathBuf, Problem> {
-        let usual = self.data_dir.join("postgresql.base.conf.backup");
-        let spare = self.data_dir.join(format!("{}.backup", self.base_conf()));
-        let is_usual = !self.files().exists(&spare)? && self.files().exists(&usual)?;
-        Ok(if is_usual { usual } else { spare })
     }
 
     /// Creates the configuration directory if it is inside the data directory, where it cannot
@@ -145,6 +117,44 @@ impl Server {
         }
         let made = self.files().make_dir_like(dir, &self.data_dir);
         made.context(format_args!("postgresql.config_dir: could not create {}", dir.display()))
+    }
+
+    /// Returns the contents for a missing pg_hba.conf, or `None` if no source provides any.
+    ///
+    /// # Errors
+    /// Returns an error if a source cannot be read.
+    pub fn fallback_hba(&self, lines: &[String]) -> Result<Option<String>, Problem> {
+        self.conf().fallback_contents("pg_hba.conf", lines)
+    }
+}
+
+impl Conf<'_> {
+    /// Returns the path of postgresql.conf under its configured name.
+    pub(crate) fn conf_file(&self) -> PathBuf {
+        self.dir.join(format!("{}.conf", self.conf_name))
+    }
+
+    /// Returns the name of the original configuration file, which the generated one includes.
+    pub(crate) fn base_conf(&self) -> String {
+        format!("{}.base.conf", self.conf_name)
+    }
+
+    /// Returns the argument that `postgres` needs to find the configuration file, or `None` if the
+    /// file is in the default location.
+    pub(crate) fn conf_argument(&self) -> Option<String> {
+        let file = self.conf_file();
+        let is_found = file == self.data_dir.join("postgresql.conf");
+        (!is_found).then(|| format!("--config_file={}", file.display()))
+    }
+
+    /// Returns the path of the backup copy of the original configuration. Falls back to the default
+    /// name if only that file exists, because the source of the base backup, or this server at an
+    /// earlier time, may have used the default name.
+    fn base_conf_backup_path(&self) -> Result<PathBuf, Problem> {
+        let usual = self.data_dir.join("postgresql.base.conf.backup");
+        let spare = self.data_dir.join(format!("{}.backup", self.base_conf()));
+        let is_usual = !self.files().exists(&spare)? && self.files().exists(&usual)?;
+        Ok(if is_usual { usual } else { spare })
     }
 
     /// Appends `data_directory` to a postgresql.conf that is not in the default location. An
@@ -162,7 +172,7 @@ impl Server {
     /// [`Server::fallback_hba`] uses. Existing files are left unchanged.
     fn fill_missing(&self, lines: &[String]) -> Result<(), Problem> {
         for (name, lines) in [("pg_hba.conf", lines), ("pg_ident.conf", &[])] {
-            let path = self.config_dir().join(name);
+            let path = self.dir.join(name);
             if self.files().exists(&path)? {
                 continue;
             }
@@ -171,14 +181,6 @@ impl Server {
             }
         }
         Ok(())
-    }
-
-    /// Returns the contents for a missing pg_hba.conf, or `None` if no source provides any.
-    ///
-    /// # Errors
-    /// Returns an error if a source cannot be read.
-    pub fn fallback_hba(&self, lines: &[String]) -> Result<Option<String>, Problem> {
-        self.fallback_contents("pg_hba.conf", lines)
     }
 
     /// Returns the backup copy, which is complete, or else the data directory's file plus `lines`.
@@ -200,30 +202,9 @@ impl Server {
     fn write_backup_copies(&self) -> Result<(), Problem> {
         let base = self.base_conf();
         for name in [base.as_str(), "pg_hba.conf", "pg_ident.conf"] {
-            if let Some(text) = self.files().read(&self.config_dir().join(name))? {
+            if let Some(text) = self.files().read(&self.dir.join(name))? {
                 let spare = self.data_dir.join(format!("{name}.backup"));
                 self.files().write_if_changed(&spare, &text)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Creates the requested signal file and removes the other. This call blocks.
-    pub fn write_signal(&self, signal: Signal) -> Result<(), Problem> {
-        let wanted = match signal {
-            Signal::Keep => return Ok(()),
-            Signal::None => None,
-            Signal::Standby => Some("standby.signal"),
-            Signal::Recovery => Some("recovery.signal"),
-        };
-        // Create the new file first, so that a standby never looks like a primary.
-        if let Some(name) = wanted {
-            self.files().write_if_changed(&self.data_dir.join(name), "")?;
-        }
-        for name in ["standby.signal", "recovery.signal"] {
-            if wanted != Some(name) {
-                // Remove durably, because PostgreSQL relies on these files after a power failure.
-                self.files().remove_durably(&self.data_dir.join(name))?;
             }
         }
         Ok(())
@@ -252,6 +233,29 @@ impl Server {
             wanted = remaining;
         }
         self.files().write_if_changed(&path, &wanted).map(|_| ())
+    }
+}
+
+impl DataDir<'_> {
+    /// Creates the requested signal file and removes the other. This call blocks.
+    pub(crate) fn write_signal(&self, signal: Signal) -> Result<(), Problem> {
+        let wanted = match signal {
+            Signal::Keep => return Ok(()),
+            Signal::None => None,
+            Signal::Standby => Some("standby.signal"),
+            Signal::Recovery => Some("recovery.signal"),
+        };
+        // Create the new file first, so that a standby never looks like a primary.
+        if let Some(name) = wanted {
+            self.files().write_if_changed(&self.data_dir.join(name), "")?;
+        }
+        for name in ["standby.signal", "recovery.signal"] {
+            if wanted != Some(name) {
+                // Remove durably, because PostgreSQL relies on these files after a power failure.
+                self.files().remove_durably(&self.data_dir.join(name))?;
+            }
+        }
+        Ok(())
     }
 }
 

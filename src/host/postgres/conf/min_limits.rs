@@ -3,7 +3,7 @@
 //!
 //! Source: the startup code for replication slots (slot.c), prepared transactions (twophase.c) and
 //! replication origins (origin.c).
-use crate::postgres::Server;
+use crate::postgres::{DataDir, Server};
 use surus_pure::postgres::version::{Feature, Version};
 use surus_pure::problem::Problem;
 
@@ -17,12 +17,15 @@ impl Server {
     /// # Errors
     /// Returns an error if the data directory cannot be read.
     pub fn minimum_limits(&self, version: Version) -> Result<[(&'static str, u64); 2], Problem> {
-        let slots = self.count_entries("pg_replslot")?;
-        let origins = if version.has(Feature::LIMIT_OF_ORIGINS) { 0 } else { self.origins()? };
-        let prepared = self.count_entries("pg_twophase")?;
+        let slots = self.data().count_entries("pg_replslot")?;
+        let origins =
+            if version.has(Feature::LIMIT_OF_ORIGINS) { 0 } else { self.data().origins()? };
+        let prepared = self.data().count_entries("pg_twophase")?;
         Ok([("max_replication_slots", slots.max(origins)), ("max_prepared_transactions", prepared)])
     }
+}
 
+impl DataDir<'_> {
     /// Returns the number of entries in `dir`, excluding temporary (`.tmp`) entries, which
     /// PostgreSQL removes at startup.
     fn count_entries(&self, dir: &str) -> Result<u64, Problem> {

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::os::fs::inside;
 use crate::os::io_uring;
-use crate::postgres::Server;
+use crate::postgres::{Conf, Server};
 use surus_pure::config::value::scalar::{parse_bool, parse_int};
 use surus_pure::postgres::guc::settings::{Parameters, directories};
 
@@ -133,7 +133,7 @@ impl Server {
             // The mode of a key inside the data directory is fixed at startup.
             if name == KEY
                 && inside(&self.data_dir, &named).is_none()
-                && self.is_insecure_key(&path)
+                && self.conf().is_insecure_key(&path)
             {
                 return Some((
                     name,
@@ -146,20 +146,22 @@ impl Server {
         None
     }
 
-    /// Returns true if PostgreSQL rejects the key because of its owner or mode.
-    fn is_insecure_key(&self, path: &Path) -> bool {
-        let own = self.run_as.as_ref().map(|account| account.uid);
-        let own = own.unwrap_or_else(|| rustix::process::geteuid().as_raw());
-        let meta = self.files().at(path, || fs::metadata(path));
-        meta.is_ok_and(|meta| refuses_key(meta.uid(), meta.mode(), own))
-    }
-
     /// Returns a setting's value after the changes, or `None` if PostgreSQL does not report it.
     async fn changed_setting(&self, changed: &Parameters, name: &str) -> Option<String> {
         match given(changed, name) {
             Some(value) => Some(value.to_owned()),
             None => self.configured(name).await.ok(),
         }
+    }
+}
+
+impl Conf<'_> {
+    /// Returns true if PostgreSQL rejects the key because of its owner or mode.
+    fn is_insecure_key(&self, path: &Path) -> bool {
+        let own = self.run_as.map(|account| account.uid);
+        let own = own.unwrap_or_else(|| rustix::process::geteuid().as_raw());
+        let meta = self.files().at(path, || fs::metadata(path));
+        meta.is_ok_and(|meta| refuses_key(meta.uid(), meta.mode(), own))
     }
 }
 

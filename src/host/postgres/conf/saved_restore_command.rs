@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use crate::os::procfs::blocking;
-use crate::postgres::Server;
+use crate::postgres::{DataDir, Server};
 use crate::state_files::RESTORE_COMMAND;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
@@ -28,7 +28,7 @@ impl Server {
 
     /// Saves the command for the lifetime of this copy. `None` removes an earlier copy's command.
     pub async fn save_restore_command(&self, command: Option<String>) -> Result<(), Problem> {
-        let (server, path) = (self.clone(), self.restore_command_path());
+        let (server, path) = (self.clone(), self.data().restore_command_path());
         blocking(move || match command {
             Some(command) => server.files().write_if_changed(&path, &command).map(|_| ()),
             None => server.files().remove(&path),
@@ -42,9 +42,11 @@ impl Server {
     /// Returns an error if the file cannot be read. Without the command, a standby may miss WAL
     /// that only the archive has.
     pub fn saved_restore_command(&self) -> Result<Option<String>, Problem> {
-        self.files().read(&self.restore_command_path())
+        self.files().read(&self.data().restore_command_path())
     }
+}
 
+impl DataDir<'_> {
     fn restore_command_path(&self) -> PathBuf {
         self.state_dir.join(RESTORE_COMMAND)
     }

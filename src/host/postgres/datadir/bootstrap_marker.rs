@@ -10,8 +10,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::os::procfs::{self, blocking};
-use crate::postgres::Server;
 use crate::postgres::conf::files::without_missing_includes;
+use crate::postgres::{Conf, DataDir, Server, Wal};
 use surus_pure::config::CustomMethod;
 use surus_pure::postgres::connection_security::requires_channel_binding;
 use surus_pure::postgres::format::process_title;
@@ -101,35 +101,17 @@ impl BootstrapMarker {
 }
 
 impl Server {
-    /// Returns true if the data is a restore that can still be rejected. Its timeline must not reach
-    /// the archive, because every later restore would follow it. This call blocks.
-    pub(crate) fn is_unaccepted_restore(&self) -> Result<bool, Problem> {
-        Ok(self.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping()))
-    }
-
-    /// Returns the marker of an unfinished bootstrap. The marker is ignored if the data directory
-    /// is empty, because a method can succeed without creating any files. This call blocks.
-    ///
-    /// # Errors
-    /// Returns an error if the marker or the directory cannot be read. The directory may then
-    /// contain a finished restore.
-    pub fn bootstrap_marker(&self) -> Result<Option<BootstrapMarker>, Problem> {
-        let is_empty = self.files().is_empty(&self.data_dir)?;
-        let mark = self.unfinished()?.filter(|_| !is_empty);
-        Ok(mark.as_deref().and_then(BootstrapMarker::parse))
-    }
-
     /// Advances the marker. Never returns to an earlier phase of the same bootstrap.
     pub async fn mark_bootstrap(&self, bootstrap_marker: &BootstrapMarker) -> Result<(), Problem> {
         let (server, bootstrap_marker) = (self.clone(), bootstrap_marker.clone());
-        let mark = move || match server.bootstrap_marker()? {
+        let mark = move || match server.data().bootstrap_marker()? {
             Some(known)
                 if known.is_same_bootstrap(&bootstrap_marker)
                     && known.phase >= bootstrap_marker.phase =>
             {
                 Ok(())
             }
-            _ => server.mark_unfinished(&bootstrap_marker.text()),
+            _ => server.data().mark_unfinished(&bootstrap_marker.text()),
         };
         self.held.changing(mark).await?
     }
@@ -139,9 +121,9 @@ impl Server {
         let server = self.clone();
         let seal = move || {
             server.files().remove(&trusting_hba(&server.data_dir))?;
-            server.files().remove(&server.restore_record_path())?;
-            server.keep_generated_conf()?;
-            server.mark_finished()
+            server.files().remove(&server.data().restore_record_path())?;
+            server.data().keep_generated_conf()?;
+            server.data().mark_finished()
         };
         self.held.changing(seal).await?
     }
@@ -154,9 +136,9 @@ impl Server {
         let complete = move || {
             server.make_inner_config_dir()?;
             let dir = server.config_dir();
-            let (conf, base) = (format!("{}.conf", server.conf_name), server.base_conf());
+            let (conf, base) = (format!("{}.conf", server.conf_name), server.conf().base_conf());
             for name in [conf.as_str(), base.as_str(), "pg_hba.conf", "pg_ident.conf"] {
-                server.restore_conf_file(dir, name)?;
+                server.conf().restore_conf_file(dir, name)?;
             }
             let ident = dir.join("pg_ident.conf");
             if !server.files().exists(&ident)? {
@@ -167,17 +149,6 @@ impl Server {
             triggers.iter().try_for_each(remove)
         };
         self.held.changing(complete).await?
-    }
-
-    fn restore_conf_file(&self, dir: &Path, name: &str) -> Result<(), Problem> {
-        if self.files().exists(&dir.join(name))? {
-            return Ok(());
-        }
-        let backup = self.files().read(&self.data_dir.join(format!("{name}.backup")))?;
-        let Some(text) = backup else { return Ok(()) };
-        let is_base = name == self.base_conf();
-        let text = if is_base { without_missing_includes(&text, dir, self.files())? } else { text };
-        self.files().write(&dir.join(name), &text)
     }
 
     /// Writes the pg_hba file that allows only passwordless local connections. Returns its path.
@@ -201,7 +172,7 @@ impl Server {
 
     /// Rotates the server log, so that the next start writes to a new file.
     pub async fn rotate_server_log(&self) -> Result<(), Problem> {
-        let (server, path) = (self.clone(), self.log_path());
+        let (server, path) = (self.clone(), self.log().log_path());
         let older = procfs::with_suffix(&path, ".1");
         blocking(move || match server.files().at(&path, || fs::rename(&path, &older)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -216,20 +187,55 @@ impl Server {
     /// or `waiting for 0000…`, or `None` if there is none.
     pub async fn startup_activity(&self) -> Option<String> {
         let server = self.clone();
-        let scan = move || server.place(None)?.processes();
+        let scan = move || server.postmaster().place(None)?.processes();
         let running = blocking(scan).await.and_then(|found| found).ok()?;
         running
             .iter()
             .find_map(|one| process_title::startup_activity(&one.title))
             .map(str::to_owned)
     }
+}
 
+impl DataDir<'_> {
+    /// Returns true if the data is a restore that can still be rejected. Its timeline must not reach
+    /// the archive, because every later restore would follow it. This call blocks.
+    pub(crate) fn is_unaccepted_restore(&self) -> Result<bool, Problem> {
+        Ok(self.bootstrap_marker()?.is_some_and(|marker| marker.is_worth_keeping()))
+    }
+
+    /// Returns the marker of an unfinished bootstrap. The marker is ignored if the data directory
+    /// is empty, because a method can succeed without creating any files. This call blocks.
+    ///
+    /// # Errors
+    /// Returns an error if the marker or the directory cannot be read. The directory may then
+    /// contain a finished restore.
+    pub(crate) fn bootstrap_marker(&self) -> Result<Option<BootstrapMarker>, Problem> {
+        let is_empty = self.files().is_empty(self.data_dir)?;
+        let mark = self.unfinished()?.filter(|_| !is_empty);
+        Ok(mark.as_deref().and_then(BootstrapMarker::parse))
+    }
+}
+
+impl Conf<'_> {
+    fn restore_conf_file(&self, dir: &Path, name: &str) -> Result<(), Problem> {
+        if self.files().exists(&dir.join(name))? {
+            return Ok(());
+        }
+        let backup = self.files().read(&self.data_dir.join(format!("{name}.backup")))?;
+        let Some(text) = backup else { return Ok(()) };
+        let is_base = name == self.base_conf();
+        let text = if is_base { without_missing_includes(&text, dir, self.files())? } else { text };
+        self.files().write(&dir.join(name), &text)
+    }
+}
+
+impl Wal<'_> {
     /// Returns the contents of the history file of `timeline`, or `None` if it does not exist, as
     /// for timeline 1. This call blocks.
     ///
     /// # Errors
     /// Returns an error if the file cannot be read.
-    pub fn history_text(&self, timeline: u32) -> Result<Option<String>, Problem> {
+    pub(crate) fn history_text(&self, timeline: u32) -> Result<Option<String>, Problem> {
         self.files().read(&self.data_dir.join(format!("pg_wal/{timeline:08X}.history")))
     }
 }

@@ -31,7 +31,7 @@ impl Server {
             let text = format!("{id:016x}\n");
             server.files().write_state_file(&server.state_dir.join(COPY_ID), &text)?;
             server.files().write(&server.data_dir.join(COPY_ID_FILE), &text)?;
-            server.record_locations();
+            server.data().record_locations();
             Ok::<_, Problem>(())
         })
         .await??;

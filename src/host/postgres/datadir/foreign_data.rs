@@ -8,30 +8,13 @@ use std::time::UNIX_EPOCH;
 
 use super::bootstrap_marker::BootstrapMarker;
 use crate::os::fs::{Files, is_absent, is_not_data};
-use crate::postgres::Server;
 use crate::postgres::process::backends::{real_path, server_directories};
+use crate::postgres::{DataDir, Server};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 const MOUNT_TABLE: &str = "/proc/self/mountinfo";
 
 impl Server {
-    /// Returns the identity of the control file, or an empty string if there is none. PostgreSQL
-    /// updates the file in place, so the identity is its inode and creation time. This call blocks.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be checked. If it were treated as absent, foreign data
-    /// would be mistaken for this node's unfinished work.
-    pub(crate) fn control_file_identity(&self) -> Result<String, Problem> {
-        let path = self.data_dir.join("global/pg_control");
-        let metadata = match self.files().at(&path, || fs::metadata(&path)) {
-            Err(error) if is_absent(&error) => return Ok(String::new()),
-            metadata => metadata.context(format_args!("could not stat {}", path.display()))?,
-        };
-        let created =
-            metadata.created().ok().and_then(|created| created.duration_since(UNIX_EPOCH).ok());
-        Ok(format!("{} {}", metadata.ino(), created.unwrap_or_default().as_nanos()))
-    }
-
     /// Returns true if the data directory contains a complete cluster that the unfinished-operation
     /// marker does not refer to, because the operator put it there while no daemon was running.
     /// This call blocks.
@@ -39,8 +22,8 @@ impl Server {
     /// # Errors
     /// Returns an error if this cannot be determined.
     pub fn has_foreign_data(&self) -> Result<bool, Problem> {
-        let Some(mark) = self.mark()? else { return Ok(false) };
-        let control = self.control_file_identity()?;
+        let Some(mark) = self.data().mark()? else { return Ok(false) };
+        let control = self.data().control_file_identity()?;
         let is_known = control.is_empty() || mark.lines().nth(1) == Some(control.as_str());
         if is_known || self.held.has_marked() {
             return Ok(false);
@@ -60,18 +43,38 @@ impl Server {
     /// # Errors
     /// Returns an error if this cannot be determined or the marker cannot be removed.
     pub fn forget_initdb(&self) -> Result<bool, Problem> {
-        let is_initdb_marker = self.bootstrap_marker()? == Some(BootstrapMarker::of_initdb());
+        let is_initdb_marker =
+            self.data().bootstrap_marker()? == Some(BootstrapMarker::of_initdb());
         let is_obsolete = is_initdb_marker && self.has_foreign_data()?;
         if is_obsolete {
-            self.mark_finished()?;
+            self.data().mark_finished()?;
         }
         Ok(is_obsolete)
+    }
+}
+
+impl DataDir<'_> {
+    /// Returns the identity of the control file, or an empty string if there is none. PostgreSQL
+    /// updates the file in place, so the identity is its inode and creation time. This call blocks.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be checked. If it were treated as absent, foreign data
+    /// would be mistaken for this node's unfinished work.
+    pub(crate) fn control_file_identity(&self) -> Result<String, Problem> {
+        let path = self.data_dir.join("global/pg_control");
+        let metadata = match self.files().at(&path, || fs::metadata(&path)) {
+            Err(error) if is_absent(&error) => return Ok(String::new()),
+            metadata => metadata.context(format_args!("could not stat {}", path.display()))?,
+        };
+        let created =
+            metadata.created().ok().and_then(|created| created.duration_since(UNIX_EPOCH).ok());
+        Ok(format!("{} {}", metadata.ino(), created.unwrap_or_default().as_nanos()))
     }
 
     /// Fails if the data directory contains another cluster or a mounted file system. Call it
     /// before an operation that affects all contents of the directory. This call blocks.
     pub(crate) fn refuse_foreign_data_inside(&self) -> Result<(), Problem> {
-        match foreign_data_inside(self.files(), &self.data_dir)? {
+        match foreign_data_inside(self.files(), self.data_dir)? {
             None => Ok(()),
             Some(other) => Err(problem!(
                 "{} is another cluster or a mount point and would be removed or moved with {}; \
@@ -86,7 +89,7 @@ impl Server {
     /// comparison of device numbers, the mount table also shows bind mounts. This call blocks.
     pub(crate) fn mounts_inside(&self) -> Result<Vec<PathBuf>, Problem> {
         let table = fs::read(MOUNT_TABLE).context(format_args!("could not read {MOUNT_TABLE}"))?;
-        let mut found = mounts_below(&String::from_utf8_lossy(&table), &real_path(&self.data_dir)?);
+        let mut found = mounts_below(&String::from_utf8_lossy(&table), &real_path(self.data_dir)?);
         // A mount remains in the table when a later one hides it.
         found.retain(|path| self.files().exists(path) != Ok(false));
         Ok(found)

@@ -14,7 +14,7 @@ use super::move_aside::inside;
 use super::size::bytes_in;
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
-use crate::postgres::{Connection, Server};
+use crate::postgres::{Connection, DataDir, Server};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Free bytes required in addition to the size of the backup, for WAL that is written during the
@@ -81,15 +81,17 @@ impl Server {
     ) -> Result<(), Problem> {
         let server = self.clone();
         let check = move || {
-            let demands = server.demands(size.unwrap_or(0), tablespaces);
-            demands.iter().try_for_each(|demand| server.check_demand(demand, replaced))
+            let demands = server.data().demands(size.unwrap_or(0), tablespaces);
+            demands.iter().try_for_each(|demand| server.data().check_demand(demand, replaced))
         };
         blocking(check).await?
     }
+}
 
+impl DataDir<'_> {
     fn demands(&self, size: u64, tablespaces: Vec<(PathBuf, u64)>) -> Vec<Demand> {
         let mut demands = Vec::<Demand>::new();
-        for (dir, bytes) in [(self.data_dir.clone(), size)].into_iter().chain(tablespaces) {
+        for (dir, bytes) in [(self.data_dir.to_owned(), size)].into_iter().chain(tablespaces) {
             let disk = match self.disk_of(&dir) {
                 Ok(disk) => disk,
                 Err(error) => {
@@ -129,7 +131,7 @@ impl Server {
         let mut removed = self.copy_leftovers().unwrap_or_default();
         let mut inside = 0;
         if replaced {
-            let external = external_dirs(self.files(), &self.data_dir, None).unwrap_or_default();
+            let external = external_dirs(self.files(), self.data_dir, None).unwrap_or_default();
             if demand.dir == self.data_dir {
                 // The size of the data directory includes the targets of its symlinks.
                 let linked = external.iter().map(|one| size(&one.target)).sum();
@@ -142,7 +144,7 @@ impl Server {
         removed.sort();
         removed.dedup();
         removed.retain(|dir| {
-            !dir.starts_with(&self.data_dir)
+            !dir.starts_with(self.data_dir)
                 && self.disk_of(dir).is_ok_and(|disk| disk.device == demand.disk.device)
         });
         inside.saturating_add(removed.iter().map(size).sum())
@@ -170,9 +172,9 @@ impl Server {
 
     /// Returns the bytes that removing the data directory frees, excluding moved-aside directories.
     fn reclaimable_bytes(&self, kept: &[MovedAsideDir]) -> u64 {
-        let inside = kept.iter().filter(|one| one.path.starts_with(&self.data_dir));
+        let inside = kept.iter().filter(|one| one.path.starts_with(self.data_dir));
         let retained = inside.map(|one| one.bytes).sum();
-        bytes_in(self.files(), &self.data_dir).saturating_sub(retained)
+        bytes_in(self.files(), self.data_dir).saturating_sub(retained)
     }
 
     /// Returns the file system of `dir`, or of its nearest existing ancestor.
@@ -192,7 +194,7 @@ impl Server {
     }
 
     /// Returns the moved-aside directories, largest first. This call blocks.
-    pub fn moved_aside_dirs(&self) -> Vec<MovedAsideDir> {
+    pub(crate) fn moved_aside_dirs(&self) -> Vec<MovedAsideDir> {
         let with_size =
             |path: PathBuf| MovedAsideDir { bytes: bytes_in(self.files(), &path), path };
         let mut kept: Vec<MovedAsideDir> =
@@ -203,8 +205,8 @@ impl Server {
 
     /// Returns the moved-aside directories beside and in the data directory with a `wanted` suffix.
     pub(crate) fn moved_aside(&self, wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
-        let real = self.files().at(&self.data_dir, || fs::canonicalize(&self.data_dir));
-        let real = real.unwrap_or_else(|_| self.data_dir.clone());
+        let real = self.files().at(self.data_dir, || fs::canonicalize(self.data_dir));
+        let real = real.unwrap_or_else(|_| self.data_dir.to_owned());
         let places = [inside(&real), real];
         places.iter().flat_map(|place| self.siblings_with_suffix(place, &wanted)).collect()
     }
@@ -359,7 +361,8 @@ mod tests {
     fn free_space_is_reported_in_bytes() {
         let dir = tempfile::tempdir().expect("a directory");
         let space = statvfs(dir.path()).expect("statvfs succeeds");
-        let free = Server::example(dir.path()).disk_of(dir.path()).expect("statvfs succeeds").free;
+        let free =
+            Server::example(dir.path()).data().disk_of(dir.path()).expect("statvfs succeeds").free;
         assert!(free / 8 > space.f_bavail, "{free} of {} blocks", space.f_bavail);
     }
 
@@ -374,6 +377,6 @@ mod tests {
         fs::write(server.data_dir.join("file"), "12345").expect("written");
         let kept =
             [aside, dir.path().join("data.failed")].map(|path| MovedAsideDir { path, bytes: 3 });
-        assert_eq!(server.reclaimable_bytes(&kept), 5);
+        assert_eq!(server.data().reclaimable_bytes(&kept), 5);
     }
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::os::procfs::{blocking, with_suffix};
 use crate::postgres::process::backends::{DirId, DirMatcher};
 use crate::postgres::process::command::quoted;
-use crate::postgres::{Server, TOOL_TIMEOUT};
+use crate::postgres::{DataDir, Postmaster, Server, TOOL_TIMEOUT};
 use crate::state_files::UNFINISHED_SUFFIX;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::postgres::delta::control_file;
@@ -82,7 +82,7 @@ impl Server {
     /// cannot be read.
     pub async fn inspect(&self) -> Result<Inspected, Problem> {
         let server = self.clone();
-        let mut found = blocking(move || server.inspect_files()).await??;
+        let mut found = blocking(move || server.data().inspect_files()).await??;
         if found.data != DataDirectory::Unknown {
             return Ok(found);
         }
@@ -156,11 +156,39 @@ impl Server {
         if is_complete { Err(failed) } else { Ok(Err(failed)) }
     }
 
+    /// Returns true if the configured path contains a control file and is the working directory of
+    /// the tracked postmaster.
+    ///
+    /// # Errors
+    /// Returns an error if this cannot be determined.
+    pub fn data_is_in_place(&self) -> Result<bool, Problem> {
+        if !self.files().exists(&self.data_dir.join("global/pg_control"))? {
+            return Ok(false);
+        }
+        let (Some(working_dir), true) = (self.held.dir(), self.held.alive().is_some()) else {
+            return Ok(true);
+        };
+        let shown = self.data_dir.display();
+        let named = self.files().at(&self.data_dir, || DirId::of(&self.data_dir));
+        Ok(named.context(format_args!("could not stat {shown}"))? == working_dir)
+    }
+
+    /// Records that a server has run on the base backup, after which only the replica creation in
+    /// progress may remove it. This call blocks.
+    pub fn mark_started(&self) -> Result<(), Problem> {
+        match self.data().unfinished()?.as_deref() {
+            Some(COPIED) => self.data().mark_unfinished(STARTED),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Postmaster<'_> {
     /// Returns this data directory's running PostgreSQL processes. Blocks for about 1 ms.
     ///
     /// # Errors
     /// Returns an error if they cannot be determined, in which case a server may be running.
-    pub fn presence(&self) -> Result<Presence, Problem> {
+    pub(crate) fn presence(&self) -> Result<Presence, Problem> {
         let known = match self.held.alive() {
             Some(hold) => Some(hold.pid),
             None => self.held.recorded_pid()?,
@@ -197,30 +225,13 @@ impl Server {
         }
     }
 
-    /// Returns true if the configured path contains a control file and is the working directory of
-    /// the tracked postmaster.
-    ///
-    /// # Errors
-    /// Returns an error if this cannot be determined.
-    pub fn data_is_in_place(&self) -> Result<bool, Problem> {
-        if !self.files().exists(&self.data_dir.join("global/pg_control"))? {
-            return Ok(false);
-        }
-        let (Some(working_dir), true) = (self.held.dir(), self.held.alive().is_some()) else {
-            return Ok(true);
-        };
-        let shown = self.data_dir.display();
-        let named = self.files().at(&self.data_dir, || DirId::of(&self.data_dir));
-        Ok(named.context(format_args!("could not stat {shown}"))? == working_dir)
-    }
-
     /// Returns a matcher for the data directory and the known postmaster's working directory.
     pub(crate) fn place(&self, known: Option<i32>) -> Result<DirMatcher, Problem> {
         let dir = match self.held.dir() {
             Some(dir) => Some(dir),
             None => known.map(DirId::of_process).transpose()?.flatten(),
         };
-        DirMatcher::new(&self.data_dir, dir)
+        DirMatcher::new(self.data_dir, dir)
     }
 
     /// Returns the PID in the lock file, if it is readable. The PID is only a hint.
@@ -230,21 +241,23 @@ impl Server {
 
     /// Returns the contents of postmaster.pid, even if its server has exited, or `None` if the file
     /// does not exist. This call blocks.
-    pub fn pid_file(&self) -> Result<Option<PostmasterPid>, Problem> {
+    pub(crate) fn pid_file(&self) -> Result<Option<PostmasterPid>, Problem> {
         match self.files().read(&self.data_dir.join("postmaster.pid"))? {
             None => Ok(None),
             Some(text) => postmaster_pid::parse(&text).map(Some),
         }
     }
+}
 
+impl DataDir<'_> {
     /// Performs the part of the inspection that needs no external command. The data is classified
     /// only if the directory is empty. This call blocks.
     fn inspect_files(&self) -> Result<Inspected, Problem> {
         let files = self.files();
-        let empty = files.is_empty(&self.data_dir)?;
-        let presence = self.presence()?;
+        let empty = files.is_empty(self.data_dir)?;
+        let presence = self.postmaster().presence()?;
         let file = |name: &str| files.read(&self.data_dir.join(name));
-        let pid_file = self.pid_file().ok().flatten();
+        let pid_file = self.postmaster().pid_file().ok().flatten();
         let label = file("backup_label")?.and_then(|text| backup_label::parse(&text).ok());
         let missing_disk =
             if empty && presence.postmaster.is_none() { self.missing_disk()? } else { None };
@@ -270,7 +283,7 @@ impl Server {
     }
 
     /// Returns the name of the unfinished operation on this directory, if any. This call blocks.
-    pub fn unfinished(&self) -> Result<Option<String>, Problem> {
+    pub(crate) fn unfinished(&self) -> Result<Option<String>, Problem> {
         let mark = self.mark()?;
         Ok(mark.map(|mark| mark.lines().next().unwrap_or_default().to_owned()))
     }
@@ -288,7 +301,7 @@ impl Server {
 
     /// Marks the directory as having the unfinished operation `work`, until
     /// [`Server::mark_finished`] is called. This call blocks.
-    pub fn mark_unfinished(&self, work: &str) -> Result<(), Problem> {
+    pub(crate) fn mark_unfinished(&self, work: &str) -> Result<(), Problem> {
         let text = format!("{work}\n{}\n", self.control_file_identity()?);
         self.write_mark(&text)?;
         // Record this only after the write succeeded. Otherwise data that the operator put here
@@ -312,18 +325,9 @@ impl Server {
         Err(problem!("could not mark the data directory as unfinished: {last}"))
     }
 
-    /// Records that a server has run on the base backup, after which only the replica creation in
-    /// progress may remove it. This call blocks.
-    pub fn mark_started(&self) -> Result<(), Problem> {
-        match self.unfinished()?.as_deref() {
-            Some(COPIED) => self.mark_unfinished(STARTED),
-            _ => Ok(()),
-        }
-    }
-
     /// Removes the marker durably, so that it cannot reappear after a power failure. Call it when
     /// the operation is complete and on disk. This call blocks.
-    pub fn mark_finished(&self) -> Result<(), Problem> {
+    pub(crate) fn mark_finished(&self) -> Result<(), Problem> {
         self.marker_paths().iter().try_for_each(|path| self.files().remove_durably(path))
     }
 
@@ -331,7 +335,7 @@ impl Server {
         let name: String = self.data_dir.display().to_string();
         let flat = name.trim_matches('/').replace('/', "-");
         [
-            with_suffix(&self.data_dir, UNFINISHED_SUFFIX),
+            with_suffix(self.data_dir, UNFINISHED_SUFFIX),
             self.state_dir.join(format!("{flat}{UNFINISHED_SUFFIX}")),
         ]
     }

@@ -14,7 +14,7 @@ use rustix::fs::{AtFlags, Mode, OFlags, open, openat, unlinkat};
 
 use super::inspect::{CLEARING, COPIED, STARTED};
 use crate::os::procfs::{identity, with_suffix};
-use crate::postgres::Server;
+use crate::postgres::{DataDir, Server};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Maximum size of a marker in bytes. The longest marker contains one path.
@@ -24,13 +24,13 @@ impl Server {
     /// Replaces the files of 0.1.0 that the PostgreSQL OS user cannot read. Failures are logged and
     /// do not prevent startup. This call blocks.
     pub(crate) fn convert_legacy_files(&self) {
-        let [beside_data, in_state_dir] = self.marker_paths();
+        let [beside_data, in_state_dir] = self.data().marker_paths();
         let results = [
-            self.convert_marker(&in_state_dir, None),
-            self.convert_marker(&beside_data, Some(&in_state_dir)),
-            self.convert_postmaster_identity(),
-            self.move_log_aside(&self.log_path()),
-            self.move_log_aside(&with_suffix(&self.log_path(), ".1")),
+            self.data().convert_marker(&in_state_dir, None),
+            self.data().convert_marker(&beside_data, Some(&in_state_dir)),
+            self.data().convert_postmaster_identity(),
+            self.data().move_log_aside(&self.log().log_path()),
+            self.data().move_log_aside(&with_suffix(&self.log().log_path(), ".1")),
         ];
         for problem in results.into_iter().filter_map(Result::err) {
             tracing::warn!(
@@ -39,7 +39,9 @@ impl Server {
             );
         }
     }
+}
 
+impl DataDir<'_> {
     /// Rewrites a marker, or moves it to `fallback` if only root can write to its directory.
     fn convert_marker(&self, path: &Path, fallback: Option<&Path>) -> Result<(), Problem> {
         let Some(file) = self.open_root_file(path)? else { return Ok(()) };
@@ -167,13 +169,13 @@ mod tests {
         let Some((_dir, server)) = server() else { return };
         let pid = std::process::id().cast_signed();
         write_as_root(
-            &server.started_marker_path(),
+            &server.data().started_marker_path(),
             &identity(pid).expect("readable").expect("running"),
         );
         write_as_root(&server.log_path(), "LOG:  database system is ready\n");
-        let open_log = || server.open_log(File::options().create(true).append(true));
+        let open_log = || server.log().open_log(File::options().create(true).append(true));
         assert!(server.was_started_by_surus(pid).is_err() && open_log().is_err());
-        for marker in server.marker_paths() {
+        for marker in server.data().marker_paths() {
             write_as_root(&marker, "bootstrap restored 0a0a0a0a pitr\n");
             assert!(server.unfinished().is_err());
             server.convert_legacy_files();
@@ -190,7 +192,7 @@ mod tests {
         let Some((dir, server)) = server() else { return };
         let server = Server { data_dir: dir.path().join("15/main"), ..server };
         fs::create_dir_all(&server.data_dir).expect("created");
-        write_as_root(&server.marker_paths()[0], "basebackup\n");
+        write_as_root(&server.data().marker_paths()[0], "basebackup\n");
         server.convert_legacy_files();
         assert_eq!(server.unfinished(), Ok(Some("basebackup".into())));
         server.mark_finished().expect("removed");
@@ -200,11 +202,11 @@ mod tests {
     #[test]
     fn conversion_does_not_disclose_other_root_owned_files() {
         let Some((_dir, server)) = server() else { return };
-        write_as_root(&server.marker_paths()[0], "secret\n");
-        write_as_root(&server.started_marker_path(), "1 secret\n");
+        write_as_root(&server.data().marker_paths()[0], "secret\n");
+        write_as_root(&server.data().started_marker_path(), "1 secret\n");
         server.convert_legacy_files();
         assert_eq!(server.unfinished(), Ok(Some("replica method".into())));
-        assert!(!server.started_marker_path().exists());
+        assert!(!server.data().started_marker_path().exists());
     }
 
     #[tokio::test]

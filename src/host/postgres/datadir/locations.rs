@@ -17,7 +17,7 @@ use rustix::process::geteuid;
 
 use super::external_dirs::{external_dirs, is_in_tablespace, wal_in};
 use crate::os::fs::Files;
-use crate::postgres::Server;
+use crate::postgres::DataDir;
 use crate::postgres::process::backends::real_path;
 use crate::state_files::LOCATIONS;
 use surus_pure::problem::{Problem, ResultExt};
@@ -31,7 +31,7 @@ const WAL: &str = "wal";
 /// Key of the cluster's directory in a tablespace.
 const TABLESPACE: &str = "tablespace";
 
-impl Server {
+impl DataDir<'_> {
     /// Records the cluster's locations. After a removal or a move it owns no external directory,
     /// but the next copy belongs on the same disk. A failure is only logged. This call blocks.
     pub(crate) fn record_locations(&self) {
@@ -46,11 +46,11 @@ impl Server {
     }
 
     fn locations(&self) -> Result<String, Problem> {
-        let (files, dir) = (self.files(), &self.data_dir);
+        let (files, dir) = (self.files(), self.data_dir);
         let mount = files.at(dir, || fs::canonicalize(dir)).and_then(|dir| mount_of(files, &dir));
         let mount = mount
             .context(format_args!("could not determine the mount point of {}", dir.display()))?;
-        let mut found = vec![(DATA, dir.clone()), (MOUNT, mount)];
+        let mut found = vec![(DATA, dir.to_owned()), (MOUNT, mount)];
         for one in external_dirs(files, dir, None)? {
             match one.wal {
                 true => found.push((WAL, one.target)),
@@ -94,8 +94,8 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if the file system is not mounted or this cannot be determined.
-    pub fn refuse_missing_disk(&self) -> Result<(), Problem> {
-        let is_empty = self.files().is_empty(&self.data_dir)?;
+    pub(crate) fn refuse_missing_disk(&self) -> Result<(), Problem> {
+        let is_empty = self.files().is_empty(self.data_dir)?;
         let missing = if is_empty { self.missing_disk()? } else { None };
         missing.map_or(Ok(()), |problem| Err(problem.into()))
     }
@@ -110,7 +110,7 @@ impl Server {
     /// cluster then still needs these files. This call blocks.
     pub(crate) fn left_behind(&self) -> Result<Vec<PathBuf>, Problem> {
         let files = self.files();
-        if !files.is_empty(&self.data_dir)? || self.missing_disk()?.is_some() {
+        if !files.is_empty(self.data_dir)? || self.missing_disk()?.is_some() {
             return Ok(Vec::new());
         }
         let mut left = Vec::new();
@@ -135,7 +135,7 @@ impl Server {
         if left.is_empty() {
             return Ok(false);
         }
-        let real = real_path(&self.data_dir)?;
+        let real = real_path(self.data_dir)?;
         // Fail if the parent directory cannot be listed, because the cluster might be in it.
         real.parent().map(|parent| self.files().entries(parent)).transpose()?;
         for dir in self.clusters_elsewhere(&real)? {
@@ -150,7 +150,7 @@ impl Server {
     /// Returns true for a directory owned by the PostgreSQL OS user, because PostgreSQL starts in
     /// no other. Sibling directories of other users are often unreadable.
     pub(crate) fn may_be_cluster(&self, path: &Path) -> Result<bool, Problem> {
-        let own = self.run_as.as_ref().map_or_else(|| geteuid().as_raw(), |account| account.uid);
+        let own = self.run_as.map_or_else(|| geteuid().as_raw(), |account| account.uid);
         match self.files().at(path, || fs::metadata(path)) {
             // A symlink may point to a path that this user cannot access.
             Err(error)
@@ -199,7 +199,7 @@ impl Server {
             let lines = text.lines().filter_map(|line| line.split_once(' '));
             lines.filter(|(what, _)| *what == key).map(|(_, path)| path.into()).collect()
         };
-        let is_ours = of(DATA).contains(&self.data_dir);
+        let is_ours = of(DATA).iter().any(|dir| dir == self.data_dir);
         Ok(if is_ours { of(key) } else { Vec::new() })
     }
 

@@ -12,8 +12,8 @@ use std::time::Duration;
 use rustix::fs::{FlockOperation, flock};
 
 use crate::os::procfs::{blocking, with_suffix};
-use crate::postgres::Server;
 use crate::postgres::process::backends::real_path;
+use crate::postgres::{DataDir, Server};
 use surus_pure::problem::{Problem, problem};
 
 /// Timeout for acquiring the lock, so that a hung disk does not keep the node from voting.
@@ -28,7 +28,7 @@ impl Server {
     /// opened.
     pub async fn lock_data_dir(&self) -> Result<(), Problem> {
         let server = self.clone();
-        let locking = blocking(move || server.lock_data_dir_blocking());
+        let locking = blocking(move || server.data().lock_data_dir_blocking());
         match tokio::time::timeout(LOCK_TIMEOUT, locking).await {
             Ok(locked) => locked?,
             Err(_) => {
@@ -38,9 +38,11 @@ impl Server {
             }
         }
     }
+}
 
+impl DataDir<'_> {
     fn lock_data_dir_blocking(&self) -> Result<(), Problem> {
-        let dir = real_path(&self.data_dir).unwrap_or_else(|_| self.data_dir.clone());
+        let dir = real_path(self.data_dir).unwrap_or_else(|_| self.data_dir.to_owned());
         let files = self.files();
         let path = with_suffix(&dir, ".surus-lock");
         let opened = match files.at(&path, || open(&path)) {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use super::external_dirs::{ExternalDir, external_dirs};
 use crate::os::fs::Files;
 use crate::os::procfs::with_suffix;
-use crate::postgres::Server;
+use crate::postgres::{DataDir, Server};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Marker file prefix for a move in progress, followed by the [`Move`].
@@ -52,7 +52,9 @@ impl Server {
         self.save_local_files().await;
         let catalog = self.catalog_version().await;
         let (server, suffix) = (self.clone(), suffix.to_owned());
-        self.held.changing(move || server.move_aside_blocking(&suffix, catalog.as_deref())).await?
+        self.held
+            .changing(move || server.data().move_aside_blocking(&suffix, catalog.as_deref()))
+            .await?
     }
 
     /// Returns the number of moved-aside directories with this suffix, or 0 if listing them fails.
@@ -61,15 +63,17 @@ impl Server {
             let number = end.strip_prefix('.').and_then(|end| end.strip_prefix(suffix));
             number.is_some_and(|number| number.is_empty() || number.starts_with('.'))
         };
-        self.moved_aside(is_of).len()
+        self.data().moved_aside(is_of).len()
     }
+}
 
+impl DataDir<'_> {
     /// Fails if moved-aside data is stored inside one of the cluster's directories. Call it before
     /// an operation that removes unknown files from them. This call blocks.
     pub(crate) fn check_no_moved_aside_inside(&self) -> Result<(), Problem> {
         let files = self.files();
         let spaces = files.entries(&self.data_dir.join("pg_tblspc"))?;
-        let own = [self.data_dir.clone(), self.data_dir.join("pg_wal")];
+        let own = [self.data_dir.to_owned(), self.data_dir.join("pg_wal")];
         for dir in own.into_iter().chain(spaces) {
             if let Some(kept) = files.entries(&dir.join(INSIDE))?.first() {
                 return Err(problem!(
@@ -134,9 +138,9 @@ impl Server {
     fn begin_move(&self, suffix: &str, catalog: Option<&str>) -> Result<Move, Problem> {
         let files = self.files();
         let real = files
-            .at(&self.data_dir, || fs::canonicalize(&self.data_dir))
+            .at(self.data_dir, || fs::canonicalize(self.data_dir))
             .context(format_args!("could not read {}", self.data_dir.display()))?;
-        let elsewhere = external_dirs(files, &self.data_dir, catalog)?;
+        let elsewhere = external_dirs(files, self.data_dir, catalog)?;
         let mut places: Vec<PathBuf> = elsewhere.into_iter().map(|one| one.target).collect();
         places.push(real.clone());
         let started = Move { tail: unused_suffix(files, &places, suffix)?, real };
@@ -151,7 +155,7 @@ impl Server {
         catalog: Option<&str>,
     ) -> Result<PathBuf, Problem> {
         let files = self.files();
-        for outside in external_dirs(files, &self.data_dir, catalog)? {
+        for outside in external_dirs(files, self.data_dir, catalog)? {
             move_outside(files, &outside, &started.tail)?;
         }
         let target = move_data(files, started)?;

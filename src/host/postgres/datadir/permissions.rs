@@ -8,7 +8,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use crate::os::fs::inside;
-use crate::postgres::Server;
+use crate::postgres::DataDir;
 use surus_pure::postgres::guc::recovery::setting_in;
 
 /// Permission bits that PostgreSQL rejects on the data directory: group write and any for others.
@@ -16,12 +16,12 @@ const DIRECTORY_REFUSED: u32 = 0o027;
 /// Permission bits that PostgreSQL rejects on the private key: any access except the owner's.
 const KEY_REFUSED: u32 = 0o077;
 
-impl Server {
+impl DataDir<'_> {
     /// Removes only the permissions that would prevent PostgreSQL from starting. `conf` is the text
     /// of its configuration. If a mode cannot be changed, PostgreSQL itself reports the problem.
     /// This call blocks.
     pub(crate) fn restrict_permissions(&self, conf: &str) {
-        let (files, dir) = (self.files(), &self.data_dir);
+        let (files, dir) = (self.files(), self.data_dir);
         let Ok(meta) = files.at(dir, || fs::metadata(dir)) else { return };
         self.restrict(dir, &meta, DIRECTORY_REFUSED);
         let named = setting_in(conf, "ssl_key_file").unwrap_or_else(|| "server.key".into());
@@ -55,6 +55,7 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::postgres::Server;
 
     /// Source: patroni/patroni#1361, zalando/postgres-operator#834.
     #[test]
@@ -71,7 +72,7 @@ mod tests {
         }
         for (before, wanted) in [(0o770, 0o750), (0o755, 0o750), (0o750, 0o750), (0o700, 0o700)] {
             set_mode(&server.data_dir, before);
-            server.restrict_permissions("");
+            server.data().restrict_permissions("");
             assert_eq!(mode(&server.data_dir), wanted, "{before:o}");
         }
         for (conf, key, wanted) in [
@@ -81,7 +82,7 @@ mod tests {
             ("ssl_key_file = '../key'\n", "../key", 0o660),
         ] {
             set_mode(&at(key), 0o660);
-            server.restrict_permissions(conf);
+            server.data().restrict_permissions(conf);
             assert_eq!(mode(&at(key)), wanted, "{conf} {key}");
         }
     }

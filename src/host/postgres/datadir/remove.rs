@@ -13,7 +13,7 @@ use super::external_dirs::external_dirs;
 use super::inspect::CLEARING;
 use crate::os::account::Account;
 use crate::os::fs::Files;
-use crate::postgres::Server;
+use crate::postgres::{DataDir, Server};
 use surus_pure::doctor::preflight::{Action, Obstacle, Report};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -31,19 +31,21 @@ impl Server {
         self.save_local_files().await;
         let catalog = self.catalog_version().await;
         let server = self.clone();
-        self.held.changing(move || server.clear(catalog.as_deref())).await?
+        self.held.changing(move || server.data().clear(catalog.as_deref())).await?
     }
 
     pub(crate) async fn catalog_version(&self) -> Option<String> {
         self.control().await.ok().map(|control| control.catalog_version)
     }
+}
 
+impl DataDir<'_> {
     fn clear(&self, catalog: Option<&str>) -> Result<(), Problem> {
         self.refuse_in_use()?;
         self.clear_staging()?;
         self.clear_tablespaces()?;
         let files = self.files();
-        if files.is_empty(&self.data_dir)? {
+        if files.is_empty(self.data_dir)? {
             self.forget_disk()?;
             return self.mark_finished();
         }
@@ -64,15 +66,15 @@ impl Server {
         Report::new(Action::Copy { replaces: true }, &mounts).result()?;
         // Resolve the symlinks before marking. The marker declares that parts are missing, which
         // allows the rest to be removed even without a leader.
-        let elsewhere = external_dirs(files, &self.data_dir, catalog)?;
+        let elsewhere = external_dirs(files, self.data_dir, catalog)?;
         self.mark_unfinished(CLEARING)?;
         for outside in elsewhere {
             outside.ours.iter().try_for_each(|path| remove(files, path))?;
         }
-        for path in files.entries(&self.data_dir)? {
+        for path in files.entries(self.data_dir)? {
             remove(files, &path)?;
         }
-        files.sync_dir(&self.data_dir)?;
+        files.sync_dir(self.data_dir)?;
         self.record_locations();
         self.mark_finished()
     }
@@ -95,7 +97,7 @@ impl Server {
     /// Fails if a PostgreSQL process uses the data directory or another cluster shares its files.
     /// Call it before removing or moving them.
     pub(crate) fn refuse_in_use(&self) -> Result<(), Problem> {
-        let presence = self.presence()?;
+        let presence = self.postmaster().presence()?;
         match presence.postmaster.or_else(|| presence.others.first().copied()) {
             Some(pid) => Err(problem!(
                 "PostgreSQL process {pid} is using {}; stop it first",
@@ -193,7 +195,7 @@ mod tests {
         server.clear_data_directory().await.expect("cleared");
         assert_eq!(fs::read_dir(&server.data_dir).expect("the directory remains").count(), 0);
         assert_eq!(
-            server.recorded_waldir(),
+            server.data().recorded_waldir(),
             Ok(None),
             "the cluster's directories are now free for other use"
         );

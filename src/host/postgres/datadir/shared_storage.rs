@@ -9,27 +9,29 @@ use super::external_dirs::{ExternalDir, external_dirs};
 use super::foreign_data::is_cluster;
 use super::free_space::is_suffix;
 use crate::os::procfs::blocking;
-use crate::postgres::Server;
 use crate::postgres::process::backends::{DirId, real_path};
+use crate::postgres::{DataDir, Server};
 use surus_pure::problem::{Problem, problem};
 
 impl Server {
     /// Fails if replacing the data directory would damage another cluster or file system.
     pub(crate) async fn ensure_exclusive(&self) -> Result<(), Problem> {
         let server = self.clone();
-        blocking(move || server.ensure_exclusive_blocking()).await?
+        blocking(move || server.data().ensure_exclusive_blocking()).await?
     }
+}
 
+impl DataDir<'_> {
     /// Blocking form of [`Server::ensure_exclusive`].
     pub(crate) fn ensure_exclusive_blocking(&self) -> Result<(), Problem> {
         self.refuse_foreign_data_inside()?;
-        self.refuse_shared(&external_dirs(self.files(), &self.data_dir, None)?)
+        self.refuse_shared(&external_dirs(self.files(), self.data_dir, None)?)
     }
 
     /// Fails if another cluster uses the target of one of `links`, or has a symlink into the data
     /// directory. This call blocks.
     pub(crate) fn refuse_shared(&self, links: &[ExternalDir]) -> Result<(), Problem> {
-        let real = real_path(&self.data_dir)?;
+        let real = real_path(self.data_dir)?;
         let candidates = match links.is_empty() {
             true => self.sibling_clusters(&real)?,
             false => self.clusters_elsewhere(&real)?,
@@ -160,7 +162,7 @@ mod tests {
                 link(&storage, &server.data_dir.join(name));
                 link(&storage, &other.join(name));
                 // An earlier start does not prove ownership: the directory may have been swapped.
-                server.record_locations();
+                server.data().record_locations();
                 assert_every_repair_fails(&server, sibling).await;
                 assert!(file.exists());
                 fs::remove_file(other.join(name)).expect("unlink");
@@ -195,7 +197,10 @@ mod tests {
                 link(&storage, &staging.join("pg_tblspc/16384"));
                 fs::remove_dir_all(staging.join("global")).expect("the copy is incomplete");
             } else {
-                server.record_tablespaces(std::slice::from_ref(&storage), &[], 15).expect("noted");
+                server
+                    .data()
+                    .record_tablespaces(std::slice::from_ref(&storage), &[], 15)
+                    .expect("noted");
             }
             let table = put(storage.join(TABLE));
             cluster(&other);

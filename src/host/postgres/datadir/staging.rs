@@ -8,7 +8,7 @@ use super::inspect::COPIED;
 use super::remove::{STAGING, make_data_dir};
 use crate::os::fs::Files;
 use crate::os::procfs::blocking;
-use crate::postgres::Server;
+use crate::postgres::{DataDir, Postmaster, Server};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// A directory that is being populated. This is the data directory itself, or a staging directory
@@ -24,7 +24,7 @@ impl Server {
     /// empty.
     pub async fn begin_populate(&self, work: &str) -> Result<CopyTarget, Problem> {
         let (server, work) = (self.clone(), work.to_owned());
-        self.held.changing(move || server.begin_populate_blocking(&work)).await?
+        self.held.changing(move || server.data().begin_populate_blocking(&work)).await?
     }
 
     /// Marks the data directory as unfinished without changing it. A missing directory is not
@@ -33,48 +33,16 @@ impl Server {
         let (server, work) = (self.clone(), work.to_owned());
         self.held
             .changing(move || {
-                server.refuse_running()?;
-                server.refuse_missing_disk()?;
-                server.ensure_exclusive_blocking()?;
-                server.clear_staging()?;
-                server.clear_tablespaces()?;
-                server.move_leftovers_aside();
-                server.mark_unfinished(&work)?;
+                server.postmaster().refuse_running()?;
+                server.data().refuse_missing_disk()?;
+                server.data().ensure_exclusive_blocking()?;
+                server.data().clear_staging()?;
+                server.data().clear_tablespaces()?;
+                server.data().move_leftovers_aside();
+                server.data().mark_unfinished(&work)?;
                 Ok(CopyTarget { path: server.data_dir, staged: false })
             })
             .await?
-    }
-
-    pub(crate) fn refuse_running(&self) -> Result<(), Problem> {
-        match self.presence()?.postmaster {
-            Some(pid) => {
-                Err(problem!("PostgreSQL is running as process {pid}; stop it before copying"))
-            }
-            None => self.refuse_single_user(),
-        }
-    }
-
-    fn begin_populate_blocking(&self, work: &str) -> Result<CopyTarget, Problem> {
-        self.refuse_running()?;
-        if !self.files().is_empty(&self.data_dir)? {
-            return Err(problem!("{} is not empty", self.data_dir.display()));
-        }
-        self.refuse_missing_disk()?;
-        let files = self.files();
-        self.mark_unfinished(work)?;
-        self.clear_staging()?;
-        // A failed pg_basebackup empties the data directory, but not the tablespace directories.
-        self.clear_tablespaces()?;
-        self.move_leftovers_aside();
-        make_data_dir(&self.data_dir, self.run_as.as_ref())?;
-        let any = || Ok(std::fs::read_dir(&self.data_dir)?.next().is_some());
-        let hidden = files.below(&self.data_dir, any).unwrap_or(false);
-        if !hidden {
-            return Ok(CopyTarget { path: self.data_dir.clone(), staged: false });
-        }
-        let path = self.data_dir.join(STAGING);
-        make_data_dir(&path, self.run_as.as_ref())?;
-        Ok(CopyTarget { path, staged: true })
     }
 
     /// Finishes a base backup. The data is complete, but stays marked until a server has run on it.
@@ -91,8 +59,9 @@ impl Server {
     /// tablespaces, which this server would then write to.
     pub async fn finish_restore(&self, target: CopyTarget, mark: String) -> Result<(), Problem> {
         let server = self.clone();
-        let check =
-            move || server.refuse_shared(&external_dirs(server.files(), &server.data_dir, None)?);
+        let check = move || {
+            server.data().refuse_shared(&external_dirs(server.files(), &server.data_dir, None)?)
+        };
         blocking(check).await??;
         self.claim_restored_data().await?;
         self.flush().await?;
@@ -104,8 +73,8 @@ impl Server {
     /// have no space for the next base backup.
     async fn claim_restored_data(&self) -> Result<(), Problem> {
         let server = self.clone();
-        let mark = move || match server.unfinished()? {
-            Some(work) => server.mark_unfinished(&work),
+        let mark = move || match server.data().unfinished()? {
+            Some(work) => server.data().mark_unfinished(&work),
             None => Ok(()),
         };
         self.held.changing(mark).await?
@@ -128,22 +97,7 @@ impl Server {
     /// Syncs the file systems of the data directory, its WAL and its tablespaces.
     pub(crate) async fn flush(&self) -> Result<(), Problem> {
         let server = self.clone();
-        blocking(move || server.flush_blocking()).await?
-    }
-
-    /// Blocking implementation of [`Server::flush`].
-    fn flush_blocking(&self) -> Result<(), Problem> {
-        let files = self.files();
-        let elsewhere =
-            external_dirs(files, &self.data_dir, None)?.into_iter().map(|one| one.target);
-        for dir in std::iter::once(self.data_dir.clone()).chain(elsewhere) {
-            if files.exists(&dir)? {
-                let flushed = files.below(&dir, || Ok(syncfs(std::fs::File::open(&dir)?)?));
-                flushed
-                    .context(format_args!("could not sync the file system of {}", dir.display()))?;
-            }
-        }
-        Ok(())
+        blocking(move || server.data().flush_blocking()).await?
     }
 
     /// Moves any staged files into place and replaces the marker with `mark`.
@@ -154,9 +108,60 @@ impl Server {
                 if target.staged {
                     move_up(server.files(), &target.path, &server.data_dir)?;
                 }
-                server.mark_unfinished(&mark)
+                server.data().mark_unfinished(&mark)
             })
             .await?
+    }
+}
+
+impl Postmaster<'_> {
+    pub(crate) fn refuse_running(&self) -> Result<(), Problem> {
+        match self.presence()?.postmaster {
+            Some(pid) => {
+                Err(problem!("PostgreSQL is running as process {pid}; stop it before copying"))
+            }
+            None => self.refuse_single_user(),
+        }
+    }
+}
+
+impl DataDir<'_> {
+    fn begin_populate_blocking(&self, work: &str) -> Result<CopyTarget, Problem> {
+        self.postmaster().refuse_running()?;
+        if !self.files().is_empty(self.data_dir)? {
+            return Err(problem!("{} is not empty", self.data_dir.display()));
+        }
+        self.refuse_missing_disk()?;
+        let files = self.files();
+        self.mark_unfinished(work)?;
+        self.clear_staging()?;
+        // A failed pg_basebackup empties the data directory, but not the tablespace directories.
+        self.clear_tablespaces()?;
+        self.move_leftovers_aside();
+        make_data_dir(self.data_dir, self.run_as)?;
+        let any = || Ok(std::fs::read_dir(self.data_dir)?.next().is_some());
+        let hidden = files.below(self.data_dir, any).unwrap_or(false);
+        if !hidden {
+            return Ok(CopyTarget { path: self.data_dir.to_owned(), staged: false });
+        }
+        let path = self.data_dir.join(STAGING);
+        make_data_dir(&path, self.run_as)?;
+        Ok(CopyTarget { path, staged: true })
+    }
+
+    /// Blocking implementation of [`Server::flush`].
+    fn flush_blocking(&self) -> Result<(), Problem> {
+        let files = self.files();
+        let elsewhere =
+            external_dirs(files, self.data_dir, None)?.into_iter().map(|one| one.target);
+        for dir in std::iter::once(self.data_dir.to_owned()).chain(elsewhere) {
+            if files.exists(&dir)? {
+                let flushed = files.below(&dir, || Ok(syncfs(std::fs::File::open(&dir)?)?));
+                flushed
+                    .context(format_args!("could not sync the file system of {}", dir.display()))?;
+            }
+        }
+        Ok(())
     }
 }
 

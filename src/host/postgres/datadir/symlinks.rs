@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use super::remove::remove;
 use crate::os::procfs::blocking;
-use crate::postgres::Server;
 use crate::postgres::process::command::option_name;
+use crate::postgres::{DataDir, Server};
 use crate::state_files;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -35,12 +35,42 @@ impl Server {
     async fn save_links(&self) {
         let server = self.clone();
         // Take the lock, because the thread of a canceled rewind may still be removing symlinks.
-        let recorded = self.held.changing(move || server.record_links()).await;
+        let recorded = self.held.changing(move || server.data().record_links()).await;
         if let Err(problem) = recorded.and_then(|recorded| recorded) {
             tracing::warn!(%problem, "could not record the symlinks in the data directory; they may be lost");
         }
     }
 
+    /// Adds the previous cluster's WAL directory to pg_basebackup's options, unless they already
+    /// specify `waldir`.
+    pub(crate) async fn with_previous_waldir(
+        &self,
+        mut options: Vec<String>,
+    ) -> Result<Vec<String>, Problem> {
+        if options.iter().any(|option| option_name(option) == "waldir") {
+            return Ok(options);
+        }
+        let server = self.clone();
+        let Some((dir, free)) = blocking(move || server.data().previous_waldir()).await?? else {
+            return Ok(options);
+        };
+        // If the WAL disk is not mounted, the path is an empty directory owned by root.
+        let is_ours = match &free {
+            Some(free) => self.may_write(free).await,
+            None => false,
+        };
+        match free.filter(|_| is_ours) {
+            Some(free) => options.push(format!("--waldir={}", free.display())),
+            None => {
+                let dir = dir.display();
+                tracing::warn!("could not reuse {dir} for WAL; storing WAL in the data directory");
+            }
+        }
+        Ok(options)
+    }
+}
+
+impl DataDir<'_> {
     fn record_links(&self) -> Result<(), Problem> {
         let (files, record, mut text) = (self.files(), self.links_file(), String::new());
         if files.exists(&record)? {
@@ -49,7 +79,7 @@ impl Server {
             }
             files.remove(&record)?;
         }
-        for path in files.entries(&self.data_dir)? {
+        for path in files.entries(self.data_dir)? {
             let target = files.at(&path, || target(&path)).ok().flatten();
             text.extend(target.and_then(|target| line(&path, &target)));
         }
@@ -75,7 +105,7 @@ impl Server {
             }
             restored?;
             // Sync before removing the record, so that a power failure cannot lose both.
-            files.sync_dir(&self.data_dir)?;
+            files.sync_dir(self.data_dir)?;
         }
         files.remove(&record)
     }
@@ -112,7 +142,7 @@ impl Server {
     /// would fail on them midway. This call blocks.
     pub(crate) fn make_writable(&self) -> Result<(), Problem> {
         let (files, recorded) = (self.files(), self.recorded_links()?);
-        for path in files.entries(&self.data_dir)?.iter().filter(|path| !path.ends_with(WAL)) {
+        for path in files.entries(self.data_dir)?.iter().filter(|path| !path.ends_with(WAL)) {
             let stat = || Ok((path.is_symlink(), path.is_dir()));
             let (is_link, is_dir) = files.at(path, stat).unwrap_or_default();
             let is_recorded = is_link && recorded.iter().any(|(link, _)| link == path);
@@ -146,34 +176,6 @@ impl Server {
             let mode = fs::symlink_metadata(path)?.mode() & 0o7777;
             fs::set_permissions(path, Permissions::from_mode(mode | 0o200))
         })
-    }
-
-    /// Adds the previous cluster's WAL directory to pg_basebackup's options, unless they already
-    /// specify `waldir`.
-    pub(crate) async fn with_previous_waldir(
-        &self,
-        mut options: Vec<String>,
-    ) -> Result<Vec<String>, Problem> {
-        if options.iter().any(|option| option_name(option) == "waldir") {
-            return Ok(options);
-        }
-        let server = self.clone();
-        let Some((dir, free)) = blocking(move || server.previous_waldir()).await?? else {
-            return Ok(options);
-        };
-        // If the WAL disk is not mounted, the path is an empty directory owned by root.
-        let is_ours = match &free {
-            Some(free) => self.may_write(free).await,
-            None => false,
-        };
-        match free.filter(|_| is_ours) {
-            Some(free) => options.push(format!("--waldir={}", free.display())),
-            None => {
-                let dir = dir.display();
-                tracing::warn!("could not reuse {dir} for WAL; storing WAL in the data directory");
-            }
-        }
-        Ok(options)
     }
 
     /// Returns the previous WAL directory and, if there is one, an empty directory at that location

@@ -17,7 +17,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::os::fs::inside;
 use crate::os::procfs::blocking;
-use crate::postgres::Server;
+use crate::postgres::{DataDir, Server};
 use crate::state_files;
 use crate::tls::libpq::expires_at;
 use surus_pure::problem::{Problem, ResultExt};
@@ -37,7 +37,7 @@ impl Server {
     }
 
     async fn try_save_tls_files(&self) -> Result<(), Problem> {
-        let is_configured = self.files().exists(&self.conf_file())?;
+        let is_configured = self.files().exists(&self.conf().conf_file())?;
         let mut named = Vec::new();
         for setting in SETTINGS {
             match self.configured(setting).await {
@@ -48,9 +48,11 @@ impl Server {
             }
         }
         let server = self.clone();
-        blocking(move || server.save_files(&named)).await?
+        blocking(move || server.data().save_files(&named)).await?
     }
+}
 
+impl DataDir<'_> {
     fn save_files(&self, named: &[String]) -> Result<(), Problem> {
         let (files, saved) = (self.files(), self.saved_tls_files_path());
         // Keep an earlier call's files, as the directory may now hold part of another server.
@@ -61,7 +63,7 @@ impl Server {
             files.remove(&saved)?;
         }
         let mut texts = Texts::new();
-        for inside in named.iter().filter_map(|file| inside(&self.data_dir, file)) {
+        for inside in named.iter().filter_map(|file| inside(self.data_dir, file)) {
             let path = self.data_dir.join(inside);
             let metadata = files.at(&path, || fs::symlink_metadata(&path));
             let text =
@@ -92,7 +94,7 @@ impl Server {
         let is_obsolete =
             self.has_run_since(&saved) || texts.values().any(|text| has_expired(text));
         for (named, own) in texts.iter().filter(|_| !is_obsolete) {
-            let Some(inside) = inside(&self.data_dir, named) else { continue };
+            let Some(inside) = inside(self.data_dir, named) else { continue };
             let path = self.data_dir.join(inside);
             if files.read(&path)?.as_ref() == Some(own) {
                 continue;
@@ -147,7 +149,7 @@ mod tests {
 
     /// Returns the certificate that a start would use.
     fn found(server: &Server) -> String {
-        server.restore_tls_files().expect("the files are restored");
+        server.data().restore_tls_files().expect("the files are restored");
         fs::read_to_string(server.data_dir.join("server.crt")).expect("the certificate exists")
     }
 

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
 use crate::os::procfs;
-use crate::postgres::Server;
 use crate::postgres::process::command::{TAIL_LINES, quoted};
+use crate::postgres::{Server, ServerLog};
 use crate::state_files;
 use lines::{is_fatal, public_lines};
 use surus_pure::patroni::format::strip_output::{EXITED, KILLED};
@@ -34,14 +34,34 @@ pub(crate) const CURRENT_LOGFILES: &str = "current_logfiles";
 const FIRST_LINE: &str = ", compiled by ";
 
 impl Server {
-    /// Returns the server log's path. PostgreSQL writes it until the logging collector takes over.
-    pub fn log_path(&self) -> PathBuf {
-        self.state_dir.join(state_files::SERVER_LOG)
-    }
-
     /// Returns an exited server's last log lines as a message suffix. This call blocks.
     pub fn log_tail(&self) -> String {
-        self.log_since(0)
+        self.log().log_since(0)
+    }
+
+    /// Truncates the log if it is too large. A running server continues at the new end, because it
+    /// opened the file in append mode. The end of the old contents is copied to the rotated log, or
+    /// lost if there is no space. This call blocks.
+    ///
+    /// # Errors
+    /// Returns an error if the log cannot be truncated.
+    pub fn truncate_log(&self) -> Result<(), Problem> {
+        if self.log().log_bytes() <= LOG_BYTES_MAX {
+            return Ok(());
+        }
+        if let Err(error) = self.log().copy_log() {
+            tracing::warn!(%error, "could not copy the PostgreSQL log before truncating it; part of the log is lost");
+        }
+        let emptied =
+            self.log().open_log(OpenOptions::new().write(true)).and_then(|log| log.set_len(0));
+        emptied.context(format_args!("could not truncate {}", self.log().log_path().display()))
+    }
+}
+
+impl ServerLog<'_> {
+    /// Returns the server log's path. PostgreSQL writes it until the logging collector takes over.
+    pub(crate) fn log_path(&self) -> PathBuf {
+        self.state_dir.join(state_files::SERVER_LOG)
     }
 
     /// Returns the last lines of the server log that are safe to publish. This call blocks.
@@ -101,9 +121,9 @@ impl Server {
     /// default WAL segment (pg_wal) or 1 MB (the others).
     fn full_directory(&self) -> Option<PathBuf> {
         let needs = [
-            (self.data_dir.clone(), 1 << 20),
+            (self.data_dir.to_owned(), 1 << 20),
             (self.data_dir.join("pg_wal"), 16 << 20),
-            (self.state_dir.clone(), 1 << 20),
+            (self.state_dir.to_owned(), 1 << 20),
         ];
         let is_full = |(dir, needed): &(PathBuf, u64)| {
             let space = self.files().at(dir, || Ok(rustix::fs::statvfs(dir.as_path())?));
@@ -179,23 +199,6 @@ impl Server {
         procfs::with_suffix(&self.log_path(), ".1")
     }
 
-    /// Truncates the log if it is too large. A running server continues at the new end, because it
-    /// opened the file in append mode. The end of the old contents is copied to the rotated log, or
-    /// lost if there is no space. This call blocks.
-    ///
-    /// # Errors
-    /// Returns an error if the log cannot be truncated.
-    pub fn truncate_log(&self) -> Result<(), Problem> {
-        if self.log_bytes() <= LOG_BYTES_MAX {
-            return Ok(());
-        }
-        if let Err(error) = self.copy_log() {
-            tracing::warn!(%error, "could not copy the PostgreSQL log before truncating it; part of the log is lost");
-        }
-        let emptied = self.open_log(OpenOptions::new().write(true)).and_then(|log| log.set_len(0));
-        emptied.context(format_args!("could not truncate {}", self.log_path().display()))
-    }
-
     /// Copies only the end of the log, which may have grown without bound while no daemon ran.
     fn copy_log(&self) -> io::Result<()> {
         let mut log = self.open_log(OpenOptions::new().read(true))?;
@@ -257,9 +260,9 @@ mod tests {
         let last = OpenOptions::new().append(true).open(server.log_path());
         io::Write::write_all(&mut last.expect("there"), b"the last line\n").expect("written");
         server.truncate_log().expect("shortened");
-        let kept = fs::read(server.rotated_log_path()).expect("kept");
+        let kept = fs::read(server.log().rotated_log_path()).expect("kept");
         assert!(kept.len() as u64 == LOG_BYTES_MAX && kept.ends_with(b"the last line\n"));
-        assert_eq!(server.log_bytes(), 0);
+        assert_eq!(server.log().log_bytes(), 0);
     }
 
     #[test]
@@ -352,9 +355,9 @@ mod tests {
         let before = "FATAL:  of before\n";
         fs::write(server.log_path(), format!("{before}FATAL:  of now\n")).expect("written");
         let start = before.len() as u64;
-        assert_eq!(server.log_since(start), ": FATAL:  of now");
+        assert_eq!(server.log().log_since(start), ": FATAL:  of now");
         assert!(
-            server.log_since(start * 100).contains("of before"),
+            server.log().log_since(start * 100).contains("of before"),
             "the log was rotated in the meantime"
         );
     }
@@ -365,7 +368,7 @@ mod tests {
         let server = Server::example(dir.path());
         let log = "then [1] LOG:  private\nthen [1] FATAL:  could not load pg_hba.conf\n";
         fs::write(server.log_path(), log).expect("written");
-        let error = server.start_error(0, Some(ExitStatus::from_raw(1 << 8))).to_string();
+        let error = server.log().start_error(0, Some(ExitStatus::from_raw(1 << 8))).to_string();
         let public = format!(
             "could not start PostgreSQL: FATAL:  could not load pg_hba.conf; see {}; postgres \
              ended with exit code 1",

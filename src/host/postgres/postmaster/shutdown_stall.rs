@@ -99,7 +99,7 @@ impl Server {
         let server = self.clone();
         let read_titles = move || {
             let mut titles = Vec::new();
-            for pid in server.presence()?.others {
+            for pid in server.postmaster().presence()?.others {
                 let bytes = read(pid, "cmdline")?.unwrap_or_default();
                 let title = String::from_utf8_lossy(&bytes);
                 titles

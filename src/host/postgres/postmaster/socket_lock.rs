@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use rustix::process::{Pid, test_kill_process};
 
-use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::process::backends::is_server;
+use crate::postgres::{Postmaster, Server};
 use surus_pure::postgres::format::postmaster_pid;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
@@ -40,7 +40,7 @@ impl Server {
         let lock = socket.with_extension(format!("{}.lock", self.connection.port));
         let Some(text) = self.files().read(&lock)? else { return Ok(()) };
         if text.is_empty() {
-            return self.remove_empty_lock(&lock);
+            return self.postmaster().remove_empty_lock(&lock);
         }
         // Leave an unparsable lock file to PostgreSQL, which reports the problem.
         let Ok(file) = postmaster_pid::parse(&text) else { return Ok(()) };
@@ -59,7 +59,9 @@ impl Server {
         self.files().remove(&lock)?;
         self.files().remove(socket)
     }
+}
 
+impl Postmaster<'_> {
     /// Removes a lock file that stays empty. A server killed during startup can leave such a file,
     /// which prevents all later starts. A starting server fills it immediately.
     fn remove_empty_lock(&self, lock: &Path) -> Result<(), Problem> {
@@ -120,7 +122,7 @@ mod tests {
         let stays = |text: &str| {
             let lock = dir.path().join(format!("lock{}", text.len()));
             std::fs::write(&lock, text).expect("written");
-            server.remove_empty_lock(&lock).expect("the lock file is readable");
+            server.postmaster().remove_empty_lock(&lock).expect("the lock file is readable");
             lock.exists()
         };
         let remaining = std::thread::scope(|scope| {

@@ -14,12 +14,12 @@ use tokio::sync::watch;
 use super::server_log::CURRENT_LOGFILES;
 use crate::os::environment::{clean_environment, remove_libpq_overrides};
 use crate::os::procfs::{self, blocking};
-use crate::postgres::Server;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::datadir::inspect::Presence;
 use crate::postgres::process::pidfd::ProcessHandle;
+use crate::postgres::{DataDir, Postmaster, Server};
 use crate::state_files;
 use surus_pure::postgres::format::postmaster_pid::Status;
 use surus_pure::postgres::guc::recovery::setting_in;
@@ -67,7 +67,7 @@ impl Server {
         }
         let (pid, exit) = self.launch(files)?;
         let server = self.clone();
-        if let Err(problem) = blocking(move || server.record_started(pid)).await? {
+        if let Err(problem) = blocking(move || server.data().record_started(pid)).await? {
             // Only warn, because the server is running and an error would imply that it is not.
             tracing::warn!(
                 %problem,
@@ -80,13 +80,13 @@ impl Server {
             if let Some(status) = outcome {
                 self.wait_for_children().await;
                 let server = self.clone();
-                return Err(blocking(move || server.start_error(log_start, status)).await?);
+                return Err(blocking(move || server.log().start_error(log_start, status)).await?);
             }
             if self.is_ready(pid, ready).await? {
                 return Ok(pid);
             }
             if started.elapsed() > timeout {
-                let details = self.log_since(log_start);
+                let details = self.log().log_since(log_start);
                 return Err(problem!(
                     "PostgreSQL is not ready after {timeout:?} but is still running{details}"
                 ));
@@ -101,7 +101,7 @@ impl Server {
         let deadline = Instant::now() + CHILD_EXIT_TIMEOUT;
         loop {
             let server = self.clone();
-            let left = blocking(move || server.presence()).await.and_then(|left| left);
+            let left = blocking(move || server.postmaster().presence()).await.and_then(|left| left);
             if left.is_ok_and(|left| left == Presence::default()) || Instant::now() > deadline {
                 return;
             }
@@ -118,7 +118,7 @@ impl Server {
         while !self.is_ready(handle.pid, ready).await? {
             if handle.has_exited() {
                 let server = self.clone();
-                let reason = blocking(move || server.reason_since(0)).await?;
+                let reason = blocking(move || server.log().reason_since(0)).await?;
                 return Err(problem!("PostgreSQL exited during startup{reason}"));
             }
             let (server, signal) = (self.clone(), self.data_dir.join("standby.signal"));
@@ -132,29 +132,29 @@ impl Server {
     }
 
     fn prepare_start(&self, files: &ConfFiles) -> Result<u64, Problem> {
-        if let Some(pid) = self.presence()?.postmaster {
+        if let Some(pid) = self.postmaster().presence()?.postmaster {
             return Err(problem!(
                 "PostgreSQL is already running as process {pid} on {}",
                 self.data_dir.display()
             ));
         }
-        self.refuse_single_user()?;
-        self.kill_orphans()?;
-        self.remove_stale_lock()?;
+        self.postmaster().refuse_single_user()?;
+        self.postmaster().kill_orphans()?;
+        self.postmaster().remove_stale_lock()?;
         self.remove_stale_socket_locks(files)?;
-        self.create_configured_dirs(files);
-        self.restore_links();
-        self.record_locations();
+        self.data().create_configured_dirs(files);
+        self.data().restore_links();
+        self.data().record_locations();
         // The tablespace directories of an interrupted base backup may belong to another cluster by
         // the time of the next base backup.
-        self.forget_tablespaces()?;
-        self.restrict_permissions(files.postgresql_conf.as_deref().unwrap_or_default());
+        self.data().forget_tablespaces()?;
+        self.data().restrict_permissions(files.postgresql_conf.as_deref().unwrap_or_default());
         self.write_conf_files(files)?;
-        if let Err(problem) = self.restore_tls_files() {
+        if let Err(problem) = self.data().restore_tls_files() {
             tracing::warn!(%problem, "could not restore the TLS files; the current certificate may belong to another \
                  server");
         }
-        if let Err(problem) = self.remove_empty_first_segments() {
+        if let Err(problem) = self.wal().remove_empty_first_segments() {
             tracing::warn!("could not check pg_wal for empty segments: {problem}");
         }
         let skipped = self.remove_skipped()?;
@@ -164,7 +164,7 @@ impl Server {
                 "removed the placeholder timeline history files of an incomplete promotion"
             );
         }
-        if let Err(problem) = self.withdraw_all() {
+        if let Err(problem) = self.wal().withdraw_all() {
             tracing::warn!(%problem, "could not withdraw pending archive requests; WAL archiving may be blocked until \
                  the archive accepts a history file");
         }
@@ -172,30 +172,7 @@ impl Server {
         // The file names the log of an earlier start. PostgreSQL removes it too, but not if it
         // fails early.
         self.files().remove(&self.data_dir.join(CURRENT_LOGFILES))?;
-        Ok(self.log_bytes())
-    }
-
-    /// Creates missing directories that the settings refer to. Doing this at daemon startup is not
-    /// enough, because the dynamic configuration changes and other programs empty /run. A failure
-    /// is only logged, because PostgreSQL may not need the directory. This call blocks.
-    fn create_configured_dirs(&self, files: &ConfFiles) {
-        let conf = files.postgresql_conf.as_deref().unwrap_or_default();
-        let report = |name: &str, dir: &Path, made: io::Result<()>| {
-            if let Err(error) = made {
-                let shown = dir.display();
-                tracing::warn!(%error, "postgresql.parameters.{name}: could not create {shown}");
-            }
-        };
-        for name in [SOCKETS, "stats_temp_directory"] {
-            let named = setting_in(conf, name).unwrap_or_default();
-            directories(&named).for_each(|dir| report(name, dir, self.files().make_dir(dir)));
-        }
-        // PostgreSQL creates only the last component of the log directory, which other users cannot
-        // enter, and does not start if the parents are missing.
-        let log = PathBuf::from(setting_in(conf, "log_directory").unwrap_or_default());
-        if log.is_absolute() {
-            report("log_directory", &log, self.files().make_dir_like(&log, &self.data_dir));
-        }
+        Ok(self.log().log_bytes())
     }
 
     /// Creates a compiled-in socket directory if it is missing and PostgreSQL uses it, because /run
@@ -220,11 +197,11 @@ impl Server {
 
     fn launch(&self, files: &ConfFiles) -> Result<(i32, watch::Receiver<Option<Exit>>), Problem> {
         let mut child = self
-            .postmaster(files)?
+            .postmaster_command(files)?
             .spawn()
             .context(format_args!("could not start {}", self.bin_dir.display()))?;
         let pid = child.id().ok_or("PostgreSQL exited immediately after it was started")? as i32;
-        if let Err(problem) = self.track_child(pid) {
+        if let Err(problem) = self.postmaster().track_child(pid) {
             // Without a pidfd the server could not be stopped reliably, so kill it now.
             let _ = child.start_kill();
             return Err(problem);
@@ -237,14 +214,7 @@ impl Server {
         Ok((pid, exit))
     }
 
-    /// Starts tracking a child that is not yet reaped, so that its PID cannot have been reused.
-    fn track_child(&self, pid: i32) -> Result<(), Problem> {
-        let handle = ProcessHandle::open(pid).context("could not open a pidfd for PostgreSQL")?;
-        handle.into_iter().for_each(|process| self.held.set(Arc::new(process)));
-        Ok(())
-    }
-
-    fn postmaster(&self, files: &ConfFiles) -> Result<Command, Problem> {
+    fn postmaster_command(&self, files: &ConfFiles) -> Result<Command, Problem> {
         let log = self.open_output()?;
         let stderr_log =
             log.try_clone().context("could not duplicate the file descriptor of the server log")?;
@@ -252,7 +222,7 @@ impl Server {
         command.arg("-D").arg(&self.data_dir);
         // An included file may name another data directory, such as a distribution's cluster.
         command.arg(format!("--data_directory={}", self.data_dir.display()));
-        command.args(self.conf_argument());
+        command.args(self.conf().conf_argument());
         command.args(&files.arguments).current_dir("/");
         command.stdin(Stdio::null()).stdout(log).stderr(stderr_log);
         clean_environment(command.as_std_mut(), self.run_as.as_ref());
@@ -276,7 +246,7 @@ impl Server {
     async fn is_ready(&self, pid: i32, ready: Ready) -> Result<bool, Problem> {
         let server = self.clone();
         let status = blocking(move || {
-            let file = server.pid_file().ok().flatten();
+            let file = server.postmaster().pid_file().ok().flatten();
             file.filter(|file| file.pid == pid).and_then(|file| file.status)
         })
         .await?;
@@ -302,6 +272,31 @@ impl Server {
             }
         }
     }
+}
+
+impl DataDir<'_> {
+    /// Creates missing directories that the settings refer to. Doing this at daemon startup is not
+    /// enough, because the dynamic configuration changes and other programs empty /run. A failure
+    /// is only logged, because PostgreSQL may not need the directory. This call blocks.
+    fn create_configured_dirs(&self, files: &ConfFiles) {
+        let conf = files.postgresql_conf.as_deref().unwrap_or_default();
+        let report = |name: &str, dir: &Path, made: io::Result<()>| {
+            if let Err(error) = made {
+                let shown = dir.display();
+                tracing::warn!(%error, "postgresql.parameters.{name}: could not create {shown}");
+            }
+        };
+        for name in [SOCKETS, "stats_temp_directory"] {
+            let named = setting_in(conf, name).unwrap_or_default();
+            directories(&named).for_each(|dir| report(name, dir, self.files().make_dir(dir)));
+        }
+        // PostgreSQL creates only the last component of the log directory, which other users cannot
+        // enter, and does not start if the parents are missing.
+        let log = PathBuf::from(setting_in(conf, "log_directory").unwrap_or_default());
+        if log.is_absolute() {
+            report("log_directory", &log, self.files().make_dir_like(&log, self.data_dir));
+        }
+    }
 
     /// Records for later runs of the daemon that Surus started this postmaster.
     fn record_started(&self, pid: i32) -> Result<(), Problem> {
@@ -314,13 +309,22 @@ impl Server {
     ///
     /// # Errors
     /// Returns an error if this cannot be determined.
-    pub fn was_started_by_surus(&self, pid: i32) -> Result<bool, Problem> {
+    pub(crate) fn was_started_by_surus(&self, pid: i32) -> Result<bool, Problem> {
         let recorded = self.files().read(&self.started_marker_path())?;
         Ok(recorded.is_some() && recorded == procfs::identity(pid)?)
     }
 
     pub(crate) fn started_marker_path(&self) -> PathBuf {
         self.state_dir.join(state_files::STARTED)
+    }
+}
+
+impl Postmaster<'_> {
+    /// Starts tracking a child that is not yet reaped, so that its PID cannot have been reused.
+    fn track_child(&self, pid: i32) -> Result<(), Problem> {
+        let handle = ProcessHandle::open(pid).context("could not open a pidfd for PostgreSQL")?;
+        handle.into_iter().for_each(|process| self.held.set(Arc::new(process)));
+        Ok(())
     }
 }
 

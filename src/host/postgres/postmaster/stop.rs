@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use crate::os::procfs::{self, blocking};
-use crate::postgres::Server;
 use crate::postgres::datadir::inspect::{Presence, is_there};
 use crate::postgres::process::backends::is_server;
 use crate::postgres::process::command::Program;
 use crate::postgres::process::pidfd::ProcessHandle;
+use crate::postgres::{Postmaster, Server};
 use surus_pure::operation::StopMode;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::expand_archive_command;
@@ -72,7 +72,7 @@ impl Server {
                 by = by.max(self.shut_down(&postmaster, mode, escalate_after).await?);
             }
             let server = self.clone();
-            let left = blocking(move || server.remaining_after_orphans()).await??;
+            let left = blocking(move || server.postmaster().remaining_after_orphans()).await??;
             if left == Presence::default() {
                 break;
             }
@@ -91,17 +91,6 @@ impl Server {
             clean: control.clean(),
             by,
         })
-    }
-
-    /// Kills any orphans and returns the remaining processes. Needs only one scan if there are no
-    /// processes. This call blocks.
-    fn remaining_after_orphans(&self) -> Result<Presence, Problem> {
-        if self.presence() == Ok(Presence::default()) {
-            self.held.forget_exited();
-            return Ok(Presence::default());
-        }
-        self.kill_orphans()?;
-        self.presence()
     }
 
     /// Finds the postmaster, retrying for [`SCAN_TIMEOUT`] while the scan fails. No scan is needed
@@ -179,7 +168,7 @@ impl Server {
         kill_commands();
         let server = self.clone();
         let find = move || {
-            let presence = server.presence()?;
+            let presence = server.postmaster().presence()?;
             Ok(presence.postmaster.into_iter().chain(presence.others).collect())
         };
         blocking(move || procfs::kill_all(find, false, KILL_WAIT)).await??;
@@ -200,7 +189,7 @@ impl Server {
     /// Returns the value of a setting according to the configuration files of the stopped server.
     pub(crate) async fn configured(&self, name: &str) -> Result<String, Problem> {
         let program = self.tool("postgres").args(["-C", name, "-D"]).arg(&self.data_dir);
-        let program = program.args(self.conf_argument());
+        let program = program.args(self.conf().conf_argument());
         Ok(program.timeout(crate::postgres::TOOL_TIMEOUT).run().await?.stdout.trim().to_owned())
     }
 
@@ -260,7 +249,7 @@ impl Server {
         let Some(handle) = opened else { return Ok(None) };
         // Check again, now that the pidfd prevents unnoticed PID reuse.
         let server = self.clone();
-        if blocking(move || server.presence()).await??.postmaster != Some(pid) {
+        if blocking(move || server.postmaster().presence()).await??.postmaster != Some(pid) {
             return Ok(None);
         }
         let handle = Arc::new(handle);
@@ -277,14 +266,14 @@ impl Server {
         // One process scan is enough for a stopped server. Clients of a switchover are waiting.
         let server = self.clone();
         if self.held.alive().is_none()
-            && blocking(move || server.presence()).await?? == Presence::default()
+            && blocking(move || server.postmaster().presence()).await?? == Presence::default()
         {
             return Ok(true);
         }
         self.postmaster_handle().await?;
         let server = self.clone();
         blocking(move || {
-            let Presence { postmaster, others } = server.presence()?;
+            let Presence { postmaster, others } = server.postmaster().presence()?;
             let mut standby = others.is_empty();
             if let Some(pid) = postmaster {
                 let signal = PathBuf::from(format!("/proc/{pid}/cwd/standby.signal"));
@@ -298,7 +287,7 @@ impl Server {
     /// Returns the PID of the running postmaster, if any.
     pub async fn postmaster_pid(&self) -> Result<Option<i32>, Problem> {
         let server = self.clone();
-        Ok(blocking(move || server.presence()).await??.postmaster)
+        Ok(blocking(move || server.postmaster().presence()).await??.postmaster)
     }
 
     /// Kills the commands that an earlier run of the daemon left behind, including their process
@@ -308,6 +297,19 @@ impl Server {
         let run_id = procfs::run_id();
         let find = move || procfs::orphaned_processes(&mark, &run_id);
         blocking(move || procfs::kill_all(find, true, KILL_WAIT)).await?
+    }
+}
+
+impl Postmaster<'_> {
+    /// Kills any orphans and returns the remaining processes. Needs only one scan if there are no
+    /// processes. This call blocks.
+    fn remaining_after_orphans(&self) -> Result<Presence, Problem> {
+        if self.presence() == Ok(Presence::default()) {
+            self.held.forget_exited();
+            return Ok(Presence::default());
+        }
+        self.kill_orphans()?;
+        self.presence()
     }
 }
 

@@ -10,7 +10,7 @@ use crate::postgres::datadir::inspect::{COPIED, Presence};
 use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::process::backends::real_path;
 use crate::postgres::process::command::{Output, Stream, expand_option, option_name};
-use crate::postgres::{Server, TOOL_TIMEOUT};
+use crate::postgres::{DataDir, Postmaster, Server, TOOL_TIMEOUT};
 use surus_pure::config::value::tool_options::BASEBACKUP_FORBIDDEN;
 use surus_pure::postgres::format::basebackup_progress;
 use surus_pure::postgres::format::controldata::Control;
@@ -97,10 +97,10 @@ impl Server {
             Ok(_) => {
                 let path = target.path.clone();
                 let place = move || {
-                    server.place_tablespaces(&staged, &path)?;
+                    server.data().place_tablespaces(&staged, &path)?;
                     // The tablespaces are now reachable through symlinks, and a stale record would
                     // get them removed later.
-                    server.forget_tablespaces()
+                    server.data().forget_tablespaces()
                 };
                 self.held.changing(place).await??;
                 self.finish_copy(target).await
@@ -108,7 +108,7 @@ impl Server {
             Err(problem) => {
                 if found_directory_in_use {
                     // Something else has written to the directory since the check.
-                    blocking(move || server.forget_tablespaces()).await??;
+                    blocking(move || server.data().forget_tablespaces()).await??;
                 }
                 Err(problem)
             }
@@ -127,8 +127,8 @@ impl Server {
         let (locations, options) = (from.tablespaces.clone(), options.to_vec());
         let target = target.to_owned();
         let prepare = move || {
-            server.record_tablespaces(&locations, &options, major)?;
-            server.stage_tablespaces((&locations, &options), &target, major)
+            server.data().record_tablespaces(&locations, &options, major)?;
+            server.data().stage_tablespaces((&locations, &options), &target, major)
         };
         self.held.changing(prepare).await?
     }
@@ -138,22 +138,7 @@ impl Server {
         self.basebackup_options(options).await?;
         let Some(waldir) = waldir_of(options) else { return Ok(()) };
         let server = self.clone();
-        blocking(move || server.waldir_is_free(&waldir)).await?
-    }
-
-    /// Fails if `waldir` contains anything other than the WAL of the data directory being replaced,
-    /// of a manually emptied data directory, or of an interrupted base backup.
-    fn waldir_is_free(&self, waldir: &Path) -> Result<(), Problem> {
-        let waldir = self.usable_waldir(waldir)?;
-        match self.first_foreign(self.files().entries(&real_path(&waldir)?)?)? {
-            None => Ok(()),
-            Some(path) => Err(problem!(
-                "postgresql.basebackup: waldir {} is not empty (it contains {}); empty it or \
-                 specify another directory",
-                waldir.display(),
-                path.file_name().unwrap_or_default().to_string_lossy()
-            )),
-        }
+        blocking(move || server.data().waldir_is_free(&waldir)).await?
     }
 
     async fn basebackup_options(&self, options: &[String]) -> Result<Vec<String>, Problem> {
@@ -211,7 +196,7 @@ impl Server {
         }
         if call.keep_data {
             let server = self.clone();
-            blocking(move || server.check_no_moved_aside_inside()).await??;
+            blocking(move || server.data().check_no_moved_aside_inside()).await??;
         }
         self.save_tls_files().await;
         let absent = self.data_dir_is_left_absent(call.keep_data).await?;
@@ -220,7 +205,7 @@ impl Server {
             // A killed server may have left its lock file, which tools would mistake for a running
             // server.
             let server = self.clone();
-            blocking(move || server.remove_stale_pid_file()).await??;
+            blocking(move || server.postmaster().remove_stale_pid_file()).await??;
         }
         let result = program
             .run_with(&mut |_, line| {
@@ -248,7 +233,7 @@ impl Server {
         }
         let server = self.clone();
         blocking(move || {
-            server.refuse_running()?;
+            server.postmaster().refuse_running()?;
             make_data_dir(&server.data_dir, server.run_as.as_ref())
         })
         .await??;
@@ -273,19 +258,10 @@ impl Server {
         .await?
     }
 
-    fn remove_stale_pid_file(&self) -> Result<(), Problem> {
-        match self.presence()? {
-            Presence { postmaster: None, others } if others.is_empty() => {
-                self.files().remove(&self.data_dir.join("postmaster.pid"))
-            }
-            _ => Err(problem!("PostgreSQL is running on {}", self.data_dir.display())),
-        }
-    }
-
     async fn is_empty_now(&self) -> Result<bool, Problem> {
         let server = self.clone();
         let check = move || {
-            server.refuse_missing_disk()?;
+            server.data().refuse_missing_disk()?;
             server.files().is_empty(&server.data_dir)
         };
         blocking(check).await?
@@ -354,7 +330,7 @@ impl Server {
         let server = self.clone();
         let (fresh, label) = blocking(move || {
             let label = server.files().exists(&server.data_dir.join("backup_label"))?;
-            Ok::<_, Problem>((server.unfinished()?.as_deref() == Some(COPIED), label))
+            Ok::<_, Problem>((server.data().unfinished()?.as_deref() == Some(COPIED), label))
         })
         .await??;
         if !fresh || label || control.clean() {
@@ -366,6 +342,34 @@ impl Server {
              server",
             control.state
         )))
+    }
+}
+
+impl DataDir<'_> {
+    /// Fails if `waldir` contains anything other than the WAL of the data directory being replaced,
+    /// of a manually emptied data directory, or of an interrupted base backup.
+    fn waldir_is_free(&self, waldir: &Path) -> Result<(), Problem> {
+        let waldir = self.usable_waldir(waldir)?;
+        match self.first_foreign(self.files().entries(&real_path(&waldir)?)?)? {
+            None => Ok(()),
+            Some(path) => Err(problem!(
+                "postgresql.basebackup: waldir {} is not empty (it contains {}); empty it or \
+                 specify another directory",
+                waldir.display(),
+                path.file_name().unwrap_or_default().to_string_lossy()
+            )),
+        }
+    }
+}
+
+impl Postmaster<'_> {
+    fn remove_stale_pid_file(&self) -> Result<(), Problem> {
+        match self.presence()? {
+            Presence { postmaster: None, others } if others.is_empty() => {
+                self.files().remove(&self.data_dir.join("postmaster.pid"))
+            }
+            _ => Err(problem!("PostgreSQL is running on {}", self.data_dir.display())),
+        }
     }
 }
 

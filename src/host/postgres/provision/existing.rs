@@ -1,7 +1,7 @@
 //! Reads and preserves the files of a server that existed before its cluster.
 use std::path::Path;
 
-use crate::postgres::Server;
+use crate::postgres::{DataDir, Server};
 use surus_pure::adoption::{CACHE, Found};
 use surus_pure::problem::Problem;
 
@@ -19,7 +19,7 @@ impl Server {
         let is_standby = files.exists(&self.data_dir.join("standby.signal"))?;
         // A primary has a backup_label during an exclusive backup (before PostgreSQL 15).
         let is_serving = runs && !files.exists(&self.data_dir.join("recovery.signal"))?;
-        if self.unfinished()?.is_some() || !is_serving && self.new_data()?.is_some() {
+        if self.data().unfinished()?.is_some() || !is_serving && self.data().new_data()?.is_some() {
             return Ok(Found { runs, is_standby, is_restored: true, ..Found::default() });
         }
         Ok(Found {
@@ -32,7 +32,9 @@ impl Server {
             is_restored: false,
         })
     }
+}
 
+impl DataDir<'_> {
     /// Copies patroni.dynamic.json to another name, because Surus overwrites it. Unless it
     /// `is_used`, it is also removed, so that a later attempt does not adopt it. This call blocks.
     ///

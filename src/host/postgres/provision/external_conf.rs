@@ -7,7 +7,7 @@
 use std::fs;
 
 use crate::os::procfs::with_suffix;
-use crate::postgres::Server;
+use crate::postgres::{DataDir, Server};
 use crate::state_files;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -22,7 +22,7 @@ impl Server {
         if dir.starts_with(&self.data_dir) {
             return Ok(());
         }
-        let names = [format!("{}.conf", self.conf_name), self.base_conf()];
+        let names = [format!("{}.conf", self.conf_name), self.conf().base_conf()];
         let rules = ["pg_hba.conf", "pg_ident.conf"].map(str::to_owned);
         let mut existing = Vec::new();
         for path in names.into_iter().chain(rules).map(|name| dir.join(name)) {
@@ -50,9 +50,11 @@ impl Server {
     /// See [`Server::move_generated_conf_aside`].
     pub(crate) fn clear_generated_conf(&self) -> Result<(), Problem> {
         self.move_generated_conf_aside()?;
-        self.keep_generated_conf()
+        self.data().keep_generated_conf()
     }
+}
 
+impl DataDir<'_> {
     /// Removes the marker, leaving the files to the cluster or the operator. This call blocks.
     pub(crate) fn keep_generated_conf(&self) -> Result<(), Problem> {
         self.files().remove(&self.state_dir.join(state_files::GENERATED_CONF))

@@ -156,7 +156,7 @@ impl Server {
         let mut to = self.connection.clone();
         if to.socket.is_some() {
             let server = self.clone();
-            let file = blocking(move || server.pid_file()).await??;
+            let file = blocking(move || server.postmaster().pid_file()).await??;
             if let Some(dir) = file.and_then(|file| file.socket_dir) {
                 to.host = dir;
             }

@@ -7,7 +7,7 @@ use crate::postgres::conf::files::Signal;
 use crate::postgres::datadir::staging::syncfs_reports_errors;
 use crate::postgres::process::command::{Program, expand_option, option_name};
 use crate::postgres::recovery::restore_command::Run;
-use crate::postgres::{Server, TOOL_TIMEOUT};
+use crate::postgres::{DataDir, Postmaster, Server, TOOL_TIMEOUT};
 use surus_pure::config::value::tool_options::REWIND_FORBIDDEN;
 use surus_pure::postgres::guc::session_options::{NO_IDLE_TIMEOUT, tool_options};
 use surus_pure::postgres::version::Feature;
@@ -77,12 +77,14 @@ impl Server {
         // leader until it is rewound.
         let was_standby = crashed && !control.out_of_recovery();
         let server = self.clone();
-        self.held.changing(move || server.prepare_rewind(crashed, was_standby)).await??;
+        self.held.changing(move || server.data().prepare_rewind(crashed, was_standby)).await??;
         if crashed {
             self.recover_single_user().await?;
         }
         let server = self.clone();
-        let begin = move || server.make_writable().and_then(|()| server.mark_unfinished("rewind"));
+        let begin = move || {
+            server.data().make_writable().and_then(|()| server.data().mark_unfinished("rewind"))
+        };
         self.held.changing(begin).await??;
         let mut has_modified = false;
         let mut on_line = |_, line: &str| {
@@ -91,7 +93,7 @@ impl Server {
         };
         let mut result = tokio::select! {
             result = program.run_with(&mut on_line) => result.map(|_| ()),
-            _ = self.wait_for_hang(restore_max, Server::child_of_rewind) => Err(problem!(
+            _ = self.wait_for_hang(restore_max, |it| it.postmaster().child_of_rewind()) => Err(problem!(
                 "pg_rewind needs WAL from the archive, but restore_command did not finish within \
                  {restore_max:?}"
             )),
@@ -101,7 +103,7 @@ impl Server {
         }
         if result.is_ok() || !has_modified && !was_standby {
             let server = self.clone();
-            self.held.changing(move || server.mark_finished()).await??;
+            self.held.changing(move || server.data().mark_finished()).await??;
         }
         result
     }
@@ -120,6 +122,27 @@ impl Server {
         Ok(())
     }
 
+    /// Returns the options that make pg_rewind fetch missing WAL with restore_command, if it is
+    /// set. Before PostgreSQL 15, pg_rewind only reads the configuration in the data directory.
+    async fn archive_options(&self) -> Result<Vec<String>, Problem> {
+        let named = self.version().await?.has(Feature::REWIND_CONFIG_FILE);
+        if !named && self.conf().conf_argument().is_some() {
+            return Ok(Vec::new());
+        }
+        let file = self.conf().conf_file().display().to_string();
+        let data_dir = self.data_dir.display().to_string();
+        let args = ["-D", &data_dir, "-C", "restore_command", "-c", &format!("config_file={file}")];
+        let restore_command =
+            self.tool("postgres").args(args).timeout(TOOL_TIMEOUT).run().await?.stdout;
+        if restore_command.trim().is_empty() {
+            return Ok(Vec::new());
+        }
+        let own_file = named.then(|| format!("--config-file={file}"));
+        Ok(std::iter::once(String::from("--restore-target-wal")).chain(own_file).collect())
+    }
+}
+
+impl Postmaster<'_> {
     /// Returns the restore_command process that pg_rewind is waiting for, if any.
     fn child_of_rewind(&self) -> Result<Option<Run>, Problem> {
         let target = format!("--target-pgdata={}", self.data_dir.display());
@@ -134,33 +157,16 @@ impl Server {
         }
         Ok(None)
     }
+}
 
-    /// Returns the options that make pg_rewind fetch missing WAL with restore_command, if it is
-    /// set. Before PostgreSQL 15, pg_rewind only reads the configuration in the data directory.
-    async fn archive_options(&self) -> Result<Vec<String>, Problem> {
-        let named = self.version().await?.has(Feature::REWIND_CONFIG_FILE);
-        if !named && self.conf_argument().is_some() {
-            return Ok(Vec::new());
-        }
-        let file = self.conf_file().display().to_string();
-        let data_dir = self.data_dir.display().to_string();
-        let args = ["-D", &data_dir, "-C", "restore_command", "-c", &format!("config_file={file}")];
-        let restore_command =
-            self.tool("postgres").args(args).timeout(TOOL_TIMEOUT).run().await?.stdout;
-        if restore_command.trim().is_empty() {
-            return Ok(Vec::new());
-        }
-        let own_file = named.then(|| format!("--config-file={file}"));
-        Ok(std::iter::once(String::from("--restore-target-wal")).chain(own_file).collect())
-    }
-
+impl DataDir<'_> {
     fn prepare_rewind(&self, crashed: bool, was_standby: bool) -> Result<(), Problem> {
-        if let Some(pid) = self.presence()?.postmaster {
+        if let Some(pid) = self.postmaster().presence()?.postmaster {
             return Err(problem!(
                 "PostgreSQL is running as process {pid}; stop it before rewinding"
             ));
         }
-        self.refuse_single_user()?;
+        self.postmaster().refuse_single_user()?;
         if let Some(work) = self.unfinished()? {
             return Err(problem!(
                 "cannot rewind after an unfinished {work}; reinitialize this member"
@@ -174,7 +180,7 @@ impl Server {
         }
         self.check_no_moved_aside_inside()?;
         self.ensure_exclusive_blocking()?;
-        self.kill_orphans()?;
+        self.postmaster().kill_orphans()?;
         if was_standby {
             self.mark_unfinished("rewind")?;
         }
@@ -217,7 +223,7 @@ mod tests {
         let server = Server::example(dir.path());
         let open = Permissions::from_mode(0o770);
         std::fs::set_permissions(&server.data_dir, open).expect("chmod");
-        server.prepare_rewind(true, false).expect("the directory can be rewound");
+        server.data().prepare_rewind(true, false).expect("the directory can be rewound");
         let meta = std::fs::metadata(&server.data_dir).expect("there");
         assert_eq!(meta.permissions().mode() & 0o777, 0o750);
     }
@@ -227,7 +233,7 @@ mod tests {
     fn crashed_standby_is_marked_before_recovery() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        server.prepare_rewind(true, true).expect("the directory can be rewound");
+        server.data().prepare_rewind(true, true).expect("the directory can be rewound");
         assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
     }
 
@@ -237,7 +243,7 @@ mod tests {
     fn rewind_is_refused_if_it_would_damage_data() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        let prepared = || server.prepare_rewind(true, false);
+        let prepared = || server.data().prepare_rewind(true, false);
         for (left, reason) in [
             ("data/backup_label", "contains a backup_label"),
             ("data.surus-incomplete", "an unfinished copy"),

@@ -9,7 +9,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
 use crate::postgres::conf::preload_libraries::{DEFAULT_LIBRARY_PATH, LIBRARY_PATH};
 use crate::postgres::datadir::external_dirs::is_in_tablespace;
-use crate::postgres::{Server, TOOL_TIMEOUT};
+use crate::postgres::{DataDir, Server, TOOL_TIMEOUT};
 use surus_pure::doctor::preflight::Obstacle;
 use surus_pure::problem::{Problem, problem};
 
@@ -37,7 +37,7 @@ impl Server {
         if let Some((name, reason)) = self.unmet_requirement(&needs.settings).await {
             found.push(Obstacle::Settings(problem!("{name}: {reason}")));
         }
-        found.extend(self.examine(Server::missing_tablespaces).await);
+        found.extend(self.examine(|it| it.data().missing_tablespaces()).await);
         found
     }
 
@@ -57,7 +57,7 @@ impl Server {
     /// Returns PostgreSQL's error if it rejects its configuration files.
     async fn settings_rejection(&self) -> Option<Problem> {
         let program = self.tool("postgres").args(["-C", LIBRARY_PATH, "-D"]).arg(&self.data_dir);
-        let program = program.args(self.conf_argument()).timeout(TOOL_TIMEOUT);
+        let program = program.args(self.conf().conf_argument()).timeout(TOOL_TIMEOUT);
         let output = program.run_any(&mut |_, _| true).await.ok()?;
         (output.code == 1).then(|| output.failure("postgres"))
     }
@@ -107,7 +107,8 @@ impl Server {
 
     /// Returns what would prevent the data directory from being emptied.
     pub(crate) async fn obstacles_to_removal(&self) -> Vec<Obstacle> {
-        self.examine(|it| Ok(it.mounts_inside()?.into_iter().map(Obstacle::Mount).collect())).await
+        self.examine(|it| Ok(it.data().mounts_inside()?.into_iter().map(Obstacle::Mount).collect()))
+            .await
     }
 
     /// Returns what would prevent pg_basebackup from filling the tablespace directories and the
@@ -125,7 +126,9 @@ impl Server {
             found.extend(self.unwritable(&dir).await);
         }
         match self.major().await {
-            Ok(major) => found.extend(self.examine(move |it| it.occupied(&dirs, major)).await),
+            Ok(major) => {
+                found.extend(self.examine(move |it| it.data().occupied(&dirs, major)).await)
+            }
             Err(problem) => found.push(Obstacle::Unchecked(problem)),
         }
         found
@@ -136,7 +139,7 @@ impl Server {
         let Some(waldir) = waldir_of(options) else { return Vec::new() };
         let mut found = Vec::from_iter(self.unwritable(&waldir).await);
         let occupied = move |server: &Server| {
-            let dir = server.usable_waldir(&waldir)?;
+            let dir = server.data().usable_waldir(&waldir)?;
             let first = server.files().entries(&dir)?.into_iter().next();
             Ok(Vec::from_iter(first.map(|path| occupied_by(&dir, &path))))
         };
@@ -156,6 +159,18 @@ impl Server {
         is_denied.then(|| Obstacle::Unwritable(dir.to_owned()))
     }
 
+    /// Runs a blocking part of the check. An error is reported as an incomplete check.
+    async fn examine(
+        &self,
+        check: impl FnOnce(&Server) -> Result<Vec<Obstacle>, Problem> + Send + 'static,
+    ) -> Vec<Obstacle> {
+        let server = self.clone();
+        let found = blocking(move || check(&server)).await.and_then(|found| found);
+        found.unwrap_or_else(|problem| vec![Obstacle::Unchecked(problem)])
+    }
+}
+
+impl DataDir<'_> {
     fn occupied(&self, dirs: &[PathBuf], major: u32) -> Result<Vec<Obstacle>, Problem> {
         let mut found = Vec::new();
         // While the data disk is not mounted, it is unknown which files the data directory owns.
@@ -176,16 +191,6 @@ impl Server {
             }
         }
         Ok(found)
-    }
-
-    /// Runs a blocking part of the check. An error is reported as an incomplete check.
-    async fn examine(
-        &self,
-        check: impl FnOnce(&Server) -> Result<Vec<Obstacle>, Problem> + Send + 'static,
-    ) -> Vec<Obstacle> {
-        let server = self.clone();
-        let found = blocking(move || check(&server)).await.and_then(|found| found);
-        found.unwrap_or_else(|problem| vec![Obstacle::Unchecked(problem)])
     }
 }
 

@@ -89,7 +89,7 @@ impl Server {
     /// Fails unless every file system has space for its growth and a safety margin.
     pub(crate) async fn check_growth(&self, growth: Vec<Growth>) -> Result<(), Problem> {
         let server = self.clone();
-        let fits = move |one: &Growth| server.check_free_space_in(&one.dir, one.bytes, true);
+        let fits = move |one: &Growth| server.data().check_free_space_in(&one.dir, one.bytes, true);
         let checked = blocking(move || growth.iter().try_for_each(fits)).await?;
         checked.context("not enough disk space to start pg_rewind")
     }

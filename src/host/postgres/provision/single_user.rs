@@ -14,7 +14,7 @@ impl Server {
     /// Runs the crash recovery that pg_rewind requires. pg_rewind can run it itself, but before
     /// PostgreSQL 15 it cannot find a configuration outside the data directory.
     pub(crate) async fn recover_single_user(&self) -> Result<(), Problem> {
-        let file = self.conf_file();
+        let file = self.conf().conf_file();
         let data_dir = self.data_dir.display().to_string();
         let config_file = format!("config_file={}", file.display());
         let mut args = vec!["--single", "-D", &data_dir, "-c", &config_file];

@@ -12,13 +12,12 @@ use std::path::{Path, PathBuf};
 
 use crate::os::fs::is_absent;
 use crate::os::procfs::blocking;
-use crate::postgres::Connection;
-use crate::postgres::Server;
 use crate::postgres::client::session::Session;
 use crate::postgres::datadir::external_dirs::{ExternalDir, external_dirs, wal_in};
 use crate::postgres::datadir::move_aside::{move_entries, retarget_symlink};
 use crate::postgres::datadir::remove::{STAGING, remove};
 use crate::postgres::process::backends::real_path;
+use crate::postgres::{Connection, DataDir, Server};
 use crate::state_files::TABLESPACES;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -76,6 +75,21 @@ impl StagedTablespace {
 }
 
 impl Server {
+    /// Replaces the `--waldir` in `options` with the result of [`Server::usable_waldir`].
+    pub(crate) async fn with_usable_waldir(
+        &self,
+        mut options: Vec<String>,
+    ) -> Result<Vec<String>, Problem> {
+        let Some(waldir) = waldir_of(&options) else { return Ok(options) };
+        let server = self.clone();
+        let usable = blocking(move || server.data().usable_waldir(&waldir)).await??;
+        options.retain(|option| !option.starts_with("--waldir="));
+        options.push(format!("--waldir={}", usable.display()));
+        Ok(options)
+    }
+}
+
+impl DataDir<'_> {
     /// Returns the tablespaces that pg_basebackup cannot write to directly when it copies into
     /// `target`. A directory with a cluster of this version is not among them, so that
     /// pg_basebackup rejects it. This call blocks.
@@ -88,7 +102,7 @@ impl Server {
         let mut staged = Vec::new();
         for (number, location) in locations.iter().enumerate() {
             let dir = mapped(location, options);
-            let staging = if dir.starts_with(&self.data_dir) {
+            let staging = if dir.starts_with(self.data_dir) {
                 // The source also sends this directory as part of its data directory, and
                 // pg_basebackup fails if it exists by then.
                 target.join(STAGING).join(number.to_string())
@@ -121,7 +135,7 @@ impl Server {
                 continue;
             };
             // `target` may itself be a staging directory, whose contents are moved up afterwards.
-            let inside = one.dir.strip_prefix(&self.data_dir);
+            let inside = one.dir.strip_prefix(self.data_dir);
             let dir = inside.map_or_else(|_| one.dir.clone(), |rest| target.join(rest));
             let created = files.make_dir_like(&dir, target);
             created.context(format_args!("could not create {}", dir.display()))?;
@@ -150,7 +164,7 @@ impl Server {
     pub(crate) fn first_foreign(&self, paths: Vec<PathBuf>) -> Result<Option<PathBuf>, Problem> {
         let mut ours = self.left_behind()?;
         ours.extend(self.copy_leftovers()?);
-        for dir in [self.data_dir.clone(), self.data_dir.join(STAGING)] {
+        for dir in [self.data_dir.to_owned(), self.data_dir.join(STAGING)] {
             let external = external_dirs(self.files(), &dir, None)?;
             ours.extend(external.into_iter().flat_map(|one| one.ours));
         }
@@ -163,19 +177,6 @@ impl Server {
         let (visible, inside) = (self.files().entries(waldir)?, waldir.join("pg_wal"));
         let is_nested = visible.contains(&inside) || self.entry_count(waldir)? > visible.len();
         Ok(if is_nested { inside } else { waldir.to_owned() })
-    }
-
-    /// Replaces the `--waldir` in `options` with the result of [`Server::usable_waldir`].
-    pub(crate) async fn with_usable_waldir(
-        &self,
-        mut options: Vec<String>,
-    ) -> Result<Vec<String>, Problem> {
-        let Some(waldir) = waldir_of(&options) else { return Ok(options) };
-        let server = self.clone();
-        let usable = blocking(move || server.usable_waldir(&waldir)).await??;
-        options.retain(|option| !option.starts_with("--waldir="));
-        options.push(format!("--waldir={}", usable.display()));
-        Ok(options)
     }
 
     /// Returns the number of entries in a directory, including hidden ones.
@@ -295,7 +296,10 @@ mod tests {
         fs::create_dir_all(space.join("lost+found")).expect("mkdir");
         let options = [format!("--waldir={}", wal.display())];
         server.mark_unfinished("basebackup").expect("marked");
-        server.record_tablespaces(std::slice::from_ref(&space), &options, 15).expect("recorded");
+        server
+            .data()
+            .record_tablespaces(std::slice::from_ref(&space), &options, 15)
+            .expect("recorded");
         for left in [space.join(".surus-copy/PG_15_1"), wal.join("archive_status")] {
             fs::create_dir_all(left).expect("mkdir");
         }
@@ -303,7 +307,7 @@ mod tests {
             fs::write(wal.join(name), "").expect("written");
         }
         server.clear_data_directory().await.expect("cleared");
-        assert_eq!([&space, &wal].map(|dir| server.entry_count(dir)), [Ok(1), Ok(1)]);
+        assert_eq!([&space, &wal].map(|dir| server.data().entry_count(dir)), [Ok(1), Ok(1)]);
         assert!(space.join("lost+found").exists() && wal.join("notes").exists());
     }
 
@@ -317,10 +321,10 @@ mod tests {
         make(&used, "PG_15_1");
         let options = [format!("--tablespace-mapping=/there={}", fresh.display())];
         let location = [PathBuf::from("/there"), used.clone()];
-        server.record_tablespaces(&location, &options, 15).expect("noted");
+        server.data().record_tablespaces(&location, &options, 15).expect("noted");
         [&fresh, &used].iter().for_each(|path| make(path, "PG_15_2"));
         make(&fresh, "PG_14_1");
-        server.clear_tablespaces().expect("cleared");
+        server.data().clear_tablespaces().expect("cleared");
         assert!(!fresh.join("PG_15_2").exists());
         assert!(fresh.join("theirs").exists() && fresh.join("PG_14_1").exists());
         assert!(
@@ -328,7 +332,7 @@ mod tests {
             "the tablespace was in use"
         );
         make(&fresh, "PG_15_3");
-        server.clear_tablespaces().expect("nothing is recorded");
+        server.data().clear_tablespaces().expect("nothing is recorded");
         assert!(fresh.join("PG_15_3").exists());
     }
 
@@ -343,7 +347,7 @@ mod tests {
             fs::create_dir_all(staging.join("base")).expect("mkdir");
             let path = dir.path().join("tablespace");
             fs::create_dir(&path).expect("mkdir");
-            server.record_tablespaces(std::slice::from_ref(&path), &[], 15).expect("noted");
+            server.data().record_tablespaces(std::slice::from_ref(&path), &[], 15).expect("noted");
             fs::create_dir(path.join("PG_15_1")).expect("mkdir");
             let result = match by_method {
                 true => server.begin_restore("method").await,

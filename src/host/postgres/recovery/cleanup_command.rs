@@ -12,8 +12,8 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use crate::os::procfs::{blocking, kill_process_tree, read};
-use crate::postgres::Server;
 use crate::postgres::process::pidfd::ProcessHandle;
+use crate::postgres::{Postmaster, Server};
 use surus_pure::problem::Problem;
 
 /// Timeout for the command while an operation is waiting for the checkpointer.
@@ -29,15 +29,18 @@ impl Server {
     pub(crate) async fn kill_slow_cleanups(&self) -> Infallible {
         loop {
             let child = self
-                .wait_for_hang(CLEANUP_TIMEOUT, |server| server.child_of(is_checkpointer))
+                .wait_for_hang(CLEANUP_TIMEOUT, |server| {
+                    server.postmaster().child_of(is_checkpointer)
+                })
                 .await;
             tracing::warn!(
                 child,
                 "archive_cleanup_command is hung and blocks the checkpointer; terminating it"
             );
             let server = self.clone();
-            let result =
-                blocking(move || server.kill_cleanup(child)).await.and_then(|result| result);
+            let result = blocking(move || server.postmaster().kill_cleanup(child))
+                .await
+                .and_then(|result| result);
             if let Err(problem) = result {
                 tracing::warn!(%problem, child, "could not terminate archive_cleanup_command");
             }
@@ -55,7 +58,9 @@ impl Server {
             tokio::time::sleep(REPEAT_DELAY).await;
             let server = self.clone();
             // If the processes cannot be inspected, the shutdown ends by its timeout.
-            let found = blocking(move || server.awaited_checkpointer()).await.and_then(|it| it);
+            let found = blocking(move || server.postmaster().awaited_checkpointer())
+                .await
+                .and_then(|it| it);
             let current = found.ok().flatten();
             if let Some(pid) = current.filter(|_| current == previous)
                 && let Ok(Some(checkpointer)) = postmaster.child(pid)
@@ -65,7 +70,9 @@ impl Server {
             previous = current;
         }
     }
+}
 
+impl Postmaster<'_> {
     /// Returns the checkpointer of a standby if every process that precedes it in a shutdown has
     /// exited. An earlier request would write the last restartpoint too soon. This call blocks.
     fn awaited_checkpointer(&self) -> Result<Option<i32>, Problem> {
@@ -121,7 +128,7 @@ mod tests {
         let _checkpointer = Process::start(&server, "postgres: demo: checkpointer", "sleep 60 &");
         let child = loop {
             if let Some((pid, _)) =
-                server.child_of(is_checkpointer).expect("processes can be listed")
+                server.postmaster().child_of(is_checkpointer).expect("processes can be listed")
             {
                 break pid;
             }
@@ -129,10 +136,10 @@ mod tests {
         };
         let mut other =
             std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
-        server.kill_cleanup(other.id().cast_signed()).expect("there is nothing to do");
+        server.postmaster().kill_cleanup(other.id().cast_signed()).expect("there is nothing to do");
         assert_eq!(other.try_wait().expect("our child"), None);
         assert_eq!(is_alive(child), Ok(true));
-        server.kill_cleanup(child).expect("the child is killed");
+        server.postmaster().kill_cleanup(child).expect("the child is killed");
         while is_alive(child) != Ok(false) {
             std::thread::sleep(Duration::from_millis(5));
         }

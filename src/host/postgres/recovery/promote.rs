@@ -7,10 +7,10 @@ use rustix::process::Signal;
 
 use super::timelines::skip;
 use crate::os::procfs::{blocking, handles_hangup};
-use crate::postgres::Server;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::process::pidfd::ProcessHandle;
+use crate::postgres::{Server, Wal};
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -50,7 +50,7 @@ impl Server {
         open: Option<Arc<Session>>,
         timeout: Duration,
     ) -> Result<(u32, Lsn), Problem> {
-        let (started, log_start) = (Instant::now(), self.log_bytes());
+        let (started, log_start) = (Instant::now(), self.log().log_bytes());
         let postmaster = self.running_postmaster().await?;
         let mut session = match open.filter(|open| !open.is_closed()) {
             None => self.promotion_session().await,
@@ -73,7 +73,7 @@ impl Server {
         let mut problem = String::new();
         while started.elapsed() < timeout {
             if postmaster.exited_within(Duration::ZERO).await {
-                let reason = self.reason_since(log_start);
+                let reason = self.log().reason_since(log_start);
                 return Err(problem!("PostgreSQL exited during promotion{reason}"));
             }
             if session.as_deref().is_none_or(Session::is_closed) {
@@ -109,18 +109,8 @@ impl Server {
             return Ok(None);
         }
         let server = self.clone();
-        let newest = blocking(move || server.newest_timeline()).await??;
+        let newest = blocking(move || server.wal().newest_timeline()).await??;
         Ok(Some((newest.max(control.timeline), control.checkpoint)))
-    }
-
-    /// Returns the highest timeline of the segments in pg_wal, or 0 without any. This call blocks.
-    pub(crate) fn newest_timeline(&self) -> Result<u32, Problem> {
-        let segments = self.files().entries(&self.data_dir.join("pg_wal"))?;
-        let timeline = |path: &PathBuf| {
-            let name = path.file_name()?.to_str().filter(|name| name.len() == 24)?;
-            u32::from_str_radix(name.get(..8)?, 16).ok()
-        };
-        Ok(segments.iter().filter_map(timeline).max().unwrap_or(0))
     }
 
     /// Makes the next promotion start the timeline that was reserved for this lease, and returns
@@ -272,6 +262,18 @@ impl Server {
         self.postmaster_handle()
             .await?
             .ok_or_else(|| problem!("PostgreSQL is not running on {}", self.data_dir.display()))
+    }
+}
+
+impl Wal<'_> {
+    /// Returns the highest timeline of the segments in pg_wal, or 0 without any. This call blocks.
+    pub(crate) fn newest_timeline(&self) -> Result<u32, Problem> {
+        let segments = self.files().entries(&self.data_dir.join("pg_wal"))?;
+        let timeline = |path: &PathBuf| {
+            let name = path.file_name()?.to_str().filter(|name| name.len() == 24)?;
+            u32::from_str_radix(name.get(..8)?, 16).ok()
+        };
+        Ok(segments.iter().filter_map(timeline).max().unwrap_or(0))
     }
 }
 

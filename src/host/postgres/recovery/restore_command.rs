@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use crate::os::procfs::{blocking, parent, pids, read, start_ticks};
-use crate::postgres::Server;
+use crate::postgres::{Postmaster, Server};
 use surus_pure::cluster::failover::promotion_progress::has_begun;
 use surus_pure::postgres::format::process_title::awaited_file;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -25,12 +25,12 @@ impl Server {
     /// Waits until the startup process has been waiting for the same restore_command for `timeout`,
     /// and returns that child's PID. A failed poll restarts the timer.
     pub async fn restore_command_hangs(&self, timeout: Duration) -> i32 {
-        self.wait_for_hang(timeout, |server| server.child_of_recovery(false)).await
+        self.wait_for_hang(timeout, |server| server.postmaster().child_of_recovery(false)).await
     }
 
     /// Like [`Server::restore_command_hangs`], for recovery_end_command.
     pub async fn recovery_end_command_hangs(&self, timeout: Duration) -> i32 {
-        self.wait_for_hang(timeout, |server| server.child_of_recovery(true)).await
+        self.wait_for_hang(timeout, |server| server.postmaster().child_of_recovery(true)).await
     }
 
     /// Returns true if PostgreSQL exited during archive recovery, before it started a new timeline.
@@ -38,7 +38,7 @@ impl Server {
     /// # Errors
     /// Returns an error if this cannot be determined.
     pub async fn exited_in_archive_recovery(&self) -> Result<bool, Problem> {
-        if self.postmaster_handle().await?.is_some() || self.is_out_of_archive()? {
+        if self.postmaster_handle().await?.is_some() || self.postmaster().is_out_of_archive()? {
             return Ok(false);
         }
         Ok(!self.configured("restore_command").await?.is_empty())
@@ -52,7 +52,7 @@ impl Server {
     /// # Errors
     /// Returns an error if this cannot be determined.
     pub async fn exited_on_new_timeline(&self, timeline: u32) -> Result<bool, Problem> {
-        if self.postmaster_handle().await?.is_some() || !self.is_out_of_archive()? {
+        if self.postmaster_handle().await?.is_some() || !self.postmaster().is_out_of_archive()? {
             return Ok(false);
         }
         Ok(has_begun(timeline, self.control().await?.min_recovery_timeline))
@@ -82,7 +82,9 @@ impl Server {
     /// Returns the PID of the restore_command that recovery is waiting for, if any.
     pub(crate) async fn running_restore_command(&self) -> Result<Option<i32>, Problem> {
         let server = self.clone();
-        Ok(blocking(move || server.child_of_recovery(false)).await??.map(|(pid, _)| pid))
+        Ok(blocking(move || server.postmaster().child_of_recovery(false))
+            .await??
+            .map(|(pid, _)| pid))
     }
 
     /// Waits until `find` has returned the same process for `timeout`, and returns its PID.
@@ -120,7 +122,9 @@ impl Server {
         let position = session.value("SELECT pg_catalog.pg_last_wal_replay_lsn()").await;
         (position.ok().flatten().and_then(|text| text.parse().ok()), segment)
     }
+}
 
+impl Postmaster<'_> {
     /// Returns the child of the startup process, if any. With `ended`, only a child that runs after
     /// archive recovery has ended is returned, and otherwise only a child that runs before.
     fn child_of_recovery(&self, ended: bool) -> Result<Option<Run>, Problem> {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::os::fs::Files;
-use crate::postgres::Server;
+use crate::postgres::{Server, Wal};
 use surus_pure::postgres::format::backup_label::BackupLabel;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -49,19 +49,42 @@ struct NewestHistories {
 }
 
 impl Server {
-    pub(crate) fn wal_dir(&self) -> PathBuf {
-        self.data_dir.join("pg_wal")
-    }
-
     /// Removes the placeholder files of a promotion that did not happen, and returns their timeline
     /// IDs. PostgreSQL would otherwise treat the highest ID as the newest timeline and never start.
     /// Placeholders below a real history are kept. This call blocks.
     pub fn remove_skipped(&self) -> Result<Vec<u32>, Problem> {
-        let left = self.newest_histories()?.placeholders;
+        let left = self.wal().newest_histories()?.placeholders;
         for number in &left {
-            self.files().remove(&file(&self.wal_dir(), *number))?;
+            self.files().remove(&file(&self.wal().wal_dir(), *number))?;
         }
         Ok(left)
+    }
+
+    /// Returns true if PostgreSQL can never start on this copy, because its recovery starts at or
+    /// must reach a point that is not in the history of the newest timeline. PostgreSQL stores that
+    /// history in pg_wal before it fails, so every later start fails too. This call blocks.
+    pub fn diverges_from_newest_timeline(
+        &self,
+        control: &Control,
+        label: Option<&BackupLabel>,
+    ) -> Result<bool, Problem> {
+        let own = control.timeline.max(control.min_recovery_timeline);
+        let newest = self.wal().newest_histories()?.real.filter(|(number, _)| *number > own);
+        let Some((timeline, text)) = newest else { return Ok(false) };
+        let lineage =
+            Lineage { timeline, history: timeline_history::parse(&text)?, ..Lineage::default() };
+        let diverges = |timeline, left| divergence(timeline, None, left, &lineage).yes;
+        let checkpoint = label.map_or(control.checkpoint, |label| label.checkpoint);
+        let begins_on = label.and_then(|label| label.timeline).unwrap_or(control.timeline);
+        let end = control.min_recovery_end;
+        Ok(diverges(begins_on, LastRun::CleanPrimary { checkpoint })
+            || end > Lsn(0) && diverges(control.min_recovery_timeline, LastRun::Standby { end }))
+    }
+}
+
+impl Wal<'_> {
+    pub(crate) fn wal_dir(&self) -> PathBuf {
+        self.data_dir.join("pg_wal")
     }
 
     /// Reads the history files from the highest ID down to the first real history. Each file lists
@@ -91,27 +114,6 @@ impl Server {
             found.extend(name.to_str().and_then(timeline_history::file_number));
         }
         Ok(found)
-    }
-
-    /// Returns true if PostgreSQL can never start on this copy, because its recovery starts at or
-    /// must reach a point that is not in the history of the newest timeline. PostgreSQL stores that
-    /// history in pg_wal before it fails, so every later start fails too. This call blocks.
-    pub fn diverges_from_newest_timeline(
-        &self,
-        control: &Control,
-        label: Option<&BackupLabel>,
-    ) -> Result<bool, Problem> {
-        let own = control.timeline.max(control.min_recovery_timeline);
-        let newest = self.newest_histories()?.real.filter(|(number, _)| *number > own);
-        let Some((timeline, text)) = newest else { return Ok(false) };
-        let lineage =
-            Lineage { timeline, history: timeline_history::parse(&text)?, ..Lineage::default() };
-        let diverges = |timeline, left| divergence(timeline, None, left, &lineage).yes;
-        let checkpoint = label.map_or(control.checkpoint, |label| label.checkpoint);
-        let begins_on = label.and_then(|label| label.timeline).unwrap_or(control.timeline);
-        let end = control.min_recovery_end;
-        Ok(diverges(begins_on, LastRun::CleanPrimary { checkpoint })
-            || end > Lsn(0) && diverges(control.min_recovery_timeline, LastRun::Standby { end }))
     }
 }
 

@@ -14,9 +14,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 
 use super::physical_slots::drop_statement;
 use crate::os::procfs::blocking;
-use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
-use crate::postgres::{Connection, TOOL_TIMEOUT};
+use crate::postgres::{Connection, DataDir, Server, TOOL_TIMEOUT, Wal};
 use crate::state_files::STAGED_SLOT_PREFIX;
 use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::config::Decoding;
@@ -96,29 +95,16 @@ impl Server {
         }
         let text = format!("{text}{SNAPSHOT_SEPARATOR}{}", snapshot.unwrap_or_default());
         let segment_bytes = self.control().await?.wal_segment_bytes;
-        let (server, staged) = (self.clone(), self.staged(name));
+        let (server, staged) = (self.clone(), self.data().staged(name));
         blocking(move || {
-            let is_usable = state.logical && server.has_wal(state.restart_lsn, segment_bytes)?;
+            let is_usable =
+                state.logical && server.wal().has_wal(state.restart_lsn, segment_bytes)?;
             if is_usable {
                 server.files().write_state_file(&staged, &text)?;
             }
             Ok(is_usable)
         })
         .await?
-    }
-
-    fn staged(&self, name: &str) -> PathBuf {
-        self.state_dir.join(format!("{STAGED_SLOT_PREFIX}{name}"))
-    }
-
-    /// Returns true if pg_wal contains the segment with `lsn`, on any timeline.
-    fn has_wal(&self, lsn: Lsn, segment_bytes: u64) -> Result<bool, Problem> {
-        let wanted = file_name(0, lsn, segment_bytes);
-        let all = self.files().entries(&self.data_dir.join("pg_wal"))?;
-        Ok(all.iter().any(|path| {
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            name.len() == wanted.len() && name.get(8..) == wanted.get(8..)
-        }))
     }
 
     /// Installs the staged slots that are in `wanted`, up to a total of `most` slots, and discards
@@ -145,12 +131,45 @@ impl Server {
                     text.split_once(SNAPSHOT_SEPARATOR).unwrap_or((text.as_str(), ""));
                 let state = decode_base64(state)?;
                 // Install the snapshot first, so that the slot never exists without it.
-                self.install_snapshot(&state, &decode_base64(snapshot)?)?;
-                self.install(name, &state)?;
+                self.data().install_snapshot(&state, &decode_base64(snapshot)?)?;
+                self.data().install(name, &state)?;
                 installed.push(name.to_owned());
             }
         }
         Ok(installed)
+    }
+
+    /// Returns true if the data directory contains a logical slot, in which case PostgreSQL only
+    /// starts with `wal_level = logical`. This call blocks.
+    ///
+    /// # Errors
+    /// Returns an error if the directory cannot be read.
+    pub fn has_logical_slots(&self) -> Result<bool, Problem> {
+        for slot in self.files().entries(&self.data_dir.join("pg_replslot"))? {
+            let bytes = self.files().read_bytes(&slot.join("state"))?.unwrap_or_default();
+            if slot_state::parse(&bytes).is_ok_and(|SlotState { logical, .. }| logical) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns true if a client is running a statement or has an open transaction.
+    ///
+    /// # Errors
+    /// Returns an error if PostgreSQL does not respond.
+    pub async fn is_busy(&self) -> Result<bool, Problem> {
+        const BUSY: &str = "SELECT count(*) FROM pg_catalog.pg_stat_activity WHERE state <> 'idle' \
+            AND backend_type = 'client backend' AND application_name NOT LIKE 'Surus%'";
+        let session = self.session(APPLICATION_NAME).await?;
+        let busy = tokio::time::timeout(TOOL_TIMEOUT, session.value(BUSY)).await;
+        Ok(busy.map_err(|_| "PostgreSQL did not respond")??.as_deref() != Some("0"))
+    }
+}
+
+impl DataDir<'_> {
+    fn staged(&self, name: &str) -> PathBuf {
+        self.state_dir.join(format!("{STAGED_SLOT_PREFIX}{name}"))
     }
 
     fn install_snapshot(&self, slot: &[u8], snapshot: &[u8]) -> Result<(), Problem> {
@@ -190,7 +209,7 @@ impl Server {
     /// Sets the `synced` flags of the logical slots as `plan` requires, and returns the changed
     /// slots' names. SQL cannot change this flag, so PostgreSQL must be stopped. This call blocks.
     pub(crate) fn set_synced_flags(&self, plan: &Synchronization) -> Result<Vec<String>, Problem> {
-        self.refuse_running()?;
+        self.postmaster().refuse_running()?;
         let (files, mut changed) = (self.files(), Vec::new());
         for slot in files.entries(&self.data_dir.join("pg_replslot"))? {
             let name = slot.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -204,32 +223,17 @@ impl Server {
         }
         Ok(changed)
     }
+}
 
-    /// Returns true if the data directory contains a logical slot, in which case PostgreSQL only
-    /// starts with `wal_level = logical`. This call blocks.
-    ///
-    /// # Errors
-    /// Returns an error if the directory cannot be read.
-    pub fn has_logical_slots(&self) -> Result<bool, Problem> {
-        for slot in self.files().entries(&self.data_dir.join("pg_replslot"))? {
-            let bytes = self.files().read_bytes(&slot.join("state"))?.unwrap_or_default();
-            if slot_state::parse(&bytes).is_ok_and(|SlotState { logical, .. }| logical) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    /// Returns true if a client is running a statement or has an open transaction.
-    ///
-    /// # Errors
-    /// Returns an error if PostgreSQL does not respond.
-    pub async fn is_busy(&self) -> Result<bool, Problem> {
-        const BUSY: &str = "SELECT count(*) FROM pg_catalog.pg_stat_activity WHERE state <> 'idle' \
-            AND backend_type = 'client backend' AND application_name NOT LIKE 'Surus%'";
-        let session = self.session(APPLICATION_NAME).await?;
-        let busy = tokio::time::timeout(TOOL_TIMEOUT, session.value(BUSY)).await;
-        Ok(busy.map_err(|_| "PostgreSQL did not respond")??.as_deref() != Some("0"))
+impl Wal<'_> {
+    /// Returns true if pg_wal contains the segment with `lsn`, on any timeline.
+    fn has_wal(&self, lsn: Lsn, segment_bytes: u64) -> Result<bool, Problem> {
+        let wanted = file_name(0, lsn, segment_bytes);
+        let all = self.files().entries(&self.data_dir.join("pg_wal"))?;
+        Ok(all.iter().any(|path| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            name.len() == wanted.len() && name.get(8..) == wanted.get(8..)
+        }))
     }
 }
 

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use super::archiver::ArchiveState;
 use crate::os::procfs::blocking;
-use crate::postgres::Server;
 use crate::postgres::recovery::timelines::{file, name};
+use crate::postgres::{Server, Wal};
 use surus_pure::postgres::wal::timeline_history::{
     self, PLACEHOLDER_HISTORY, before, is_placeholder,
 };
@@ -100,7 +100,9 @@ impl Server {
             let numbers = first..timeline.min(first + HISTORY_BATCH_SIZE);
             let (server, lineage) = (self.clone(), own.clone());
             self.held
-                .changing(move || server.write_missing_histories(numbers, (timeline, &lineage)))
+                .changing(move || {
+                    server.wal().write_missing_histories(numbers, (timeline, &lineage))
+                })
                 .await??;
         }
         let state = self.archive_state(&name(timeline)).await?;
@@ -178,6 +180,48 @@ impl Server {
         })
     }
 
+    /// Archives one history file. For a skipped ID, which is not an ancestor of the current
+    /// timeline, the placeholder is replaced with the leader's history only while archive_command
+    /// runs.
+    async fn archive_history(
+        &self,
+        archiving: &Archiving,
+        (number, is_ancestor): (u32, bool),
+        own: &str,
+    ) -> Result<(), Problem> {
+        let (path, lineage) = (file(&self.wal().wal_dir(), number), before(own, number));
+        // A daemon that exited during archiving may have left the leader's history in the file.
+        let is_skipped = |text: String| is_placeholder(&text) || !is_ancestor && text == lineage;
+        if !self.read_history(number).await?.is_none_or(is_skipped) {
+            return self.archive_by(archiving, number).await;
+        }
+        let (to, server) = (path.clone(), self.clone());
+        self.held.changing(move || server.files().write(&to, &lineage)).await??;
+        let archived = self.archive_by(archiving, number).await;
+        let server = self.clone();
+        self.held.changing(move || server.files().write(&path, PLACEHOLDER_HISTORY)).await??;
+        archived
+    }
+
+    /// Like [`Server::history_text`], but on a blocking thread, because the disk of a running
+    /// server may hang.
+    pub(super) async fn read_history(&self, timeline: u32) -> Result<Option<String>, Problem> {
+        let server = self.clone();
+        blocking(move || server.wal().history_text(timeline)).await?
+    }
+
+    /// Archives the history file of a timeline as it is in pg_wal, and marks it as archived.
+    async fn archive_by(&self, archiving: &Archiving, number: u32) -> Result<(), Problem> {
+        match archiving {
+            Archiving::Command(command) => {
+                self.archive_by_command(command, &name(number), ARCHIVE_COMMAND_TIMEOUT).await
+            }
+            _ => self.archive_by_server(&name(number), ARCHIVER_TIMEOUT).await,
+        }
+    }
+}
+
+impl Wal<'_> {
     /// Writes the missing histories in `numbers` to pg_wal. A replica on an old timeline requests
     /// each history up to the current one, and stops at the first that is missing.
     fn write_missing_histories(
@@ -202,46 +246,6 @@ impl Server {
             files.write(&file(&self.wal_dir(), number), &text)?;
         }
         Ok(())
-    }
-
-    /// Archives one history file. For a skipped ID, which is not an ancestor of the current
-    /// timeline, the placeholder is replaced with the leader's history only while archive_command
-    /// runs.
-    async fn archive_history(
-        &self,
-        archiving: &Archiving,
-        (number, is_ancestor): (u32, bool),
-        own: &str,
-    ) -> Result<(), Problem> {
-        let (path, lineage) = (file(&self.wal_dir(), number), before(own, number));
-        // A daemon that exited during archiving may have left the leader's history in the file.
-        let is_skipped = |text: String| is_placeholder(&text) || !is_ancestor && text == lineage;
-        if !self.read_history(number).await?.is_none_or(is_skipped) {
-            return self.archive_by(archiving, number).await;
-        }
-        let (to, server) = (path.clone(), self.clone());
-        self.held.changing(move || server.files().write(&to, &lineage)).await??;
-        let archived = self.archive_by(archiving, number).await;
-        let server = self.clone();
-        self.held.changing(move || server.files().write(&path, PLACEHOLDER_HISTORY)).await??;
-        archived
-    }
-
-    /// Like [`Server::history_text`], but on a blocking thread, because the disk of a running
-    /// server may hang.
-    pub(super) async fn read_history(&self, timeline: u32) -> Result<Option<String>, Problem> {
-        let server = self.clone();
-        blocking(move || server.history_text(timeline)).await?
-    }
-
-    /// Archives the history file of a timeline as it is in pg_wal, and marks it as archived.
-    async fn archive_by(&self, archiving: &Archiving, number: u32) -> Result<(), Problem> {
-        match archiving {
-            Archiving::Command(command) => {
-                self.archive_by_command(command, &name(number), ARCHIVE_COMMAND_TIMEOUT).await
-            }
-            _ => self.archive_by_server(&name(number), ARCHIVER_TIMEOUT).await,
-        }
     }
 }
 

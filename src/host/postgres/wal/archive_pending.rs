@@ -17,10 +17,10 @@ use std::time::{Duration, Instant};
 use super::archive_history::Archiving;
 use crate::os::fs::Files;
 use crate::os::procfs::{self, blocking};
-use crate::postgres::Server;
 use crate::postgres::datadir::inspect::CLEARING;
 use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::process::command::Program;
+use crate::postgres::{Server, Wal};
 use surus_pure::postgres::wal;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -94,24 +94,9 @@ fn names_in(files: Files, dir: &Path, suffix: &str) -> Result<Vec<String>, Probl
 }
 
 impl Server {
-    /// Returns the names of the files that are waiting to be archived. This call blocks.
-    pub fn waiting_for_archive(&self) -> Result<Vec<String>, Problem> {
-        names_in(self.files(), &self.status_dir(), ".ready")
-    }
-
-    /// Returns the directory of the files that could not be archived.
-    pub fn unarchived_dir(&self) -> PathBuf {
-        procfs::with_suffix(&self.data_dir, ".unarchived")
-    }
-
     /// Returns the names of the files preserved in [`Server::unarchived_dir`]. This call blocks.
     pub fn preserved_files(&self) -> Result<Vec<String>, Problem> {
-        names_in(self.files(), &self.unarchived_dir(), "")
-    }
-
-    /// Returns the directory of PostgreSQL's archive status files.
-    pub(crate) fn status_dir(&self) -> PathBuf {
-        self.data_dir.join("pg_wal/archive_status")
+        names_in(self.files(), &self.wal().unarchived_dir(), "")
     }
 
     /// Runs archive_command for the `waiting` files of a stopped server, and marks each success as
@@ -155,20 +140,7 @@ impl Server {
 
     async fn mark_archived(&self, name: &str) -> Result<(), Problem> {
         let (server, name) = (self.clone(), name.to_owned());
-        self.held.changing(move || server.mark_archived_blocking(&name)).await?
-    }
-
-    /// Marks a waiting file as archived, so that the archiver ignores it. This call blocks.
-    pub(crate) fn mark_archived_blocking(&self, name: &str) -> Result<(), Problem> {
-        let status = self.status_dir().join(name);
-        let named = |end: &str| procfs::with_suffix(&status, end);
-        let (ready, done) = (named(".ready"), named(".done"));
-        match self.files().at(&ready, || fs::rename(&ready, &done)) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(problem!("could not rename {}: {error}", ready.display()))
-            }
-            _ => Ok(()),
-        }
+        self.held.changing(move || server.wal().mark_archived_blocking(&name)).await?
     }
 
     /// Copies or moves files from pg_wal to [`Server::unarchived_dir`] and marks them as archived,
@@ -183,12 +155,12 @@ impl Server {
         files: &[String],
         originals: Originals,
     ) -> Result<PathBuf, Problem> {
-        let dir = self.unarchived_dir();
+        let dir = self.wal().unarchived_dir();
         let server = self.clone();
         // The marker of an interrupted move records that the cluster must be preserved, so leave
         // both the marker and the files in place.
-        let is_moving = blocking(move || server.interrupted_move()).await??.is_some();
-        let moves = originals == Originals::Go && !is_moving && self.shares_disk_with(&dir);
+        let is_moving = blocking(move || server.data().interrupted_move()).await??.is_some();
+        let moves = originals == Originals::Go && !is_moving && self.wal().shares_disk_with(&dir);
         if !moves {
             let (server, files) = (self.clone(), files.to_vec());
             blocking(move || server.check_space_for_wal(&files)).await??;
@@ -196,13 +168,13 @@ impl Server {
         self.create_sibling_dir(&dir).await?;
         if moves {
             let server = self.clone();
-            self.held.changing(move || server.mark_unfinished(CLEARING)).await??;
+            self.held.changing(move || server.data().mark_unfinished(CLEARING)).await??;
         }
         for name in files {
             let source = self.data_dir.join("pg_wal").join(name);
             if self.files().exists(&source)? {
                 let (server, from, to) = (self.clone(), source.clone(), dir.join(name));
-                self.held.changing(move || server.rename_conflicting(&from, &to)).await??;
+                self.held.changing(move || server.wal().rename_conflicting(&from, &to)).await??;
                 let preserved = match moves {
                     true => self.move_wal(&source, dir.join(name)).await,
                     false => self.copy_wal(&source, &dir, name).await,
@@ -217,6 +189,149 @@ impl Server {
             self.mark_archived(name).await?;
         }
         Ok(dir)
+    }
+
+    async fn move_wal(&self, source: &Path, to: PathBuf) -> Result<(), Problem> {
+        let (server, source) = (self.clone(), source.to_owned());
+        let rename = move || server.files().at(&source, || fs::rename(&source, &to));
+        Ok(self.held.changing(rename).await?.map_err(|error| error.to_string())?)
+    }
+
+    async fn copy_wal(&self, source: &Path, dir: &Path, name: &str) -> Result<(), Problem> {
+        let program = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref());
+        let (source, dir) = (source.display().to_string(), dir.display().to_string());
+        let args = ["-c", COPY_SCRIPT, "keep", &source, &dir, name];
+        program.args(args).timeout(COPY_TIMEOUT).run().await.map(drop)
+    }
+
+    fn check_space_for_wal(&self, names: &[String]) -> Result<(), Problem> {
+        let bytes = |name: &String| {
+            let path = self.data_dir.join("pg_wal").join(name);
+            self.files().at(&path, || fs::metadata(&path)).map_or(0, |meta| meta.len())
+        };
+        let dir = self.wal().unarchived_dir();
+        let parent = dir.parent().unwrap_or(Path::new("/"));
+        let is_own = self.wal().shares_disk_with(&dir);
+        self.data().check_free_space_in(parent, names.iter().map(bytes).sum(), is_own).context(
+            format_args!(
+                "could not preserve {} unarchived WAL files; fix archive_command",
+                names.len()
+            ),
+        )
+    }
+
+    /// Creates a directory next to the data directory, as the PostgreSQL OS user if permitted.
+    async fn create_sibling_dir(&self, dir: &Path) -> Result<(), Problem> {
+        let metadata = self.files().at(dir, || fs::symlink_metadata(dir));
+        if metadata.is_ok_and(|meta| meta.is_dir()) {
+            return Ok(());
+        }
+        let parent = dir.parent().unwrap_or(Path::new("/"));
+        if self.may_write(parent).await {
+            let program = Program::new("/bin/mkdir", &self.state_dir, self.run_as.as_ref());
+            return program.args(["-m", "0700", "--"]).arg(dir).run().await.map(|_| ());
+        }
+        make_data_dir(dir, self.run_as.as_ref())
+    }
+
+    /// Archives the preserved files, oldest first, and removes each file that succeeds. Without an
+    /// archive_command, the running server archives them and must be a primary.
+    ///
+    /// A crashed server may have archived a file without recording that, and many commands then
+    /// reject the file forever. A failure therefore does not stop the later files until failures
+    /// have taken `refused_max` in total. `last` is then set to the current file, and the next call
+    /// resumes after it.
+    pub async fn archive_preserved(
+        &self,
+        archiving: &Archiving,
+        refused_max: Duration,
+        last: &mut String,
+    ) -> Result<ArchiveOutcome, Problem> {
+        let (server, mut outcome) = (self.clone(), ArchiveOutcome::default());
+        let list = move || {
+            let preserved = server.preserved_files()?;
+            server.wal().write_status_files(&preserved).ok(); // most archivers do not need these files
+            Ok::<_, Problem>((preserved, server.wal().preserved_dir_path()))
+        };
+        let (mut preserved, relative) = blocking(list).await??;
+        let resume_after = std::mem::take(last);
+        let first = preserved.iter().position(|name| *name == resume_after).map_or(0, |at| at + 1);
+        preserved.rotate_left(first);
+        let (mut preserved, mut refused) = (preserved.into_iter(), Duration::ZERO);
+        for name in preserved.by_ref() {
+            let (path, started) = (relative.join(&name).display().to_string(), Instant::now());
+            let archived = match archiving {
+                Archiving::Command(command) => {
+                    self.archive_from(command, &path, &name, COMMAND_TIMEOUT_MAX).await
+                }
+                _ => self.archive_preserved_by_server(&name, COMMAND_TIMEOUT_MAX).await,
+            };
+            match archived {
+                Ok(()) => {
+                    let server = self.clone();
+                    // Remove the status file first, because the archiver would fail forever on a
+                    // status file without its WAL file.
+                    let paths = [
+                        self.wal().preserved_status_path(&name),
+                        self.wal().unarchived_dir().join(&name),
+                    ];
+                    let remove =
+                        move || paths.iter().try_for_each(|path| server.files().remove(path));
+                    blocking(remove).await??;
+                    outcome.archived.push(name);
+                }
+                Err(problem) => {
+                    if outcome.left.is_empty() {
+                        outcome.problem = problem.into();
+                    }
+                    outcome.left.push(name.clone());
+                    refused += started.elapsed();
+                    if refused > refused_max {
+                        *last = name;
+                        break;
+                    }
+                }
+            }
+        }
+        outcome.left.extend(preserved);
+        if outcome.left.is_empty() {
+            let dir = self.wal().unarchived_dir();
+            for dir in [dir.join("archive_status"), dir] {
+                // a directory with other files is kept
+                self.files().at(&dir, || fs::remove_dir(&dir)).ok();
+            }
+        }
+        Ok(outcome)
+    }
+}
+
+impl Wal<'_> {
+    /// Returns the names of the files that are waiting to be archived. This call blocks.
+    pub(crate) fn waiting_for_archive(&self) -> Result<Vec<String>, Problem> {
+        names_in(self.files(), &self.status_dir(), ".ready")
+    }
+
+    /// Returns the directory of the files that could not be archived.
+    pub(crate) fn unarchived_dir(&self) -> PathBuf {
+        procfs::with_suffix(self.data_dir, ".unarchived")
+    }
+
+    /// Returns the directory of PostgreSQL's archive status files.
+    pub(crate) fn status_dir(&self) -> PathBuf {
+        self.data_dir.join("pg_wal/archive_status")
+    }
+
+    /// Marks a waiting file as archived, so that the archiver ignores it. This call blocks.
+    pub(crate) fn mark_archived_blocking(&self, name: &str) -> Result<(), Problem> {
+        let status = self.status_dir().join(name);
+        let named = |end: &str| procfs::with_suffix(&status, end);
+        let (ready, done) = (named(".ready"), named(".done"));
+        match self.files().at(&ready, || fs::rename(&ready, &done)) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(problem!("could not rename {}: {error}", ready.display()))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Renames a preserved file that has the same name but different contents. It belongs to an
@@ -246,55 +361,12 @@ impl Server {
         self.files().as_postgres_user(|| is_same(one, other)).context(other.display())
     }
 
-    async fn move_wal(&self, source: &Path, to: PathBuf) -> Result<(), Problem> {
-        let (server, source) = (self.clone(), source.to_owned());
-        let rename = move || server.files().at(&source, || fs::rename(&source, &to));
-        Ok(self.held.changing(rename).await?.map_err(|error| error.to_string())?)
-    }
-
-    async fn copy_wal(&self, source: &Path, dir: &Path, name: &str) -> Result<(), Problem> {
-        let program = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref());
-        let (source, dir) = (source.display().to_string(), dir.display().to_string());
-        let args = ["-c", COPY_SCRIPT, "keep", &source, &dir, name];
-        program.args(args).timeout(COPY_TIMEOUT).run().await.map(drop)
-    }
-
     /// Returns true if files in pg_wal can be renamed into `dir`, which need not exist.
     fn shares_disk_with(&self, dir: &Path) -> bool {
         let device = |path: &Path| self.files().at(path, || Ok(fs::metadata(path)?.dev())).ok();
         let wal = device(&self.data_dir.join("pg_wal"));
         let there = device(dir).or_else(|| device(dir.parent().unwrap_or(Path::new("/"))));
         wal.is_some() && wal == there
-    }
-
-    fn check_space_for_wal(&self, names: &[String]) -> Result<(), Problem> {
-        let bytes = |name: &String| {
-            let path = self.data_dir.join("pg_wal").join(name);
-            self.files().at(&path, || fs::metadata(&path)).map_or(0, |meta| meta.len())
-        };
-        let dir = self.unarchived_dir();
-        let parent = dir.parent().unwrap_or(Path::new("/"));
-        let is_own = self.shares_disk_with(&dir);
-        self.check_free_space_in(parent, names.iter().map(bytes).sum(), is_own).context(
-            format_args!(
-                "could not preserve {} unarchived WAL files; fix archive_command",
-                names.len()
-            ),
-        )
-    }
-
-    /// Creates a directory next to the data directory, as the PostgreSQL OS user if permitted.
-    async fn create_sibling_dir(&self, dir: &Path) -> Result<(), Problem> {
-        let metadata = self.files().at(dir, || fs::symlink_metadata(dir));
-        if metadata.is_ok_and(|meta| meta.is_dir()) {
-            return Ok(());
-        }
-        let parent = dir.parent().unwrap_or(Path::new("/"));
-        if self.may_write(parent).await {
-            let program = Program::new("/bin/mkdir", &self.state_dir, self.run_as.as_ref());
-            return program.args(["-m", "0700", "--"]).arg(dir).run().await.map(|_| ());
-        }
-        make_data_dir(dir, self.run_as.as_ref())
     }
 
     /// Returns the directory of the preserved files relative to the data directory, like the paths
@@ -327,74 +399,6 @@ impl Server {
             }
         }
         Ok(())
-    }
-
-    /// Archives the preserved files, oldest first, and removes each file that succeeds. Without an
-    /// archive_command, the running server archives them and must be a primary.
-    ///
-    /// A crashed server may have archived a file without recording that, and many commands then
-    /// reject the file forever. A failure therefore does not stop the later files until failures
-    /// have taken `refused_max` in total. `last` is then set to the current file, and the next call
-    /// resumes after it.
-    pub async fn archive_preserved(
-        &self,
-        archiving: &Archiving,
-        refused_max: Duration,
-        last: &mut String,
-    ) -> Result<ArchiveOutcome, Problem> {
-        let (server, mut outcome) = (self.clone(), ArchiveOutcome::default());
-        let list = move || {
-            let preserved = server.preserved_files()?;
-            server.write_status_files(&preserved).ok(); // most archivers do not need these files
-            Ok::<_, Problem>((preserved, server.preserved_dir_path()))
-        };
-        let (mut preserved, relative) = blocking(list).await??;
-        let resume_after = std::mem::take(last);
-        let first = preserved.iter().position(|name| *name == resume_after).map_or(0, |at| at + 1);
-        preserved.rotate_left(first);
-        let (mut preserved, mut refused) = (preserved.into_iter(), Duration::ZERO);
-        for name in preserved.by_ref() {
-            let (path, started) = (relative.join(&name).display().to_string(), Instant::now());
-            let archived = match archiving {
-                Archiving::Command(command) => {
-                    self.archive_from(command, &path, &name, COMMAND_TIMEOUT_MAX).await
-                }
-                _ => self.archive_preserved_by_server(&name, COMMAND_TIMEOUT_MAX).await,
-            };
-            match archived {
-                Ok(()) => {
-                    let server = self.clone();
-                    // Remove the status file first, because the archiver would fail forever on a
-                    // status file without its WAL file.
-                    let paths =
-                        [self.preserved_status_path(&name), self.unarchived_dir().join(&name)];
-                    let remove =
-                        move || paths.iter().try_for_each(|path| server.files().remove(path));
-                    blocking(remove).await??;
-                    outcome.archived.push(name);
-                }
-                Err(problem) => {
-                    if outcome.left.is_empty() {
-                        outcome.problem = problem.into();
-                    }
-                    outcome.left.push(name.clone());
-                    refused += started.elapsed();
-                    if refused > refused_max {
-                        *last = name;
-                        break;
-                    }
-                }
-            }
-        }
-        outcome.left.extend(preserved);
-        if outcome.left.is_empty() {
-            let dir = self.unarchived_dir();
-            for dir in [dir.join("archive_status"), dir] {
-                // a directory with other files is kept
-                self.files().at(&dir, || fs::remove_dir(&dir)).ok();
-            }
-        }
-        Ok(outcome)
     }
 }
 

@@ -18,11 +18,11 @@ impl Server {
     pub fn segments_without_status(&self) -> Result<Vec<String>, Problem> {
         let all = self.files().entries(&self.data_dir.join("pg_wal"))?;
         // Skip unreadable files, because they may be why the operator is reinitializing.
-        let last = all.iter().rev().find_map(|path| self.segment(path).ok().flatten());
+        let last = all.iter().rev().find_map(|path| self.wal().segment(path).ok().flatten());
         let Some(last) = last else { return Ok(Vec::new()) };
         let [_, last] = last.files_from(last.begin);
         let is_on_timeline = |name: &str| name.get(..8) == last.get(..8);
-        let status_files = self.files().entries(&self.status_dir())?;
+        let status_files = self.files().entries(&self.wal().status_dir())?;
         let status_files =
             status_files.iter().filter_map(|status_file| status_file.file_stem()?.to_str());
         let with_status: BTreeSet<&str> =
@@ -42,7 +42,7 @@ impl Server {
     /// # Errors
     /// Returns an error if a status file cannot be written.
     pub fn mark_ready_for_archive(&self, segments: &[String]) -> Result<(), Problem> {
-        let dir = self.status_dir();
+        let dir = self.wal().status_dir();
         self.files().make_dir(&dir).context(dir.display())?;
         let status_file =
             |name: &String| self.files().write(&dir.join(format!("{name}.ready")), "");
@@ -66,7 +66,8 @@ mod tests {
         let names = [1, 2, 3, 4, 5].map(|number| write_segment(&server, number));
         assert_eq!(server.segments_without_status(), Ok(Vec::new()), "the server does not archive");
         for (name, end) in [(&names[1], "done"), (&names[2], "ready")] {
-            fs::write(server.status_dir().join(format!("{name}.{end}")), "").expect("written");
+            fs::write(server.wal().status_dir().join(format!("{name}.{end}")), "")
+                .expect("written");
         }
         let found = server.segments_without_status().expect("pg_wal is readable");
         assert_eq!(found, names[3..4], "the last segment is not complete");
@@ -81,7 +82,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let names = [1, 2, 3].map(|number| write_segment(&server, number));
-        fs::write(server.status_dir().join(format!("{}.done", names[0])), "").expect("written");
+        fs::write(server.wal().status_dir().join(format!("{}.done", names[0])), "")
+            .expect("written");
         let unreadable = server.data_dir.join("pg_wal/000000010000000000000004");
         fs::create_dir(unreadable).expect("mkdir");
         assert_eq!(server.segments_without_status(), Ok(vec![names[1].clone()]));

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
 use crate::os::procfs::blocking;
-use crate::postgres::Server;
+use crate::postgres::{Server, Wal};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Polling interval for a file that is waiting to be archived.
@@ -51,11 +51,11 @@ impl Server {
     ) -> Result<(), Problem> {
         let _request = REQUEST_LOCK.lock().await;
         let (server, name) = (self.clone(), file.to_owned());
-        self.held.changing(move || server.request_archiving(&name)).await??;
+        self.held.changing(move || server.wal().request_archiving(&name)).await??;
         let archived = self.wait_until_archived(file, at_most).await;
         if archived.is_err() {
             let (server, name) = (self.clone(), file.to_owned());
-            self.held.changing(move || server.withdraw(&name)).await??;
+            self.held.changing(move || server.wal().withdraw(&name)).await??;
             // Wake the archiver, which sleeps for a minute after three failures.
             self.reload().await.ok();
         }
@@ -82,7 +82,7 @@ impl Server {
             return self.archive(command, file, timeout).await;
         }
         let (server, name) = (self.clone(), file.to_owned());
-        self.held.changing(move || server.request_archiving(&name)).await??;
+        self.held.changing(move || server.wal().request_archiving(&name)).await??;
         let archived = self.archive(command, file, timeout).await;
         if archived.is_err() {
             // The archive may have rejected the file because the server is archiving it.
@@ -90,8 +90,8 @@ impl Server {
         }
         let (server, name, is_archived) = (self.clone(), file.to_owned(), archived.is_ok());
         let finish = move || match is_archived {
-            true => server.mark_archived_blocking(&name),
-            false => server.withdraw(&name),
+            true => server.wal().mark_archived_blocking(&name),
+            false => server.wal().withdraw(&name),
         };
         self.held.changing(finish).await??;
         self.wait_for_archiver_command().await;
@@ -102,7 +102,7 @@ impl Server {
     async fn wait_for_archiver_command(&self) {
         let running = async || {
             let server = self.clone();
-            let find = move || server.child_of(|title| title.contains(": archiver"));
+            let find = move || server.postmaster().child_of(|title| title.contains(": archiver"));
             blocking(find).await.ok()?.ok()?
         };
         let (Some(run), started) = (running().await, Instant::now()) else { return };
@@ -114,7 +114,7 @@ impl Server {
     /// Returns true if the file was archived at the request of Surus. An empty `.done` file proves
     /// nothing, because a standby creates one for each file that it receives.
     pub(crate) async fn is_archived_on_request(&self, file: &str) -> Result<bool, Problem> {
-        let (server, done) = (self.clone(), self.status_path(file, "done"));
+        let (server, done) = (self.clone(), self.wal().status_path(file, "done"));
         let content = blocking(move || server.files().read(&done)).await??;
         Ok(content.as_deref() == Some(OWN_STATUS_CONTENT))
     }
@@ -151,32 +151,19 @@ impl Server {
     pub(crate) async fn withdraw_stale_requests(&self) -> Result<(), Problem> {
         let _no_request = REQUEST_LOCK.lock().await;
         let server = self.clone();
-        if self.held.changing(move || server.withdraw_all()).await?? {
+        if self.held.changing(move || server.wal().withdraw_all()).await?? {
             self.reload().await.ok();
         }
         Ok(())
-    }
-
-    /// Withdraws all of Surus's requests without waking the archiver. Returns false if there were
-    /// none. This call blocks.
-    pub(crate) fn withdraw_all(&self) -> Result<bool, Problem> {
-        let mut left = self.waiting_for_archive()?;
-        left.retain(|file| {
-            let status_file = self.status_path(file, "ready");
-            self.files()
-                .at(&status_file, || fs::metadata(&status_file))
-                .is_ok_and(|meta| meta.len() > 0)
-        });
-        left.iter().try_for_each(|file| self.withdraw(file))?;
-        Ok(!left.is_empty())
     }
 
     /// Returns the current archiving state of a file.
     pub(crate) async fn archive_state(&self, file: &str) -> Result<ArchiveState, Problem> {
         let (server, file) = (self.clone(), file.to_owned());
         blocking(move || {
-            let has_status =
-                |extension: &str| server.files().exists(&server.status_path(&file, extension));
+            let has_status = |extension: &str| {
+                server.files().exists(&server.wal().status_path(&file, extension))
+            };
             Ok(match has_status("ready")? {
                 true => ArchiveState::Waiting,
                 false if has_status("done")? => ArchiveState::Archived,
@@ -210,6 +197,45 @@ impl Server {
         }
     }
 
+    fn restore_preserved(&self, file: &str) -> Result<(), Problem> {
+        let wal = self.data_dir.join("pg_wal");
+        let (preserved, temporary, destination) =
+            (self.wal().unarchived_dir().join(file), wal.join(TEMPORARY_SEGMENT), wal.join(file));
+        if self.files().exists(&destination)? {
+            // Otherwise the file in pg_wal would be archived, and the preserved one removed.
+            return match self.wal().are_equal(&preserved, &destination)? {
+                true => Ok(()),
+                false => Err(problem!(
+                    "waiting until the different file named {file} is removed from pg_wal"
+                )),
+            };
+        }
+        let bytes =
+            self.files().at(&preserved, || fs::metadata(&preserved)).map_or(0, |meta| meta.len());
+        self.data().check_free_space_in(&wal, bytes, true)?;
+        let copied = self.files().as_postgres_user(|| {
+            fs::copy(&preserved, &temporary)?;
+            fs::rename(&temporary, &destination)
+        });
+        copied.context(format_args!("could not copy {file} back into pg_wal"))
+    }
+}
+
+impl Wal<'_> {
+    /// Withdraws all of Surus's requests without waking the archiver. Returns false if there were
+    /// none. This call blocks.
+    pub(crate) fn withdraw_all(&self) -> Result<bool, Problem> {
+        let mut left = self.waiting_for_archive()?;
+        left.retain(|file| {
+            let status_file = self.status_path(file, "ready");
+            self.files()
+                .at(&status_file, || fs::metadata(&status_file))
+                .is_ok_and(|meta| meta.len() > 0)
+        });
+        left.iter().try_for_each(|file| self.withdraw(file))?;
+        Ok(!left.is_empty())
+    }
+
     fn status_path(&self, file: &str, extension: &str) -> PathBuf {
         self.status_dir().join(format!("{file}.{extension}"))
     }
@@ -227,29 +253,6 @@ impl Server {
             // PostgreSQL would archive a segment that has no status file.
             false => self.mark_archived_blocking(file),
         }
-    }
-
-    fn restore_preserved(&self, file: &str) -> Result<(), Problem> {
-        let wal = self.data_dir.join("pg_wal");
-        let (preserved, temporary, destination) =
-            (self.unarchived_dir().join(file), wal.join(TEMPORARY_SEGMENT), wal.join(file));
-        if self.files().exists(&destination)? {
-            // Otherwise the file in pg_wal would be archived, and the preserved one removed.
-            return match self.are_equal(&preserved, &destination)? {
-                true => Ok(()),
-                false => Err(problem!(
-                    "waiting until the different file named {file} is removed from pg_wal"
-                )),
-            };
-        }
-        let bytes =
-            self.files().at(&preserved, || fs::metadata(&preserved)).map_or(0, |meta| meta.len());
-        self.check_free_space_in(&wal, bytes, true)?;
-        let copied = self.files().as_postgres_user(|| {
-            fs::copy(&preserved, &temporary)?;
-            fs::rename(&temporary, &destination)
-        });
-        copied.context(format_args!("could not copy {file} back into pg_wal"))
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::os::procfs::blocking;
 use crate::postgres::process::command::{Program, quoted};
-use crate::postgres::{Server, TOOL_TIMEOUT};
+use crate::postgres::{Server, TOOL_TIMEOUT, Wal};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::{self, HEAD_BYTES, Segment, continuity};
 use surus_pure::problem::{Problem, problem};
@@ -35,7 +35,7 @@ impl Server {
     /// Returns an error if the WAL at `begin` has been removed or pg_waldump cannot be run.
     pub async fn wal_from(&self, timeline: u32, begin: Lsn) -> Result<(Lsn, u64), Problem> {
         let server = self.clone();
-        let last = blocking(move || server.last_segment(timeline)).await??;
+        let last = blocking(move || server.wal().last_segment(timeline)).await??;
         // pg_waldump would wait five seconds for the next file, which PostgreSQL has not created.
         if last.is_some_and(|(_, last)| (last.timeline, last.end) == (timeline, begin)) {
             return Ok((begin, 0));
@@ -57,7 +57,7 @@ impl Server {
     /// the last segment.
     pub async fn end_of_received_wal(&self, replayed: Lsn) -> Result<Lsn, Problem> {
         let server = self.clone();
-        let found = blocking(move || server.last_segment(u32::MAX)).await??;
+        let found = blocking(move || server.wal().last_segment(u32::MAX)).await??;
         let Some((before, last)) = found.filter(|(_, last)| last.end > replayed) else {
             return Ok(replayed);
         };
@@ -85,7 +85,7 @@ impl Server {
     ) -> Result<Option<Lsn>, Problem> {
         let server = self.clone();
         blocking(move || {
-            let Some((_, last)) = server.last_segment(u32::MAX)? else { return Ok(None) };
+            let Some((_, last)) = server.wal().last_segment(u32::MAX)? else { return Ok(None) };
             let history = server.own_history(timeline)?.unwrap_or_default();
             let files = server.files().entries(&server.data_dir.join("pg_wal"))?;
             let names: BTreeSet<_> =
@@ -126,7 +126,9 @@ impl Server {
             .arg(format!("--start={begin}"))
             .timeout(TOOL_TIMEOUT)
     }
+}
 
+impl Wal<'_> {
     /// Returns the last segment in pg_wal that is at least partly written, and the LSN at which to
     /// start reading, which may be in the previous segment. Timelines after `timeline_max` are
     /// ignored. This call blocks.

@@ -86,7 +86,7 @@ mod tests {
     async fn histories_are_read_from_archive_before_pg_wal() {
         let dir = tempfile::tempdir().expect("a directory");
         let (server, timeout) = (Server::example(dir.path()), Duration::from_secs(60));
-        let wal = server.wal_dir();
+        let wal = server.wal().wal_dir();
         for (place, timeline) in [(dir.path(), 2), (&wal, 2), (&wal, 3), (dir.path(), 5)] {
             fs::write(place.join(name(timeline)), "1\t0/3\ta\n").expect("written");
         }

@@ -55,13 +55,13 @@ impl Server {
         let (server, control) = (self.clone(), self.control().await?);
         let make = move || {
             let dir = server.data_dir.join("pg_wal");
-            if server.check_free_space_in(&dir, wanted, true).is_ok() {
+            if server.data().check_free_space_in(&dir, wanted, true).is_ok() {
                 return Ok(());
             }
             if control.checkpoint < divergence {
                 server.remove_old_wal(&dir, &control, waiting)?;
             }
-            server.check_free_space_in(&dir, 0, true)
+            server.data().check_free_space_in(&dir, 0, true)
         };
         self.held.changing(make).await?
     }
@@ -84,9 +84,9 @@ impl Server {
         control: &Control,
         mut waiting: Vec<String>,
     ) -> Result<(), Problem> {
-        self.refuse_in_use()?;
+        self.data().refuse_in_use()?;
         let first = wal::file_name(0, control.redo, control.wal_segment_bytes);
-        waiting.extend(self.waiting_for_archive()?);
+        waiting.extend(self.wal().waiting_for_archive()?);
         let is_old = |path: &&PathBuf| {
             let name = name_of(path);
             // The segment number follows the timeline ID.

@@ -5,9 +5,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 
 use crate::os::procfs::blocking;
-use crate::postgres::Server;
 use crate::postgres::client::error::describe_error;
 use crate::postgres::client::session::Session;
+use crate::postgres::{Server, Wal};
 use surus_pure::postgres::wal;
 use surus_pure::postgres::wal::continuity::Path;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -42,7 +42,7 @@ impl Server {
         let compare = async |lsn: Lsn| -> Result<Option<bool>, Problem> {
             let offset = wal::record_offset(lsn, segment_bytes.max(1));
             let (server, file) = (self.clone(), ours.file_of(lsn));
-            let record = blocking(move || server.record_in(&file, offset)).await??;
+            let record = blocking(move || server.wal().record_in(&file, offset)).await??;
             let is_claimed = |record: &Vec<u8>| {
                 let end = Lsn(lsn.0.saturating_add(record.len() as u64));
                 ours.timeline_at(lsn) == theirs.timeline_at(lsn) && end <= lineage.position
@@ -60,7 +60,9 @@ impl Server {
         }
         compare(control.checkpoint).await
     }
+}
 
+impl Wal<'_> {
     /// Returns the short record at `offset` in a segment, or `None` if there is no such record. A
     /// page header within the record takes the place of its last bytes. This call blocks.
     fn record_in(&self, file: &str, offset: u64) -> Result<Option<Vec<u8>>, Problem> {

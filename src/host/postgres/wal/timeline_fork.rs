@@ -5,7 +5,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use crate::os::procfs::blocking;
-use crate::postgres::Server;
+use crate::postgres::{Server, Wal};
 use surus_pure::node::torn_record::Fork;
 use surus_pure::postgres::wal;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -24,16 +24,16 @@ impl Server {
     /// in the next segment, and the new timeline has no first segment.
     pub(crate) async fn fork_at(&self, replayed: Lsn) -> Result<Option<(Fork, bool)>, Problem> {
         let server = self.clone();
-        let Some(fork) = blocking(move || server.switch_at(replayed)).await?? else {
+        let Some(fork) = blocking(move || server.wal().switch_at(replayed)).await?? else {
             return Ok(None);
         };
         let (server, segment_bytes) = (self.clone(), self.control().await?.wal_segment_bytes);
         blocking(move || {
-            let length = server.record_length_at(fork, segment_bytes)?;
+            let length = server.wal().record_length_at(fork, segment_bytes)?;
             let is_long = wal::record_offset(replayed, segment_bytes) + length > segment_bytes;
-            let first = server.segment_path(fork.next, replayed, segment_bytes);
+            let first = server.wal().segment_path(fork.next, replayed, segment_bytes);
             let leaves_gap = is_long
-                && server.is_filled(fork, segment_bytes)?
+                && server.wal().is_filled(fork, segment_bytes)?
                 && !server.files().exists(&first)?;
             Ok((length > 0).then_some((fork, leaves_gap)))
         })
@@ -45,9 +45,11 @@ impl Server {
     /// rest with zeros. No existing file is changed, so PostgreSQL may be running.
     pub(crate) async fn begin_timeline(&self, fork: Fork) -> Result<(), Problem> {
         let (server, segment_bytes) = (self.clone(), self.control().await?.wal_segment_bytes);
-        self.held.changing(move || server.copy_to_switch(fork, segment_bytes)).await?
+        self.held.changing(move || server.wal().copy_to_switch(fork, segment_bytes)).await?
     }
+}
 
+impl Wal<'_> {
     fn switch_at(&self, position: Lsn) -> Result<Option<Fork>, Problem> {
         let files = self.files().entries(&self.data_dir.join("pg_wal"))?;
         for path in files.iter().rev() {
@@ -146,25 +148,26 @@ mod tests {
             fs::write(file("00000003.history"), format!("1\t{at}\tpromoted\n")).expect("written");
             fs::write(file("00000004.history"), timeline_history::PLACEHOLDER_HISTORY)
                 .expect("written");
-            assert_eq!(server.switch_at(Lsn(at.0 - 8)), Ok(None));
-            let fork = server.switch_at(at).expect("the history is readable").expect("a switch");
-            assert_eq!(server.record_length_at(fork, SEGMENT_BYTES), Ok(0), "no segment");
+            assert_eq!(server.wal().switch_at(Lsn(at.0 - 8)), Ok(None));
+            let fork =
+                server.wal().switch_at(at).expect("the history is readable").expect("a switch");
+            assert_eq!(server.wal().record_length_at(fork, SEGMENT_BYTES), Ok(0), "no segment");
 
             let mut content = vec![7; offset];
             content.resize(SEGMENT_BYTES as usize, 0);
             fs::write(&old, &content).expect("written");
-            assert_eq!(server.record_length_at(fork, SEGMENT_BYTES), Ok(0), "the WAL ends");
+            assert_eq!(server.wal().record_length_at(fork, SEGMENT_BYTES), Ok(0), "the WAL ends");
             fs::write(&old, vec![7; content.len()]).expect("written");
-            assert_eq!(server.record_length_at(fork, SEGMENT_BYTES), Ok(0x0707_0707));
-            assert_eq!(server.is_filled(fork, SEGMENT_BYTES), Ok(false), "a recycled file");
+            assert_eq!(server.wal().record_length_at(fork, SEGMENT_BYTES), Ok(0x0707_0707));
+            assert_eq!(server.wal().is_filled(fork, SEGMENT_BYTES), Ok(false), "a recycled file");
 
-            assert_eq!(server.copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
+            assert_eq!(server.wal().copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
             assert!(
                 fs::read(&new).expect("the segment was created") == content
                     && !file(TEMPORARY_SEGMENT).exists()
             );
             fs::write(&new, "streamed").expect("written");
-            assert_eq!(server.copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
+            assert_eq!(server.wal().copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
             assert_eq!(fs::read(&new).expect("the segment exists"), b"streamed");
         }
     }

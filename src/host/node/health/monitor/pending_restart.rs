@@ -120,7 +120,7 @@ async fn pending_on(server: &Server, arguments: &[String]) -> Result<Map<String,
     let config_file = session.value(CONFIG_FILE_QUERY).await?.unwrap_or_default();
     let (own, running) = (server.clone(), config_file.clone());
     if blocking(move || own.is_read_elsewhere(&running)).await? {
-        let file = server.conf_file().display().to_string();
+        let file = server.conf().conf_file().display().to_string();
         pending.insert("config_file".into(), json!({"old_value": config_file, "new_value": file}));
     }
     for argument in arguments {

@@ -110,7 +110,7 @@ fn report_crash(context: &Rc<NodeContext>) {
     }
     let context = context.clone();
     actix::spawn(async move {
-        let reason = blocking(move || server.reason_since(0)).await.unwrap_or_default();
+        let reason = blocking(move || server.log().reason_since(0)).await.unwrap_or_default();
         let message = format!("{EXITED}{reason}");
         tracing::warn!("{message}");
         if is_crash {
@@ -129,7 +129,7 @@ pub(super) async fn report_internal_restart(context: Rc<NodeContext>) {
         seen.server.postmaster_alive && seen.server.sql.is_none() && seen.phase().serves()
     };
     let Some(server) = context.server().ok().filter(|_| is_starting()) else { return };
-    let reason = blocking(move || server.reason_since(0)).await.unwrap_or_default();
+    let reason = blocking(move || server.log().reason_since(0)).await.unwrap_or_default();
     if is_starting() && !context.view().cluster.is_paused() {
         let message = format!("PostgreSQL has stopped accepting connections{reason}");
         tracing::warn!("{message}");

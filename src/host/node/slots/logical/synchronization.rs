@@ -23,7 +23,7 @@ pub(in crate::node) fn is_worker_missing(context: &NodeContext) -> bool {
 /// failure, [`drop_superseded`] removes the slots that block the worker.
 pub(super) async fn set_synced_flags(context: &NodeContext, server: &Server) {
     let (own, plan) = (server.clone(), context.slot_synchronization());
-    let work = server.held.changing(move || own.set_synced_flags(&plan)).await;
+    let work = server.held.changing(move || own.data().set_synced_flags(&plan)).await;
     match work.and_then(|changed| changed) {
         Ok(names) if names.is_empty() => {}
         Ok(names) => tracing::info!(?names, "changed the synced flag of logical slots"),

@@ -16,27 +16,27 @@ fn missing_pg_hba_is_created_and_existing_is_kept() {
     let lines = [String::from("host all all all scram-sha-256")];
     let written = || fs::read_to_string(&hba).ok();
 
-    server.fill_missing(&[]).expect("nothing to do");
+    server.conf().fill_missing(&[]).expect("nothing to do");
     assert_eq!(written(), None);
 
     let fallback = server.fallback_hba(&lines).expect("the sources are readable");
-    server.fill_missing(&lines).expect("written");
+    server.conf().fill_missing(&lines).expect("written");
     assert_eq!(written().as_deref(), Some("\nhost all all all scram-sha-256\n"));
     assert_eq!(written(), fallback);
 
     fs::write(&hba, "the user's").expect("write");
-    server.fill_missing(&lines).expect("left");
+    server.conf().fill_missing(&lines).expect("left");
     assert_eq!(written().as_deref(), Some("the user's"));
 
     fs::remove_file(&hba).expect("removed");
     fs::write(server.data_dir.join("pg_hba.conf"), "initdb's").expect("write");
-    server.fill_missing(&lines).expect("written");
+    server.conf().fill_missing(&lines).expect("written");
     let both = "initdb's\nhost all all all scram-sha-256\n";
     assert_eq!(written().as_deref(), Some(both));
 
     fs::remove_file(&hba).expect("removed");
     fs::write(server.data_dir.join("pg_hba.conf.backup"), "the source's").expect("write");
-    server.fill_missing(&lines).expect("written");
+    server.conf().fill_missing(&lines).expect("written");
     assert_eq!(written().as_deref(), Some("the source's"));
 }
 

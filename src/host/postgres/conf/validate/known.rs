@@ -55,6 +55,6 @@ fn includes_itself(server: &Server, entry: &Entry) -> bool {
         |path: &std::path::Path| server.files().as_postgres_user(|| fs::canonicalize(path)).ok();
     is_include(entry)
         && real(&server.config_dir().join(&entry.text)).is_some_and(|included| {
-            [real(&server.conf_file()), real(server.config_dir())].contains(&Some(included))
+            [real(&server.conf().conf_file()), real(server.config_dir())].contains(&Some(included))
         })
 }

@@ -93,7 +93,7 @@ impl<'a> Trial<'a> {
     pub async fn begin(server: &'a Server, scope: Scope) -> Result<Trial<'a>, Problem> {
         let lock = TRIAL_LOCK.lock().await;
         let dir = server.state_dir.join(state_files::SETTINGS_TRIAL);
-        let base = server.config_dir().join(server.base_conf());
+        let base = server.config_dir().join(server.conf().base_conf());
         let trial = Trial {
             server,
             scope,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::BootstrapMarker;
-use crate::postgres::Server;
+use crate::postgres::{DataDir, Server};
 use surus_pure::config::CustomMethod;
 use surus_pure::postgres::guc::recovery_target::Target;
 use surus_pure::postgres::restore::backup::Backup;
@@ -71,6 +71,14 @@ fn checksums(method: &CustomMethod) -> (String, String) {
 }
 
 impl Server {
+    pub(crate) async fn write_restore_record(&self, record: &RestoreRecord) -> Result<(), Problem> {
+        let (server, path) = (self.clone(), self.data().restore_record_path());
+        let text = serde_json::to_string(record).context(path.display())?;
+        self.held.changing(move || server.files().write_if_changed(&path, &text)).await?.map(drop)
+    }
+}
+
+impl DataDir<'_> {
     pub(super) fn restore_record_path(&self) -> PathBuf {
         self.data_dir.join(FILE_NAME)
     }
@@ -84,12 +92,6 @@ impl Server {
             return Ok(None);
         }
         serde_json::from_value(record).context(path.display())
-    }
-
-    pub(crate) async fn write_restore_record(&self, record: &RestoreRecord) -> Result<(), Problem> {
-        let (server, path) = (self.clone(), self.restore_record_path());
-        let text = serde_json::to_string(record).context(path.display())?;
-        self.held.changing(move || server.files().write_if_changed(&path, &text)).await?.map(drop)
     }
 
     /// Returns true if no WAL has been replayed on a restored base backup. This call blocks.
@@ -137,7 +139,7 @@ mod tests {
         record.update(&first, &BTreeMap::new());
         server.write_restore_record(&record).await.expect("written");
         let marker = BootstrapMarker::of_method(&first);
-        let fits = |command, conf| server.restore_fits(&marker, &method(command, conf));
+        let fits = |command, conf| server.data().restore_fits(&marker, &method(command, conf));
         assert_eq!(fits("restore", conf("fetch", "here")), Ok(true));
         assert_eq!(fits("restore --older", conf("typo", "here")), Ok(false));
         assert_eq!(fits("restore", conf("typo", "there")), Ok(false));
@@ -153,14 +155,15 @@ mod tests {
             (Server::example(dir.path()), crate::testing::golden("0.4.0/markers"));
         let marker = dir.path().join("data.surus-incomplete");
         std::fs::copy(samples.join("bootstrap.surus-incomplete"), marker).expect("copied");
-        std::fs::copy(samples.join(FILE_NAME), server.restore_record_path()).expect("copied");
+        std::fs::copy(samples.join(FILE_NAME), server.data().restore_record_path())
+            .expect("copied");
         let command = "cp -aT /tmp/golden/c/backup/base /tmp/golden/r/node1/pg/data";
         let conf = json!({"restore_command": "cp /tmp/golden/c/archive/%f %p",
             "recovery_target_name": "here", "recovery_target_action": "pause"});
         let pitr = CustomMethod { name: "pitr".into(), no_params: true, ..method(command, conf) };
         let expected = BootstrapMarker::of_method(&pitr).at(super::super::Phase::Recovering);
         assert_eq!(server.bootstrap_marker(), Ok(Some(expected)));
-        let record = server.restore_record().expect("read").expect("a known version");
+        let record = server.data().restore_record().expect("read").expect("a known version");
         assert_eq!((record.command, record.destination), checksums(&pitr));
         assert_eq!(record.limits["max_connections"], "50");
     }

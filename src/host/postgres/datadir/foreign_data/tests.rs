@@ -160,7 +160,7 @@ fn unlistable_parent_directory_is_not_an_error() {
     change(0o311).expect("chmod");
     let links =
         external_dirs(server.files(), &server.data_dir, None).expect("the symlinks are readable");
-    let refused = server.refuse_shared(&links);
+    let refused = server.data().refuse_shared(&links);
     change(0o700).expect("chmod");
     assert_eq!((links.len(), refused), (1, Ok(())));
 }
@@ -181,10 +181,10 @@ fn clusters_of_different_versions_may_share_tablespace() {
     }
     let links =
         external_dirs(server.files(), &server.data_dir, None).expect("the symlinks are readable");
-    assert_eq!(server.refuse_shared(&links), Ok(()));
+    assert_eq!(server.data().refuse_shared(&links), Ok(()));
     fs::write(old.data_dir.join("PG_VERSION"), "16\n").expect("written");
     assert!(
-        server.refuse_shared(&links).is_err(),
+        server.data().refuse_shared(&links).is_err(),
         "the cluster is a copy that shares the symlinks"
     );
 }
@@ -200,7 +200,7 @@ mod slow {
         let server = Server::example(dir.path());
         for (name, is_foreign) in [("log", false), ("backups", true)] {
             put(&server, &format!("{name}/of/people"));
-            assert_eq!(server.refuse_foreign_data_inside(), Ok(()));
+            assert_eq!(server.data().refuse_foreign_data_inside(), Ok(()));
             let subdirectory = server.data_dir.join(name);
             let mounted =
                 Command::new("mount").args(["-t", "tmpfs", "none"]).arg(&subdirectory).output();
@@ -208,7 +208,7 @@ mod slow {
             if !has("namespaces", is_mounted, "could not mount a tmpfs") {
                 return;
             }
-            let refused = server.refuse_foreign_data_inside();
+            let refused = server.data().refuse_foreign_data_inside();
             Command::new("umount").arg("-l").arg(&subdirectory).status().expect("umount runs");
             assert_eq!(refused.is_err(), is_foreign, "{name}");
         }

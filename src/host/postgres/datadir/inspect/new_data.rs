@@ -1,6 +1,6 @@
 //! Recognizes data that came from another server and has not completed its first start here.
 use super::COPIED;
-use crate::postgres::Server;
+use crate::postgres::DataDir;
 use surus_pure::postgres::format::backup_label;
 use surus_pure::problem::Problem;
 
@@ -19,7 +19,7 @@ pub(crate) enum NewData {
     },
 }
 
-impl Server {
+impl DataDir<'_> {
     /// Returns how the data came here, or `None` if it is not new or belongs to an unfinished
     /// operation such as a bootstrap. This call blocks.
     ///

@@ -84,7 +84,7 @@ fn lock_file_pid_is_used_only_if_it_runs_in_data_dir() {
     let [one, other] = ["one", "other"].map(|_| Process::start(&server, "postgres", ""));
     let observed = |named: i32| {
         fs::write(server.data_dir.join("postmaster.pid"), format!("{named}\n")).expect("written");
-        let found = server.inspect_files().expect("the inspection succeeds");
+        let found = server.data().inspect_files().expect("the inspection succeeds");
         (found.postmaster, found.pid_file.map(|file| file.pid))
     };
     for (named, left) in [(&one, &other), (&other, &one)] {

@@ -3,6 +3,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 
 use super::*;
 use crate::os::account::Account;
+use crate::postgres::Server;
 use crate::postgres::testing::Process;
 use surus_pure::cluster::facts::DataDirectory;
 
@@ -14,7 +15,7 @@ async fn unmounted_data_directory_is_not_treated_as_empty() {
     fs::remove_dir_all(&server.data_dir).expect("the directory exists");
     fs::create_dir(&server.data_dir).expect("mkdir");
     let found = async || server.inspect().await.expect("the inspection succeeds").data;
-    server.record_locations();
+    server.data().record_locations();
     assert_eq!(found().await, DataDirectory::Empty, "the file system is mounted");
     let wal = dir.path().join("wal");
     fs::create_dir(&wal).expect("mkdir");
@@ -23,7 +24,7 @@ async fn unmounted_data_directory_is_not_treated_as_empty() {
     let record_at = |data: &Path, mount: &Path| {
         let (data, mount, wal) = (data.display(), mount.display(), wal.display());
         let text = format!("data {data}\nmount {mount}\nwal {wal}\n");
-        fs::write(server.locations_file(), text).expect("written");
+        fs::write(server.data().locations_file(), text).expect("written");
     };
     let record = |data: &Path| record_at(data, &server.data_dir);
     record_at(&server.data_dir, dir.path());
@@ -33,7 +34,7 @@ async fn unmounted_data_directory_is_not_treated_as_empty() {
     record(&server.data_dir);
     let message = found().await.to_string();
     assert!(message.contains("nothing is mounted at"), "{message}");
-    assert_eq!(server.left_behind(), Ok(Vec::new()), "the unmounted cluster needs its WAL");
+    assert_eq!(server.data().left_behind(), Ok(Vec::new()), "the unmounted cluster needs its WAL");
     record(Path::new("/other"));
     assert_eq!(found().await, DataDirectory::Empty, "postgresql.data_dir has changed");
     record(&server.data_dir);
@@ -46,7 +47,7 @@ async fn unmounted_data_directory_is_not_treated_as_empty() {
     fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
     server.clear_data_directory().await.expect("the cluster is removed for a new copy");
     assert_eq!(
-        server.recorded(MOUNT).map(|found| found.len()),
+        server.data().recorded(MOUNT).map(|found| found.len()),
         Ok(1),
         "the mount point stays recorded"
     );
@@ -69,10 +70,14 @@ async fn external_files_of_emptied_cluster_are_moved_aside() {
     symlink(&wal, server.data_dir.join("pg_wal")).expect("a link");
     symlink(&space, server.data_dir.join("pg_tblspc/16384")).expect("a link");
     server.assign_copy_id().await.expect("an ID is assigned");
-    assert_eq!(server.left_behind(), Ok(Vec::new()), "the cluster is in place");
+    assert_eq!(server.data().left_behind(), Ok(Vec::new()), "the cluster is in place");
     let kept = dir.path().join("kept");
     fs::rename(&server.data_dir, &kept).expect("moved");
-    assert_eq!(server.left_behind(), Ok(Vec::new()), "the moved cluster still needs the files");
+    assert_eq!(
+        server.data().left_behind(),
+        Ok(Vec::new()),
+        "the moved cluster still needs the files"
+    );
     fs::remove_dir_all(&kept).expect("removed");
     server.clear_data_directory().await.expect("a new copy is requested, regardless of the mount");
     server.begin_populate("basebackup").await.expect("the next base backup starts");
@@ -100,7 +105,7 @@ async fn failure_to_move_leftovers_does_not_block_base_backup() {
     let server = Server::example(dir.path());
     // The name is so long that a sibling with a suffix exceeds the file name limit.
     let segment = move_wal(&server, &dir.path().join("w".repeat(252)));
-    server.record_locations();
+    server.data().record_locations();
     fs::remove_dir_all(&server.data_dir).expect("removed");
     server.begin_populate("basebackup").await.expect("the WAL can be stored elsewhere");
     assert!(segment.exists());
@@ -112,13 +117,13 @@ async fn wal_is_kept_if_sibling_directory_is_unreadable() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let segment = move_wal(&server, &dir.path().join("wal"));
-    server.record_locations();
+    server.data().record_locations();
     let kept = dir.path().join("kept");
     fs::rename(&server.data_dir, &kept).expect("moved");
     let endless = kept.join("pg_tblspc/7");
     fs::create_dir(kept.join("pg_tblspc")).expect("mkdir");
     symlink(&endless, &endless).expect("a link");
-    let unknown = server.left_behind().expect_err("the symlink cannot be resolved");
+    let unknown = server.data().left_behind().expect_err("the symlink cannot be resolved");
     assert!(unknown.says("could not resolve symlink"), "{unknown}");
     server.begin_populate("basebackup").await.expect("the WAL can be stored elsewhere");
     assert!(segment.exists());
@@ -134,11 +139,11 @@ fn wal_is_kept_if_parent_directory_cannot_be_listed() {
     run_as.iter().for_each(|account| account.own(dir.path()).expect("chown"));
     let server = Server { run_as, ..Server::example(dir.path()) };
     move_wal(&server, &dir.path().join("wal"));
-    server.record_locations();
+    server.data().record_locations();
     fs::rename(&server.data_dir, dir.path().join("kept")).expect("moved");
     let change = |mode| fs::set_permissions(dir.path(), Permissions::from_mode(mode));
     change(0o311).expect("chmod");
-    let left = server.left_behind();
+    let left = server.data().left_behind();
     change(0o700).expect("chmod");
     assert!(left.is_err(), "{left:?}");
 }
@@ -153,10 +158,10 @@ fn cluster_moved_next_to_symlink_target_keeps_its_wal() {
     fs::create_dir(dir.path().join("links")).expect("mkdir");
     symlink(&server.data_dir, &link).expect("a link");
     let linked = Server { data_dir: link, ..server.clone() };
-    linked.record_locations();
+    linked.data().record_locations();
     fs::rename(&server.data_dir, dir.path().join("kept")).expect("moved");
     fs::create_dir(&server.data_dir).expect("mkdir");
-    assert_eq!(linked.left_behind(), Ok(Vec::new()));
+    assert_eq!(linked.data().left_behind(), Ok(Vec::new()));
 }
 
 /// The operator has moved the data directory to another disk and started the server there. Its WAL
@@ -166,15 +171,15 @@ fn wal_of_moved_server_is_kept_while_it_runs() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     move_wal(&server, &dir.path().join("wal"));
-    server.record_locations();
+    server.data().record_locations();
     let moved = Server::example(&dir.path().join("other/disk"));
     fs::remove_dir_all(&moved.data_dir).expect("the directory exists");
     fs::rename(&server.data_dir, &moved.data_dir).expect("moved");
     fs::create_dir(&server.data_dir).expect("mkdir");
     let running = Process::start(&moved, "postgres", "");
-    assert_eq!(server.left_behind(), Ok(Vec::new()));
+    assert_eq!(server.data().left_behind(), Ok(Vec::new()));
     drop(running);
-    assert_eq!(server.left_behind().map(|left| left.len()), Ok(1));
+    assert_eq!(server.data().left_behind().map(|left| left.len()), Ok(1));
 }
 
 /// Otherwise a symlink next to the data directory would prevent the removal of a base backup that
@@ -184,5 +189,5 @@ fn inaccessible_path_is_not_a_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, link) = (Server::example(dir.path()), dir.path().join("link"));
     symlink("/proc/1/root/absent", &link).expect("a link");
-    assert_eq!(server.may_be_cluster(&link), Ok(false));
+    assert_eq!(server.data().may_be_cluster(&link), Ok(false));
 }

@@ -120,7 +120,7 @@ async fn interrupted_move_resumes_at_same_destination() {
     fs::write(home.join("locations"), record).expect("written");
     assert_eq!(server.move_aside("failed").await, Ok(beside.clone()));
     assert_eq!(
-        server.recorded_waldir(),
+        server.data().recorded_waldir(),
         Ok(None),
         "the cluster's directories are now free for other use"
     );
@@ -129,7 +129,7 @@ async fn interrupted_move_resumes_at_same_destination() {
         fs::create_dir(home.join(name)).expect("mkdir");
     }
     assert_eq!(
-        (server.moved_aside_count("failed"), server.check_no_moved_aside_inside()),
+        (server.moved_aside_count("failed"), server.data().check_no_moved_aside_inside()),
         (2, Ok(()))
     );
 
@@ -139,7 +139,8 @@ async fn interrupted_move_resumes_at_same_destination() {
     begun("half");
     assert_eq!(server.move_aside("other").await, Ok(inside.clone()));
     assert!(inside.join("PG_VERSION").exists() && server.unfinished() == Ok(None));
-    let refused = server.check_no_moved_aside_inside().expect_err("pg_rewind would remove it");
+    let refused =
+        server.data().check_no_moved_aside_inside().expect_err("pg_rewind would remove it");
     assert!(refused.says("pgsql_tmp.data.half was moved aside"), "{refused}");
 
     let renamed = home.join("data.last");
@@ -157,10 +158,10 @@ fn rewind_is_refused_for_moved_aside_data_behind_symlink() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = Server::example(dir.path());
     for place in ["pg_wal", "pg_tblspc/16384"] {
-        assert_eq!(server.check_no_moved_aside_inside(), Ok(()));
+        assert_eq!(server.data().check_no_moved_aside_inside(), Ok(()));
         let kept = server.data_dir.join(place).join(".surus-aside");
         fs::create_dir_all(kept.join("pgsql_tmp.data.failed")).expect("mkdir");
-        let refused = server.check_no_moved_aside_inside().expect_err(place);
+        let refused = server.data().check_no_moved_aside_inside().expect_err(place);
         assert!(refused.says("was moved aside"), "{refused}");
         fs::remove_dir_all(kept).expect("the directory existed");
     }

@@ -6,8 +6,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
-use crate::postgres::Server;
 use crate::postgres::datadir::external_dirs::external_dirs;
+use crate::postgres::{DataDir, Server};
 use surus_pure::problem::{Problem, ResultExt};
 
 const DIRECTORY_MODE: u32 = 0o750;
@@ -25,33 +25,24 @@ impl Server {
     pub(crate) async fn apply_group_access(&self, is_required: bool) -> Result<(), Problem> {
         let server = self.clone();
         let apply = move || {
-            let has = |name: &str, mode| server.mode_of(&server.data_dir.join(name)) == Some(mode);
+            let has =
+                |name: &str, mode| server.data().mode_of(&server.data_dir.join(name)) == Some(mode);
             if !(is_required || has("global", DIRECTORY_MODE) && has("PG_VERSION", FILE_MODE)) {
                 return Ok(());
             }
             for dir in external_dirs(server.files(), &server.data_dir, None)? {
                 dir.ours.iter().try_for_each(|path| server.share_tree(path, false))?;
-                server.set_mode(&dir.target, DIRECTORY_MODE);
+                server.data().set_mode(&dir.target, DIRECTORY_MODE);
             }
             for path in server.files().entries(&server.data_dir)? {
                 let name = path.file_name().unwrap_or_default().to_string_lossy();
                 let is_standard = ["base", "global", "pg_wal"].contains(&name.as_ref());
                 server.share_tree(&path, !is_standard)?;
             }
-            server.set_mode(&server.data_dir, DIRECTORY_MODE);
+            server.data().set_mode(&server.data_dir, DIRECTORY_MODE);
             Ok(())
         };
         self.held.changing(apply).await?
-    }
-
-    /// Gives a file that an external command created the mode of the cluster's files. This call
-    /// blocks.
-    pub(crate) fn apply_file_mode(&self, path: &Path) {
-        let is_shared = self.mode_of(&self.data_dir) == Some(DIRECTORY_MODE);
-        let meta = self.files().at(path, || fs::symlink_metadata(path));
-        if meta.is_ok_and(|meta| meta.is_file()) {
-            self.set_mode(path, if is_shared { FILE_MODE } else { 0o600 });
-        }
     }
 
     /// Sets the modes of `path` and everything below it, without following symlinks. PostgreSQL and
@@ -60,7 +51,7 @@ impl Server {
         let meta = self.files().at(path, || fs::symlink_metadata(path));
         let meta = meta.context(format_args!("could not stat {}", path.display()))?;
         if meta.is_dir() {
-            self.set_mode(path, DIRECTORY_MODE);
+            self.data().set_mode(path, DIRECTORY_MODE);
             // A directory that this OS user cannot read is not part of the cluster.
             let entries = self.files().entries(path).unwrap_or_default();
             return entries.iter().try_for_each(|path| self.share_tree(path, may_have_keys));
@@ -73,9 +64,21 @@ impl Server {
             meta.is_file() && meta.mode() & 0o777 != FILE_MODE && path != self.pgpass;
         if is_candidate && !(may_have_keys && meta.len() <= KEY_BYTES_MAX && is_key()) {
             // Scripts in the data directory remain executable.
-            self.set_mode(path, FILE_MODE | meta.mode() & 0o110);
+            self.data().set_mode(path, FILE_MODE | meta.mode() & 0o110);
         }
         Ok(())
+    }
+}
+
+impl DataDir<'_> {
+    /// Gives a file that an external command created the mode of the cluster's files. This call
+    /// blocks.
+    pub(crate) fn apply_file_mode(&self, path: &Path) {
+        let is_shared = self.mode_of(self.data_dir) == Some(DIRECTORY_MODE);
+        let meta = self.files().at(path, || fs::symlink_metadata(path));
+        if meta.is_ok_and(|meta| meta.is_file()) {
+            self.set_mode(path, if is_shared { FILE_MODE } else { 0o600 });
+        }
     }
 
     fn mode_of(&self, path: &Path) -> Option<u32> {
@@ -116,16 +119,16 @@ mod tests {
             let (table, key) = ("../space/PG_16_1/8", "-----BEGIN PRIVATE KEY-----");
             for (name, text) in [("PG_VERSION", "16"), (table, ""), ("tls.pem", key)] {
                 fs::write(at(name), text).expect("written");
-                server.set_mode(&at(name), 0o600);
+                server.data().set_mode(&at(name), 0o600);
             }
-            server.set_mode(&at("PG_VERSION"), global & 0o666);
+            server.data().set_mode(&at("PG_VERSION"), global & 0o666);
             for (name, mode) in [("", 0o700), ("../space", 0o700), ("global", global)] {
-                server.set_mode(&at(name), mode);
+                server.data().set_mode(&at(name), mode);
             }
             server.apply_group_access(is_required).await.expect("the modes are set");
             server.files().write_secret(&at("cache"), "password=x").expect("written");
-            let modes =
-                ["", "../space", table, "cache", "tls.pem"].map(|it| server.mode_of(&at(it)));
+            let modes = ["", "../space", table, "cache", "tls.pem"]
+                .map(|it| server.data().mode_of(&at(it)));
             let (dir, file) = if is_shared { (0o750, 0o640) } else { (0o700, 0o600) };
             assert_eq!(modes, [dir, dir, file, file, 0o600].map(Some), "{global:o}");
         }

@@ -23,7 +23,7 @@ async fn symlinks_are_removed_for_rewind_and_restored() {
         names.map(|name| at(name).is_symlink())
     };
     server.save_links().await;
-    server.make_writable().expect("the directory is prepared for pg_rewind");
+    server.data().make_writable().expect("the directory is prepared for pg_rewind");
     assert_eq!(links(), [false, true, true, false]);
     assert_eq!(fs::read_to_string(at("postgresql.auto.conf")).expect("a file"), "");
     OpenOptions::new()
@@ -32,8 +32,8 @@ async fn symlinks_are_removed_for_rewind_and_restored() {
         .expect("the key is writable for pg_rewind");
     fs::create_dir(at("log")).expect("the source has a log directory");
     server.save_links().await;
-    server.restore_links();
-    assert_eq!((links(), server.links_file().exists()), ([true; 4], false));
+    server.data().restore_links();
+    assert_eq!((links(), server.data().links_file().exists()), ([true; 4], false));
     assert_eq!(fs::read_link(at("log")).expect("a link"), targets[0]);
 }
 
@@ -53,7 +53,7 @@ async fn preparing_for_rewind_does_not_damage_linked_files() {
     }
     server.save_links().await;
     fs::remove_dir(&wal).expect("the directory is empty");
-    server.make_writable().expect("the directory is prepared for pg_rewind");
+    server.data().make_writable().expect("the directory is prepared for pg_rewind");
     assert!(at("pg_wal").is_symlink() && !at("krb5.keytab").is_symlink());
     assert_eq!(fs::read(at("krb5.keytab")).expect("a file"), bytes);
 }
@@ -69,7 +69,7 @@ async fn restored_symlink_does_not_replace_files_in_use() {
         fs::create_dir_all(&logs).expect("mkdir");
         symlink(&logs, at("log")).expect("a link");
         server.save_links().await;
-        server.make_writable().expect("the directory is prepared for pg_rewind");
+        server.data().make_writable().expect("the directory is prepared for pg_rewind");
         fs::create_dir(at("log")).expect("the source has a log directory");
         if is_gone {
             fs::remove_dir(&logs).expect("the directory is empty");
@@ -79,7 +79,7 @@ async fn restored_symlink_does_not_replace_files_in_use() {
             opts.set_modified(SystemTime::now() + Duration::from_secs(9))
                 .expect("the modification time is set");
         }
-        server.restore_links();
+        server.data().restore_links();
         assert_eq!(at("log").is_symlink(), !is_gone && !has_run, "{is_gone} {has_run}");
         for left in ["log", "postmaster.opts"] {
             remove(server.files(), &at(left)).expect("removed");
@@ -87,8 +87,8 @@ async fn restored_symlink_does_not_replace_files_in_use() {
     }
     fs::create_dir(at("base")).expect("mkdir");
     let record = format!("base {}\n", logs.display());
-    server.files().write_state_file(&server.links_file(), &record).expect("written");
-    server.restore_links();
+    server.files().write_state_file(&server.data().links_file(), &record).expect("written");
+    server.data().restore_links();
     assert!(!at("base").is_symlink(), "a corrupt state file must not remove data");
 }
 
@@ -136,6 +136,6 @@ async fn relative_symlink_is_restored() {
     symlink("../logs", &log).expect("a link");
     server.save_links().await;
     fs::remove_file(&log).expect("a new base backup has no symlink");
-    server.restore_links();
+    server.data().restore_links();
     assert_eq!(fs::read_link(&log).expect("a link"), Path::new("../logs"));
 }

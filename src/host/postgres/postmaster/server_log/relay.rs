@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use rustix::fs::{FlockOperation, OFlags, fcntl_setfl, flock};
 
 use crate::os::account::Account;
-use crate::postgres::Server;
+use crate::postgres::{Server, ServerLog};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// `cat` exits with status 1 if a write fails. It is then started again.
@@ -28,16 +28,20 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 impl Server {
     /// Returns the descriptor for the output of a postmaster that is about to start.
     pub(crate) fn open_output(&self) -> Result<OwnedFd, Problem> {
-        let log = self.open_log(OpenOptions::new().create(true).append(true).mode(0o600));
-        let log = log
-            .context(format_args!("could not open {} for PostgreSQL", self.log_path().display()))?;
+        let log = self.log().open_log(OpenOptions::new().create(true).append(true).mode(0o600));
+        let log = log.context(format_args!(
+            "could not open {} for PostgreSQL",
+            self.log().log_path().display()
+        ))?;
         // The messages of this server decide whether the restore is kept, so none may be late.
-        if self.is_unaccepted_restore()? {
+        if self.data().is_unaccepted_restore()? {
             return Ok(log.into());
         }
-        self.start_relay(log).context("could not start the relay for PostgreSQL's log")
+        self.log().start_relay(log).context("could not start the relay for PostgreSQL's log")
     }
+}
 
+impl ServerLog<'_> {
     fn start_relay(&self, log: File) -> io::Result<OwnedFd> {
         let (reader, writer) = io::pipe()?;
         fcntl_setfl(&writer, OFlags::NONBLOCK)?;
@@ -51,7 +55,7 @@ impl Server {
         command.args(["-c", SCRIPT, "surus-log-relay"]).current_dir("/").env_clear();
         command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         command.stdin(reader).stdout(log).stderr(Stdio::null());
-        let run_as = self.run_as.clone();
+        let run_as = self.run_as.cloned();
         // SAFETY: only async-signal-safe system calls on memory prepared before the fork.
         unsafe {
             command.pre_exec(move || {

@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use crate::postgres::Server;
+use crate::postgres::Wal;
 use surus_pure::problem::{Problem, ResultExt};
 
 const SEGMENT_NAME_CHARS: usize = 24;
@@ -24,7 +24,7 @@ fn timeline_of(path: &Path) -> Option<&str> {
     is_segment.then(|| &name[..TIMELINE_CHARS])
 }
 
-impl Server {
+impl Wal<'_> {
     /// Removes the first segment of each timeline if it is empty. The standby must be stopped.
     pub(super) fn remove_empty_first_segments(&self) -> Result<(), Problem> {
         let files = self.files();

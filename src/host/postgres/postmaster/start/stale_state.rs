@@ -5,7 +5,7 @@ use rustix::process::{Pid, Signal};
 
 use super::POLL_INTERVAL;
 use crate::os::procfs;
-use crate::postgres::Server;
+use crate::postgres::Postmaster;
 use crate::postgres::datadir::inspect::Presence;
 use surus_pure::postgres::format::postmaster_pid;
 use surus_pure::problem::Problem;
@@ -14,10 +14,10 @@ use surus_pure::problem::Problem;
 const ORPHAN_QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 const ORPHAN_KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Server {
+impl Postmaster<'_> {
     /// Terminates the backends whose postmaster has exited, and returns their number. Blocks until
     /// all have exited.
-    pub fn kill_orphans(&self) -> Result<usize, Problem> {
+    pub(crate) fn kill_orphans(&self) -> Result<usize, Problem> {
         let find = || {
             let presence = self.presence()?;
             Ok(if presence.postmaster.is_some() { Vec::new() } else { presence.others })

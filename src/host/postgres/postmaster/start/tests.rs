@@ -58,10 +58,10 @@ fn start_records_cluster_locations() {
 fn start_forgets_tablespaces_of_interrupted_backup() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, space) = (Server::example(dir.path()), dir.path().join("space"));
-    server.record_tablespaces(std::slice::from_ref(&space), &[], 15).expect("noted");
+    server.data().record_tablespaces(std::slice::from_ref(&space), &[], 15).expect("noted");
     server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
     fs::create_dir_all(space.join("PG_15_1")).expect("mkdir");
-    server.clear_tablespaces().expect("nothing is recorded");
+    server.data().clear_tablespaces().expect("nothing is recorded");
     assert!(space.join("PG_15_1").exists());
 }
 
@@ -99,7 +99,7 @@ fn empty_first_segment_of_timeline_is_removed_from_standby() {
         path
     });
     let kept = || {
-        server.remove_empty_first_segments().expect("pg_wal is readable");
+        server.wal().remove_empty_first_segments().expect("pg_wal is readable");
         segments.each_ref().map(|path| path.exists())
     };
     assert_eq!(kept(), [true; 4]);
@@ -173,7 +173,7 @@ fn standby_with_passfile_ignores_pgpassword() {
     let removes = |conninfo: &str| {
         let conf = format!("primary_conninfo = '{conninfo}'\n");
         let files = ConfFiles { postgresql_conf: Some(conf), ..ConfFiles::default() };
-        let command = server.postmaster(&files).expect("a command");
+        let command = server.postmaster_command(&files).expect("a command");
         let mut changed = command.as_std().get_envs();
         changed.any(|(name, value)| name == "PGPASSWORD" && value.is_none())
     };
@@ -185,7 +185,7 @@ fn standby_with_passfile_ignores_pgpassword() {
 fn data_directory_is_passed_as_argument() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let command = server.postmaster(&ConfFiles::default()).expect("a command");
+    let command = server.postmaster_command(&ConfFiles::default()).expect("a command");
     let wanted = format!("--data_directory={}", server.data_dir.display());
     assert!(command.as_std().get_args().any(|argument| argument == wanted.as_str()));
 }
@@ -194,7 +194,7 @@ fn data_directory_is_passed_as_argument() {
 #[test]
 fn backends_do_not_inherit_oom_protection() {
     let dir = tempfile::tempdir().expect("a directory");
-    let command = Server::example(dir.path()).postmaster(&ConfFiles::default());
+    let command = Server::example(dir.path()).postmaster_command(&ConfFiles::default());
     let command = command.expect("a command");
     let mut given = command.as_std().get_envs();
     assert!(given.any(|(name, value)| name == "PG_OOM_ADJUST_FILE" && value.is_some()));
@@ -225,7 +225,7 @@ fn only_stale_lock_file_is_removed() {
     let lock = server.data_dir.join("postmaster.pid");
     let stays = |text: String| {
         fs::write(&lock, text).expect("written");
-        server.remove_stale_lock().expect("the lock file is readable");
+        server.postmaster().remove_stale_lock().expect("the lock file is readable");
         lock.exists()
     };
     let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
@@ -269,7 +269,7 @@ fn only_last_started_postmaster_is_recognized() {
         [one.pid(), i32::MAX].map(|pid| server.was_started_by_surus(pid)),
         [Ok(false), Ok(false)]
     );
-    server.record_started(one.pid()).expect("noted");
+    server.data().record_started(one.pid()).expect("noted");
     assert_eq!(
         [&one, &other].map(|it| server.was_started_by_surus(it.pid())),
         [Ok(true), Ok(false)]

@@ -68,12 +68,17 @@ fn waldir_with_wal_of_replaced_cluster_is_accepted() {
     }
     let link = server.data_dir.join("pg_wal");
     fs::remove_dir_all(&link).and_then(|()| symlink(&ours, &link)).expect("a link");
-    assert_eq!(server.waldir_is_free(&ours), Ok(()));
-    let refused = server.waldir_is_free(&theirs).expect_err("the WAL belongs to another cluster");
+    assert_eq!(server.data().waldir_is_free(&ours), Ok(()));
+    let refused =
+        server.data().waldir_is_free(&theirs).expect_err("the WAL belongs to another cluster");
     assert!(refused.says(segment), "{refused}");
-    server.record_locations();
+    server.data().record_locations();
     fs::remove_dir_all(&server.data_dir).expect("the directory exists");
-    assert_eq!(server.waldir_is_free(&ours), Ok(()), "the operator has emptied the data directory");
+    assert_eq!(
+        server.data().waldir_is_free(&ours),
+        Ok(()),
+        "the operator has emptied the data directory"
+    );
 }
 
 /// pgBackRest does not create its target directory, so it would fail and the next method would run.
@@ -171,7 +176,7 @@ async fn tablespace_that_was_in_use_is_not_removed() {
         let from = Remote { tablespaces: vec![waldir.clone()], ..Remote::default() };
         server.basebackup(&from, &[], &mut |_| {}).await.expect_err("pg_basebackup fails");
         fs::create_dir_all(waldir.join("PG_15_1")).expect("mkdir");
-        server.clear_tablespaces().expect("cleared");
+        server.data().clear_tablespaces().expect("cleared");
         assert_eq!(waldir.join("PG_15_1").exists(), stays, "{reason}");
     }
 }

@@ -83,7 +83,7 @@ async fn large_staged_base_backup_is_moved_into_place() {
     table.set_len(RESUMED_BYTES_MIN).expect("extended");
     assert_eq!(server.has_resumable_copy().await, Ok(true));
     let space = dir.path().join("space");
-    server.record_tablespaces(std::slice::from_ref(&space), &[], 16).expect("recorded");
+    server.data().record_tablespaces(std::slice::from_ref(&space), &[], 16).expect("recorded");
     fs::create_dir_all(space.join(STAGING).join("PG_16_1")).expect("mkdir");
     fs::create_dir(target.path.join("pg_tblspc")).expect("mkdir");
     symlink(space.join(STAGING), target.path.join("pg_tblspc/7")).expect("a link");
@@ -100,6 +100,6 @@ fn record_of_0_4_0_is_read() {
     let sample = crate::testing::golden("0.4.0/markers").join(DELTA_RECORD);
     fs::create_dir_all(&server.state_dir).expect("mkdir");
     fs::copy(sample, server.state_dir.join(DELTA_RECORD)).expect("copied");
-    let baseline = server.read_delta_record().expect("the record is readable").baseline;
+    let baseline = server.data().read_delta_record().expect("the record is readable").baseline;
     assert_eq!(baseline.map(|it| (it.timeline, it.bound.0)), Some((2, 50_333_240)));
 }

@@ -23,7 +23,7 @@ fn timeline_ids_of_earlier_leaders_are_skipped() {
 fn only_placeholders_of_failed_promotion_are_removed() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let wal = server.wal_dir();
+    let wal = server.wal().wal_dir();
     skip(&wal, 1, 3, Files::of(None)).expect("2 is skipped");
     std::fs::write(file(&wal, 3), "1\t0/5000000\tled\n").expect("write");
     skip(&wal, 3, 6, Files::of(None)).expect("4 and 5 are skipped");
@@ -51,10 +51,10 @@ fn copy_outside_newest_timeline_history_is_detected() {
             .diverges_from_newest_timeline(&control, label.as_ref())
             .expect("the histories are readable")
     };
-    std::fs::write(file(&server.wal_dir(), 2), "1\t0/100\ta\n").expect("write");
+    std::fs::write(file(&server.wal().wal_dir(), 2), "1\t0/100\ta\n").expect("write");
     assert!(!diverges(0x900, 0x900, None), "no newer timeline is known");
-    std::fs::write(file(&server.wal_dir(), 4), "1\t0/100\ta\n2\t0/500\tb\n").expect("write");
-    std::fs::write(file(&server.wal_dir(), 5), PLACEHOLDER_HISTORY).expect("write");
+    std::fs::write(file(&server.wal().wal_dir(), 4), "1\t0/100\ta\n2\t0/500\tb\n").expect("write");
+    std::fs::write(file(&server.wal().wal_dir(), 5), PLACEHOLDER_HISTORY).expect("write");
     assert!(!diverges(0x4ff, 0, None) && diverges(0x500, 0, None));
     assert!(!diverges(0x4ff, 0x500, None) && diverges(0x4ff, 0x501, None));
     assert!(!diverges(0x900, 0, Some(0x4ff)), "recovery starts at the checkpoint in backup_label");
@@ -66,7 +66,7 @@ fn copy_outside_newest_timeline_history_is_detected() {
 fn start_reads_no_history_below_the_newest() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    std::fs::create_dir(file(&server.wal_dir(), 2)).expect("a directory makes the read fail");
-    std::fs::write(file(&server.wal_dir(), 3), "1\t0/5000000\tled\n").expect("write");
+    std::fs::create_dir(file(&server.wal().wal_dir(), 2)).expect("a directory makes the read fail");
+    std::fs::write(file(&server.wal().wal_dir(), 3), "1\t0/5000000\tled\n").expect("write");
     assert_eq!(server.remove_skipped(), Ok(Vec::new()));
 }

@@ -18,7 +18,7 @@ fn wanted_slots_are_installed_up_to_limit() {
     fs::create_dir_all(slot_dir.join("at_work")).expect("mkdir");
     let state = slot_state::example();
     for name in ["a", "at_work", "b", "c"] {
-        fs::write(server.staged(name), BASE64_STANDARD.encode(&state)).expect("staged");
+        fs::write(server.data().staged(name), BASE64_STANDARD.encode(&state)).expect("staged");
     }
     let wanted = ["at_work", "b", "c"].map(String::from);
     assert_eq!(server.install_slots(&wanted, 2), Ok(vec!["b".into()]));
@@ -50,7 +50,7 @@ async fn slot_that_advances_during_read_is_not_staged() {
         });
         let is_staged = has_wal && !moves;
         assert_eq!(server.stage_slot(&source.await, "a").await, Ok(is_staged));
-        assert_eq!(server.staged("a").exists(), is_staged);
+        assert_eq!(server.data().staged("a").exists(), is_staged);
     }
 }
 
@@ -61,7 +61,7 @@ fn slot_wal_is_found_on_any_timeline() {
     let server = Server::example(dir.path());
     let segment = server.data_dir.join("pg_wal/000000020000000000000003");
     fs::write(segment, "").expect("written");
-    let has = |lsn| server.has_wal(Lsn(lsn), 16 << 20);
+    let has = |lsn| server.wal().has_wal(Lsn(lsn), 16 << 20);
     let found = [0x2ff_ffff, 0x300_0028, 0x400_0000].map(has);
     assert_eq!(found, [Ok(false), Ok(true), Ok(false)]);
 }
@@ -76,7 +76,7 @@ fn snapshot_is_installed_with_slot() {
     fs::create_dir(server.data_dir.join("pg_replslot")).expect("mkdir");
     let (slot, snapshot) = (slot_state::example(), b"under way");
     let text = [&slot[..], snapshot].map(|bytes| BASE64_STANDARD.encode(bytes)).join("\n:");
-    fs::write(server.staged("a"), text).expect("staged");
+    fs::write(server.data().staged("a"), text).expect("staged");
     assert_eq!(server.install_slots(&["a".into()], 2), Ok(vec!["a".into()]));
     assert_eq!(
         fs::read(snapshots.join("0-3000028.snap")).expect("the snapshot is installed"),
@@ -92,7 +92,7 @@ fn partial_slot_from_earlier_attempt_is_replaced() {
     let slot_dir = server.data_dir.join("pg_replslot");
     fs::create_dir_all(slot_dir.join("a.tmp/half")).expect("mkdir");
     let state = BASE64_STANDARD.encode(slot_state::example());
-    fs::write(server.staged("a"), state).expect("staged");
+    fs::write(server.data().staged("a"), state).expect("staged");
     assert_eq!(server.install_slots(&["a".into()], 9), Ok(vec!["a".into()]));
     assert_eq!(fs::read_dir(slot_dir.join("a")).expect("the slot is installed").count(), 1);
 }

@@ -15,7 +15,7 @@ fn by(command: &str) -> Archiving {
 async fn skipped_ids_get_history_in_archive_and_placeholder_in_pg_wal() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let (wal, archive) = (server.wal_dir(), dir.path().join("archive"));
+    let (wal, archive) = (server.wal().wal_dir(), dir.path().join("archive"));
     std::fs::create_dir(&archive).expect("mkdir");
     let command = format!("test ! -f {0}/%f && cp %p {0}/%f", archive.display());
     std::fs::write(file(&wal, 2), "1\t0/3000000\tled\n").expect("write");
@@ -39,7 +39,7 @@ async fn skipped_ids_get_history_in_archive_and_placeholder_in_pg_wal() {
     let outcome = server.archive_histories_up_to(5, &by("false")).await;
     assert_eq!(outcome, Ok(HistoryArchiving::Whole), "an archived file is not offered again");
     for number in [3, 4] {
-        let done = server.status_dir().join(format!("{}.done", name(number)));
+        let done = server.wal().status_dir().join(format!("{}.done", name(number)));
         std::fs::write(done, "").expect("write");
     }
     let outcome = server.archive_histories_up_to(5, &by("false")).await;
@@ -58,7 +58,7 @@ async fn skipped_ids_get_history_in_archive_and_placeholder_in_pg_wal() {
 async fn next_leader_archives_histories_that_predecessor_missed() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let (wal, archive) = (server.wal_dir(), dir.path().join("archive"));
+    let (wal, archive) = (server.wal().wal_dir(), dir.path().join("archive"));
     std::fs::create_dir(&archive).expect("mkdir");
     let histories = ["1\t0/3\ta\n", "1\t0/3\ta\n2\t0/5\tb\n", "1\t0/3\ta\n2\t0/5\tb\n5\t0/7\tc\n"];
     for (number, history_text) in [
@@ -96,7 +96,7 @@ async fn next_leader_archives_histories_that_predecessor_missed() {
 async fn history_created_without_archiving_is_archived_later() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let (own, archived) = (file(&server.wal_dir(), 2), dir.path().join("00000002.history"));
+    let (own, archived) = (file(&server.wal().wal_dir(), 2), dir.path().join("00000002.history"));
     std::fs::write(own, "1\t0/3\ta\n").expect("write");
     let command = format!("test ! -f {0}/%f && cp %p {0}/%f", dir.path().display());
     let refused = server.archive_histories_up_to(2, &by("false")).await;
@@ -116,8 +116,8 @@ async fn history_created_without_archiving_is_archived_later() {
 async fn archive_request_of_dead_daemon_is_withdrawn() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    std::fs::write(file(&server.wal_dir(), 2), "1\t0/3\ta\n").expect("write");
-    let waits = server.status_dir().join("00000002.history.ready");
+    std::fs::write(file(&server.wal().wal_dir(), 2), "1\t0/3\ta\n").expect("write");
+    let waits = server.wal().status_dir().join("00000002.history.ready");
     for (content, outcome) in [("", HistoryArchiving::NotYet), ("surus\n", HistoryArchiving::Whole)]
     {
         std::fs::write(&waits, content).expect("write");
@@ -131,7 +131,7 @@ async fn archive_request_of_dead_daemon_is_withdrawn() {
 async fn skipped_ids_are_archived_only_after_leaders_history() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
+    std::fs::write(file(&server.wal().wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
     let command = format!("test %f != 00000004.history && cp %p {}/%f", dir.path().display());
     let refused = server.archive_histories_up_to(4, &by(&command)).await;
     assert!(matches!(refused, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [4, 3]));
@@ -143,7 +143,7 @@ async fn skipped_ids_are_archived_only_after_leaders_history() {
 async fn missing_history_of_leader_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    std::fs::write(file(&server.wal_dir(), 3), "1\t0/3\ta\n").expect("write");
+    std::fs::write(file(&server.wal().wal_dir(), 3), "1\t0/3\ta\n").expect("write");
     assert_eq!(
         server.archive_histories_up_to(4, &Archiving::Off).await,
         Ok(HistoryArchiving::Lost)
@@ -160,7 +160,7 @@ async fn missing_history_of_leader_is_detected() {
 async fn missing_histories_are_written_to_pg_wal() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
+    std::fs::write(file(&server.wal().wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
     assert_eq!(
         server.archive_histories_up_to(4, &Archiving::Off).await,
         Ok(HistoryArchiving::Whole)
@@ -174,7 +174,7 @@ async fn missing_histories_are_written_to_pg_wal() {
 async fn writing_many_histories_does_not_block_other_changes() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, off) = (Server::example(dir.path()), Archiving::Off);
-    let (wal, last) = (server.wal_dir(), server.wal_dir().join("00000027.history"));
+    let (wal, last) = (server.wal().wal_dir(), server.wal().wal_dir().join("00000027.history"));
     std::fs::write(wal.join("00000028.history"), "39\t0/3\ta\n").expect("write");
     let path = last.clone();
     let other = server.held.changing(move || path.exists());
@@ -187,7 +187,7 @@ async fn writing_many_histories_does_not_block_other_changes() {
 async fn histories_are_written_under_the_data_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    let (wal, own, off) = (server.wal_dir(), "1\t0/3\ta\n2\t0/5\tb\n", Archiving::Off);
+    let (wal, own, off) = (server.wal().wal_dir(), "1\t0/3\ta\n2\t0/5\tb\n", Archiving::Off);
     std::fs::write(file(&wal, 4), own).expect("write");
     let fills = server.archive_histories_up_to(4, &off);
     assert_eq!(
@@ -207,9 +207,9 @@ async fn histories_are_written_under_the_data_lock() {
 fn histories_of_abandoned_lineage_are_not_written() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    std::fs::write(file(&server.wal_dir(), 4), "1\t0/3\ta\n").expect("write");
-    server.write_missing_histories(2..4, (4, "1\t0/9\tb\n")).expect("there is nothing to do");
-    assert!(!file(&server.wal_dir(), 2).exists());
+    std::fs::write(file(&server.wal().wal_dir(), 4), "1\t0/3\ta\n").expect("write");
+    server.wal().write_missing_histories(2..4, (4, "1\t0/9\tb\n")).expect("there is nothing to do");
+    assert!(!file(&server.wal().wal_dir(), 2).exists());
 }
 
 /// pgBackRest with archive-async archives only the files that have a `.ready` file. A request that
@@ -218,8 +218,8 @@ fn histories_of_abandoned_lineage_are_not_written() {
 async fn history_has_ready_file_only_while_command_runs() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, own) = (Server::example(dir.path()), "1\t0/3\ta\n");
-    std::fs::write(file(&server.wal_dir(), 3), own).expect("write");
-    std::fs::write(server.status_dir().join("00000003.history.done"), "").expect("write");
+    std::fs::write(file(&server.wal().wal_dir(), 3), own).expect("write");
+    std::fs::write(server.wal().status_dir().join("00000003.history.done"), "").expect("write");
     let refused = server.archive_histories_up_to(3, &by("false")).await;
     assert!(matches!(refused, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [2]));
     assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
@@ -235,7 +235,7 @@ async fn history_has_ready_file_only_while_command_runs() {
 async fn foreign_history_under_skipped_id_is_not_replaced() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, own, foreign) = (Server::example(dir.path()), "1\t0/9\ta\n", "1\t0/3\tb\n");
-    std::fs::write(file(&server.wal_dir(), 4), own).expect("write");
+    std::fs::write(file(&server.wal().wal_dir(), 4), own).expect("write");
     std::fs::write(file(dir.path(), 2), foreign).expect("write");
     let archive = dir.path().display();
     let (archiving, restore) = (by(&format!("cp %p {archive}/%f")), format!("cp {archive}/%f %p"));

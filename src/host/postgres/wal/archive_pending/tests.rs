@@ -15,7 +15,7 @@ fn by(command: &str) -> Archiving {
 fn segment(server: &Server, number: u32) -> String {
     let name = format!("0000000100000000{number:08X}");
     fs::write(server.data_dir.join("pg_wal").join(&name), format!("{number}")).expect("write");
-    fs::write(server.status_dir().join(format!("{name}.ready")), "").expect("write");
+    fs::write(server.wal().status_dir().join(format!("{name}.ready")), "").expect("write");
     name
 }
 
@@ -220,7 +220,7 @@ async fn wal_is_moved_under_the_data_lock() {
     let (from, to) = (server.data_dir.join("pg_wal").join(&name), dir.path().join(&name));
     let moves = server.move_wal(&from, to.clone());
     assert_eq!(appears_before_lock_release(&server, &to, moves).await, (false, Ok(())));
-    let done = server.status_dir().join(format!("{name}.done"));
+    let done = server.wal().status_dir().join(format!("{name}.done"));
     let marks = server.mark_archived(&name);
     assert_eq!(appears_before_lock_release(&server, &done, marks).await, (false, Ok(())));
     assert!(to.exists() && done.exists() && !from.exists());
@@ -245,7 +245,7 @@ async fn marking_file_without_ready_status_succeeds() {
     let server = Server::example(dir.path());
     let name = segment(&server, 1);
     assert_eq!(server.mark_archived("000000010000000000000007").await, Ok(()));
-    fs::create_dir(server.status_dir().join(format!("{name}.done"))).expect("mkdir");
+    fs::create_dir(server.wal().status_dir().join(format!("{name}.done"))).expect("mkdir");
     let refused = server.mark_archived(&name).await.expect_err("a directory is in the way");
     assert!(refused.says("could not rename"), "{refused}");
 }
