@@ -38,6 +38,8 @@ enum Incident {
     Switchover,
     SwitchoverWithoutCandidate,
     PostgresDies,
+    /// The flow resumes without having been told that PostgreSQL has exited.
+    BothDie,
     SectionIsEdited,
     SectionIsRemoved,
     Restart,
@@ -48,7 +50,7 @@ enum Incident {
 
 use Incident::*;
 
-const ALL: [Incident; 16] = [
+const ALL: [Incident; 17] = [
     SiteIsDown,
     SiteIsReplaced,
     SiteIsRestored,
@@ -59,6 +61,7 @@ const ALL: [Incident; 16] = [
     Switchover,
     SwitchoverWithoutCandidate,
     PostgresDies,
+    BothDie,
     SectionIsEdited,
     SectionIsRemoved,
     Restart,
@@ -124,6 +127,9 @@ fn apply_incident(world: &mut World, holder: usize, incident: Incident) {
         Switchover => ask_for_switchover(world, holder, None),
         SwitchoverWithoutCandidate => ask_for_switchover(world, holder, Some("n8")),
         PostgresDies => inject(world, Fault::KillPostgres { target }),
+        BothDie => {
+            [DaemonDies, PostgresDies].into_iter().for_each(|it| apply_incident(world, holder, it))
+        }
         SectionIsEdited => edit_section(world, json!({"host": "also_there", "port": 5432})),
         SectionIsRemoved => edit_section(world, Value::Null),
         Isolated => inject(world, Fault::Isolate { target, ms: 5_000 }),
