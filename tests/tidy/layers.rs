@@ -81,6 +81,7 @@ const HOST: Rows = &[
 ];
 
 const POSTGRES: Rows = &[
+    ("parts", "process/pidfd"),
     ("datadir", "client conf process"),
     ("recovery", "client conf process"),
     ("postmaster", "client conf process datadir"),

@@ -154,7 +154,7 @@ impl Facts {
     /// Returns true if a new client can log in and work. The health checks, the lease and `doctor`
     /// all use this definition. A refused login of Surus, or a slow query, does not count against
     /// the server. A standby serves reads without writing to its disk.
-    pub fn serves(&self) -> bool {
+    pub(crate) fn serves(&self) -> bool {
         let responds = self.sql.is_some() || self.sql_failure.is_some();
         let is_standby = self.sql.as_ref().is_some_and(|sql| sql.in_recovery);
         responds && !self.postmaster_hangs && (is_standby || !self.disk_hangs)

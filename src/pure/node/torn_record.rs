@@ -66,7 +66,7 @@ impl ForkWatch {
 
     /// Like [`ForkWatch::observe`], for a record that continues in the next segment. PostgreSQL
     /// would stream from there and leave a gap, so the repair is due at once.
-    pub fn observe_long_record(&mut self, fork: Fork, copy: CopyId) -> Option<Fork> {
+    pub(super) fn observe_long_record(&mut self, fork: Fork, copy: CopyId) -> Option<Fork> {
         (self.repaired != Some((fork, copy))).then_some(fork)
     }
 

@@ -29,7 +29,7 @@ pub(super) fn runtime() -> Result<Runtime, Problem> {
 
 impl Work {
     /// Transfers all files. Returns those that have vanished from the source.
-    pub async fn run(self: &Arc<Work>, control: &Source) -> Result<Vec<&File>, Problem> {
+    pub(super) async fn run(self: &Arc<Work>, control: &Source) -> Result<Vec<&File>, Problem> {
         let jobs = (0..self.jobs).map(|_| self.spawn()).collect::<Result<Vec<_>, _>>()?;
         let jobs = jobs.into_iter().map(|job| async { job.await.context("a job has crashed")? });
         let control_ends = async {
