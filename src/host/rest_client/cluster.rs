@@ -1,5 +1,6 @@
 //! Discovers the members of a cluster from the first member that responds.
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
+use std::thread::{self, JoinHandle};
 
 use serde_json::Value;
 
@@ -23,37 +24,50 @@ impl Client {
     /// Returns the body of `/cluster` from a member that has a quorum. If there is none, returns
     /// the first response, which then reports the missing quorum.
     pub fn cluster(&self) -> Result<Value, Problem> {
-        let mut tried: Vec<String> = Vec::new();
-        let mut errors = Vec::new();
-        let mut best: Option<Value> = None;
-        let mut endpoints = VecDeque::from(self.endpoints.clone());
-        let mut tried_stored = false;
-        while let Some(endpoint) = endpoints.pop_front() {
-            if !tried.contains(&endpoint) {
-                tried.push(endpoint.clone());
-                let answer = self.cluster_at(&endpoint, best.as_ref());
-                match answer.inspect(|body| self.record_pins(&endpoint, body)) {
+        let (mut tried, mut errors, mut best) = (BTreeSet::new(), Vec::new(), None);
+        // The first endpoint usually suffices. The others are queried together, so that the timeouts
+        // of lost hosts do not add up.
+        let mut endpoints = self.endpoints.clone();
+        let mut next = endpoints.split_off(endpoints.len().min(1));
+        let mut may_try_stored = !self.has_explicit_target;
+        while !endpoints.is_empty() {
+            endpoints.retain(|endpoint| tried.insert(endpoint.clone()));
+            let requests: Vec<_> = endpoints.iter().map(|it| self.request_cluster(it)).collect();
+            for (endpoint, request) in endpoints.iter().zip(requests) {
+                let body = request.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+                let answer =
+                    body.and_then(|body| self.check_cluster(endpoint, body, best.as_ref()));
+                match answer.inspect(|body| self.record_pins(endpoint, body)) {
                     Ok(body) if body["surus"]["quorum"] != false => return Ok(body),
                     Ok(body) => {
-                        endpoints.extend(member_endpoints(&body["surus"]["members"]));
+                        next.extend(member_endpoints(&body["surus"]["members"]));
                         best.get_or_insert(body);
                     }
                     Err(error) => errors.push(error.to_string()),
                 }
             }
-            if endpoints.is_empty() && best.is_none() && !tried_stored && !self.has_explicit_target
-            {
-                tried_stored = true;
-                endpoints.extend(self.stored_endpoints());
+            if next.is_empty() && best.is_none() && std::mem::take(&mut may_try_stored) {
+                next = self.stored_endpoints();
             }
+            endpoints = std::mem::take(&mut next);
         }
         best.ok_or_else(|| problem!("No member responded: {}", errors.join("; ")))
     }
 
-    /// Returns the body of `/cluster` from one endpoint. If another member has returned `known`
-    /// before, both must belong to the same cluster.
-    fn cluster_at(&self, endpoint: &str, known: Option<&Value>) -> Result<Value, Problem> {
-        let body = self.get(endpoint, "/cluster").and_then(parse)?;
+    /// Requests `/cluster` on a new thread, for which the caller need not wait.
+    fn request_cluster(&self, endpoint: &str) -> JoinHandle<Result<Value, Problem>> {
+        let (client, endpoint) = (self.clone(), endpoint.to_owned());
+        thread::spawn(move || client.get(&endpoint, "/cluster").and_then(parse))
+    }
+
+    /// Checks an endpoint's body of `/cluster`. If another member has returned `known` before, both
+    /// must belong to the same cluster.
+    fn check_cluster(
+        &self,
+        endpoint: &str,
+        body: Value,
+        known: Option<&Value>,
+    ) -> Result<Value, Problem> {
         if known.is_some_and(|known| is_other_cluster(known, &body)) {
             return Err(problem!("{endpoint} belongs to a different cluster"));
         }
@@ -85,8 +99,10 @@ impl Client {
         let own = members[node]["api_url"].as_str().map(base);
         let endpoints =
             own.into_iter().chain(self.endpoints.clone()).chain(member_endpoints(members));
-        let mut endpoints =
-            endpoints.filter(|endpoint| self.cluster_at(endpoint, Some(&cluster)).is_ok());
+        let mut endpoints = endpoints.filter(|endpoint| {
+            let body = self.get(endpoint, "/cluster").and_then(parse);
+            body.and_then(|body| self.check_cluster(endpoint, body, Some(&cluster))).is_ok()
+        });
         endpoints.next().ok_or_else(|| "No member responded".into())
     }
 }

@@ -138,3 +138,22 @@ fn unix_socket_is_used_only_for_local_node() {
         |at| client.get(&format!("http://{at}"), "/liveness").expect("the server responds").body;
     assert_eq!([own_at, other_at].map(requested), ["socket", "address"]);
 }
+
+/// Otherwise each lost host would add its timeout to every command.
+#[test]
+fn remaining_members_are_queried_together() {
+    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    let url = |it: &TcpListener| format!("http://{}", it.local_addr().expect("an address"));
+    let client = Client::new(None, listeners.iter().map(url).collect());
+    let [closed, second, third] = listeners;
+    drop(closed);
+    thread::spawn(move || {
+        let (mut stream, _) = second.accept().expect("a request");
+        let _other = third.accept().expect("a request before the first has a response");
+        assert!(stream.read(&mut [0; 4096]).expect("the request") > 0);
+        let body = json!({"scope": "second"}).to_string();
+        write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+            .expect("sent");
+    });
+    assert_eq!(client.cluster(), Ok(json!({"scope": "second"})));
+}
