@@ -89,6 +89,8 @@ fn rejoin_as_documented(cluster: &mut Cluster, lost: usize, leader: usize) {
         cluster.nodes[lost].log_count(message) > 0
     });
     wait_until("the message on the leader", 20, || cluster.nodes[leader].log_count(message) > 0);
+    let (_, findings) = http::get(&cluster.nodes[lost].rest(), "/doctor").expect("a response");
+    assert!(findings.contains(message) && findings.contains("what its message says"), "{findings}");
     cluster.nodes[lost].kill();
     fs::rename(cluster.nodes[lost].state(), cluster.nodes[lost].dir.join("raft.old"))
         .expect("moved");

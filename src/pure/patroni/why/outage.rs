@@ -156,8 +156,13 @@ pub(crate) fn no_quorum(snapshot: &Snapshot) -> Outage {
         }
         (None, false) => (format!("{own} cannot reach {names}"), names.as_str()),
     };
+    // A member that was removed has no quorum either, and must not recover a cluster of its own.
+    let first = match snapshot.view.joining {
+        Some(_) => "if another member has refused this one, do what its message says; otherwise ",
+        None => "",
+    };
     let remedy = format!(
-        "start {start} or repair the network; if a majority is permanently lost, stop the daemon on \
+        "{first}start {start} or repair the network; if a majority is permanently lost, stop the daemon on \
          the surviving member with the most WAL and run `surus recover` there"
     );
     Outage::new(OutageKind::NoQuorum, format!("no quorum: {text}; {effect}"), remedy)
