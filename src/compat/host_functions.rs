@@ -1,9 +1,13 @@
-//! Deprecated functions of `surus_host`, most of them entry points of background tasks. The daemon
-//! starts its tasks itself. A function that runs one round does so with a new state.
+//! Released functions of `surus_host` that the daemon no longer uses. Most are entry points of
+//! background tasks. A function that runs one round does so with a new state.
 use std::rc::Rc;
+
+use actix::Recipient;
 
 use crate::node::archive::{history_files, pending_wal};
 use crate::node::diagnostics::certificate_expiry::CertificateExpiry;
+use crate::node::flow_actor::SituationChanged;
+use crate::node::ha_loop::{self, second_primaries};
 use crate::node::health::{disk_probe, disk_space, postmaster_probe, restored_data};
 use crate::node::maintenance::{daily_snapshot, log_size};
 use crate::node::slots::logical;
@@ -43,6 +47,20 @@ one_round! {
     limit_log_size log_size::LogSize,
     maintain_logical_slots logical::LogicalSlots,
     retry_retained pending_wal::RetainedWal,
+}
+
+/// Runs the HA loop, and the tasks that were part of its housekeeping in 0.4.0.
+pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<SituationChanged>>) {
+    actix::spawn(task::repeat::<CertificateExpiry>(context.clone()));
+    actix::spawn(task::repeat::<history_files::HistoryArchiver>(context.clone()));
+    actix::spawn(task::repeat::<log_size::LogSize>(context.clone()));
+    actix::spawn(task::repeat::<logical::LogicalSlots>(context.clone()));
+    actix::spawn(task::repeat::<pending_wal::RetainedWal>(context.clone()));
+    actix::spawn(task::repeat::<second_primaries::SecondPrimaries>(context.clone()));
+    actix::spawn(task::repeat::<streaming_check::StreamingCheck>(context.clone()));
+    // The tasks must be waiting before the first housekeeping pass.
+    tokio::task::yield_now().await;
+    ha_loop::run_cycles(context, node).await;
 }
 
 #[deprecated(note = "the daemon runs this task")]

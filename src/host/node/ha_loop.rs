@@ -42,7 +42,10 @@ const FACTS_RETRY_MS: u64 = 200;
 const POLL_WAIT_MS: u64 = 50;
 
 /// Runs the HA loop until the `node` flow has finished.
-pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<SituationChanged>>) {
+pub(crate) async fn run_cycles(
+    context: Rc<NodeContext>,
+    node: impl Into<Recipient<SituationChanged>>,
+) {
     let (node, mut view) = (node.into(), context.view.clone());
     let mut housekeeping_at = clock::now();
     context.seen.borrow_mut().started_at = Some(housekeeping_at);

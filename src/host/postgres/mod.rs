@@ -1,9 +1,9 @@
 //! Operations on a single PostgreSQL data directory.
 //!
 //! [`Server`] is plain data. Its methods and those of its parts (`parts.rs`) are spread over the
-//! submodules by topic. The caller
-//! supplies finished text (postgresql.conf, pg_hba.conf, connection strings, password file lines);
-//! this module does not decide its content. Every method can safely be run again after a crash.
+//! submodules by topic. The caller supplies finished text (postgresql.conf, pg_hba.conf, connection
+//! strings, password file lines); this module does not decide its content. Every method can safely
+//! be run again after a crash.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};

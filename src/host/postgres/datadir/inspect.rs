@@ -300,7 +300,7 @@ impl DataDir<'_> {
     }
 
     /// Marks the directory as having the unfinished operation `work`, until
-    /// [`Server::mark_finished`] is called. This call blocks.
+    /// [`DataDir::mark_finished`] is called. This call blocks.
     pub(crate) fn mark_unfinished(&self, work: &str) -> Result<(), Problem> {
         let text = format!("{work}\n{}\n", self.control_file_identity()?);
         self.write_mark(&text)?;

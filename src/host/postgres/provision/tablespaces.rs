@@ -75,7 +75,7 @@ impl StagedTablespace {
 }
 
 impl Server {
-    /// Replaces the `--waldir` in `options` with the result of [`Server::usable_waldir`].
+    /// Replaces the `--waldir` in `options` with the result of [`DataDir::usable_waldir`].
     pub(crate) async fn with_usable_waldir(
         &self,
         mut options: Vec<String>,
@@ -247,7 +247,7 @@ impl DataDir<'_> {
         self.forget_tablespaces()
     }
 
-    /// Returns the paths that [`Server::clear_tablespaces`] would remove. This call blocks.
+    /// Returns the paths that [`DataDir::clear_tablespaces`] would remove. This call blocks.
     pub(crate) fn copy_leftovers(&self) -> Result<Vec<PathBuf>, Problem> {
         Ok(self.recorded_dirs()?.into_iter().flat_map(|dir| dir.ours).collect())
     }
