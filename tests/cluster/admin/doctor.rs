@@ -217,8 +217,9 @@ fn full_raft_disk_is_named_first_after_daemon_has_exited() {
         http::patch(&cluster.nodes[primary].rest(), "/config", &change);
         !cluster.nodes[replica].is_running()
     });
+    // The first finding replaces the second if the daemon's last report has arrived.
     wait_until("the member is missed", 30, || {
-        doctor(&cluster, primary).iter().any(|one| one.id == "silent")
+        doctor(&cluster, primary).iter().any(|one| one.id == "raft_disk" || one.id == "silent")
     });
     assert_full_disk_is_first(&cluster, primary, replica, &disks[replica].0);
 }
