@@ -2,7 +2,7 @@
 use super::{Finding, Severity};
 
 /// The findings that come first among those of equal severity, in this order.
-const CAUSES: [&str; 4] = ["disk_space", "start_failed", "retrying", "crashed"];
+const CAUSES: [&str; 5] = ["disk_space", "raft_disk", "start_failed", "retrying", "crashed"];
 /// A finding, and the findings about the same member that it replaces.
 const REPLACES: [(&str, &[&str]); 12] = [
     ("start_failed", &["crashed", "not_running", "no_wal", "not_listening", "no_answer"]),
