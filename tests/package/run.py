@@ -10,6 +10,7 @@ import csv
 import os
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
@@ -218,6 +219,9 @@ def cargo_install() -> Path:
     step("cargo install")
     (command,) = re.findall(r"cargo install [^`\n]*--git URL[^`\n]*", (ROOT / "docs/install.md").read_text())
     root = TARGET / "cargo-install"
+    # Only the dependencies are reused. Cargo would keep the output of an earlier commit's build script.
+    for fingerprint in root.glob("build/release/.fingerprint/surus-*"):
+        shutil.rmtree(fingerprint)
     environment = os.environ | {"CARGO_INSTALL_ROOT": str(root), "CARGO_TARGET_DIR": str(root / "build")}
     with tempfile.TemporaryDirectory() as outside:
         subprocess.run(shlex.split(command.replace("URL", ROOT.as_uri())), cwd=outside, env=environment, check=True)
