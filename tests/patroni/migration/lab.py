@@ -1,5 +1,6 @@
 """Provides three nodes on the loopback interface that Patroni or Surus can manage, and one etcd server."""
 
+import base64
 import contextlib
 import http.client
 import json
@@ -207,8 +208,10 @@ class Node:
 
     def get(self, path: str) -> Any:
         """Returns the JSON body of a response from the REST API, whatever its status."""
+        # Without a login, Surus masks the values of the configuration that are not known to be public.
+        login = base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
         with contextlib.closing(http.client.HTTPConnection(HOST, self.rest_port, timeout=TIMEOUT_S)) as connection:
-            connection.request("GET", path)
+            connection.request("GET", path, headers={"Authorization": f"Basic {login}"})
             body = connection.getresponse().read()
         try:
             return json.loads(body)
