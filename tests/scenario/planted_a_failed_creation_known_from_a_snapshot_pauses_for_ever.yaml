@@ -2,7 +2,7 @@ scenario: >-
   Breaks P7 under the mutation `bootstrap_failure_from_snapshot_blocks_forever`.
 source: scripts/mutations and tests/faults/bootstrap.toml
 cluster:
-  seed: 6
+  seed: 1798541311134
   nodes: 3
   config:
     ttl: 2
@@ -19,8 +19,10 @@ cluster:
   pre_promote: true
   has_tool: false
   watchdog: false
+  poolers: false
   has_consumer: false
   one_disk: false
+  silent_power_cuts: false
   witnesses: 0
   voters_max: 5
   adopts: nothing

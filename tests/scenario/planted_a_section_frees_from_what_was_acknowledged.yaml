@@ -2,7 +2,7 @@ scenario: >-
   Breaks P2 under the mutation `standby_section_waives_acknowledged_commits`.
 source: scripts/mutations and tests/faults/standby_cluster.toml
 cluster:
-  seed: 4
+  seed: 1798541339000
   nodes: 3
   config:
     ttl: 3
@@ -19,8 +19,10 @@ cluster:
   pre_promote: false
   has_tool: false
   watchdog: false
+  poolers: false
   has_consumer: false
   one_disk: false
+  silent_power_cuts: false
   witnesses: 0
   voters_max: 5
   adopts: nothing

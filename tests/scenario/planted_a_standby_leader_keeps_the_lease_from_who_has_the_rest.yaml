@@ -2,7 +2,7 @@ scenario: >-
   Breaks P7 under the mutation `standby_leader_keeps_lease_despite_missing_wal`.
 source: scripts/mutations and tests/faults/standby_cluster.toml
 cluster:
-  seed: 0
+  seed: 1798541336004
   nodes: 3
   config:
     ttl: 3
@@ -22,6 +22,7 @@ cluster:
   pre_promote: false
   has_tool: true
   watchdog: false
+  poolers: false
   has_consumer: false
   one_disk: false
   silent_power_cuts: false
@@ -50,24 +51,24 @@ cluster:
   write_ms_max: 120
   heal_at: 57613
 story:
-- at_ms: 21262
+- at_ms: 21267
   fault:
     sites_change:
       ms: 7394
-- at_ms: 25566
+- at_ms: 25557
   fault:
     stop:
       target: n2
       ms: 3738
-- at_ms: 26599
+- at_ms: 26610
   fault:
     remote_down:
       ms: 8788
-- at_ms: 29375
+- at_ms: 29393
   fault:
     reinitialize:
       target: arbiter
-- at_ms: 30581
+- at_ms: 30601
   fault:
     sleep:
       target: leader

@@ -2,7 +2,7 @@ scenario: >-
   Breaks P1 under the mutation `remote_is_not_rechecked_after_config_change`.
 source: scripts/mutations and tests/faults/standby_cluster.toml
 cluster:
-  seed: 101
+  seed: 1798541344001
   nodes: 3
   config:
     ttl: 3
@@ -18,6 +18,7 @@ cluster:
   pre_promote: false
   has_tool: false
   watchdog: false
+  poolers: false
   has_consumer: false
   one_disk: false
   silent_power_cuts: false
