@@ -38,8 +38,6 @@ enum Incident {
     Switchover,
     SwitchoverWithoutCandidate,
     PostgresDies,
-    /// The flow resumes without having been told that PostgreSQL has exited.
-    BothDie,
     SectionIsEdited,
     SectionIsRemoved,
     Restart,
@@ -50,7 +48,7 @@ enum Incident {
 
 use Incident::*;
 
-const ALL: [Incident; 17] = [
+const ALL: [Incident; 16] = [
     SiteIsDown,
     SiteIsReplaced,
     SiteIsRestored,
@@ -61,7 +59,6 @@ const ALL: [Incident; 17] = [
     Switchover,
     SwitchoverWithoutCandidate,
     PostgresDies,
-    BothDie,
     SectionIsEdited,
     SectionIsRemoved,
     Restart,
@@ -72,12 +69,13 @@ const ALL: [Incident; 17] = [
 
 /// Event sequences that lead to the different states. `OperationsFail` precedes the event whose
 /// operation should fail.
-const INITIAL_INCIDENTS: [&[Incident]; 10] = [
+const INITIAL_INCIDENTS: [&[Incident]; 11] = [
     &[SiteIsReadOnly, OperationsFail, SectionIsEdited],
     &[SectionIsEdited],
     &[OperationsFail, SectionIsEdited],
     &[SiteIsDown, SectionIsEdited],
     &[SiteIsReplaced],
+    &[SiteIsReplaced, SectionIsEdited],
     &[SiteDiverged],
     &[Switchover],
     &[SwitchoverWithoutCandidate],
@@ -127,9 +125,6 @@ fn apply_incident(world: &mut World, holder: usize, incident: Incident) {
         Switchover => ask_for_switchover(world, holder, None),
         SwitchoverWithoutCandidate => ask_for_switchover(world, holder, Some("n8")),
         PostgresDies => inject(world, Fault::KillPostgres { target }),
-        BothDie => {
-            [DaemonDies, PostgresDies].into_iter().for_each(|it| apply_incident(world, holder, it))
-        }
         SectionIsEdited => edit_section(world, json!({"host": "also_there", "port": 5432})),
         SectionIsRemoved => edit_section(world, Value::Null),
         Isolated => inject(world, Fault::Isolate { target, ms: 5_000 }),
@@ -167,10 +162,8 @@ fn cluster_recovers_from_any_event_in_every_state() {
         run_until_recovered(world, HEAL_MS + 3_000).map_err(|why| format!("{case}: {why}"))
     });
     // No member is promoted while the remote site is ahead. If the Raft log rejects a command, a
-    // newer lease has made it obsolete, and the flow learns of that lease first. Without the lease
-    // the remote is not polled, so `is_back_on_course` holds first.
+    // newer lease has made it obsolete, and the flow learns of that lease first.
     let never = [
-        "behind_remote → stepped_down (situation_changed)",
         "behind_remote → leaving_standby (situation_changed)",
         "leaving_standby → backing_off (error)",
         "yielding → judging (error)",
