@@ -198,10 +198,9 @@ impl Postgres<'_> {
     pub async fn start_busy_backend(&self) {
         let client = self.connect().await.expect("PostgreSQL accepts connections");
         tokio::spawn(async move {
-            client
-                .execute("SELECT count(*) FROM generate_series(1, 1000000000000) n", &[])
-                .await
-                .ok();
+            // In a FROM clause, the function would write its rows to a temporary file.
+            let query = "SELECT count(*) FROM (SELECT generate_series(1, 1000000000000)) n";
+            client.execute(query, &[]).await.ok();
         });
     }
 }

@@ -64,7 +64,12 @@ async fn nothing_commits_500_ms_after_deadline() {
         assert!(handle.set_deadline(1, clock::now() + LEASE_MS));
     }
     let (moved, watch) = (clock::now(), Stopwatch::high_priority());
-    until("PostgreSQL to keep writing", || last.load(SeqCst) > moved).await;
+    // A commit can take longer than a lease on a busy disk, so the extensions continue.
+    until("PostgreSQL to keep writing", || {
+        assert!(handle.set_deadline(1, clock::now() + LEASE_MS));
+        last.load(SeqCst) > moved
+    })
+    .await;
     let deadline = handle.deadline().expect("the guard is armed");
     // Read the fence count before the clock.
     until("the deadline", || {
