@@ -1,4 +1,4 @@
-//! Lists and starts everything that runs beside the flows.
+//! Lists and starts the background tasks.
 use std::rc::Rc;
 
 use actix::Addr;

@@ -6,7 +6,7 @@ use crate::node::NodeContext;
 use crate::os::pulse;
 use surus_pure::problem::Problem;
 
-/// Work that is repeated beside the flows. The value is the task's private state. The rounds of one
+/// A periodic background task. The value is the task's private state. The rounds of one
 /// task never overlap, and a slow round delays no other task.
 pub(crate) trait Task: Default {
     /// True if the first round does not wait for the schedule.
