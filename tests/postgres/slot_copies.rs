@@ -39,6 +39,11 @@ async fn copied_slot_misses_no_changes_with_long_transactions() {
     let two = fixture.replica("two", &one).await;
     let of = Decoding { database: "postgres".into(), plugin: "test_decoding".into() };
     one.create_logical_slot("cdc", &of).await.expect("a slot");
+    let other = Decoding { plugin: "unlisted".into(), ..of.clone() };
+    let refusal =
+        one.create_logical_slot("other", &other).await.expect_err("there is no such plugin");
+    let has_list = session(&one).await.value("SHOW output_plugin_libraries").await.is_ok();
+    assert_eq!(refusal.says("to the parameter output_plugin_libraries"), has_list, "{refusal}");
 
     let (first, second) = (session(&one).await, session(&one).await);
     let begin = "BEGIN; INSERT INTO public.other VALUES (1)";

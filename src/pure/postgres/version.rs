@@ -54,6 +54,10 @@ impl Feature {
     pub const LIMIT_OF_ORIGINS: Feature = Feature(18);
     /// `max_locks_per_transaction` defaults to 128 instead of 64.
     pub const MORE_LOCKS_BY_DEFAULT: Feature = Feature(19);
+    /// The `radius` method is no longer accepted in pg_hba.conf.
+    pub(crate) const HBA_WITHOUT_RADIUS: Feature = Feature(19);
+    /// A logical slot can exist with `wal_level = replica`.
+    pub const SLOTS_AT_REPLICA_LEVEL: Feature = Feature(19);
 }
 
 /// Connection keywords that older libpq versions lack, with the major version that added each.

@@ -146,8 +146,12 @@ impl Source {
         let mut source = Source { session, address, server: ServerFacts::default() };
         source.server = ServerFacts::from_row(&source.row(SERVER, &[]).await?)?;
         let ServerFacts { major, system_identifier: found, .. } = &source.server;
-        if major < MANAGED.start() {
-            return Err(problem!("the source runs PostgreSQL {major}, which is not supported"));
+        // The copier interprets pages and the checksum setting, which a later version may change.
+        if !MANAGED.contains(major) {
+            return Err(problem!(
+                "the source runs PostgreSQL {major}, which the delta copy does not support; use \
+                 the method basebackup"
+            ));
         }
         match &request.system_identifier {
             Some(expected) if expected != found => Err(problem!(

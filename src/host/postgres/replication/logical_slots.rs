@@ -21,6 +21,7 @@ use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::config::Decoding;
 use surus_pure::postgres::format::slot_state::{self, SlotState};
 use surus_pure::postgres::version::Feature;
+use surus_pure::postgres::version::{MANAGED, Version};
 use surus_pure::postgres::wal::file_name;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
@@ -30,6 +31,8 @@ const APPLICATION_NAME: &str = "Surus slots";
 const SNAPSHOT_SEPARATOR: char = ':';
 /// Maximum size of a file that is read from the primary. A snapshot has four bytes per transaction.
 const FILE_BYTES_MAX: u32 = 16 << 20;
+
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 impl Server {
     /// Creates a logical slot. Waits without a timeout for all current transactions to finish.
@@ -43,7 +46,14 @@ impl Server {
         let failover = if has_failover_slots { ", failover => true" } else { "" };
         let (name, plugin) = (literal(name), literal(&of.plugin));
         let create = "pg_catalog.pg_create_logical_replication_slot";
-        session.run(&format!("SELECT {create}({name}, {plugin}{failover})")).await
+        let created = session.run(&format!("SELECT {create}({name}, {plugin}{failover})")).await;
+        // The only privilege that a superuser can lack is the permission for the plugin.
+        created.map_err(|problem| match problem.sqlstate() {
+            Some(INSUFFICIENT_PRIVILEGE) => {
+                format!("{problem}; add {plugin} to the parameter output_plugin_libraries").into()
+            }
+            _ => problem,
+        })
     }
 
     /// Advances a logical slot. PostgreSQL reads all WAL up to the target.
@@ -210,6 +220,12 @@ impl DataDir<'_> {
     /// slots' names. SQL cannot change this flag, so PostgreSQL must be stopped. This call blocks.
     pub(crate) fn set_synced_flags(&self, plan: &Synchronization) -> Result<Vec<String>, Problem> {
         self.postmaster().refuse_running()?;
+        // A later version may keep the file's format but change the meaning of the flag.
+        let version = self.files().read(&self.data_dir.join("PG_VERSION"))?;
+        if version.and_then(|it| Version::parse(&it)).is_some_and(|it| it.major() > *MANAGED.end())
+        {
+            return Ok(Vec::new());
+        }
         let (files, mut changed) = (self.files(), Vec::new());
         for slot in files.entries(&self.data_dir.join("pg_replslot"))? {
             let name = slot.file_name().unwrap_or_default().to_string_lossy().into_owned();

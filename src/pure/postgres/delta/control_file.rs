@@ -24,7 +24,13 @@ pub fn is_intact(file: &[u8]) -> bool {
 /// Returns true if the server that wrote the WAL has `wal_log_hints` on. No SQL function of a
 /// standby reports this setting of its primary.
 pub fn logs_hints(file: &[u8]) -> bool {
-    cfg!(target_pointer_width = "64") && file.get(WAL_LOG_HINTS_AT) == Some(&1)
+    has_known_layout(file) && file.get(WAL_LOG_HINTS_AT) == Some(&1)
+}
+
+fn has_known_layout(file: &[u8]) -> bool {
+    let version =
+        file.get(8..).and_then(|rest| rest.first_chunk()).map(|it| u32::from_ne_bytes(*it));
+    cfg!(target_pointer_width = "64") && matches!(version, Some(1300 | 1700 | 1800))
 }
 
 /// Returns the system identifier, the state, the last checkpoint and the minimum recovery point of
@@ -35,8 +41,7 @@ pub fn logs_hints(file: &[u8]) -> bool {
 pub fn summary(file: &[u8]) -> Option<Control> {
     let word = |at: usize| Some(u32::from_ne_bytes(*file.get(at..)?.first_chunk()?));
     let long = |at: usize| Some(u64::from_ne_bytes(*file.get(at..)?.first_chunk()?));
-    let is_known = cfg!(target_pointer_width = "64") && matches!(word(8)?, 1300 | 1700 | 1800);
-    if !is_known || !is_intact(file) {
+    if !has_known_layout(file) || !is_intact(file) {
         return None;
     }
     let state = match word(16)? {
@@ -71,6 +76,11 @@ mod tests {
         };
         assert!(summary(&file(1300, 1)).is_some_and(|control| control.clean()));
         assert_eq!([summary(&file(1900, 1)), summary(&file(1300, 3))], [None, None]);
+        let with_hints = |mut file: Vec<u8>| {
+            file[WAL_LOG_HINTS_AT] = 1;
+            logs_hints(&file)
+        };
+        assert!(with_hints(file(1800, 6)) && !with_hints(file(1900, 6)));
         let mut damaged = file(1300, 1);
         damaged[32] += 1;
         assert_eq!([summary(&damaged), summary(&[])], [None, None]);

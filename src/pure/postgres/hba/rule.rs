@@ -128,8 +128,10 @@ fn short_ipv4(text: &str) -> Option<Ipv4Addr> {
 /// Returns true if the connection type `kind` supports `method`.
 fn can_use(kind: &str, method: &str, version: Option<Version>) -> bool {
     match method {
-        "trust" | "reject" | "scram-sha-256" | "md5" | "password" | "ident" | "pam" | "ldap"
-        | "radius" => true,
+        "trust" | "reject" | "scram-sha-256" | "md5" | "password" | "ident" | "pam" | "ldap" => {
+            true
+        }
+        "radius" => version.is_none_or(|version| !version.has(Feature::HBA_WITHOUT_RADIUS)),
         "oauth" => version.is_none_or(|version| version.has(Feature::HBA_OAUTH)),
         "peer" => kind == "local",
         "gss" => kind != "local",
@@ -290,5 +292,11 @@ mod tests {
                 "{options}: accepted if any version accepts it"
             );
         }
+    }
+
+    #[test]
+    fn radius_is_refused_from_version_19_on() {
+        let is_usable = |major| can_use("host", "radius", Some(Version::major_release(major)));
+        assert!(is_usable(18) && !is_usable(19));
     }
 }
