@@ -202,8 +202,13 @@ impl Task {
         files::write_included(&settings.file, pgbouncer::included_file(settings, leader)?).await?;
         let console = self.console(settings).await?;
         let before = console.show("DATABASES").await?;
-        console.run("RELOAD").await?;
+        let reloaded = console.run("RELOAD").await;
         let after = console.show("DATABASES").await?;
+        match reloaded {
+            Err(problem) if !pgbouncer::has_reloaded(&after, leader) => return Err(problem),
+            Err(problem) => tracing::warn!("PgBouncer has reloaded only in part: {problem}"),
+            Ok(_) => {}
+        }
         self.driver.kill(pgbouncer::to_kill((&before, &after), leader, self.driver.has_paused()));
         tracing::info!("reloaded PgBouncer with the leader's address {leader}");
         Ok(())

@@ -88,6 +88,13 @@ pub fn to_kill((before, after): (&[Row], &[Row]), leader: &HostPort, held: bool)
     names.filter(|name| *name != PROBE_DATABASE).map(str::to_owned).collect()
 }
 
+/// Returns true if `SHOW DATABASES` proves that every process has read the leader's address. From
+/// version 1.25 on, `RELOAD` can report an error in the TLS settings after it has done so.
+pub fn has_reloaded(databases: &[Row], leader: &HostPort) -> bool {
+    let mut probes = databases.iter().filter(|row| text(row, "name") == PROBE_DATABASE).peekable();
+    probes.peek().is_some() && probes.all(|row| points_at(row, leader))
+}
+
 /// The output of the `SHOW` commands of one inspection.
 #[derive(Debug, Default)]
 pub struct Inspection {

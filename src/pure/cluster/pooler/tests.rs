@@ -1,6 +1,6 @@
 //! Tests the leader's wait for the poolers, the driver of one pooler, and PgBouncer's formats.
 use super::driver::{Driver, Marker, Step};
-use super::pgbouncer::{Inspection, Row, included_file, to_kill};
+use super::pgbouncer::{Inspection, Row, has_reloaded, included_file, to_kill};
 use super::*;
 use crate::cluster::facts::Phase;
 use crate::cluster::facts::sql::SqlFacts;
@@ -205,6 +205,15 @@ fn connections_to_previous_leader_are_killed() {
     driver.kill(vec!["app".into()]);
     let (kill, resume) = (Step::Kill("app".into()), Step::ResumeDatabase("app".into()));
     assert_eq!(run(&mut driver), [save(false, &["app"]), kill, resume, save(false, &[])]);
+}
+
+#[test]
+fn reload_is_proven_only_if_every_process_has_the_address() {
+    let probe = |host| row(&format!("name=surus_leader host={host} port=5432"));
+    assert!(has_reloaded(&[probe("h2"), probe("h2")], &address(2)));
+    assert!(
+        !has_reloaded(&[probe("h2"), probe("h1")], &address(2)) && !has_reloaded(&[], &address(2))
+    );
 }
 
 fn settings() -> Pgbouncer {
