@@ -106,9 +106,13 @@ pub fn timeline_collision(
         let parts = switches.iter().skip(common.saturating_sub(1)).take(2);
         parts.map(step).collect::<Vec<_>>().join(", ")
     };
+    let is_shared = leader.history.iter().any(|it| it.timeline == timeline);
+    let finding = match is_shared || timeline == leader.timeline {
+        true => format!("timeline ID {timeline} is in use twice"),
+        false => format!("timeline {timeline} is on another branch"),
+    };
     Some(format!(
-        "timeline ID {timeline} is in use twice: the leader's history has {}, but the local \
-         history has {}",
+        "{finding}: the leader's history has {}, but the local history has {}",
         branch(&theirs),
         branch(&ours)
     ))
@@ -291,7 +295,7 @@ mod tests {
         let because = timeline_collision(257, Some(&ours), &leader(258, &branch(0x1_0002)));
         let parts = "the leader's history has 255 at 0/FF00, 256 at 0/10002, but the local history has \
              255 at 0/FF00, 256 at 0/10001";
-        assert_eq!(because, Some(format!("timeline ID 257 is in use twice: {parts}")));
+        assert_eq!(because, Some(format!("timeline 257 is on another branch: {parts}")));
     }
 
     #[test]
