@@ -1,4 +1,5 @@
 //! The state that Raft replicates, and the rules that operate on it.
+pub mod cutover;
 pub mod facts;
 pub mod failover;
 pub mod membership;

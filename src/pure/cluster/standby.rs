@@ -129,7 +129,7 @@ impl ClusterState {
     /// site that this cluster used to follow. This is the case while the standby is not on a
     /// timeline of this cluster and no leader of this cluster `writes`.
     pub fn needs_former_remote_archive(&self, timeline: u32, writes: bool) -> bool {
-        self.standby.is_none() && !writes && timeline < self.binds_from
+        self.standby.is_none() && self.origin().is_none() && !writes && timeline < self.binds_from
     }
 
     pub(super) fn demoted(&mut self, epoch: u64, shutdown: Status) -> Outcome {

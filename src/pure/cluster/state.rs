@@ -22,6 +22,7 @@ pub mod config_patch;
 pub(crate) mod digest;
 pub mod event_log;
 pub mod events;
+mod extension;
 pub(crate) mod feature_level;
 mod leadership;
 pub(crate) mod legacy;

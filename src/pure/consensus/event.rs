@@ -5,6 +5,7 @@
 //! without silently disabling a check.
 use std::fmt;
 
+use crate::cluster::cutover;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
@@ -174,7 +175,10 @@ impl fmt::Display for Summary<'_> {
                 write!(f, "{node} failed to create the cluster: {reason}")
             }
             SetConfig { .. } => f.write_str("configuration replaced"),
-            PatchConfig { .. } => f.write_str("configuration patched"),
+            PatchConfig { .. } => match cutover::Change::of(self.0) {
+                Some(change) => write!(f, "cutover: {change}"),
+                None => f.write_str("configuration patched"),
+            },
             SetFailover { request }
             | SwitchToSite { request, .. }
             | SetDrainedSwitchover { request, .. } => failover(f, request),

@@ -80,6 +80,15 @@ impl<'a> Reports<'a> {
         members.filter(|id| *id != self.own && self.get(*id).is_none()).collect()
     }
 
+    /// Like [`Reports::absent`], but includes the members that a cutover keeps from streaming.
+    /// Their slots would otherwise retain WAL until the operator ends the cutover.
+    pub fn without_slot(self, cluster: &ClusterState) -> BTreeSet<RaftId> {
+        let members = cluster.members.iter();
+        let parked = members
+            .filter(|(_, member)| cluster.cutover().is_some_and(|it| it.parks(&member.name)));
+        self.absent(cluster).into_iter().chain(parked.map(|(id, _)| *id)).collect()
+    }
+
     /// Returns the nodes that have been silent for `ttl`. For a member that has never reported,
     /// the silence counts from `started_at`, the start of this daemon.
     pub fn silent(self, cluster: &ClusterState, started_at: Option<Millis>) -> Vec<RaftId> {

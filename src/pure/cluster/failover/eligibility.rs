@@ -173,6 +173,10 @@ pub fn eligible(
     candidate: &Candidate,
 ) -> Result<EffectivePosition, Ineligible> {
     let facts = may_lead(candidate.member, candidate.fresh)?;
+    if election.cluster.cutover_obstacle(&candidate.member.name, facts).is_some() {
+        // The verdict names the obstacle.
+        return Err(Ineligible::NoCompleteCopy { state: facts.state });
+    }
     if election.cluster.is_outside_failsafe(candidate.id, election.wanted) {
         let released = election.cluster.failsafe.as_ref().is_some_and(|known| known.released);
         return Err(Ineligible::OutsideFailsafe { released });

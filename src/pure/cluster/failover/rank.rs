@@ -94,7 +94,13 @@ fn verdict(
     (best, others): (Option<(&Score, &Candidate)>, &Rivals),
 ) -> Verdict {
     let (outcome, rule, inputs) = match evaluated {
-        Err(why) => ("refused", why.to_string(), why.inputs()),
+        Err(why) => {
+            let name = &candidate.member.name;
+            match candidate.fresh.and_then(|facts| cluster.cutover_obstacle(name, facts)) {
+                Some(rule) => ("refused", rule.to_owned(), String::new()),
+                None => ("refused", why.to_string(), why.inputs()),
+            }
+        }
         Ok(score) => {
             let site = cluster.preferred_site().unwrap_or_default();
             let inputs = format!(

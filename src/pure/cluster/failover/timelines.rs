@@ -5,10 +5,15 @@
 //! switch point is not progress.
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::ser::SerializeMap as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Map;
 
+use crate::cluster::cutover::Cutover;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
+use crate::shared::Shared;
 
 const TIMELINES_MAX: usize = 10_000;
 /// Number of switch points in an abbreviated timeline history.
@@ -16,45 +21,71 @@ const ABBREVIATED_SWITCHES: usize = 16;
 
 /// The parent and the switch point of every timeline that a leader of this cluster started or had
 /// as an ancestor.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Timelines(BTreeMap<u32, Switch>);
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Timelines {
+    began: BTreeMap<u32, Switch>,
+    /// See [`ClusterState::cutover`](crate::cluster::state::ClusterState::cutover).
+    pub(crate) cutover: Option<Shared<Cutover>>,
+}
+
+/// The key of the cutover record among the timeline IDs. Earlier versions reject it.
+const CUTOVER: &str = "cutover";
+
+impl Serialize for Timelines {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        self.began.iter().try_for_each(|(id, switch)| map.serialize_entry(id, switch))?;
+        self.cutover.iter().try_for_each(|record| map.serialize_entry(CUTOVER, record))?;
+        map.end()
+    }
+}
+
+impl<'de> Deserialize<'de> for Timelines {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Timelines, D::Error> {
+        let mut map = Map::deserialize(deserializer)?;
+        let cutover = map.shift_remove(CUTOVER).map(serde_json::from_value).transpose();
+        let began = serde_json::from_value(map.into());
+        let timelines = began.and_then(|began| Ok(Timelines { began, cutover: cutover? }));
+        timelines.map_err(D::Error::custom)
+    }
+}
 
 impl Timelines {
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.began.is_empty()
     }
 
     /// Returns the newest timeline that is known to have started, or `None` if none is recorded.
     pub fn newest(&self) -> Option<u32> {
-        self.0.last_key_value().map(|(timeline, _)| *timeline)
+        self.began.last_key_value().map(|(timeline, _)| *timeline)
     }
 
     /// Returns the parent and switch point of `timeline`, if it is in a known leader's history.
     pub fn began(&self, timeline: u32) -> Option<Switch> {
-        self.0.get(&timeline).copied()
+        self.began.get(&timeline).copied()
     }
 
     /// Returns true if some recorded timeline began at this switch point.
     pub(crate) fn contains(&self, switch: Switch) -> bool {
-        self.0.values().any(|known| *known == switch)
+        self.began.values().any(|known| *known == switch)
     }
 
     /// Returns true if a known leader started a timeline strictly between `older` and `newer`.
     pub fn began_between(&self, older: u32, newer: u32) -> bool {
-        self.0.keys().any(|timeline| older < *timeline && *timeline < newer)
+        self.began.keys().any(|timeline| older < *timeline && *timeline < newer)
     }
 
     /// Returns the switch point of the first known timeline from `from` up to, but excluding, `to`.
     pub(crate) fn first_between(&self, from: u32, to: u32) -> Option<Switch> {
-        self.0.range(from..).next().filter(|(timeline, _)| **timeline < to).map(|(_, at)| *at)
+        self.began.range(from..).next().filter(|(timeline, _)| **timeline < to).map(|(_, at)| *at)
     }
 
     /// Records the switch points, oldest first, from the history file of `timeline`.
     pub fn record(&mut self, timeline: u32, switch_points: &[Switch]) {
         let next = switch_points.iter().skip(1).map(|switch| switch.timeline).chain([timeline]);
-        self.0.extend(next.zip(switch_points.iter().copied()));
-        while self.0.len() > TIMELINES_MAX {
-            self.0.pop_first();
+        self.began.extend(next.zip(switch_points.iter().copied()));
+        while self.began.len() > TIMELINES_MAX {
+            self.began.pop_first();
         }
     }
 
@@ -71,7 +102,9 @@ impl Timelines {
             if let Some(left) = switch_points.iter().find(|switch| switch.timeline == on) {
                 return Some((on, end.min(left.at)));
             }
-            let Some(began) = self.0.get(&on).filter(|began| began.timeline < on) else { break };
+            let Some(began) = self.began.get(&on).filter(|began| began.timeline < on) else {
+                break;
+            };
             (on, end) = (began.timeline, end.min(began.at));
         }
         // A timeline older than all recorded ones ended before the first recorded switch point.
@@ -97,9 +130,12 @@ impl Timelines {
     /// Returns the recorded switch points in the history of `timeline`, newest first.
     fn switch_points(&self, timeline: u32) -> Vec<Switch> {
         let before = |switch: &Switch| {
-            self.0.get(&switch.timeline).copied().filter(|older| older.timeline < switch.timeline)
+            self.began
+                .get(&switch.timeline)
+                .copied()
+                .filter(|older| older.timeline < switch.timeline)
         };
-        std::iter::successors(self.0.get(&timeline).copied(), before).collect()
+        std::iter::successors(self.began.get(&timeline).copied(), before).collect()
     }
 }
 
@@ -184,7 +220,7 @@ mod tests {
         let switches: Vec<Switch> =
             (1..=10_001).map(|timeline| Switch { timeline, at: Lsn(timeline.into()) }).collect();
         known.record(10_002, &switches);
-        assert_eq!((known.0.len(), known.newest()), (TIMELINES_MAX, Some(10_002)));
+        assert_eq!((known.began.len(), known.newest()), (TIMELINES_MAX, Some(10_002)));
         assert!(!known.is_empty());
     }
 }

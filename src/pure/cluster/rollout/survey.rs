@@ -21,12 +21,12 @@ pub(crate) struct Survey<'a> {
 
 impl<'a> Survey<'a> {
     /// Returns the members that run PostgreSQL.
-    pub(super) fn servers(&self) -> impl Iterator<Item = (RaftId, &'a Member)> + use<'a> {
+    pub(crate) fn servers(&self) -> impl Iterator<Item = (RaftId, &'a Member)> + use<'a> {
         let members = self.cluster.members.iter();
         members.filter(|(_, member)| !member.witness).map(|(id, member)| (*id, member))
     }
 
-    pub(super) fn replicas(&self) -> impl Iterator<Item = (RaftId, &'a Member)> + use<'a> {
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = (RaftId, &'a Member)> + use<'a> {
         let leader = self.leader;
         self.servers().filter(move |(id, _)| *id != leader)
     }
@@ -36,7 +36,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the facts of a server that is in service in its role, or else the obstacle.
-    pub(super) fn running(&self, id: RaftId) -> Result<(&'a Facts, &'a SqlFacts), String> {
+    pub(crate) fn running(&self, id: RaftId) -> Result<(&'a Facts, &'a SqlFacts), String> {
         let name = self.name(id);
         let facts = self.facts.get(&id).copied().filter(|facts| !facts.leaving);
         let facts = facts.ok_or_else(|| format!("{name} is down or unreachable"))?;
@@ -66,7 +66,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Checks that a server is in service and, if it is a replica, streams within `lag_max` bytes.
-    pub(super) fn check_server(&self, id: RaftId, lag_max: u64) -> Result<(), String> {
+    pub(crate) fn check_server(&self, id: RaftId, lag_max: u64) -> Result<(), String> {
         let (facts, sql) = self.running(id)?;
         if id == self.leader {
             return Ok(());
@@ -88,7 +88,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Checks that every server other than `id` is in service.
-    pub(super) fn check_others(&self, id: RaftId, lag_max: u64) -> Result<(), String> {
+    pub(crate) fn check_others(&self, id: RaftId, lag_max: u64) -> Result<(), String> {
         let mut others = self.servers().filter(|(other, _)| *other != id);
         others.try_for_each(|(other, _)| self.check_server(other, lag_max))
     }
@@ -102,7 +102,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Checks that commits would not be blocked if `id` were no longer a standby.
-    pub(super) fn check_standby_remains(&self, id: RaftId) -> Result<(), String> {
+    pub(crate) fn check_standby_remains(&self, id: RaftId) -> Result<(), String> {
         let is_standby = |(other, member): (RaftId, &Member)| {
             other != id && !member.tags.nosync() && self.sender(other).is_some()
         };

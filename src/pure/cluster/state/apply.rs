@@ -9,6 +9,7 @@ use super::{
     Purpose, Status,
 };
 use crate::cluster::RaftId;
+use crate::cluster::cutover::{self, Step};
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::state::rollout::Change;
 use crate::config::HISTORY_MAX;
@@ -26,6 +27,13 @@ impl ClusterState {
     /// Applies one command that was committed at `index`.
     pub fn apply(&mut self, index: u64, command: Command) -> Outcome {
         self.applied = index;
+        match cutover::Change::of(&command) {
+            Some(change) => self.change_cutover(index, change),
+            None => self.apply_variant(index, command),
+        }
+    }
+
+    fn apply_variant(&mut self, index: u64, command: Command) -> Outcome {
         match command {
             Command::SetMember { id, member } => self.set_member(id, member),
             Command::RemoveMember { id, even_if_alive } => self.remove_member(id, even_if_alive),
@@ -107,6 +115,13 @@ impl ClusterState {
     }
 
     fn may_propose(&self, origin: RaftId, command: &Command) -> bool {
+        match cutover::Change::of(command).map(|change| change.step) {
+            Some(Step::Switch { epoch: Some(_), .. }) => {
+                return self.lease.as_ref().is_none_or(|lease| lease.holder == origin);
+            }
+            Some(Step::Refreshed { member }) => return self.name_of(origin) == Some(&member),
+            _ => {}
+        }
         match command {
             Command::SetMember { id, .. } => *id == origin,
             Command::NoteEvent { event } => {
@@ -240,19 +255,22 @@ impl ClusterState {
                 "the configuration was changed concurrently by another client",
             );
         }
-        self.config = Some(value);
-        self.config_version = index;
-        self.update_standby();
-        self.record_lowest_ttl();
-        self.update_pause(index);
-        Outcome::Done
+        self.replace_config(index, value)
     }
 
     fn patch_config(&mut self, index: u64, patch: Value) -> Outcome {
-        let Some(config) = &mut self.config else {
+        let Some(mut config) = self.config.clone() else {
             return Outcome::refused("the cluster is not initialized yet");
         };
-        merge(config, &patch);
+        merge(&mut config, &patch);
+        self.replace_config(index, config)
+    }
+
+    fn replace_config(&mut self, index: u64, config: Value) -> Outcome {
+        if let Err(why) = self.check_config_in_cutover(&config) {
+            return Outcome::refused(why);
+        }
+        self.config = Some(config);
         self.config_version = index;
         self.update_standby();
         self.record_lowest_ttl();

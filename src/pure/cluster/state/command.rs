@@ -19,7 +19,8 @@ use crate::problem::Problem;
 
 /// A proposal. It carries its expectations about the state, so repeating it is harmless.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+// The traits are implemented in `extension.rs`.
+#[serde(deny_unknown_fields, remote = "Self")]
 pub enum Command {
     /// Updates a member's durable description (address, tags, version).
     SetMember {

@@ -3,6 +3,7 @@
 use super::command::Command;
 use super::{ClusterState, Member};
 use crate::cluster::RaftId;
+use crate::cluster::cutover::Change;
 use crate::problem::{Problem, problem};
 
 /// Major, minor and patch version. Any suffix is ignored.
@@ -30,6 +31,8 @@ const SITES: Version = [0, 4, 0];
 const POOLERS: Version = [0, 4, 0];
 /// The first version that reads rolling restarts.
 const ROLLOUTS: Version = [0, 4, 0];
+/// The first version that reads restores and major upgrades.
+const CUTOVERS: Version = [0, 5, 0];
 
 impl Command {
     /// Returns the first version that can read this command, or `None` if all can. A new command
@@ -37,6 +40,7 @@ impl Command {
     fn since(&self) -> Option<Version> {
         match self {
             Command::SetMember { member, .. } => member.key.map(|_| KEYS),
+            _ if Change::of(self).is_some() => Some(CUTOVERS),
             Command::SwitchToSite { .. } => Some(SITES),
             Command::NotePhases { .. } => Some(PHASES),
             Command::SetDrainedSwitchover { .. } => Some(POOLERS),
@@ -187,6 +191,7 @@ impl ClusterState {
         let keys = keys.max(self.failover_site.as_ref().map(|_| SITES));
         let drains = self.only_if_drained.then_some(POOLERS);
         let keys = keys.max(self.rollout.as_ref().map(|_| ROLLOUTS));
+        let keys = keys.max(self.cutover().map(|_| CUTOVERS));
         keys.max(drains).max(phases).max(events).max(joins).max(replaces).max(removes)
     }
 

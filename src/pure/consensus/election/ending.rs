@@ -4,6 +4,7 @@
 //! arbiter that chooses the successor. Nothing here affects who is chosen or when.
 use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
+use crate::cluster::cutover::{Change, Step};
 use crate::cluster::failover::cause::{Cause, error_in};
 use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::command::Command;
@@ -23,6 +24,11 @@ pub struct Ending {
 impl Ending {
     /// Returns the end of a lease that `command` causes if it is applied to `cluster`.
     pub fn of(cluster: &ClusterState, command: &Command) -> Option<Ending> {
+        if let Some(Step::Switch { .. }) = Change::of(command).map(|change| change.step) {
+            let name = last_winner(cluster)?.to_owned();
+            let previous = Previous { name, cause: Cause::Switchover, ..Previous::default() };
+            return Some(Ending { epoch: cluster.epoch, previous, selected: None });
+        }
         let lease = cluster.lease.as_ref()?;
         let (reason, shutdown, is_handover) = match command {
             Command::LeaseOver { reason, .. } => (reason, None, false),

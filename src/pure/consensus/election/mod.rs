@@ -26,8 +26,8 @@ use super::io::Outbox;
 use super::message::PeerMessage;
 use super::peers::gossip::Gossip;
 use crate::cluster::failover::eligibility::may_lead;
-use crate::cluster::state::Decision;
 use crate::cluster::state::command::Command;
+use crate::cluster::state::{Decision, Member};
 use crate::cluster::{Millis, RaftId};
 
 /// Initial time to wait for current positions. It doubles, up to the maximum, while a member does
@@ -44,6 +44,8 @@ const NAMED_CANDIDATE_WAIT_MS: Millis = 2000;
 const DETACH_MS: Millis = 1000;
 /// Interval after which a decision without a winner is repeated, unless a fact changes earlier.
 const RETRY_DECISION_MS: Millis = 1000;
+/// The same interval once the server on the data of a cutover runs. All clients wait for it.
+const RETRY_AFTER_CUTOVER_MS: Millis = 100;
 /// Interval after which a proposal that was not applied is repeated.
 const REPEAT_MS: Millis = 1000;
 
@@ -96,6 +98,18 @@ impl PositionRound {
         let slow = self.waits_for.iter().filter(is_alive).filter_map(position).max();
         let may_wait = ctx.now < self.since + FURTHEST_STANDBY_WAIT_MS && named(ctx).is_none();
         may_wait && slow.is_some() && slow >= furthest
+    }
+}
+
+fn retry_ms(ctx: &Context, gossip: &Gossip) -> Millis {
+    let is_awaited = |(id, member): (&RaftId, &Member)| {
+        let sql = gossip.facts_of(*id).and_then(|facts| facts.sql.as_ref());
+        sql.is_some_and(|sql| ctx.cluster.awaits_first_promotion(&member.name, sql.timeline))
+    };
+    if ctx.cluster.members.iter().any(is_awaited) {
+        RETRY_AFTER_CUTOVER_MS
+    } else {
+        RETRY_DECISION_MS
     }
 }
 
@@ -168,8 +182,9 @@ impl Election {
         // If the release took long to commit, the early responses are outdated.
         self.asking.take_if(|it| std::mem::take(&mut it.is_early) && ctx.now >= it.until);
         let Some(asking) = &mut self.asking else {
+            let retry_ms = retry_ms(ctx, gossip);
             let is_backing_off =
-                self.last_outcome.as_ref().is_some_and(|(_, at)| ctx.now < at + RETRY_DECISION_MS);
+                self.last_outcome.as_ref().is_some_and(|(_, at)| ctx.now < at + retry_ms);
             if !is_backing_off {
                 self.ask(ctx, gossip, out, reachable);
             }

@@ -47,6 +47,7 @@ impl StartWait {
         }
         let Some(best) = Best::new(ctx, gossip, seen, winner) else { return false };
         let others = ctx.cluster.members.iter().filter(|(id, _)| **id != winner);
+        let others = others.filter(|(_, member)| ctx.cluster.withheld(&member.name).is_none());
         let awaited = others.filter_map(|(id, member)| best.awaits(*id, member));
         let Some(awaited) = awaited.max_by_key(|it| (it.limit_ms, it.is_proven)) else {
             return false;

@@ -167,6 +167,8 @@ impl Saved {
         cluster.removed.clear();
         cluster.member_since.clear();
         cluster.kept = None;
+        // The members' data may have changed since, so the file cannot tell which of it is current.
+        cluster.timelines.cutover = None;
         let index = cluster.applied.max(1);
         cluster.applied = index;
         let cluster_epoch = epoch_of(&self.cluster_id) + EPOCHS_AHEAD;

@@ -28,6 +28,10 @@ impl ClusterState {
         if self.removing.contains_key(&lease.holder) {
             return Outcome::refused(format!("{} is being removed", lease.holder));
         }
+        let name = self.name_of(lease.holder).unwrap_or_default();
+        if let Err(why) = self.check_grant_in_cutover(name, timeline) {
+            return Outcome::refused(why);
+        }
         let wanted = self.active_request().and_then(|order| order.candidate.as_deref());
         if self.is_outside_failsafe(lease.holder, wanted) {
             return Outcome::refused(
@@ -53,6 +57,7 @@ impl ClusterState {
             self.sync_version = index;
         }
         self.record_decision(decision);
+        self.cutover_after_grant(index);
         Outcome::Done
     }
 
@@ -219,7 +224,7 @@ impl ClusterState {
         self.only_if_drained &= self.failover.is_some();
     }
 
-    pub(super) fn clear_failover(&mut self, expected: Option<FailoverRequest>) -> Outcome {
+    pub(crate) fn clear_failover(&mut self, expected: Option<FailoverRequest>) -> Outcome {
         if expected.is_some() && expected != self.failover {
             return Outcome::refused("the request was replaced concurrently");
         }

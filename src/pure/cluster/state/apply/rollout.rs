@@ -12,6 +12,9 @@ type Changed = Result<(RollingRestart, Option<String>), &'static str>;
 
 impl ClusterState {
     pub(super) fn change_rollout(&mut self, index: u64, change: Change) -> Outcome {
+        if let (Change::Start { .. }, Err(why)) = (&change, self.check_no_cutover()) {
+            return Outcome::refused(why);
+        }
         let (restart, what) = match self.changed_rollout(change) {
             Ok(changed) => changed,
             Err(why) => return Outcome::refused(why),

@@ -1,0 +1,18 @@
+//! Replaces the cluster's data with a data directory that one member has prepared.
+//!
+//! A restore, a major upgrade and the undo of either share this *cutover*. One replicated record
+//! holds the operation. Each member derives its part from the record, and the `cutover` flow
+//! performs it.
+mod apply;
+mod change;
+mod record;
+mod rules;
+pub(crate) mod text;
+
+pub use change::{Change, Step};
+pub use record::{
+    Cutover, Drill, Job, Origin, Restore, Restored, Side, Stage, Target, TargetKind, Upgrade,
+};
+
+#[cfg(test)]
+pub(crate) mod tests;
