@@ -9,9 +9,11 @@ use super::cluster::pooler::Drain;
 use super::cluster::state::command::Command;
 use super::postgres::wal::lsn::Lsn;
 
+mod cutover_work;
 mod flow_input;
 mod report;
 
+pub use cutover_work::CutoverWork;
 pub use flow_input::{BUILT_IN_DELTA, FlowInput, Method, ReinitOptions, RejoinRules, Release};
 pub use report::{Inspection, Ran, Report, StartFault};
 

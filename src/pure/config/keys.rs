@@ -138,7 +138,7 @@ section! { TOP, compare_top(Config except path warnings), "";
     ctl: Separately "ctl";
     raft: Separately "raft";
     bootstrap: AtCreation "bootstrap";
-    postgresql: Separately "postgresql";
+    postgresql: Separately "postgresql" | "restore";
     pgbouncer: Now "pgbouncer";
     tags: Now "tags" | "site";
     watchdog: Separately "watchdog";
@@ -195,7 +195,7 @@ section! { POSTGRESQL, compare_postgresql(Postgresql except settings), "postgres
     connect_address: Now "connect_address";
     proxy_address: Now "proxy_address";
     data_dir: RestartSurus "data_dir";
-    bin_dir: RestartSurus "bin_dir";
+    bin_dir: Separately "bin_dir";
     bin_names: RestartSurus "bin_name";
     config_dir: RestartSurus "config_dir";
     config_base_name: RestartSurus "config_base_name";
@@ -255,7 +255,7 @@ const SECTIONS: [(&str, &[Key]); 8] = [
 ];
 
 /// The keys that are read as part of another key's value, by the path of their section.
-const NESTED: [(&str, &str); 12] = [
+const NESTED: [(&str, &str); 13] = [
     (
         "bootstrap",
         "dcs initdb method methods pg_hba post_bootstrap post_init users method_timeout \
@@ -270,9 +270,10 @@ const NESTED: [(&str, &str); 12] = [
         "postgresql.bin_name",
         "pg_ctl initdb pg_controldata pg_basebackup postgres pg_isready pg_rewind",
     ),
-    ("postgresql.callbacks", "on_start on_stop on_restart on_reload on_role_change"),
+    ("postgresql.callbacks", "on_start on_stop on_restart on_reload on_role_change on_cutover"),
     ("raft.tls", "certfile keyfile keyfile_password cafile"),
     ("restapi.authentication", "username password"),
+    ("restore", "method args check"),
     ("security", "remote_commands"),
     (
         "standby_cluster",

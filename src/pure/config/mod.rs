@@ -50,7 +50,7 @@ pub use section::site::CrossSite;
 pub use section::tags::Tags;
 pub use value::host_port::{HostPort, NotAnAddress, is_loopback};
 pub use value::join_token::JoinToken;
-pub use value::shell_words::split as command_words;
+pub use value::shell_words::{quote as quote_word, split as command_words};
 
 /// libpq keywords that an account in `postgresql.authentication` may set besides name and password.
 pub const LIBPQ_KEYWORDS: [&str; 10] = [

@@ -17,7 +17,7 @@ const PUBLIC: &str = "application_name bin_dir bind_addr callbacks_mode config_d
     pg_ctl_timeout port primary_slot_name proxy_address recovery_min_apply_delay scope self_addr \
     tags watchdog";
 /// The keys that hold a command, besides `command` and those that end in `_command`.
-const COMMANDS: &str = "before_stop on_reload on_restart on_role_change on_start on_stop \
+const COMMANDS: &str = "before_stop on_cutover on_reload on_restart on_role_change on_start on_stop \
     post_bootstrap post_init pre_promote";
 /// The modules of PostgreSQL whose parameters are public. Any other may hold an application's key.
 const MODULES: &str = "auto_explain pg_prewarm pg_stat_statements";

@@ -7,6 +7,7 @@
 //!
 //! The effect of each key is declared in `keys.rs`.
 use std::fmt;
+use std::path::PathBuf;
 
 use super::keys::{self, Reload};
 use super::{Config, PostgresSettings, Postgresql, Raft};
@@ -154,6 +155,14 @@ fn raft_passwords(keys: &mut Keys, old: &Raft, new: &mut Raft) {
 
 fn postgresql(keys: &mut Keys, old: &Postgresql, new: &mut Postgresql) {
     add(keys, keys::compare_postgresql(old, new));
+    // A `bin_dir` that names no version is used when the version of the data changes.
+    let names_version = |dir: &PathBuf| !dir.to_string_lossy().contains("{major}");
+    if old.bin_dir != new.bin_dir && new.bin_dir.as_ref().is_some_and(names_version) {
+        keys.push(("postgresql.bin_dir", Effect::RestartSurus));
+        new.bin_dir.clone_from(&old.bin_dir);
+    } else if old.bin_dir != new.bin_dir {
+        keys.push(("postgresql.bin_dir", Effect::Now));
+    }
     // PostgreSQL does not listen on the new address until it is restarted.
     let moves = (&old.listen_addresses, old.port) != (&new.listen_addresses, new.port);
     let connect = keys.iter_mut().find(|(key, _)| *key == "postgresql.connect_address");

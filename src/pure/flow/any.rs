@@ -18,6 +18,7 @@ use crate::chart::{Name, Names};
 use crate::cluster::Millis;
 use crate::cluster::pooler::Drain;
 use crate::config;
+use crate::flow::cutover::Cutover;
 use crate::machine::any::{self, AnyEffect, AnyJournal, AnyMachine};
 use crate::machine::{Flow, FollowsSituation};
 use crate::operation::{FlowInput, StartAs, StopMode};
@@ -58,6 +59,7 @@ flows!(
     Restart,
     StandbyLeader,
     Rollout,
+    Cutover,
 );
 
 /// The ID of the node flow, which is the parent of all other flows.

@@ -7,6 +7,7 @@
 pub mod any;
 pub mod bootstrap;
 pub mod cluster_init;
+pub mod cutover;
 pub mod demote;
 pub mod node;
 pub mod promote;

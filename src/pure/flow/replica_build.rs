@@ -226,7 +226,7 @@ impl Implementation<Names, Input<ReplicaBuild>> for ReplicaBuild {
             Guard::WasRefusedBefore => self.refused,
             Guard::CopyIsUseless => self.copy_is_useless(input),
             Guard::CanResume => self.can_resume(input),
-            Guard::KeepsData => self.method().keep_data,
+            Guard::KeepsData => self.method().keep_data && !is_built_in(self.method()),
             Guard::SourceRemains => {
                 is_built_in(self.method()) && self.source_at + 1 < self.sources.len()
             }

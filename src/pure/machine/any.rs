@@ -181,6 +181,10 @@ pub trait AnyMachine {
     fn knowledge(&self) -> Value;
     /// Returns the machine for downcasting by callers that know the flow's type.
     fn as_any(&self) -> &dyn Any;
+    /// Like [`AnyMachine::as_any`], for callers that pass an event of that flow.
+    fn as_any_mut(&mut self) -> Option<&mut dyn Any> {
+        None
+    }
     /// See [`super::Flow::problem`].
     fn problem(&self) -> Option<&str>;
     /// Returns the name of the delay at this index of the chart's table.
@@ -236,19 +240,27 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
         self
     }
 
+    fn as_any_mut(&mut self) -> Option<&mut dyn Any> {
+        Some(self)
+    }
+
     fn problem(&self) -> Option<&str> {
         Machine::knowledge(self).problem()
     }
 
     fn delay_name(&self, index: usize) -> Option<&'static str> {
-        Some(super::Delay::<F>::at(index).text())
+        super::Delay::<F>::ALL.get(index).map(|(_, text)| *text)
     }
 
     fn answer(&mut self, answer: Answer, journal: &mut dyn AnyJournal) -> Written {
         let input = match answer {
             Answer::Done { visit, report } => Input::Done { visit, report },
             Answer::Failed { visit, problem } => Input::Failed { visit, problem },
-            Answer::Elapsed { visit, delay } => Input::Elapsed { visit, delay: Name::at(delay) },
+            Answer::Elapsed { visit, delay } => match super::Delay::<F>::ALL.get(delay) {
+                Some(&(delay, _)) => Input::Elapsed { visit, delay },
+                // The timer belongs to the flow that this one has replaced.
+                None => return Ok(None),
+            },
         };
         handle_and_persist(self, input, journal)
     }
@@ -258,6 +270,18 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
             Some(event) => handle_and_persist(self, Input::Event(event), journal),
             None => Ok(None),
         }
+    }
+}
+
+/// Passes an event to a machine of the flow `F`. A machine of another flow ignores it.
+pub(super) fn deliver<F: FollowsSituation>(
+    machine: &mut dyn AnyMachine,
+    event: F::Event,
+    journal: &mut dyn AnyJournal,
+) -> Written {
+    match machine.as_any_mut().and_then(|it| it.downcast_mut::<Machine<F>>()) {
+        Some(machine) => handle_and_persist(machine, Input::Event(event), journal),
+        None => Ok(None),
     }
 }
 
@@ -292,7 +316,17 @@ pub fn start<F: FollowsSituation>(
     knowledge: F,
     journal: &mut dyn AnyJournal,
 ) -> io::Result<(Box<dyn AnyMachine>, Vec<AnyEffect>)> {
-    let (machine, step) = Machine::start(knowledge);
+    start_at(knowledge, 1, journal)
+}
+
+/// Like [`start`], but counts the visits from `visit`, so that the machine drops the results that
+/// its predecessor in the same driver has requested.
+pub(super) fn start_at<F: FollowsSituation>(
+    knowledge: F,
+    visit: u64,
+    journal: &mut dyn AnyJournal,
+) -> io::Result<(Box<dyn AnyMachine>, Vec<AnyEffect>)> {
+    let (machine, step) = Machine::start_at(knowledge, visit);
     let effects = untyped(step.persist(&mut Typed(journal))?);
     Ok((Box::new(machine), effects))
 }

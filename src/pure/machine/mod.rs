@@ -93,8 +93,12 @@ pub struct Machine<F: Flow> {
 impl<F: Flow> Machine<F> {
     /// Returns a machine in the chart's initial state, and the step that persists its first record.
     pub fn start(knowledge: F) -> (Machine<F>, Step<F>) {
+        Machine::start_at(knowledge, 1)
+    }
+
+    pub(crate) fn start_at(knowledge: F, visit: u64) -> (Machine<F>, Step<F>) {
         let mut machine = Machine::initial(knowledge);
-        (machine.visit, machine.seq) = (1, 1);
+        (machine.visit, machine.seq) = (visit, 1);
         let effects = machine.entry_effects();
         let record = machine.record(None, "start".to_owned());
         (machine, Step { record, input: Input::Start, effects })

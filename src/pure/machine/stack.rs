@@ -13,6 +13,8 @@
 //! 5. A frame that leaves its state cancels the operation, the delays and the child of that state.
 //! 6. An occurrence is delivered to the parent first, and then to the child that the parent has at
 //!    that point.
+mod root;
+
 use std::io;
 
 use serde::{Deserialize, Serialize};
@@ -102,6 +104,8 @@ pub struct Frame {
     cause: String,
     /// The failure that caused the last transition, if any.
     failure: Option<Failure>,
+    /// `None` unless this is the frame at the bottom of the stack.
+    parked: Option<Box<root::Parked>>,
 }
 
 enum Failure {
@@ -194,7 +198,8 @@ impl Frame {
         let mut journal =
             RunJournal { run: &mut run, visit: &mut visit, cause: &mut cause, journal };
         let (machine, effects) = start(&mut journal)?;
-        let frame = Frame { machine, run, visit, resumed: false, cause, failure: None };
+        let frame =
+            Frame { machine, run, visit, resumed: false, cause, failure: None, parked: None };
         let orders = frame.orders(effects);
         Ok((frame, orders))
     }
@@ -206,7 +211,7 @@ impl Frame {
         let (machine, effects) = flows::resume(flow, last)?;
         let visit = machine.visit();
         let failure = error_in(&cause).map(|error| Failure::Error(error.to_owned()));
-        let frame = Frame { machine, run, visit, resumed: true, cause, failure };
+        let frame = Frame { machine, run, visit, resumed: true, cause, failure, parked: None };
         let orders = frame.orders(effects);
         Some((frame, orders))
     }

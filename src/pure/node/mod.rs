@@ -2,6 +2,8 @@
 pub mod archive_bypass;
 pub mod assess;
 pub mod catch_up;
+pub mod cutover_part;
+pub mod cutover_role;
 pub mod lease_in_pause;
 pub mod outdated_state;
 pub mod paused_replay;

@@ -1,5 +1,6 @@
 //! Keeps the current state and data of each running flow as typed values, so that no component has
 //! to parse them from the output shown to operators.
+use crate::flow::cutover::{self, Cutover};
 use crate::flow::node;
 use crate::flow::node::Node;
 use crate::flow::replica_build::{self, ReplicaBuild};
@@ -7,6 +8,7 @@ use crate::flow::restart::{self, Restart};
 use crate::flow::standby_leader::{self, StandbyLeader};
 use crate::machine::any::AnyMachine;
 use crate::machine::{Flow, Machine, State};
+use crate::node::cutover_role::acts_as;
 use crate::operation::Source;
 
 /// The state and knowledge of one running flow.
@@ -19,6 +21,7 @@ pub struct Flows {
     build: Known<ReplicaBuild>,
     standby_leader: Known<StandbyLeader>,
     restart: Known<Restart>,
+    cutover: Known<Cutover>,
 }
 
 impl Flows {
@@ -28,6 +31,7 @@ impl Flows {
         update_if_matching(&mut self.build, machine);
         update_if_matching(&mut self.standby_leader, machine);
         update_if_matching(&mut self.restart, machine);
+        update_if_matching(&mut self.cutover, machine);
     }
 
     /// Records that the flow with this ID is no longer running.
@@ -37,12 +41,19 @@ impl Flows {
             ReplicaBuild::ID => self.build = None,
             StandbyLeader::ID => self.standby_leader = None,
             Restart::ID => self.restart = None,
+            Cutover::ID => self.cutover = None,
             _ => {}
         }
     }
 
     pub fn node_state(&self) -> Option<node::State> {
-        self.node.as_ref().map(|(state, _)| *state)
+        let replaced = self.cutover.as_ref().map(|(state, flow)| acts_as(*state, flow));
+        replaced.or(self.node.as_ref().map(|(state, _)| *state))
+    }
+
+    /// Returns the state and the knowledge of the `cutover` flow while it replaces the `node` flow.
+    pub fn cutover(&self) -> Option<(cutover::State, &Cutover)> {
+        self.cutover.as_ref().map(|(state, flow)| (*state, flow))
     }
 
     /// Returns the index of the entry that ended the last lease whose leader this standby detached
@@ -85,6 +96,10 @@ impl Flows {
     /// The outer `None` means that it is currently unknown. The next operation that sets the
     /// upstream writes the files with the settings in effect at that time.
     pub fn upstream_in_use(&self) -> Option<Option<Source>> {
+        if let Some((_, flow)) = &self.cutover {
+            let built = self.running_build().and_then(|(_, build)| build.upstream.as_ref());
+            return built.or(flow.upstream()).cloned().map(Some);
+        }
         let (state, node) = self.node.as_ref()?;
         if *state == node::State::Building
             && let Some((_, build)) = &self.build

@@ -10,6 +10,7 @@ use super::reader::Section;
 use super::tree::{Kind, Node};
 use super::yaml;
 use super::{env, patroni_forms, unknown_keys};
+use crate::config::section::restore;
 use crate::config::section::{
     bootstrap_parse, daemon, log, pgbouncer, postgresql_parse, site, tags,
 };
@@ -202,10 +203,11 @@ fn read(path: &Path, top: &Section, env: &BTreeMap<String, String>) -> Config {
         &raft,
     );
     let postgresql_section = top.child("postgresql");
-    let postgresql = postgresql_section
+    let mut postgresql = postgresql_section
         .present()
         .then(|| postgresql_parse::read(&postgresql_section, &raft, env));
-    if let Some(postgresql) = &postgresql {
+    if let Some(postgresql) = &mut postgresql {
+        postgresql.spare_methods.extend(restore::read(top));
         let host = &postgresql.connect_address.host;
         daemon::check_loopback(&postgresql_section, "connect_address", host, &raft);
     }

@@ -17,5 +17,6 @@ pub(crate) mod raft_access;
 pub(crate) mod raft_tls;
 pub(crate) mod rest_tls;
 pub(crate) mod rest_users;
+pub mod restore;
 pub(crate) mod site;
 pub mod tags;

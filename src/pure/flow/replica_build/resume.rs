@@ -15,8 +15,9 @@ impl ReplicaBuild {
     /// Returns true if the check found reusable contents and this build may use them. A
     /// reinitialization without `keep_data` may not, because it is also requested for damaged data.
     pub(super) fn can_resume(&self, input: &Input<Self>) -> bool {
-        let is_wanted =
-            self.permission == WipePermission::OwnLeftovers || self.reinit.keep_data == Some(true);
+        let is_wanted = self.permission == WipePermission::OwnLeftovers
+            || self.reinit.keep_data == Some(true)
+            || super::is_built_in(self.method()) && self.method().keep_data;
         let is_reusable = matches!(input, Input::Done { report: Report::Resumable, .. });
         is_reusable && is_wanted && !self.has_useless_copy
     }

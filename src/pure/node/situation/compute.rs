@@ -17,6 +17,7 @@ use crate::cluster::state::{FailoverRequest, Purpose};
 use crate::cluster::sync::{SyncStep, next_step, unheard, waits_for_nobody};
 use crate::node::wipe_check::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE, is_permitted_by};
 use crate::operation::RejoinRules;
+use crate::operation::{BUILT_IN_DELTA, Method};
 
 impl Situation {
     /// Returns the situation that these sources describe.
@@ -168,13 +169,26 @@ fn runs_foreign_cluster(s: &Sources, own: Option<&Facts>) -> bool {
     known.is_some() && found.is_some_and(|found| !found.is_empty() && Some(found) != known)
 }
 
+/// Returns the replica creation methods. After a cutover, the data is mostly current, so a delta
+/// copy that reuses it precedes the configured methods.
+fn methods(s: &Sources) -> Vec<Method> {
+    if !s.cluster.name_of(s.own).is_some_and(|name| s.cluster.is_refreshing(name)) {
+        return s.methods.clone();
+    }
+    let built_in =
+        |name: &str, keep_data| Method { name: name.into(), keep_data, no_leader: false };
+    let others = s.methods.iter().filter(|it| it.name != BUILT_IN_DELTA).cloned();
+    let default = s.methods.is_empty().then(|| built_in("basebackup", false));
+    [built_in(BUILT_IN_DELTA, true)].into_iter().chain(others).chain(default).collect()
+}
+
 fn rules(s: &Sources) -> RejoinRules {
     let removes = |key: &str| is_permitted_by(key, s.settings, s.dynamic);
     RejoinRules {
         use_pg_rewind: s.settings.use_pg_rewind == Some(true),
         remove_on_rewind_failure: removes(ON_REWIND_FAILURE),
         remove_on_diverged_timelines: removes(ON_DIVERGED_TIMELINES),
-        methods: s.methods.clone(),
+        methods: methods(s),
         system_identifier: s.cluster.system_identifier().unwrap_or_default().to_string(),
         leader_epoch: s.cluster.epoch,
     }

@@ -1,0 +1,230 @@
+//! Reads the `restore` section and `on_cutover`, and builds the method of a restore from them.
+//!
+//! [`Config`] and [`Postgresql`] cannot get a field without breaking programs that match them
+//! exhaustively. Each of these values is therefore an entry of `spare_methods`, under a name that
+//! is not a key of the `postgresql` section. It is reloaded and redacted like a method's command.
+use serde_json::{Map, Value};
+
+use crate::cluster::cutover::Restore;
+use crate::config::parse::reader::Section;
+use crate::config::value::shell_words::quote;
+use crate::config::{
+    Config, CreateMethod, CustomMethod, PostgresSettings, Postgresql, ReplicaMethod, command_words,
+};
+use crate::problem::{Problem, problem};
+
+const METHOD: &str = "restore: method";
+const ARGS: &str = "restore: args";
+const CHECK: &str = "restore: check";
+const ON_CUTOVER: &str = "callbacks: on_cutover";
+
+const PLACEHOLDERS: [&str; 4] = ["type", "target", "timeline", "backup"];
+
+/// The methods that copy a running server or create an empty one.
+pub(crate) const BUILT_IN: [&str; 3] = ["basebackup", "delta", "initdb"];
+
+/// Returns the entries for `spare_methods`.
+pub(crate) fn read(top: &Section) -> Vec<ReplicaMethod> {
+    let section = top.child("restore");
+    let [method, args, check] = ["method", "args", "check"].map(|key| section.filled_text(key));
+    if let Some(name) = method.as_deref().filter(|name| BUILT_IN.contains(name)) {
+        section.fault("method", format!("`{name}` restores no backup; name a custom method"));
+    }
+    if let Some(Err(why)) = args.as_deref().map(|args| arguments(args, |_| Some(String::new()))) {
+        section.fault("args", why.to_string());
+    }
+    let callback = top.child("postgresql").child("callbacks").filled_text("on_cutover");
+    let values = [(METHOD, method), (ARGS, args), (CHECK, check), (ON_CUTOVER, callback)];
+    let entry =
+        |name: &str, command| ReplicaMethod { name: name.into(), command, ..Default::default() };
+    values.into_iter().filter_map(|(name, value)| Some(entry(name, value?))).collect()
+}
+
+fn value<'a>(own: &'a Postgresql, name: &str) -> Option<&'a str> {
+    own.spare_methods.iter().find(|it| it.name == name).map(|it| it.command.as_str())
+}
+
+/// Returns `restore.check`.
+pub fn check(config: &Config) -> Option<&str> {
+    value(config.postgresql.as_ref()?, CHECK)
+}
+
+/// Returns `on_cutover` from the node's file, or else from the dynamic configuration.
+pub fn on_cutover<'a>(config: &'a Config, dynamic: Option<&'a Value>) -> Option<&'a str> {
+    let shared = dynamic.and_then(|it| it["postgresql"]["callbacks"]["on_cutover"].as_str());
+    let shared = shared.filter(|command| !config.refuses_commands && !command.is_empty());
+    value(config.postgresql.as_ref()?, ON_CUTOVER).or(shared)
+}
+
+/// Returns the bootstrap method that performs `restore` on this node.
+///
+/// # Errors
+/// Returns an error if the node has no such method.
+pub fn method(
+    config: &Config,
+    settings: &PostgresSettings,
+    restore: &Restore,
+) -> Result<CustomMethod, Problem> {
+    let own = config.postgresql.as_ref().ok_or("a witness does not run PostgreSQL")?;
+    let mut method = find(config, own, restore.method.as_deref().or(value(own, METHOD)))?;
+    let args = value(own, ARGS).unwrap_or_default();
+    if restore.backup.is_some() && !args.contains("{backup}") {
+        return Err(problem!("--backup needs the placeholder {{backup}} in restore.args"));
+    }
+    let words = arguments(args, |name| match name {
+        "type" => Some(restore.target.kind.name().into()),
+        "target" => Some(restore.target.value.clone()),
+        "timeline" => Some(restore.timeline.to_string()),
+        _ => restore.backup.clone(),
+    })?;
+    // The command is split into words again, and is not passed to a shell.
+    method.command.extend(words.iter().map(|word| format!(" {}", quote(word))));
+    let is_command = |(name, _): &(&String, &Value)| name.eq_ignore_ascii_case("restore_command");
+    let own_conf = method.recovery_conf.iter().flatten();
+    let command =
+        own_conf.chain(&settings.recovery_conf).chain(&settings.parameters).find(is_command);
+    let mut conf =
+        Map::from_iter(command.map(|(_, text)| ("restore_command".into(), text.clone())));
+    let target = format!("recovery_target_{}", restore.target.kind.name());
+    conf.insert(target, restore.target.value.as_str().into());
+    conf.insert("recovery_target_inclusive".into(), (!restore.exclusive).into());
+    conf.insert("recovery_target_timeline".into(), restore.timeline.to_string().into());
+    conf.insert("recovery_target_action".into(), "promote".into());
+    Ok(CustomMethod { recovery_conf: Some(conf), keep_existing_recovery_conf: false, ..method })
+}
+
+/// Returns the named method, or else the first custom replica method, or else the first custom
+/// bootstrap method.
+fn find(config: &Config, own: &Postgresql, name: Option<&str>) -> Result<CustomMethod, Problem> {
+    let spare = own.spare_methods.iter().filter(|it| name.is_some() && !it.name.contains(": "));
+    let replica = own.create_replica_methods.iter().chain(spare);
+    let replica = replica.filter(|it| it.name != "basebackup" && !it.is_delta()).map(as_bootstrap);
+    let bootstrap = config.bootstrap.iter().flat_map(|section| &section.methods);
+    let bootstrap = bootstrap.filter_map(|method| match method {
+        CreateMethod::Custom(method) => Some(method.clone()),
+        CreateMethod::Initdb => None,
+    });
+    let found = replica.chain(bootstrap).find(|it| name.is_none_or(|name| it.name == name));
+    found.ok_or_else(|| match name {
+        Some(name) => problem!(
+            "{} has no method named {name}; define postgresql.{name}.command in its file",
+            config.name
+        ),
+        None => problem!(
+            "{} has no method that restores a backup; add one to \
+             postgresql.create_replica_methods, or set restore.method",
+            config.name
+        ),
+    })
+}
+
+/// Returns a bootstrap method that passes the arguments that the replica method receives without
+/// a source.
+fn as_bootstrap(method: &ReplicaMethod) -> CustomMethod {
+    let is_internal = |key: &str| ["no_params", "no_leader", "keep_data"].contains(&key);
+    let mut extra = method.extra.clone();
+    match method.no_params {
+        true => extra.retain(|(key, _)| !is_internal(key)),
+        false => extra
+            .extend([("role", "replica"), ("connstring", "")].map(|(k, v)| (k.into(), v.into()))),
+    }
+    let command = if method.command.is_empty() { &method.name } else { &method.command };
+    let (name, command) = (method.name.clone(), command.clone());
+    CustomMethod { name, command, no_params: method.no_params, extra, ..CustomMethod::default() }
+}
+
+/// Splits `template` into words and replaces their placeholders. A word whose placeholder has no
+/// value is omitted. A value is never split or searched for placeholders.
+fn arguments(template: &str, of: impl Fn(&str) -> Option<String>) -> Result<Vec<String>, Problem> {
+    let words =
+        command_words(template).ok_or("has an unterminated quote; add the closing quote")?;
+    let mut expanded = Vec::new();
+    for word in words {
+        let mut parts = word.split('{');
+        let mut text = parts.next().map(str::to_owned);
+        for part in parts {
+            let known = part.split_once('}').filter(|(name, _)| PLACEHOLDERS.contains(name));
+            let (name, rest) = known.ok_or(
+                "has an unknown placeholder; use {type}, {target}, {timeline} or {backup}",
+            )?;
+            text = text.zip(of(name)).map(|(text, value)| text + &value + rest);
+        }
+        expanded.extend(text);
+    }
+    Ok(expanded)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::cutover::{Target, TargetKind};
+
+    fn load(more: &str) -> Result<Config, String> {
+        let text = format!(
+            "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\n\
+             raft: {{data_dir: /r, self_addr: '127.0.0.1:2'}}\n\
+             postgresql:\n  listen: '127.0.0.1:3'\n  data_dir: /d\n  \
+             authentication: {{replication: {{username: r}}}}\n{more}"
+        );
+        crate::config::load("f".as_ref(), &text, &Default::default())
+            .map_err(|faults| faults.iter().map(ToString::to_string).collect())
+    }
+
+    fn chosen(more: &str, restore: &Restore) -> Result<CustomMethod, Problem> {
+        method(&load(more).expect("the file is valid"), &PostgresSettings::default(), restore)
+    }
+
+    const TOOL: &str = "  create_replica_methods: [delta, tool]\n  \
+        tool: {command: get, no_params: true, keep_data: true}\n";
+
+    /// Spec: RES-1.
+    #[test]
+    fn target_reaches_method_as_one_argument() {
+        let value = r#"it's "$(x)" {backup} \ y"#;
+        let target = Target { kind: TargetKind::Name, value: value.into() };
+        let more =
+            format!("{TOOL}restore:\n  args: --type={{type}} -t{{target}} --set={{backup}}\n");
+        let method = chosen(&more, &Restore { target, ..Restore::default() }).expect("a method");
+        let words = command_words(&method.command).expect("the quotes are balanced");
+        assert_eq!(words, ["get", "--type=name", &format!("-t{value}")]);
+        assert!(method.extra.is_empty());
+        assert_eq!(method.recovery_conf.expect("a target")["recovery_target_name"], value);
+    }
+
+    /// Spec: RES-1.
+    #[test]
+    fn replica_method_precedes_bootstrap_method_whose_target_is_replaced() {
+        let bootstrap = "bootstrap:\n  method: old\n  old:\n    command: x\n    \
+            recovery_conf: {recovery_target_xid: 5, restore_command: fetch}\n";
+        let restore = Restore { timeline: 3, ..Restore::default() };
+        assert_eq!(chosen(&format!("{TOOL}{bootstrap}"), &restore).expect("found").name, "tool");
+        let conf = chosen(bootstrap, &restore).expect("found").recovery_conf.expect("settings");
+        assert_eq!(
+            (&conf["restore_command"], conf.get("recovery_target_xid")),
+            (&"fetch".into(), None)
+        );
+        assert_eq!(conf["recovery_target_timeline"], "3");
+    }
+
+    #[test]
+    fn missing_method_and_unused_backup_are_errors() {
+        let refused = |more: &str, restore: Restore| chosen(more, &restore).expect_err("refused");
+        assert!(refused("", Restore::default()).says("no method that restores a backup"));
+        let named = Restore { method: Some("other".into()), ..Restore::default() };
+        assert!(refused(TOOL, named).says("no method named other"));
+        let labeled = Restore { backup: Some("full".into()), ..Restore::default() };
+        assert!(refused(TOOL, labeled).says("{backup}"));
+    }
+
+    #[test]
+    fn invalid_section_is_rejected_with_its_key() {
+        for (section, wanted) in [
+            ("{method: delta}", "restore.method"),
+            ("{args: '--at={time}'}", "unknown placeholder"),
+            ("{args: '\"x'}", "unterminated quote"),
+        ] {
+            let faults = load(&format!("restore: {section}\n")).expect_err("the file is invalid");
+            assert!(faults.contains(wanted), "{faults}");
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! The operations that only the `cutover` flow runs. They are not variants of
+//! [`Operation`](super::Operation), because that released type cannot grow.
+use serde::{Deserialize, Serialize};
+
+/// An action on the node's environment. It must be idempotent, and takes its arguments from the
+/// flow's [`Assignment`](crate::node::cutover_part::Assignment).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CutoverWork {
+    /// Checks that this node can run the restore. Changes nothing.
+    CheckRestore,
+    /// Moves the replica's data aside, or deletes it if the request says so. Data that this restore
+    /// has already put in its place stays. PostgreSQL must be stopped.
+    SetAside,
+    /// Proposes `Restored` for the running isolated server.
+    Announce,
+    /// Starts the restored data as a primary that no client of the cluster can reach, and waits
+    /// until it accepts connections.
+    StartIsolated,
+    /// Marks the stopped data as a complete standby, and proposes `Released`. Fails if the data is
+    /// not the expected one.
+    Release,
+    /// Runs pg_upgrade. The primary must have shut down cleanly.
+    Convert,
+    /// Moves the old data aside and the upgraded data into its place, and proposes `Installed`.
+    Install,
+    /// Deletes the restored or upgraded data, and makes the previous data usable again. Does
+    /// nothing to data that the operation has not replaced.
+    MoveBack,
+}
