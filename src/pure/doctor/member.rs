@@ -11,11 +11,13 @@ use crate::postgres::wal::lsn::Lsn;
 const RETAINED_WAL_MAX: u64 = 1 << 30;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
-    let mut found = Vec::new();
+    let (mut found, record) = (Vec::new(), snapshot.view.cluster.cutover());
     let members = snapshot.view.cluster.members.iter().filter(|(_, member)| !member.witness);
     for (&id, member) in members {
         let is_reachable = snapshot.is_connected(id) || snapshot.is_relayed(id);
         let member_findings = match snapshot.heard(id).filter(|_| is_reachable) {
+            // The finding about the cutover explains why this server is out of service.
+            Some(_) if record.is_some_and(|it| it.parks(&member.name)) => Vec::new(),
             Some(heard) => of_facts(snapshot, &heard.facts),
             None => {
                 let last = snapshot.view.facts.get(&id);

@@ -1,7 +1,7 @@
 //! Builds the responses of `GET /cluster` and `GET /history` from each member's latest known facts.
 use serde_json::{Map, Value, json};
 
-use super::admin::{pause, rollout};
+use super::admin::{cutover, pause, rollout};
 use super::bodies::cluster::{
     Cluster, Extension, FailedBootstrap, Lag, LeaderChange as ChangeStep, MemberDetails,
     MemberObstacle, Row, ScheduledSwitchover,
@@ -211,6 +211,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
         resume_waits_for: cluster.resume_waits_for().map(Into::into),
         no_synchronous: snapshot.without_synchronous().map(Into::into),
         rollout: rollout::status(snapshot),
+        cutover: cutover::status(snapshot),
         joining: snapshot.view.joining.clone(),
         standby: standby::remote(snapshot),
         initialize_failure: cluster.initialize_failure.clone().map(|it| FailedBootstrap {

@@ -3,6 +3,7 @@
 //! Names, types and labels match Patroni's, because alert rules depend on them. The help texts
 //! differ.
 pub mod certificates;
+mod cutover;
 mod own;
 mod replacements;
 
@@ -21,6 +22,7 @@ pub fn text(snapshot: &Snapshot) -> String {
     cluster(&mut page, snapshot);
     own::own(&mut page, snapshot);
     replacements::add(&mut page, snapshot);
+    cutover::add(&mut page, snapshot);
     page.text
 }
 

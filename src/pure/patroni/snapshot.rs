@@ -118,11 +118,14 @@ impl<'a> Snapshot<'a> {
         seen > 0 && seen.saturating_add(self.dynamic.ttl_ms) > self.now
     }
 
-    /// Returns true if a rolling restart is about to stop this replica. Without a quorum it cannot
-    /// proceed, so the replica stays in service.
+    /// Returns true if this replica must get no clients: a rolling restart or a restore is about to
+    /// stop it, or its data is not the cluster's. Without a quorum the first two cannot proceed, so
+    /// the replica stays in service.
     pub(crate) fn is_draining(&self) -> bool {
-        let restart = self.view.cluster.rollout.as_ref();
-        restart.is_some_and(|it| it.drains(self.view.own_id)) && self.leader().is_some()
+        let (cluster, name) = (&self.view.cluster, &self.view.own_name);
+        let restarts = cluster.rollout.as_ref().is_some_and(|it| it.drains(self.view.own_id));
+        (restarts || cluster.drains_for_restore(name)) && self.leader().is_some()
+            || cluster.withheld(name).is_some()
     }
 
     /// Returns the leader if a majority has confirmed it within the last ttl. A leader known only

@@ -1,6 +1,7 @@
 //! Builds the responses of `GET /why`, which explain the last change of primary, a missing primary,
 //! and whether each member could be promoted. `surus ctl why` prints them.
 pub(crate) mod change;
+mod cutover;
 pub(crate) mod loss;
 pub mod milestones;
 pub(crate) mod origin;
@@ -46,7 +47,8 @@ pub fn explain(snapshot: &Snapshot, trusted: bool) -> Explanation {
         quorum: snapshot.fresh(),
         primary: primary.map(str::to_owned),
         no_primary,
-        last_change: change::last(snapshot, trusted),
+        last_change: change::last(snapshot, trusted)
+            .map(|it| cutover::explain(&snapshot.view.cluster, it)),
         members: promotion::all(snapshot),
     }
 }

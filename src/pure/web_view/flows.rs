@@ -8,6 +8,8 @@ use super::charts::{is_final, runs_child};
 use crate::cluster::Millis;
 use crate::doctor::Finding;
 use crate::flow::any::NODE;
+use crate::flow::cutover::Cutover;
+use crate::machine::Flow as _;
 use crate::patroni::snapshot::Snapshot;
 use crate::view::{MachineView, TransitionView};
 
@@ -90,7 +92,8 @@ impl NodeReport {
             it.flow == NODE || !is_final(&it.flow, &it.state).unwrap_or(it.waiting_for.is_empty())
         };
         let mut machines: Vec<&Machine> = self.machines.iter().filter(runs).collect();
-        machines.sort_by_key(|it| (it.flow != NODE, runs_child(&it.flow, &it.state) != Some(true)));
+        machines
+            .sort_by_key(|it| (!is_root(&it.flow), runs_child(&it.flow, &it.state) != Some(true)));
         machines.into_iter().map(|machine| self.flow(machine)).collect()
     }
 
@@ -223,9 +226,9 @@ pub(super) fn history(reports: &BTreeMap<String, Reported>) -> Vec<Step> {
 fn apply(stack: &mut Vec<Position>, flow: &str, transition: &Transition) {
     let depth = stack.iter().position(|it| it.flow == flow).unwrap_or_else(|| {
         let is_parent =
-            |it: &Position| it.flow == NODE || runs_child(&it.flow, &it.state) == Some(true);
+            |it: &Position| is_root(&it.flow) || runs_child(&it.flow, &it.state) == Some(true);
         let parent = stack.iter().rposition(is_parent);
-        stack.truncate(parent.filter(|_| flow != NODE).map_or(0, |parent| parent + 1));
+        stack.truncate(parent.filter(|_| !is_root(flow)).map_or(0, |parent| parent + 1));
         stack.push(Position::new(flow));
         stack.len() - 1
     });
@@ -233,6 +236,11 @@ fn apply(stack: &mut Vec<Position>, flow: &str, transition: &Transition) {
         stack.truncate(depth + 1);
     }
     stack[depth].follow(transition);
+}
+
+/// Returns true for the two flows that replace each other at the bottom of the stack.
+fn is_root(flow: &str) -> bool {
+    [NODE, Cutover::ID].contains(&flow)
 }
 
 fn clipped(name: &str) -> String {

@@ -25,6 +25,7 @@ use crate::cluster::Millis;
 use crate::config::redact::redacted;
 use crate::doctor::{self, Finding};
 use crate::dump;
+use crate::patroni::admin::cutover;
 use crate::patroni::format::strip_output;
 use crate::patroni::snapshot::Snapshot;
 use crate::patroni::why::{self, Explanation};
@@ -75,7 +76,7 @@ impl Data {
             node: Some(snapshot.config.name.clone()),
             at_ms: flows::millis(wall).unwrap_or_default(),
             summary: dump::summary(snapshot, false),
-            notices: Vec::from_iter(snapshot.view.cluster.pause_is_active().then(|| PAUSED.into())),
+            notices: notices(snapshot),
             quorum: Some(snapshot.fresh()),
             quorum_age_ms: quorum_at.map(|at| snapshot.now.saturating_sub(at)),
             votes: members::votes(snapshot),
@@ -105,4 +106,13 @@ pub fn live(snapshot: &Snapshot, wall: &str, reports: &Reports) -> Value {
     });
     let findings = doctor::merged(&findings.collect::<Vec<_>>());
     published(&Data { findings, ..Data::of("live", snapshot, wall, reports) })
+}
+
+fn notices(snapshot: &Snapshot) -> Vec<String> {
+    let paused = snapshot.view.cluster.pause_is_active().then(|| PAUSED.into());
+    let open = cutover::status(snapshot).filter(|it| it.is_active()).map(|it| {
+        let next = it.next.map(|next| format!(" Next: {next}.")).unwrap_or_default();
+        format!("A {} is in the state {}: {}.{next}", it.operation, it.state, it.step)
+    });
+    paused.into_iter().chain(open).collect()
 }

@@ -1,5 +1,6 @@
 //! Validates the administrative requests of the REST API.
 pub mod config;
+pub mod cutover;
 pub mod fields;
 pub mod hba_check;
 pub mod pause;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::cutover::Progress;
 use super::is_default;
 use crate::cluster::facts::BuildProgress;
 use crate::config::{HostPort, Tags};
@@ -139,6 +140,8 @@ pub struct Extension {
     pub no_synchronous: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub rollout: Option<Rollout>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub cutover: Option<Progress>,
     #[serde(skip_serializing_if = "is_default")]
     pub joining: Option<String>,
     #[serde(skip_serializing_if = "is_default")]

@@ -251,8 +251,11 @@ fn validate(
     let request = FailoverRequest { leader, candidate, scheduled_at: None };
     let mut verdicts = switchover::verdicts(snapshot, &request);
     verdicts.retain(|(name, _)| request.candidate.as_deref().is_none_or(|named| named == *name));
-    let reasons =
-        verdicts.into_iter().map(|(name, it)| Some(format!("{name} {}", phrase(&it.err()?))));
+    let withheld = |name| snapshot.view.cluster.withheld(name).map(String::from);
+    let reasons = verdicts.into_iter().map(|(name, it)| {
+        let why = it.err()?;
+        Some(format!("{name} {}", withheld(name).unwrap_or_else(|| phrase(&why))))
+    });
     let reasons: Option<Vec<String>> = reasons.collect();
     Err(match reasons.filter(|reasons| refusal.code == 412 && !reasons.is_empty()) {
         Some(reasons) => format!("{} ({})", refusal.text, reasons.join("; ")),

@@ -134,8 +134,8 @@ pub fn ignored_target(settings: &PostgresSettings) -> Option<&str> {
     all.filter(|(_, value)| python_truth(value)).map(|(name, _)| name.as_str()).find(is_target)
 }
 
-const NO_TARGET: &str = "has no effect, because a standby has no recovery target. For point-in-time recovery, restore \
-     a backup with `bootstrap.method` and set the target in that method's recovery_conf";
+const NO_TARGET: &str = "has no effect, because a standby has no recovery target. For point-in-time recovery, \
+     run `surus ctl restore`";
 
 /// Returns true if `name` is still a parameter in the supported versions, unlike the switches and
 /// trigger files of recovery.conf.

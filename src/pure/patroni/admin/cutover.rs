@@ -1,0 +1,194 @@
+//! Validates `POST /cutover`, and describes a restore or major upgrade for `GET /cluster`.
+mod plan;
+mod request;
+
+use request::{Action, RestoreRequest};
+pub use request::{Request, parse};
+
+use crate::cluster::RaftId;
+use crate::cluster::cutover::{Change, Cutover, Job, Restore, Stage, Step, Upgrade};
+use crate::cluster::failover::eligibility::is_promotable;
+use crate::cluster::rollout::readiness::is_strict;
+use crate::cluster::rollout::survey::Survey;
+use crate::config::effective;
+use crate::config::section::restore;
+use crate::patroni::Answer;
+use crate::patroni::bodies::cutover::{Plan, Progress};
+use crate::patroni::snapshot::Snapshot;
+use crate::postgres::version::Version;
+
+/// Returns the plan, and the change that carries it out. There is no change for a dry run, or
+/// if the same operation is already in progress.
+///
+/// # Errors
+/// Returns the response if the request is refused.
+pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Plan, Option<Change>), Answer> {
+    let cluster = &snapshot.view.cluster;
+    let known = cluster.cutover();
+    let version = known.map_or(0, |it| it.version);
+    if let Some(record) = known.filter(|it| request.repeats(it)) {
+        let plan = Plan { resumes: true, member: record.member.clone(), ..Plan::default() };
+        return Ok((plan, None));
+    }
+    if request.version.is_some_and(|confirmed| confirmed != version) {
+        return Err(Answer::new(409, "the operation has changed since the plan was made"));
+    }
+    let conflict = |why: String| Answer::new(409, why);
+    let refusal = |why: String| Answer::new(412, why);
+    let step = match (&request.action, known) {
+        (Action::Restore(wanted), _) => {
+            cluster.check_no_cutover().map_err(conflict)?;
+            start_restore(snapshot, wanted).map_err(refusal)?
+        }
+        (Action::Upgrade(wanted), _) => {
+            cluster.check_no_cutover().map_err(conflict)?;
+            start_upgrade(snapshot, wanted).map_err(refusal)?
+        }
+        (Action::Control(step), Some(record)) => {
+            request.check_kind(record).map_err(conflict)?;
+            cluster.check_cutover_request(record, step).map_err(conflict)?;
+            step.clone()
+        }
+        (Action::Control(_), None) => {
+            return Err(conflict("no restore or upgrade is in progress".into()));
+        }
+    };
+    let change = Change::new(version, step.clone());
+    cluster
+        .check_command_supported(&change.clone().into())
+        .map_err(|why| refusal(why.to_string()))?;
+    if plan::switches(&step) && is_strict(snapshot.dynamic) && !request.allow_waiting_commits {
+        return Err(refusal(String::from(
+            "with synchronous_mode_strict, commits wait after the switch until a replica has the \
+             new data; accept the wait with --allow-waiting-commits",
+        )));
+    }
+    let plan = Plan { version, ..plan::of(snapshot, &step) };
+    match plan.obstacles.join("; ") {
+        all if all.is_empty() || request.dry_run => {
+            Ok((plan, (!request.dry_run).then_some(change)))
+        }
+        all => Err(refusal(all)),
+    }
+}
+
+fn survey<'a>(snapshot: &Snapshot<'a>) -> Survey<'a> {
+    let cluster = &snapshot.view.cluster;
+    let leader = cluster.lease.as_ref().map_or(0, |lease| lease.holder);
+    let responsive = cluster.members.keys().filter(|id| snapshot.is_responsive(**id));
+    let facts = responsive.filter_map(|id| Some((*id, &*snapshot.heard(*id)?.facts))).collect();
+    Survey { cluster, dynamic: snapshot.dynamic, leader, facts }
+}
+
+/// Returns the replicas that can be promoted, with the synchronous standbys last.
+fn promotable(survey: &Survey) -> Vec<RaftId> {
+    let is_synchronous = |name| survey.cluster.sync.iter().any(|it| it.sync_standby.contains(name));
+    let mut found: Vec<_> = survey
+        .replicas()
+        .filter(|(_, member)| survey.cluster.withheld(&member.name).is_none())
+        .filter(|(id, _)| survey.facts.get(id).is_some_and(|it| is_promotable(it) && !it.leaving))
+        .map(|(id, member)| (is_synchronous(&member.name), &member.name, id))
+        .collect();
+    found.sort();
+    found.into_iter().map(|(_, _, id)| id).collect()
+}
+
+fn start_restore(snapshot: &Snapshot, wanted: &RestoreRequest) -> Result<Step, String> {
+    let (survey, cluster) = (survey(snapshot), &snapshot.view.cluster);
+    let leader = survey.facts.get(&survey.leader).and_then(|facts| facts.sql.as_ref());
+    let recorded = cluster.timelines.newest().unwrap_or(1).max(cluster.status.timeline);
+    let current = leader.map_or(recorded, |sql| sql.timeline);
+    let timeline = wanted.timeline.unwrap_or(current);
+    if ![1, current].contains(&timeline) && cluster.timelines.began(timeline).is_none() {
+        return Err(format!("timeline {timeline} is unknown; see `surus ctl history`"));
+    }
+    let restore = Restore { timeline, ..wanted.restore.clone() };
+    let chosen = || promotable(&survey).first().map(|id| survey.name(*id).to_owned());
+    let member = wanted.member.clone().or_else(chosen).ok_or(
+        "no replica that can be promoted responds; with one server, restore the backup by hand as \
+         the manual describes",
+    )?;
+    let job = Job::Restore(restore.clone());
+    cluster.check_cutover_may_start(&job, &member)?;
+    let id = snapshot.id_of(&member).unwrap_or_default();
+    let facts = survey.facts.get(&id).ok_or_else(|| format!("{member} is down or unreachable"))?;
+    if facts.nofailover() && !restore.is_drill {
+        return Err(format!("{member} is tagged nofailover, so it could not become the leader"));
+    }
+    if leader.is_none() && (restore.overwrite || restore.is_drill) {
+        return Err("--overwrite and --verify need a running leader; see `surus ctl why`".into());
+    }
+    if leader.is_some() {
+        survey.check_standby_remains(id).map_err(|why| format!("{why}; add a replica"))?;
+    }
+    if restore.is_drill {
+        let spared = survey.check_others(id, snapshot.dynamic.maximum_lag_on_failover);
+        spared.map_err(|why| format!("the cluster cannot spare {member}: {why}"))?;
+    }
+    if let Some(own) = snapshot.config.postgresql.as_ref().filter(|_| id == snapshot.view.own_id) {
+        let settings = effective(own, snapshot.dynamic);
+        restore::method(snapshot.config, &settings, &restore).map_err(|why| why.to_string())?;
+    }
+    Ok(Step::Start { job, member })
+}
+
+fn start_upgrade(snapshot: &Snapshot, wanted: &Upgrade) -> Result<Step, String> {
+    let survey = survey(snapshot);
+    let member = snapshot.leader().ok_or("the cluster has no leader; see `surus ctl why`")?;
+    let (_, sql) = survey.running(survey.leader)?;
+    let from = Version(sql.server_version).major();
+    if wanted.to <= from {
+        return Err(format!("the cluster runs PostgreSQL {from}; --to must be a higher version"));
+    }
+    let reserve = promotable(&survey).last().map(|id| survey.name(*id).to_owned());
+    let (system_identifier, timeline) = (sql.system_identifier.clone(), sql.timeline);
+    let job =
+        Job::Upgrade(Upgrade { from, reserve, system_identifier, timeline, ..wanted.clone() });
+    snapshot.view.cluster.check_cutover_may_start(&job, member)?;
+    Ok(Step::Start { job, member: member.to_owned() })
+}
+
+/// Returns the description of the current or last operation, if there has been one.
+pub(crate) fn status(snapshot: &Snapshot) -> Option<Progress> {
+    let record = snapshot.view.cluster.cutover()?;
+    let restored = record.restored.as_ref().filter(|_| record.stage == Stage::Ready);
+    let refreshing = record.outdated.iter().filter(|name| !record.is_reserve(name));
+    let returning = record.is_catching_up.then_some(&record.member);
+    Some(Progress {
+        operation: record.job.noun().into(),
+        goal: record.job.goal(),
+        state: record.state().into(),
+        id: record.id,
+        version: record.version,
+        member: record.member.clone(),
+        step: record.step(),
+        next: next(snapshot, record),
+        problem: record.problem.clone(),
+        reserve: record.reserve.as_ref().filter(|_| record.is_active()).map(|it| it.member.clone()),
+        refreshing: refreshing
+            .chain(returning)
+            .filter(|name| snapshot.id_of(name).is_some())
+            .cloned()
+            .collect(),
+        switches: record.switches,
+        is_following_up: record.needs_follow_up,
+        reached: record.restored.as_ref().map(|it| it.reached.clone()),
+        last_commit: record.restored.as_ref().and_then(|it| it.last_commit.clone()),
+        psql: restored.map(|it| it.psql.clone()),
+    })
+}
+
+fn next(snapshot: &Snapshot, record: &Cutover) -> Option<String> {
+    let cluster = &snapshot.view.cluster;
+    let nobody_is_eligible = cluster.decisions.last().is_some_and(|it| it.winner.is_none());
+    match (&record.origin, &record.reserve) {
+        (Some(origin), Some(_)) if record.stage == Stage::Switched && nobody_is_eligible => {
+            let (member, command) = (&origin.member, record.job.command());
+            Some(format!("wait for {member} to become the leader, or run `{command} --undo`"))
+        }
+        _ => record.next(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

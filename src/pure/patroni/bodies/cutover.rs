@@ -1,0 +1,51 @@
+//! The response to `POST /cutover`, and the description of its operation in `GET /cluster`.
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Plan {
+    /// True if the requested operation is already in progress.
+    pub resumes: bool,
+    /// The version of the record on which the plan is based, or 0.
+    pub version: u64,
+    /// The member that prepares the new data.
+    pub member: String,
+    pub steps: Vec<String>,
+    pub warnings: Vec<String>,
+    /// The reasons why the plan cannot be carried out.
+    pub obstacles: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    /// `restore`, `restore drill` or `major upgrade`.
+    pub operation: String,
+    pub goal: String,
+    pub state: String,
+    pub id: u64,
+    pub version: u64,
+    pub member: String,
+    pub step: String,
+    /// What the operator can do now.
+    pub next: Option<String>,
+    pub problem: Option<String>,
+    pub reserve: Option<String>,
+    /// The members that do not follow the leader yet, except the reserve.
+    pub refreshing: Vec<String>,
+    /// The number of switches, including those of an undo.
+    pub switches: u32,
+    /// True until the leader has run `on_cutover`.
+    pub is_following_up: bool,
+    /// Where recovery stopped, in the words of the timeline history.
+    pub reached: Option<String>,
+    pub last_commit: Option<String>,
+    /// The command that connects to the restored server while it is ready.
+    pub psql: Option<String>,
+}
+
+impl Progress {
+    pub fn is_active(&self) -> bool {
+        !matches!(self.state.as_str(), "finished" | "canceled")
+    }
+}
