@@ -22,6 +22,8 @@ use surus_pure::problem::{Problem, problem};
 pub const PROGRAMS: [&str; 6] =
     ["postgres", "pg_ctl", "initdb", "pg_controldata", "pg_basebackup", "pg_isready"];
 
+/// The placeholder in `bin_dir` for the major version of the data.
+const MAJOR: &str = "{major}";
 /// Timeout for a binary that only prints its version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -62,13 +64,24 @@ pub(crate) fn select_bin_dir(postgresql: &Postgresql) -> Result<PathBuf, Problem
     select(postgresql, data_version(&postgresql.data_dir).map(Version::major))
 }
 
+/// Like [`find_bin_dir_of`], but does not block.
+pub(crate) async fn bin_dir_of(own: &Postgresql, major: u32) -> Result<PathBuf, Problem> {
+    let own = own.clone();
+    crate::os::procfs::blocking(move || find_bin_dir_of(&own, major)).await?
+}
+
 fn select(postgresql: &Postgresql, wanted: Option<u32>) -> Result<PathBuf, Problem> {
-    if let Some(dir) = &postgresql.bin_dir {
-        return Ok(dir.clone());
-    }
+    let configured = postgresql.bin_dir.as_ref().map(|dir| dir.display().to_string());
+    let candidates = match (configured, wanted) {
+        (None, _) => candidates(),
+        (Some(dir), None) if dir.contains(MAJOR) => {
+            MANAGED.map(|major| dir.replace(MAJOR, &major.to_string()).into()).collect()
+        }
+        (Some(dir), _) => return Ok(dir.replace(MAJOR, &wanted.unwrap_or(0).to_string()).into()),
+    };
     let is_complete = |dir: &PathBuf| missing_programs(postgresql, dir).is_empty();
     let server = postgresql.bin_names.of("postgres");
-    let found = candidates().into_iter().filter(is_complete);
+    let found = candidates.into_iter().filter(is_complete);
     let found = found.filter_map(|dir| Some((version_of(&dir.join(server))?, dir)));
     newest(found, wanted).ok_or_else(|| {
         let version = wanted.map(|major| format!(" of version {major}")).unwrap_or_default();

@@ -12,6 +12,7 @@ use crate::node::health::{
     disk_probe, disk_space, login_probe, monitor, peer_monitor, postmaster_probe, remote_monitor,
     restored_data,
 };
+use crate::node::maintenance::cutover;
 use crate::node::maintenance::{daily_snapshot, log_size};
 use crate::node::slots::logical;
 use crate::node::standby::{foreign_history, stalled_replay, streaming_check, torn_record};
@@ -28,6 +29,8 @@ pub(super) fn start_for_member(context: &Rc<NodeContext>) {
 
 /// Starts the tasks of a node with PostgreSQL, after its first inspection.
 pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
+    start::<cutover::CutoverDuties>(context);
+    start::<cutover::follow_up::FollowUp>(context);
     start::<disk_probe::DiskProbe>(context);
     start::<disk_space::FreeSpace>(context);
     start::<foreign_history::TimelineCheck>(context);

@@ -38,6 +38,7 @@ use surus_pure::postgres::guc::settings::{
     Parameters, command_line, conf_settings, conf_text, with_default,
 };
 use surus_pure::postgres::state::Role;
+use surus_pure::postgres::version::Feature;
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
@@ -118,7 +119,7 @@ async fn files_in_role(
         synchronous_standby_names: sync_names.as_deref(),
         decodes: !logical::wanted(&context.dynamic()).is_empty()
             || standby.is_some() && needs_slot_worker(context)
-            || has_logical_slots(server).await?,
+            || !version.has(Feature::SLOTS_AT_REPLICA_LEVEL) && has_logical_slots(server).await?,
         known: None,
     });
     for warning in &rendered.warnings {
@@ -180,7 +181,10 @@ fn adjust_restore_command(
     };
     context.seen.borrow_mut().settings.keeps_left_archive = left.is_some();
     recovery.extend(left.map(|command| (RESTORE_COMMAND.to_owned(), command)));
-    if standby.is_some() && context.seen.borrow().archive_bypass.is_command_disabled() {
+    let view = context.view();
+    let is_disabled = context.seen.borrow().archive_bypass.is_command_disabled()
+        || view.cluster.awaits_first_promotion(&view.own_name, control.position().0);
+    if standby.is_some() && is_disabled {
         recovery.insert(RESTORE_COMMAND.to_owned(), String::new());
     }
     Ok(())

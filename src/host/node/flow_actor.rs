@@ -24,6 +24,8 @@ use ledger::{Ledger, exit_on_write_error, last_record};
 use surus_pure::cluster::pooler::Drain;
 use surus_pure::flow::any::{self as flows, Creation, Local};
 use surus_pure::flow::cluster_init::ClusterInit;
+use surus_pure::flow::cutover::Cutover;
+use surus_pure::machine::Flow as _;
 use surus_pure::machine::Machine;
 use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
 use surus_pure::machine::stack::{ChildOf, Frame, Moved, Order, Outcome};
@@ -74,7 +76,8 @@ impl FlowActor {
     pub fn node(context: Rc<NodeContext>, on_end: OnEnd) -> FlowActor {
         let last = last_record(&context, flows::NODE);
         let known = last.is_some();
-        let begin = |journal: &mut Ledger<'_>| Frame::node(last, fresh_id(), journal);
+        let last = (last, last_record(&context, Cutover::ID));
+        let begin = |journal: &mut Ledger<'_>| Frame::root(last, fresh_id(), journal);
         let actor = FlowActor::with(context, Rc::default(), on_end, begin);
         if known && !actor.frame.is_resumed() {
             tracing::debug!(
@@ -144,11 +147,23 @@ impl FlowActor {
             tracing::debug!(flow, seq, from, to, because = cause, "moved");
         }
         transitions::on_transition(&self.context, flow, &from, &to, failure);
+        if flow != self.view.flow {
+            return;
+        }
         let (at, at_wall) = (clock::now(), clock::wall());
         let shown = TransitionView { seq, at, at_wall, from, to, cause, record };
         self.view.transitions.push(shown);
         let excess = self.view.transitions.len().saturating_sub(TRANSITIONS_MAX);
         self.view.transitions.drain(..excess);
+    }
+
+    /// Replaces the published view after the `node` and `cutover` flows have replaced each other.
+    fn show_current_flow(&mut self) {
+        let flow = self.frame.machine().flow();
+        if self.view.flow != flow {
+            self.context.unpublish_machine(self.number, &self.view.flow);
+            self.view = MachineView { flow: flow.into(), ..MachineView::default() };
+        }
     }
 
     fn publish(&mut self) {
@@ -174,6 +189,7 @@ impl FlowActor {
             Ok(None) => return,
             Err(error) => exit_on_write_error(&error),
         };
+        self.show_current_flow();
         let failure = self.frame.failure();
         self.last_failure = failure.clone().or(self.last_failure.take());
         self.log_failure(&moved, failure.is_some());
@@ -181,6 +197,10 @@ impl FlowActor {
             self.record_transition(entry, recorded, failure.as_deref().unwrap_or_default());
         }
         self.view.until = None;
+        if self.frame.cutover().is_some() {
+            // The child flows of a restore depend on its state.
+            self.publish();
+        }
         self.execute(moved.orders, ctx);
         self.publish();
         self.context.wake.cycle.notify_one();
@@ -233,9 +253,16 @@ impl FlowActor {
     }
 
     fn begin(&mut self, visit: u64, operation: Operation, ctx: &mut Context<Self>) {
-        self.log.borrow_mut().operation_started(&self.context, &operation);
-        let context = self.context.clone();
-        let execution = async move { operations::execute(context, operation).await };
+        let (context, work) = (self.context.clone(), self.frame.cutover_work());
+        if work.is_none() {
+            self.log.borrow_mut().operation_started(&self.context, &operation);
+        }
+        let execution = async move {
+            match work {
+                Some(work) => operations::cutover::execute(context, work).await,
+                None => operations::execute(context, operation).await,
+            }
+        };
         let work = ctx.spawn(execution.into_actor(self).map(move |result, actor, ctx| {
             actor.answer(Answer::of(visit, result), ctx);
         }));
@@ -279,7 +306,7 @@ impl FlowActor {
 /// Returns the node-local part of the input for a starting flow.
 fn flow_local(context: &NodeContext, input: &FlowInput) -> Local {
     let config = context.config();
-    let creation = config.bootstrap.as_ref().map(Creation::of).unwrap_or_default();
+    let creation = Creation::of(&operations::bootstrap::bootstrap(context));
     let creation = Creation { dcs: context.first_config().unwrap_or_default(), ..creation };
     let view = context.view();
     let reports = context.reports(&view);
@@ -329,6 +356,10 @@ impl Handler<ChildEnded> for FlowActor {
 impl Handler<SituationChanged> for FlowActor {
     type Result = ();
     fn handle(&mut self, SituationChanged(situation): SituationChanged, ctx: &mut Self::Context) {
+        if self.frame.is_root() {
+            let cue = self.context.cue(&situation);
+            self.take(ctx, |frame, journal| frame.cue(&cue, journal));
+        }
         let what = Occurrence::Situation(&situation);
         self.take(ctx, |frame, journal| frame.occurred(what, journal));
         if let Some(child) = &self.child {

@@ -18,6 +18,7 @@ use surus_pure::cluster::failover::last_leader::LastLeader;
 use surus_pure::cluster::failover::promotion_progress::has_declined;
 use surus_pure::cluster::state::Purpose;
 use surus_pure::cluster::{Millis, NEVER};
+use surus_pure::flow::cutover::Cutover;
 use surus_pure::flow::node::{Node, State};
 use surus_pure::machine::Flow;
 use surus_pure::node::status::{self, why_blocked};
@@ -42,7 +43,9 @@ impl NodeContext {
     /// requested them, or 0 if unrequested.
     pub fn facts(&self, round: u64) -> Facts {
         let config = self.config();
-        let state = self.pg_state();
+        // To the cluster, an isolated server does not run.
+        let is_isolated = self.is_isolated();
+        let state = if is_isolated { PgState::Stopped } else { self.pg_state() };
         let first = self.with_first_config(BootstrapFacts::of);
         let build = progress::progress(self);
         let logical_slots_ready = logical::count_ready(self);
@@ -62,7 +65,7 @@ impl NodeContext {
             has_postgres: config.postgresql.is_some(),
             state,
             role: seen.shown.role,
-            postmaster_alive: seen.server.postmaster_alive,
+            postmaster_alive: seen.server.postmaster_alive && !is_isolated,
             data: seen.server.data.clone(),
             copy: seen.local_copy.id,
             sql: seen.server.sql.clone(),
@@ -84,7 +87,7 @@ impl NodeContext {
             sentence: self.status_message(&seen),
             recovery: seen.creation.recovery.clone().map(Box::new),
             restored: seen.creation.is_finished,
-            node_state: seen.node_state.map_or("", State::name).to_owned(),
+            node_state: self.state_name(&seen).to_owned(),
             phase: seen.phase(),
             build: build.map(Box::new),
             remote: seen.other_site(&self.dynamic()).map(Box::new),
@@ -107,10 +110,21 @@ impl NodeContext {
         }
     }
 
+    /// Returns the state of the `node` flow, or `cutover` while that flow replaces it.
+    fn state_name(&self, seen: &LocalState) -> &'static str {
+        match self.flows.borrow().cutover() {
+            Some(_) => Cutover::ID,
+            None => seen.node_state.map_or("", State::name),
+        }
+    }
+
     /// Returns the time in ms for which the `node` flow has been in its current state.
     pub(crate) fn since_last_transition(&self) -> Millis {
         let machines = self.machines.borrow();
-        machines.get(Node::ID).map_or(0, |(_, view)| clock::now().saturating_sub(view.since))
+        machines
+            .get(Cutover::ID)
+            .or(machines.get(Node::ID))
+            .map_or(0, |(_, view)| clock::now().saturating_sub(view.since))
     }
 
     /// Returns true if the pause is in effect here and, on the leader, the guard has no deadline.
@@ -167,8 +181,10 @@ impl NodeContext {
 
     /// Publishes the view of a running flow.
     pub fn publish_machine(&self, (by, view): PublishedMachine) {
-        if view.flow == "node" {
+        if view.flow == Node::ID {
             self.seen.borrow_mut().node_state = State::from_text(&view.state);
+        } else if view.flow == Cutover::ID {
+            self.seen.borrow_mut().node_state = self.flows.borrow().node_state();
         }
         self.machines.borrow_mut().insert(view.flow.clone(), (by, view.clone()));
         self.publish_with(|machines| {
@@ -205,7 +221,13 @@ impl NodeContext {
             sentence: self.status_message(&seen),
             guard,
             watchdog: self.watchdog(),
-            busy: seen.phase().task().map(str::to_string),
+            busy: self
+                .flows
+                .borrow()
+                .cutover()
+                .map(|_| Cutover::ID)
+                .or(seen.phase().task())
+                .map(String::from),
             rest_certificate_ends_at: self.rest.certificate_expires_at(),
         };
         self.local.send_modify(|published| {
@@ -250,6 +272,12 @@ impl NodeContext {
     fn status_message(&self, seen: &LocalState) -> String {
         if let Some(obstacle) = seen.adoption.obstacle() {
             return format!("waiting to adopt the existing data: {obstacle}");
+        }
+        if let Some((state, _)) = self.flows.borrow().cutover() {
+            let recovery = seen.creation.recovery.iter().map(|it| format!("; {}", it.text()));
+            let failure = Some(&seen.shown.failure).filter(|text| !text.is_empty());
+            let details: String = recovery.chain(failure.map(|text| format!("; {text}"))).collect();
+            return format!("cutover: {}{details}", state.name().replace('_', " "));
         }
         let view = self.view.borrow();
         let remote = seen.remote.as_ref().and_then(|facts| facts.problems.first());

@@ -13,6 +13,7 @@ use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::failover::schedule::is_stale;
 use surus_pure::config::{CreateMethod, Dynamic};
 use surus_pure::flow::cluster_init::{self, ClusterInit};
+use surus_pure::flow::cutover::{self, Cutover};
 use surus_pure::flow::node::{Node, State};
 use surus_pure::flow::rollout::{self, Rollout};
 use surus_pure::flow::standby_leader::{self, StandbyLeader};
@@ -30,6 +31,9 @@ const RELEASED: &str = "released the lease because this node has no usable data"
 pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &str) {
     if flow == Node::ID {
         return on_node_transition(context, from, to, cause);
+    }
+    if flow == Cutover::ID {
+        return on_cutover_transition(context, to, cause);
     }
     if flow == Switchover::ID {
         return on_switchover_transition(context, from, to);
@@ -102,6 +106,16 @@ fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) 
     }
     if to == State::Blocked {
         log_why_blocked(context);
+    }
+    context.wake.poll.notify_one();
+}
+
+fn on_cutover_transition(context: &NodeContext, to: &str, cause: &str) {
+    let mut seen = context.seen.borrow_mut();
+    match cutover::State::from_text(to) {
+        Some(cutover::State::WaitingToRetry) => cause.clone_into(&mut seen.shown.failure),
+        Some(cutover::State::Recording | cutover::State::Ready) => seen.shown.failure.clear(),
+        _ => {}
     }
     context.wake.poll.notify_one();
 }

@@ -1,4 +1,5 @@
 //! Bootstraps a cluster: runs initdb or a custom restore, recovers, and creates the initial roles.
+mod isolation;
 pub(crate) mod repair;
 pub mod retry;
 mod roles;
@@ -17,6 +18,7 @@ use crate::postgres::postmaster::start::Ready;
 use crate::postgres::process::command::Output;
 use crate::postgres::provision::initdb::script_dsn;
 use crate::postgres::{Connection, Server};
+use surus_pure::config::{self, CreateMethod};
 use surus_pure::config::{Bootstrap, CustomMethod, Postgresql};
 use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::operation::{Ran, Report, WipePermission};
@@ -32,11 +34,25 @@ pub use roles::{create_roles, create_superuser};
 /// Timeout for the postmaster to write its lock file. Recovery may take longer.
 const LOCK_FILE_TIMEOUT: Duration = Duration::from_secs(120);
 
-fn bootstrap(context: &NodeContext) -> Bootstrap {
-    context.config().bootstrap.clone().unwrap_or_default()
+/// Returns the `bootstrap` section. A restore uses only its timeouts, and has its own script.
+pub(crate) fn bootstrap(context: &NodeContext) -> Bootstrap {
+    let config = context.config();
+    let section = config.bootstrap.clone().unwrap_or_default();
+    let Some(method) = context.restore_method() else { return section };
+    // If the method is gone, the first step reports that.
+    let method = method.unwrap_or_else(|_| CustomMethod::default());
+    Bootstrap {
+        methods: vec![CreateMethod::Custom(method)],
+        post_bootstrap: config::section::restore::check(&config).map(str::to_owned),
+        pg_hba: Vec::new(),
+        ..section
+    }
 }
 
 fn custom(context: &NodeContext, name: &str) -> Result<CustomMethod, Problem> {
+    if let Some(method) = context.restore_method() {
+        return method;
+    }
     let missing =
         || problem!("bootstrap.{name} is no longer in the configuration file; add it back");
     bootstrap(context).custom(name).cloned().ok_or_else(missing)
@@ -159,7 +175,9 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
     }
     // The restore tool may have given the directory the mode that it had in the backup.
     make_data_dir(&server.data_dir, server.run_as.as_ref())?;
-    server.verify_copy(None).await?;
+    let cluster =
+        context.restore().and(context.view().cluster.system_identifier().map(String::from));
+    server.verify_copy(cluster.as_deref()).await?;
     // the backup contains another copy ID
     context.seen.borrow_mut().local_copy.id = server.assign_copy_id().await?;
     server.complete_restored(triggers(&method)).await?;
@@ -168,6 +186,9 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
         return Err(
             "the restored data has recovery_target_action = shutdown; use promote instead".into()
         );
+    }
+    if cluster.is_some() {
+        return Ok(Report::Done);
     }
     if server.files().exists(&server.data_dir.join("patroni.dynamic.json"))? {
         tracing::info!("ignoring the restored patroni.dynamic.json; bootstrap.dcs applies");
@@ -217,7 +238,10 @@ pub async fn start_restored(
     method: &str,
 ) -> Result<Report, Problem> {
     let server = context.server()?;
-    guard::must_be_armed(context, epoch)?;
+    // No client can reach the server of a restore, so it needs no guard.
+    let may_start =
+        || context.restore().map_or_else(|| guard::must_be_armed(context, epoch), |_| Ok(()));
+    may_start()?;
     let _doing = context.override_state(PgState::StartingAfterBootstrap);
     if server.postmaster_handle().await?.is_none() {
         let method = custom(context, method)?;
@@ -230,7 +254,7 @@ pub async fn start_restored(
         }
         server.rotate_server_log().await?;
         // Check again, because the restored server becomes a primary and the guard may have exited.
-        guard::must_be_armed(context, epoch)?;
+        may_start()?;
         if let Err(exit) = server.start(&files, LOCK_FILE_TIMEOUT, Ready::LeaseStatus).await {
             return launch::examine_exit(&server, exit).await;
         }
@@ -279,6 +303,10 @@ async fn prepare_recovery(
     }
     // The messages of this server decide whether the restore is kept.
     files.arguments.push("--lc_messages=C".into());
+    if let Some((job, reserved)) = context.restore() {
+        files.arguments.extend(isolation::arguments(server).await?);
+        server.wal().reserve_timeline(job.timeline, reserved)?;
+    }
     if phase >= Phase::Recovering && !server.data().is_unreplayed_backup()? {
         // PostgreSQL removes the signal file when recovery ends. Writing it again would restart
         // recovery.
@@ -308,7 +336,7 @@ pub async fn seal_cluster(context: &Rc<NodeContext>) -> Result<Report, Problem> 
 /// reported as [`Report::Rejected`] instead, because a second run could apply a change twice.
 pub async fn post_bootstrap(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let config = context.config();
-    let script = config.bootstrap.as_ref().and_then(|b| b.post_bootstrap.clone());
+    let script = bootstrap(context).post_bootstrap;
     let (Some(script), Some(own)) = (script, &config.postgresql) else { return Ok(Report::Done) };
     let server = context.server()?;
     let passfile = |to: &Connection| {

@@ -137,8 +137,9 @@ pub async fn select_binaries(context: &NodeContext, major: u32) -> Result<bool, 
     let choosing = blocking(move || find_bin_dir_of(&own, major));
     let Ok(bin_dir) = choosing.await? else { return Ok(false) };
     let is_another = bin_dir != server.bin_dir;
-    let server = Server { bin_dir, ..context.server()? };
-    *context.server.borrow_mut() = Some(server);
+    if let Some(server) = &mut *context.server.borrow_mut() {
+        server.bin_dir = bin_dir;
+    }
     Ok(is_another)
 }
 

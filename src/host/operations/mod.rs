@@ -6,6 +6,7 @@
 //! they are restarted after a crash. Dropping the future kills the processes that an operation
 //! started, except PostgreSQL and the guard.
 pub mod bootstrap;
+pub(crate) mod cutover;
 pub mod data_directory;
 pub mod guard;
 pub mod inspect;
@@ -45,6 +46,23 @@ pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, 
 /// Creates the operation's future on the heap. Awaiting all operations in one function would give
 /// it a stack frame of several hundred kilobytes in an unoptimized build.
 fn begin(node: &Rc<NodeContext>, operation: Op) -> LocalBoxFuture<'_, Result<Report, Problem>> {
+    match operation {
+        // A restore runs the bootstrap flow on an isolated server, and completes the data later.
+        Op::StartPostgres { start_as: StartAs::Primary { .. } } if node.restore().is_some() => {
+            Box::pin(cutover::restore::start_isolated(node))
+        }
+        Op::SealCluster if node.restore().is_some() => Box::pin(async { Ok(Report::Done) }),
+        Op::AwaitRepair { obstacle, .. } if node.restore().is_some() => {
+            Box::pin(async { Err(obstacle.into()) })
+        }
+        operation => begin_for_member(node, operation),
+    }
+}
+
+fn begin_for_member(
+    node: &Rc<NodeContext>,
+    operation: Op,
+) -> LocalBoxFuture<'_, Result<Report, Problem>> {
     match operation {
         Op::InspectNode => Box::pin(inspect::inspect(node)),
         Op::ClearDataDirectory { permission } => Box::pin(data_directory::clear(node, permission)),

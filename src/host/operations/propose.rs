@@ -10,6 +10,7 @@ use crate::node::NodeContext;
 use crate::node::api::release;
 use crate::os::clock;
 use surus_pure::cluster::RaftId;
+use surus_pure::cluster::cutover::Change;
 use surus_pure::cluster::failover::readiness::{CandidateWait, Readiness};
 use surus_pure::cluster::failover::wal_received;
 use surus_pure::cluster::state::command::{Command, Outcome};
@@ -48,6 +49,9 @@ pub async fn propose(context: &Rc<NodeContext>, command: Command) -> Result<Repo
 
 /// Fills in the command's wall-clock timestamps for operators, because pure code has no clock.
 fn with_wall_clock(command: Command) -> Command {
+    if let Some(change) = Change::of(&command) {
+        return Change { at: clock::epoch_s(), ..change }.into();
+    }
     match command {
         Command::AddHistory { mut row, timeline, way } => {
             row.timestamp = clock::wall();

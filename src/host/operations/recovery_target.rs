@@ -196,6 +196,7 @@ pub async fn check_target(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     let server = context.server()?.under_trusting_hba();
     let _doing = context.override_state(PgState::StartingAfterBootstrap);
     let mut end = recovery_end(&server).await?;
+    context.seen.borrow_mut().last_restored_commit.clone_from(&end.time);
     let record = server.data().restore_record()?;
     if record.as_ref().is_some_and(|record| end.lsn < record.backup.checkpoint) {
         // The history file came with the backup, so it describes an earlier recovery.
@@ -291,7 +292,7 @@ async fn skipped_commits(server: &Server, end: &RecoveryEnd) -> Result<Option<Pr
     Ok(None)
 }
 
-async fn recovery_end(server: &Server) -> Result<RecoveryEnd, Problem> {
+pub(super) async fn recovery_end(server: &Server) -> Result<RecoveryEnd, Problem> {
     let session = Session::open_with_retries(&server.connection, "Surus recovery").await?;
     let asked = PARAMETERS.map(|name| format!("pg_catalog.current_setting('{name}')")).join(", ");
     let query = format!(

@@ -270,7 +270,9 @@ async fn started(
 pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, Problem> {
     let server = context.server()?;
     sync::leave_before_planned_stop(context).await;
-    before_stop::run(context, &server, mode).await;
+    if !context.is_isolated() {
+        before_stop::run(context, &server, mode).await;
+    }
     // Do not set the state earlier, because the server is in service until this point.
     // The stop between two attempts to start does not change the state.
     let (doing, rest) = match context.pg_state() {

@@ -26,6 +26,7 @@ pub mod recovery;
 pub mod replication;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub(crate) mod upgrade;
 pub mod wal;
 
 use super::os::account::Account;

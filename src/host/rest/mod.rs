@@ -213,6 +213,8 @@ async fn dispatch_change(
         ("POST", "reload") => body.none(routes::admin::reload(handle)).await,
         ("POST", "restart") => routes::admin::restart(handle, body).await,
         ("DELETE", "restart") => body.none(routes::admin::delete_restart(handle)).await,
+        ("POST", "cutover") => routes::cutover::post(handle, body).await,
+        ("POST", "check-upgrade") => routes::cutover::check_upgrade(handle, body).await,
         ("POST", "rollout") => routes::rollout::post(handle, body).await,
         ("DELETE", "rollout") => body.none(routes::rollout::delete(handle)).await,
         ("POST", "reinitialize") => routes::admin::reinitialize(handle, body).await,

@@ -138,7 +138,8 @@ fn store_config(context: &NodeContext, config: Config) {
 /// Applies the new users, passwords and password file to subsequent connections. The address and
 /// port remain those of the running server until it restarts.
 fn reconnect(context: &NodeContext) {
-    let (Ok(server), Ok(own)) = (context.server(), context.postgresql()) else { return };
+    let server = context.server.borrow().clone();
+    let (Some(server), Ok(own)) = (server, context.postgresql()) else { return };
     let fresh = server.state_dir.parent().map(|state_dir| local_member::server_of(&own, state_dir));
     match fresh {
         Some(Ok(fresh)) => {

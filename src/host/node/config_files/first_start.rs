@@ -1,9 +1,8 @@
 //! Prepares the first start on data that a replica method, pg_rewind or the operator has put into
 //! the data directory. The data of a bootstrap method is prepared in [`super::recovery`].
-use std::path::Path;
 use std::time::Duration;
 
-use super::inherited::{override_inherited, read};
+use super::inherited::{exclude_files_of_node, override_inherited, read};
 use super::recovery::files_for_manual_restore;
 use crate::node::{NodeContext, source};
 use crate::os::procfs::blocking;
@@ -98,19 +97,6 @@ async fn prepare_standby(
     server.apply_group_access(has_group_access).await
 }
 
-/// Marks the settings in a member's copy that depend on the node as not inherited. These are the
-/// settings in the generated file, which is replaced, and in included files of this host.
-fn exclude_files_of_node(server: &Server, settings: &mut [Setting]) -> Result<(), Problem> {
-    let conf = server.conf().conf_file();
-    let is_generated =
-        server.files().exists(&server.config_dir().join(server.conf().base_conf()))?;
-    for setting in settings {
-        let is_replaced = is_generated && Path::new(&setting.file).file_name() == conf.file_name();
-        setting.is_inherited &= !is_replaced && setting.included_by.is_none();
-    }
-    Ok(())
-}
-
 /// Reports how a restored backup can become the leader of the existing cluster.
 ///
 /// # Errors
@@ -125,7 +111,8 @@ fn announce_backup(
         return Err(problem!(
             "the data directory is a restored backup with {name}, and an existing cluster cannot \
              return to an earlier point; to create a new cluster from the backup, {NEW_CLUSTER}; \
-             to replay all WAL instead, remove the target"
+             to replay all WAL instead, remove the target; if other members have data, empty this \
+             directory and run `surus ctl restore`"
         ));
     }
     let notice = format!(

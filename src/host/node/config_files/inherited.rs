@@ -1,6 +1,7 @@
 //! Overrides the settings that came with restored or copied data, by the rules in
 //! [`surus_pure::postgres::guc::inherited`], and logs each override.
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use serde_json::{Map, Value};
 
@@ -13,6 +14,22 @@ use surus_pure::postgres::guc::recovery_target::PARAMETERS as TARGETS;
 use surus_pure::postgres::guc::settings::{Parameters, parameter_text};
 use surus_pure::postgres::state::Role;
 use surus_pure::problem::Problem;
+
+/// Marks the settings in a member's copy that depend on the node as not inherited. These are the
+/// settings in the generated file, which is replaced, and in included files of this host.
+pub(super) fn exclude_files_of_node(
+    server: &Server,
+    settings: &mut [Setting],
+) -> Result<(), Problem> {
+    let conf = server.conf().conf_file();
+    let is_generated =
+        server.files().exists(&server.config_dir().join(server.conf().base_conf()))?;
+    for setting in settings {
+        let is_replaced = is_generated && Path::new(&setting.file).file_name() == conf.file_name();
+        setting.is_inherited &= !is_replaced && setting.included_by.is_none();
+    }
+    Ok(())
+}
 
 /// Returns the settings in the server's configuration files.
 pub(super) async fn read(context: &NodeContext, server: &Server) -> Result<Vec<Setting>, Problem> {
@@ -31,13 +48,16 @@ pub(super) async fn override_inherited(
 ) -> Result<(), Problem> {
     let local = texts(&context.postgresql()?.settings.clone().in_role(Role::Primary).parameters);
     let policy = Policy { configured: configured(context, server).await?, local, recovery, own };
-    let writer = server.clone();
+    // The method of a restore has received the same target that Surus sets.
+    let (writer, is_expected) = (server.clone(), context.restore().is_some());
     let apply = move || {
         let overrides = policy.overrides(&settings);
         let edits =
             overrides.iter().filter(|(setting, reason)| policy.needs_edit(setting, *reason));
         let edits: Vec<&Setting> = edits.map(|(setting, _)| *setting).collect();
-        log_overrides(&policy, &overrides);
+        if !is_expected {
+            log_overrides(&policy, &overrides);
+        }
         if policy.archiving_stays_off(&settings) {
             tracing::warn!(
                 "the restored postgresql.auto.conf sets archive_mode = off, and the configuration \

@@ -99,9 +99,14 @@ async fn prepare(
     server: &Server,
     method: &CustomMethod,
 ) -> Result<(ConfFiles, Restored), Problem> {
-    let settings = read(context, server).await?;
+    let mut settings = read(context, server).await?;
     let (how, kept) = plan(server, method, &settings)?;
-    let own = if has_begun(server)? { Own::All } else { Own::Only(Vec::new()) };
+    // A restore's backup is of this cluster, so it inherits no other cluster's settings.
+    let is_own = context.restore().is_some();
+    if is_own {
+        super::inherited::exclude_files_of_node(server, &mut settings)?;
+    }
+    let own = if is_own || has_begun(server)? { Own::All } else { Own::Only(Vec::new()) };
     override_inherited(context, server, settings, (own, kept)).await?;
     server.apply_group_access(false).await?;
     let mut files = config_files::files(context, server, None).await?;

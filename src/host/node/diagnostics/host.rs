@@ -29,7 +29,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// and must not call again before this call returns, because each call occupies a thread.
 pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
     let (config, server) = (context.config(), context.server().ok());
-    let is_running = context.seen.borrow().server.postmaster_alive;
+    let is_running = context.seen.borrow().server.postmaster_alive && !context.is_isolated();
     let running = server.as_ref().filter(|_| is_running);
     let own = config.postgresql.clone().filter(|_| should_listen(context));
     let queries = async {

@@ -66,7 +66,10 @@ pub async fn poll(context: &Rc<NodeContext>, round: u64) {
 
 async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
     let before = fingerprint(context);
-    if context.seen.borrow().server.postmaster_alive {
+    if context.is_isolated() {
+        let server = &mut context.seen.borrow_mut().server;
+        (server.sql, server.sql_failure) = (None, None);
+    } else if context.seen.borrow().server.postmaster_alive {
         let ours = context.sync_names.borrow().is_some();
         let number = context.seen.borrow_mut().server.looks.begin();
         let mut result = query(context).await;

@@ -17,7 +17,7 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn call(context: &NodeContext, action: Action, role: Role) {
     // No callbacks run during bootstrap; `created` invokes the first.
-    if context.view().cluster.system_identifier().is_some() {
+    if context.view().cluster.system_identifier().is_some() && context.restore().is_none() {
         run(context, action, role);
     }
 }

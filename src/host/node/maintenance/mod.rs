@@ -1,4 +1,5 @@
 //! Periodic maintenance tasks.
+pub(crate) mod cutover;
 pub mod daily_snapshot;
 pub(crate) mod key_rotation;
 pub(crate) mod log_size;

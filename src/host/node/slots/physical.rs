@@ -20,7 +20,7 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
         own: context.id,
         cluster: &view.cluster,
         heard: &view.facts.iter().map(|(id, heard)| (*id, &*heard.facts)).collect(),
-        silent: &context.reports(&view).absent(&view.cluster),
+        silent: &context.reports(&view).without_slot(&view.cluster),
         dynamic: &dynamic,
         sql: &sql,
         holds_lease: view.lease.held,

@@ -1,4 +1,5 @@
 //! State shared by a node's flows: configuration, server, journal, and consensus and REST handles.
+mod cutover;
 mod pending_requests;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -183,6 +184,10 @@ impl NodeContext {
     /// # Errors
     /// Returns an error on a witness, which has no server.
     pub fn server(&self) -> Result<Server, Problem> {
+        self.own_server().map(|server| self.as_restored(server))
+    }
+
+    fn own_server(&self) -> Result<Server, Problem> {
         self.server.borrow().clone().ok_or_else(|| "a witness does not run PostgreSQL".into())
     }
 
@@ -210,7 +215,7 @@ impl NodeContext {
     }
 
     fn listening(&self, change: impl FnOnce(&mut Connection)) -> Result<Server, Problem> {
-        let mut server = self.server()?;
+        let mut server = self.own_server()?;
         change(&mut server.connection);
         *self.server.borrow_mut() = Some(server.clone());
         self.consensus.do_send(SetMember(self.member(), None));
@@ -243,7 +248,7 @@ impl NodeContext {
     }
 
     fn listens_elsewhere(&self) -> bool {
-        let (Ok(server), Ok(own)) = (self.server(), self.postgresql()) else { return false };
+        let (Ok(server), Ok(own)) = (self.own_server(), self.postgresql()) else { return false };
         let at = (server.connection.host, server.connection.port);
         let seen = self.seen.borrow();
         let is_moved = seen.settings.listens_elsewhere || at != (local_host(&own), own.port);

@@ -88,6 +88,8 @@ pub struct LocalState {
     pub rewind_pause: Duration,
     /// State of the `node` flow; `None` until it has started.
     pub node_state: Option<State>,
+    /// The time of the last commit that the recovery of a restored backup has replayed.
+    pub(crate) last_restored_commit: Option<String>,
     /// Facts from the remote server's last inspection; `None` unless this node is a standby leader.
     pub remote: Option<RemoteFacts>,
     /// The remote host that `primary_conninfo` lists first; `None` for the configured order.

@@ -46,6 +46,9 @@ pub async fn with_retry<F>(
 where
     F: Future<Output = Result<Report, Problem>>,
 {
+    if context.restore().is_some() {
+        return step().await;
+    }
     loop {
         let fences = fences(context);
         let done = match ensure_server(context, needs).await {

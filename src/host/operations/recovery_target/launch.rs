@@ -65,7 +65,12 @@ pub(crate) async fn check_before_start(
 pub(super) async fn has_low_limits(server: &Server) -> Result<bool, Problem> {
     let options = server.files().read(&server.data_dir.join("postmaster.opts"))?;
     let given: Vec<String> = options.unwrap_or_default().split('"').map(str::to_owned).collect();
-    let raised = raised_arguments(&given, &server.control().await?.settings);
+    let mut needed = server.control().await?.settings;
+    if given.iter().any(|argument| argument == "--listen_addresses=") {
+        // An isolated server has no workers. Recovery without hot standby does not need them.
+        needed.remove("max_worker_processes");
+    }
+    let raised = raised_arguments(&given, &needed);
     if !raised.is_empty() {
         let raised = raised.join(" ");
         tracing::warn!("the WAL needs higher limits; restarting the recovery with {raised}");

@@ -50,7 +50,11 @@ pub async fn watch_replay(context: &Rc<NodeContext>) -> Result<Report, Problem> 
 }
 
 fn build_upstream(context: &NodeContext) -> Option<Source> {
-    context.flows.borrow().running_build().and_then(|(_, build)| build.upstream.clone())
+    let flows = context.flows.borrow();
+    match flows.running_build() {
+        Some((_, build)) => build.upstream.clone(),
+        None => flows.cutover().and_then(|(_, flow)| flow.upstream().cloned()),
+    }
 }
 
 async fn until_built(context: &Rc<NodeContext>) -> Result<(), Problem> {

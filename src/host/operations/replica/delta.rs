@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::node::NodeContext;
 use crate::node::archive::pending_wal;
 use crate::node::provision::{delta, free_space};
+use crate::operations::cutover::upgrade;
 use crate::operations::data_directory::{self, await_leader, ensure_replaceable};
 use crate::postgres::Server;
 use surus_pure::cluster::facts::DataDirectory;
@@ -77,12 +78,17 @@ pub(crate) async fn reuse_data_directory(
     server.ensure_exclusive().await?;
     let may_overwrite = || ensure_replaceable(context, &server, &permission);
     await_leader(context, &permission, may_overwrite).await?;
-    pending_wal::archive_pending(context, &server, pending_wal::ARCHIVE_TIMEOUT).await?;
+    let old = upgrade::of_other_version(context, &server).await?;
+    let archived = old.as_ref().unwrap_or(&server);
+    pending_wal::archive_pending(context, archived, pending_wal::ARCHIVE_TIMEOUT).await?;
     // Check again, because archiving may take minutes and the leader may have failed meanwhile.
     may_overwrite()?;
     tracing::info!("reusing the data directory for a delta copy: {permission}");
     context.seen.borrow_mut().local_copy.is_flushed = false;
-    server.reuse_for_delta().await?;
+    match old {
+        Some(old) => upgrade::reuse_data_directory(context, &old).await?,
+        None => server.reuse_for_delta().await?,
+    }
     context.seen.borrow_mut().server.data = DataDirectory::Incomplete;
     Ok(Report::Done)
 }

@@ -27,6 +27,8 @@ const SIZE_QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 const COMPRESSING_FILE_SYSTEMS: [i64; 3] = [0x2fc1_2fc1, 0x9123_683e, 0xca45_1a4e];
 /// Suffixes under which a data directory is moved aside.
 const SUFFIXES: [&str; 5] = ["diverged", "failed", "rewind", "failed_bootstrap", "unknown"];
+/// The beginnings of the suffixes of a restore or upgrade, which end with its ID.
+const CUTOVER_PREFIXES: [&str; 2] = ["before-restore-", "before-upgrade-"];
 /// Queries the size of the default tablespaces only, because others may be on other disks.
 const SIZE_QUERY: &str = "SELECT sum(pg_catalog.pg_tablespace_size(oid))::text \
     FROM pg_catalog.pg_tablespace WHERE spcname IN ('pg_default', 'pg_global')";
@@ -231,7 +233,9 @@ pub(crate) fn is_suffix(text: &str) -> bool {
     let (first, word, number) = (parts.next(), parts.next(), parts.next());
     let numbered = number.is_none_or(|number| number.parse::<u32>().is_ok());
     first == Some("")
-        && word.is_some_and(|w| SUFFIXES.contains(&w))
+        && word.is_some_and(|w| {
+            SUFFIXES.contains(&w) || CUTOVER_PREFIXES.iter().any(|it| w.starts_with(it))
+        })
         && numbered
         && parts.next().is_none()
 }

@@ -3,6 +3,8 @@
 //! The move and its destination are recorded before it starts. A partly moved cluster is therefore
 //! never started or moved to a different destination, and the next attempt completes the move.
 //! Directories that were moved aside earlier are never overwritten.
+mod back;
+
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};

@@ -157,7 +157,9 @@ impl Server {
         if let Err(problem) = self.wal().remove_empty_first_segments() {
             tracing::warn!("could not check pg_wal for empty segments: {problem}");
         }
-        let skipped = self.remove_skipped()?;
+        // A restore has a fixed target timeline, and needs the placeholders at the end of recovery.
+        let is_restore = self.data().is_unaccepted_restore()? && is_isolated(files);
+        let skipped = if is_restore { Vec::new() } else { self.remove_skipped()? };
         if !skipped.is_empty() {
             tracing::info!(
                 ?skipped,
@@ -272,6 +274,10 @@ impl Server {
             }
         }
     }
+}
+
+fn is_isolated(files: &ConfFiles) -> bool {
+    files.arguments.iter().any(|it| it == "--listen_addresses=")
 }
 
 impl DataDir<'_> {

@@ -46,6 +46,7 @@ pub struct Program {
     input: Option<Arc<OwnedFd>>,
     /// User namespace mapping, if any, under which the command sees a different uid.
     uid_map: Option<String>,
+    dir: Option<PathBuf>,
 }
 
 impl Program {
@@ -61,6 +62,7 @@ impl Program {
             secret: None,
             input: None,
             uid_map: None,
+            dir: None,
         }
     }
 
@@ -121,6 +123,11 @@ impl Program {
     /// if the daemon runs as root, because commands then run as a named user.
     pub fn with_account_name(mut self) -> Program {
         self.uid_map = if self.run_as.is_none() { passwd_entry::uid_map() } else { None };
+        self
+    }
+
+    pub(crate) fn current_dir(mut self, dir: &Path) -> Program {
+        self.dir = Some(dir.to_owned());
         self
     }
 
@@ -207,6 +214,9 @@ impl Program {
         // such as libpq's `DETAIL`. The locale is kept, so that a cluster created by a script
         // inherits the daemon's locale.
         command.env("LANGUAGE", "en");
+        if let Some(dir) = &self.dir {
+            command.current_dir(dir);
+        }
         if self.env.iter().any(|(name, _)| name == "PGPASSFILE") {
             remove_libpq_overrides(command.as_std_mut());
         }

@@ -83,6 +83,17 @@ impl Server {
 }
 
 impl Wal<'_> {
+    /// Makes a recovery that follows the timeline `target` end on the timeline `reserved`, unless
+    /// that is 0. This call blocks.
+    pub(crate) fn reserve_timeline(&self, target: u32, reserved: u32) -> Result<(), Problem> {
+        for path in (target + 1..reserved).map(|number| file(&self.wal_dir(), number)) {
+            if !self.files().exists(&path)? {
+                self.files().write(&path, PLACEHOLDER_HISTORY)?;
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn wal_dir(&self) -> PathBuf {
         self.data_dir.join("pg_wal")
     }

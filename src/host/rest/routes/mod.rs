@@ -1,6 +1,7 @@
 //! The handlers of the REST routes.
 pub(crate) mod admin;
 pub(crate) mod check_config;
+pub(crate) mod cutover;
 pub(crate) mod demotion;
 pub(crate) mod failsafe;
 pub(crate) mod members;

@@ -1,0 +1,123 @@
+//! Does the work of a restore or major upgrade that does not interrupt this node's server.
+pub(crate) mod follow_up;
+
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use surus_pure::cluster::cutover::{Change, Cutover, Job, Restore, Stage, Step, Upgrade};
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+use crate::config::bin_dir::bin_dir_of;
+use crate::node::state::context::NodeContext;
+use crate::node::task::{Schedule, Task};
+use crate::operations::propose::propose;
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::postgres::client::session::{Session, literal};
+use crate::postgres::upgrade::{NewCluster, new_suffix};
+use crate::postgres::wal::archive_history::Archiving;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest wait for the archiver. If it is stuck, the restore reports what recovery lacks.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(crate) struct CutoverDuties {
+    /// The ID of the last finished operation whose previous data this node has deleted.
+    cleaned: u64,
+}
+
+impl Task for CutoverDuties {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(Duration::from_secs(1))
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let view = context.view();
+        let Some(record) = view.cluster.cutover() else { return Ok(()) };
+        let failed = |problem: Problem| Step::Failed { problem: problem.into() };
+        let change = match &record.job {
+            _ if record.stage == Stage::Finished && self.cleaned != record.id => {
+                return delete_previous(context.server()?, record)
+                    .await
+                    .map(|()| self.cleaned = record.id);
+            }
+            _ if !context.leads_current_data() => return Ok(()),
+            Job::Upgrade(job) if record.stage == Stage::Preparing => {
+                let staged = stage(context, record, job).await;
+                Change::new(record.version, staged.unwrap_or_else(failed))
+            }
+            Job::Restore(job) if record.stage == Stage::Archiving => {
+                let archived = archive(&context.server()?, job).await;
+                let archived = archived.context("could not archive the current WAL segment");
+                Change::new(record.version, archived.map_or_else(failed, |()| Step::Archived))
+            }
+            _ => return Ok(()),
+        };
+        // If the record has changed, the next round acts on the new version.
+        propose(context, change.into()).await.ok();
+        Ok(())
+    }
+}
+
+/// Initializes the data directory of the new major version, and checks it with pg_upgrade.
+async fn stage(context: &NodeContext, record: &Cutover, job: &Upgrade) -> Result<Step, Problem> {
+    let (own, server, suffix) = (context.postgresql()?, context.server()?, new_suffix(record.id));
+    server.kill_orphaned_commands().await?;
+    let new =
+        NewCluster::of(server.clone(), (job.to, bin_dir_of(&own, job.to).await?), suffix.clone())
+            .await?;
+    let staging = async {
+        new.initialize().await?;
+        new.check_with_pg_upgrade().await?;
+        Ok(Step::Staged { system_identifier: new.system_identifier().await? })
+    };
+    let cancellation = async {
+        while context.view().cluster.cutover().is_some_and(|it| it.version == record.version) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    let limit = Duration::from_millis(job.timeout_ms);
+    let staged = tokio::select! {
+        staged = staging => staged,
+        _ = tokio::time::timeout(limit, cancellation) => {
+            Err(problem!("the preparation did not finish within {limit:?}; raise --timeout"))
+        }
+    };
+    if staged.is_err() {
+        server.discard_upgrade(&suffix).await?;
+    }
+    staged
+}
+
+/// Makes everything up to now recoverable. Recovery reaches a time only at a later commit.
+async fn archive(server: &Server, job: &Restore) -> Result<(), Problem> {
+    let session = Session::open_without_timeout(&server.connection, "Surus restore").await?;
+    if job.creates_target {
+        let name = literal(&job.target.value);
+        session.run(&format!("SELECT pg_catalog.pg_create_restore_point({name})")).await?;
+    }
+    session.run("SET synchronous_commit = local; SELECT pg_catalog.txid_current()").await?;
+    let switch = "SELECT pg_catalog.pg_walfile_name(pg_catalog.pg_switch_wal())";
+    let file = literal(&session.value(switch).await?.unwrap_or_default());
+    if matches!(server.archiving().await?, Archiving::Off | Archiving::Waiting) {
+        return Ok(());
+    }
+    let query = format!(
+        "SELECT last_archived_wal >= {file} COLLATE \"C\" FROM pg_catalog.pg_stat_archiver"
+    );
+    let deadline = Instant::now() + ARCHIVE_TIMEOUT;
+    while session.value(&query).await?.as_deref() != Some("t") && Instant::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+async fn delete_previous(server: Server, record: &Cutover) -> Result<(), Problem> {
+    let suffix = record.job.previous_suffix(record.id);
+    server.discard_upgrade(&new_suffix(record.id)).await?;
+    if let Some(dir) = blocking(move || server.data().delete_aside(&suffix, false)).await?? {
+        tracing::info!(dir = %dir.display(), "deleted the data from before the cutover");
+    }
+    Ok(())
+}

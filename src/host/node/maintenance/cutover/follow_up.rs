@@ -1,0 +1,72 @@
+//! Does the leader's work after a switch. It is a separate task, because `on_cutover` may take hours.
+use std::rc::Rc;
+use std::time::Duration;
+
+use surus_pure::cluster::cutover::{Change, Cutover, Step};
+use surus_pure::config::section::restore::on_cutover;
+use surus_pure::problem::{Problem, ResultExt};
+
+use crate::node::state::context::NodeContext;
+use crate::node::task::{Schedule, Task};
+use crate::operations::propose::propose;
+use crate::postgres::Server;
+use crate::postgres::provision::initdb::script_dsn;
+
+#[derive(Default)]
+pub(crate) struct FollowUp;
+
+impl Task for FollowUp {
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(Duration::from_secs(1))
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let view = context.view();
+        let due =
+            view.cluster.cutover().filter(|it| it.needs_follow_up && context.leads_current_data());
+        let Some((record, origin)) = due.and_then(|it| Some((it, it.origin.as_ref()?))) else {
+            return Ok(());
+        };
+        let problem = follow_up(context, record).await;
+        problem.iter().for_each(|problem| tracing::warn!("after the cutover: {problem}"));
+        // The entry is refused only if a later switch or operation has replaced this one.
+        propose(context, Change::new(origin.index, Step::FollowedUp { problem }).into()).await.ok();
+        Ok(())
+    }
+}
+
+/// Runs `on_cutover`, and collects the statistics that pg_upgrade has not kept. Returns the errors.
+async fn follow_up(context: &NodeContext, record: &Cutover) -> Option<String> {
+    let (config, view) = (context.config(), context.view());
+    let callback = async {
+        let Some(command) = on_cutover(&config, view.cluster.config.as_ref()) else {
+            return Ok(());
+        };
+        let program = context.server()?.script(command)?.allow_background_processes();
+        program.args(["on_cutover", "primary", &config.scope]).run().await.map(drop)
+    };
+    let analyze = async {
+        match record.upgrade().is_some() && record.switches == 1 {
+            true => analyze(&context.server()?).await,
+            false => Ok(()),
+        }
+    };
+    let (called, analyzed): (Result<(), Problem>, _) = tokio::join!(callback, analyze);
+    let problems = [called.context("on_cutover"), analyzed].into_iter().filter_map(Result::err);
+    problems.map(String::from).reduce(|first, second| format!("{first}; {second}"))
+}
+
+async fn analyze(server: &Server) -> Result<(), Problem> {
+    let script = server.data_dir.join("update_extensions.sql");
+    if server.files().exists(&script)? {
+        tracing::warn!("extensions have newer versions; to update them, run {}", script.display());
+    }
+    let dsn = script_dsn(&server.script_connection().await?);
+    let mut program = server.tool("vacuumdb").args(["--all", "--analyze-in-stages"]);
+    if let Some(password) = &server.connection.password {
+        program = program.env("PGPASSWORD", &password.0);
+    }
+    // From version 18 on, pg_upgrade keeps most statistics, which the first stage would replace.
+    let missing_only = (server.major().await? >= 18).then_some("--missing-stats-only");
+    program.args(missing_only).arg(format!("--maintenance-db={dsn}")).run().await.map(drop)
+}

@@ -1,0 +1,96 @@
+//! Moves a cluster from `<data_dir>.<suffix>` into the data directory, or deletes it there.
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use surus_pure::problem::{Problem, ResultExt};
+
+use super::{INSIDE, destination_in_use, ends_with, move_entries, places, retarget_symlink};
+use crate::os::fs::Files;
+use crate::postgres::DataDir;
+use crate::postgres::datadir::external_dirs::external_dirs;
+use crate::postgres::datadir::remove::remove;
+
+/// Marker file prefix for a move into the data directory, followed by the suffix.
+const MOVING_BACK: &str = "move-back ";
+
+impl DataDir<'_> {
+    /// Returns the data directory with symlinks resolved. This call blocks.
+    pub(crate) fn real_dir(&self) -> Result<PathBuf, Problem> {
+        let real = self.files().at(self.data_dir, || fs::canonicalize(self.data_dir));
+        real.context(format_args!("could not read {}", self.data_dir.display()))
+    }
+
+    /// Returns the directory with this suffix, unless it is missing or empty. This call blocks.
+    pub(crate) fn aside(&self, suffix: &str) -> Result<Option<PathBuf>, Problem> {
+        destination_in_use(self.files(), &self.real_dir()?, suffix)
+    }
+
+    /// Returns true if [`DataDir::move_back`] was interrupted. This call blocks.
+    pub(crate) fn is_moving_back(&self) -> Result<bool, Problem> {
+        Ok(self.unfinished()?.is_some_and(|mark| mark.starts_with(MOVING_BACK)))
+    }
+
+    /// Moves the cluster with this suffix into the data directory, together with the WAL and the
+    /// tablespaces that have the same suffix. The data directory must be empty, unless an earlier
+    /// call was interrupted. This call blocks.
+    pub(crate) fn move_back(&self, suffix: &str) -> Result<(), Problem> {
+        let (files, real) = (self.files(), self.real_dir()?);
+        if let Some(aside) = self.aside(suffix)? {
+            self.mark_unfinished(&format!("{MOVING_BACK}{suffix}"))?;
+            for outside in external_dirs(files, &aside, None)? {
+                let Some(original) = original_of(&outside.target, suffix) else { continue };
+                replace_entries(files, &outside.target, &original)?;
+                retarget_symlink(files, &outside.link, &original)?;
+                files.sync_dir(outside.link.parent().unwrap_or(&aside))?;
+                remove_if_empty(files, &outside.target);
+            }
+            replace_entries(files, &aside, &real)?;
+        }
+        places(&real, suffix).iter().for_each(|dir| remove_if_empty(files, dir));
+        self.record_locations();
+        if self.is_moving_back()? { self.mark_finished() } else { Ok(()) }
+    }
+
+    /// Deletes the cluster with this suffix, and returns its former location. `shares_tablespaces`
+    /// is true for the result of pg_upgrade, whose tablespaces were not moved. This call blocks.
+    pub(crate) fn delete_aside(
+        &self,
+        suffix: &str,
+        shares_tablespaces: bool,
+    ) -> Result<Option<PathBuf>, Problem> {
+        let files = self.files();
+        let Some(aside) = self.aside(suffix)? else { return Ok(None) };
+        let has_version = files.exists(&aside.join("PG_VERSION"))?;
+        for outside in external_dirs(files, &aside, None)? {
+            if ends_with(&outside.target, suffix) {
+                remove(files, &outside.target)?;
+            } else if shares_tablespaces && has_version && !outside.wal {
+                outside.ours.iter().try_for_each(|path| remove(files, path))?;
+            }
+        }
+        remove(files, &aside).map(|()| Some(aside))
+    }
+}
+
+/// Returns the directory from which the entries of `dir` were moved under this suffix.
+fn original_of(dir: &Path, suffix: &str) -> Option<PathBuf> {
+    let beside = dir.to_str()?.strip_suffix(suffix)?.strip_suffix('.')?;
+    let holder = dir.parent().filter(|parent| parent.ends_with(INSIDE));
+    Some(holder.and_then(Path::parent).unwrap_or(Path::new(beside)).to_owned())
+}
+
+/// Moves the entries of `from`. An entry of the same name in `to` was created after this one had
+/// been moved away, by a restore whose data directory no longer refers to it.
+fn replace_entries(files: Files<'_>, from: &Path, to: &Path) -> Result<(), Problem> {
+    let entries = files.entries(from)?;
+    for name in entries.iter().filter_map(|path| path.file_name()) {
+        remove(files, &to.join(name))?;
+    }
+    move_entries(files, &entries, to)?;
+    files.sync_dir(to)?;
+    files.sync_dir(from)
+}
+
+fn remove_if_empty(files: Files<'_>, dir: &Path) {
+    files.at(dir, || fs::remove_dir(dir)).ok();
+}

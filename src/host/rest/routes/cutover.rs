@@ -1,0 +1,64 @@
+//! REST handlers for restores and major upgrades.
+use jiff::Timestamp;
+use serde_json::json;
+use surus_pure::cluster::cutover::Change;
+use surus_pure::cluster::state::command::Outcome;
+use surus_pure::patroni::admin::{cutover, fields};
+
+use super::admin::propose;
+use super::time_zone;
+use crate::config::bin_dir::bin_dir_of;
+use crate::config::local_member::server_of;
+use crate::os::clock;
+use crate::os::procfs::blocking;
+use crate::postgres::upgrade::{self, Findings};
+use crate::rest::body::Body;
+use crate::rest::handle::Handle;
+use crate::rest::reply::Reply;
+use crate::rest::{current, snapshot};
+
+/// Starts or controls an operation, and responds with the plan.
+pub(crate) async fn post(handle: &Handle, body: Body<'_>) -> Reply {
+    let mut body = match body.optional().await {
+        Ok(body) => body,
+        Err(reply) => return reply,
+    };
+    time_zone::resolve(&mut body, "to_time");
+    let request = cutover::parse(&body, Timestamp::now());
+    let accepted =
+        request.and_then(|it| snapshot(handle, |snapshot| cutover::accept(snapshot, it)));
+    let (plan, change) = match accepted {
+        Err(answer) => return answer.into(),
+        Ok((plan, None)) => return Reply::json(200, &json!(plan)),
+        Ok((plan, Some(change))) => (plan, Change { at: clock::epoch_s(), ..change }),
+    };
+    match propose(handle, change.into()).await {
+        Ok(Outcome::Done) => Reply::json(202, &json!(plan)),
+        Ok(Outcome::Refused(why)) => Reply::text(409, why),
+        Err(why) => Reply::text(503, why),
+    }
+}
+
+/// Responds with the obstacles to a major upgrade on this member.
+pub(crate) async fn check_upgrade(handle: &Handle, body: Body<'_>) -> Reply {
+    let body = match body.optional().await {
+        Ok(body) => body,
+        Err(reply) => return reply,
+    };
+    if let Err(answer) = fields::check_keys(&body, &["to"]) {
+        return answer.into();
+    }
+    let Some(major) = body.get("to").and_then(|it| u32::try_from(it.as_u64()?).ok()) else {
+        return Reply::text(400, "to must be the number of a major version");
+    };
+    let config = current(handle);
+    let Some(own) = &config.postgresql else {
+        return Reply::json(200, &json!(Findings::default()));
+    };
+    let (settings, state_dir) = (own.clone(), config.raft.data_dir.clone());
+    let found = match blocking(move || server_of(&settings, &state_dir)).await.flatten() {
+        Ok(server) => upgrade::check(server, major, bin_dir_of(own, major).await).await,
+        Err(problem) => problem.into(),
+    };
+    Reply::json(200, &json!(found))
+}
