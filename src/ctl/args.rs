@@ -13,6 +13,7 @@ mod pause;
 mod query;
 mod reinit;
 mod restart;
+mod restore;
 mod standby;
 mod switch;
 mod token;
@@ -31,10 +32,11 @@ pub use pause::{Pause, Resume};
 pub use query::Query;
 pub use reinit::Reinit;
 pub use restart::{Flush, Reload, Restart};
+pub use restore::{Consent, Restore};
 pub use standby::{DemoteCluster, PromoteCluster};
 pub use switch::{Failover, Switchover};
 pub use token::{JoinRole, NewToken, Token, TokenTask};
-pub use upgrade::{Upgrade, UpgradeTask};
+pub use upgrade::{Upgrade, UpgradePostgresql, UpgradeTask};
 pub use wait::Wait;
 pub use why::Why;
 
@@ -143,7 +145,9 @@ pub enum Task {
     Arbiter(Arbiter),
     /// Create, list and revoke join tokens for new nodes
     Token(Token),
-    /// Show member versions and the cluster's feature level, or finalize an upgrade
+    /// Recover the cluster to a point in time, or test that its backups can be restored
+    Restore(Restore),
+    /// Upgrade PostgreSQL to a new major version, or show or finalize an upgrade of Surus
     Upgrade(Upgrade),
     /// Report risks and their remedies, most urgent first; exits with status 2 for critical
     /// findings and 1 for warnings

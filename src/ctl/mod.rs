@@ -150,6 +150,7 @@ fn perform(arguments: &Arguments) -> Outcome {
         Task::Members(task) => command::members::list::members(&client, task),
         Task::Arbiter(task) => command::members::list::arbiter(&client, task),
         Task::Token(task) => command::tokens::token(&client, task),
+        Task::Restore(task) => command::cutover::restore(&client, task),
         Task::Upgrade(task) => command::upgrade::upgrade(&client, task),
         Task::Query(task) => command::query::query(&client, task),
         Task::Remove(task) => command::remove::remove(&client, task),

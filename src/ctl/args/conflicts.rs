@@ -9,8 +9,9 @@ use super::{Doctor, Format, List, Members, Query, Task, Topology, Watch};
 
 /// The options that say what a command does, or to whom. For all other options the last value
 /// wins, so that a wrapper script can supply defaults.
-const NOT_OVERRIDABLE: &str = "apply candidate command file host leader leader-is-down member \
-                               method pg-version replace scheduled site source token with";
+const NOT_OVERRIDABLE: &str = "apply backup candidate command file host leader leader-is-down \
+                               member method on pg-version replace scheduled site source \
+                               timeline to to-lsn to-name to-time to-xid token with";
 
 /// Parses the arguments, and refuses different values for an option that cannot be overridden.
 pub(crate) fn matches(

@@ -1,5 +1,7 @@
 //! Arguments of `upgrade`.
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
+
+use super::Consent;
 
 #[derive(Args, Debug)]
 pub struct Upgrade {
@@ -8,10 +10,39 @@ pub struct Upgrade {
     pub task: Option<UpgradeTask>,
 }
 
-#[derive(Clone, Copy, Subcommand, Debug, PartialEq, Eq)]
+#[derive(Subcommand, Debug)]
 pub enum UpgradeTask {
     /// Show the version of each member and whether a downgrade is still possible
     Status,
     /// Enable the features of the new version immediately; afterwards no member can be downgraded
     Finalize,
+    /// Upgrade PostgreSQL to a new major version with pg_upgrade
+    Postgresql(UpgradePostgresql),
+}
+
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("request").required(true).args(["to", "cancel", "undo", "finish"]))]
+pub struct UpgradePostgresql {
+    /// Cluster name; default: the scope in the configuration file
+    pub cluster: Option<String>,
+    /// The new major version, which must be installed on every member
+    #[arg(long, value_name = "VERSION")]
+    pub to: Option<u32>,
+    /// The number of parallel jobs of pg_upgrade; default: the leader's number of CPUs
+    #[arg(long, value_name = "N", conflicts_with_all = ["cancel", "undo", "finish"])]
+    pub jobs: Option<u32>,
+    /// Return to the old version if pg_upgrade takes longer; default: 10min
+    #[arg(long, value_name = "DURATION", conflicts_with_all = ["cancel", "undo", "finish"])]
+    pub timeout: Option<String>,
+    /// Stop an upgrade before its switch, and start the old version again
+    #[arg(long)]
+    pub cancel: bool,
+    /// Return to the old version, and abandon the commits since the upgrade
+    #[arg(long)]
+    pub undo: bool,
+    /// Discard the data that was kept for --undo
+    #[arg(long)]
+    pub finish: bool,
+    #[command(flatten)]
+    pub consent: Consent,
 }

@@ -2,6 +2,7 @@
 pub mod bootstrap;
 pub mod chart;
 pub(crate) mod config;
+pub(crate) mod cutover;
 pub(crate) mod doctor;
 pub mod dump;
 pub(crate) mod events;

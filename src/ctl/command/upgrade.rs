@@ -9,9 +9,10 @@ use crate::ctl::render::table::{self, Column, Row, line};
 const COLUMNS: [Column; 2] = [Column::left("Member"), Column::left("Version")];
 
 pub fn upgrade(client: &Client, args: &Upgrade) -> Outcome {
-    match args.task {
+    match &args.task {
         None | Some(UpgradeTask::Status) => status(client),
         Some(UpgradeTask::Finalize) => finalize(client),
+        Some(UpgradeTask::Postgresql(task)) => super::cutover::upgrade(client, task),
     }
 }
 

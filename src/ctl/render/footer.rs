@@ -5,6 +5,7 @@ use surus_pure::patroni::bodies::cluster::{
     Cluster, FailedBootstrap, LeaderChange, MemberDetails, Remote, Rollout, Row,
     ScheduledSwitchover,
 };
+use surus_pure::patroni::bodies::cutover::Progress;
 use surus_pure::patroni::format::strip_output::OUTPUT_MARKERS;
 
 /// Returns the lines to print below the member table.
@@ -16,6 +17,7 @@ pub fn footers(body: &Cluster) -> Vec<String> {
     lines.extend(body.scheduled_switchover.iter().flat_map(scheduled));
     lines.extend(surus.switchover.as_ref().map(leader_change));
     lines.extend(surus.rollout.as_ref().and_then(rolling_restart));
+    lines.extend(surus.cutover.iter().flat_map(cutover));
     lines.extend(surus.no_leader.iter().map(|reason| format!(" No leader: {reason}")));
     let obstacles = surus.no_leader_members.iter().flatten();
     lines.extend(obstacles.map(|it| format!("   {}: {}", it.member, it.reason)));
@@ -88,6 +90,25 @@ fn member_lines(name: &str, member: &MemberDetails) -> Vec<String> {
 fn leader_change(change: &LeaderChange) -> String {
     let since = change.since.as_ref().map(|ago| format!(" (started {ago})"));
     format!(" Leader change: {}{}", change.phase, since.unwrap_or_default())
+}
+
+/// Formats a restore or major upgrade that is not over, with the next command.
+fn cutover(progress: &Progress) -> Vec<String> {
+    let Progress { operation, goal, state, step, .. } = progress;
+    let mut lines = Vec::new();
+    if progress.is_active() {
+        lines.push(format!(" Cutover {state} ({operation}, {goal}): {step}"));
+        lines.extend(progress.problem.iter().map(|problem| format!("   Problem: {problem}")));
+        lines.extend(progress.psql.iter().map(|psql| format!("   Connect: {psql}")));
+        lines.extend(progress.next.iter().map(|next| format!("   Next: {next}")));
+    }
+    if !progress.refreshing.is_empty() {
+        lines.push(format!(
+            " Catching up after the {operation}: {}",
+            progress.refreshing.join(", ")
+        ));
+    }
+    lines
 }
 
 /// Formats a rolling restart that is not over, for example ` Rolling restart: draining pg2`.

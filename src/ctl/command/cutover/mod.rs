@@ -1,0 +1,164 @@
+//! `restore` and `upgrade postgresql`. The members carry out the operation, and these commands only
+//! request and watch it.
+mod watch;
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use serde_json::{Value, json};
+use surus_pure::patroni::admin::schedule::resolve;
+use surus_pure::patroni::bodies::cluster::Cluster;
+use surus_pure::patroni::bodies::cutover::Plan;
+
+use crate::ctl::args::{Consent, Restore, UpgradePostgresql};
+use crate::ctl::client::{ACTION_WAIT, Client, Response, base, concurrently, decode, parse};
+use crate::ctl::render::table::line;
+use crate::ctl::{Outcome, prompt, select};
+
+pub fn restore(client: &Client, task: &Restore) -> Outcome {
+    let time = task.to_time.as_deref().map(time).transpose()?;
+    let has_target =
+        [&time, &task.to_lsn, &task.to_xid, &task.to_name].iter().any(|it| it.is_some());
+    let flags = [(task.verify, "verify"), (has_target, "restore")];
+    let action = action(&flags, [task.cancel, task.undo, task.finish]).unwrap_or("switch");
+    let body = json!({
+        "to_time": time,
+        "to_lsn": task.to_lsn,
+        "to_xid": task.to_xid,
+        "to_name": task.to_name,
+        "exclusive": task.exclusive,
+        "timeline": task.timeline,
+        "member": task.on,
+        "method": task.method,
+        "backup": task.backup,
+        "overwrite": task.overwrite,
+        "drain": task.drain,
+        "switch": task.switch && has_target,
+        "operation": (!has_target && !task.verify).then_some("restore"),
+    });
+    run(client, task.cluster.as_deref(), (action, body), &task.consent)
+}
+
+pub fn upgrade(client: &Client, task: &UpgradePostgresql) -> Outcome {
+    let action = action(&[], [task.cancel, task.undo, task.finish]).unwrap_or("upgrade");
+    let operation = task.to.is_none().then_some("upgrade");
+    let body =
+        json!({"to": task.to, "jobs": task.jobs, "timeout": task.timeout, "operation": operation});
+    run(client, task.cluster.as_deref(), (action, body), &task.consent)
+}
+
+fn action(own: &[(bool, &'static str)], [cancel, undo, finish]: [bool; 3]) -> Option<&'static str> {
+    let shared = [(cancel, "cancel"), (undo, "undo"), (finish, "finish")];
+    own.iter().chain(&shared).find(|(is_set, _)| *is_set).map(|(_, name)| *name)
+}
+
+/// Returns the time in ISO 8601. A zone is required, because the hosts and the operator may each
+/// assume another one.
+fn time(text: &str) -> Outcome<String> {
+    let resolved =
+        resolve(text, Timestamp::now(), &TimeZone::system(), |name| TimeZone::get(name).ok());
+    match resolved.map_err(|why| format!("could not read --to-time {text:?}{why}"))? {
+        time if time.has_zone => Ok(time.text()),
+        _ => Err(format!("--to-time {text:?} has no time zone; add one, such as +00").into()),
+    }
+}
+
+fn run(
+    client: &Client,
+    named: Option<&str>,
+    (action, mut body): (&str, Value),
+    consent: &Consent,
+) -> Outcome {
+    let (_, cluster) = select::cluster(client, named)?;
+    (body["action"], body["allow_waiting_commits"]) =
+        (action.into(), consent.allow_waiting_commits.into());
+    // The request is shown in `surus ctl events`, where the defaults would be noise.
+    if let Some(keys) = body.as_object_mut() {
+        keys.retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
+    }
+    let with = |key: &str, value: Value| {
+        let mut body = body.clone();
+        body[key] = value;
+        body
+    };
+    let mut plan =
+        accepted(client.change("POST", "/cutover", Some(&with("dry_run", true.into())))?)?;
+    let switches = cluster.surus.cutover.as_ref().map_or(0, |it| it.switches);
+    if plan.resumes {
+        line("The operation is already in progress");
+        return if consent.dry_run {
+            Ok(())
+        } else {
+            watch::until_done(client, action, (0, switches))
+        };
+    }
+    // Only the member that restores the backup knows whether it has the method.
+    let member =
+        cluster.surus.members.get(&plan.member).filter(|_| ["restore", "verify"].contains(&action));
+    let post = |body: &Value| match member {
+        Some(it) => client.call("POST", &base(&it.api_url), "/cutover", Some(body), ACTION_WAIT),
+        None => client.change("POST", "/cutover", Some(body)),
+    };
+    if member.is_some() {
+        plan = accepted(post(&with("dry_run", true.into()))?)?;
+    }
+    if action == "upgrade" {
+        check_upgrade(client, &cluster, &body["to"], &mut plan);
+    }
+    print(&plan)?;
+    if consent.dry_run {
+        line("Nothing was changed");
+        return Ok(());
+    }
+    if !consent.force {
+        prompt::confirm("Are you sure you want to continue?")?;
+    }
+    let mut body = with("version", plan.version.into());
+    if member.is_some() {
+        body["member"] = plan.member.into();
+    }
+    accepted(post(&body)?)?;
+    watch::until_done(client, action, (plan.version, switches))
+}
+
+fn accepted(response: Response) -> Outcome<Plan> {
+    match response.code {
+        200 | 202 => Ok(decode(serde_json::from_str(&response.body).unwrap_or_default())?),
+        501 => {
+            Err("the member that was asked runs a version of Surus before 0.5.0; upgrade every \
+                    member"
+                .into())
+        }
+        _ => Err(response.body.trim().into()),
+    }
+}
+
+/// Adds the obstacles and warnings of each member to the plan.
+fn check_upgrade(client: &Client, cluster: &Cluster, to: &Value, plan: &mut Plan) {
+    line("Checking every member with a scratch server of the new version");
+    let members: Vec<_> = cluster.surus.members.iter().filter(|(_, it)| !it.witness).collect();
+    let results = concurrently(&members, |(_, member)| {
+        let (url, body) = (base(&member.api_url), json!({"to": to}));
+        let response = client.call("POST", &url, "/check-upgrade", Some(&body), 6 * ACTION_WAIT);
+        response.and_then(parse).and_then(decode::<Plan>)
+    });
+    for ((name, _), result) in members.iter().zip(results) {
+        let failed = |why| Plan {
+            obstacles: vec![format!("could not be checked: {why}")],
+            ..Plan::default()
+        };
+        let (found, named) = (result.unwrap_or_else(failed), |text| format!("{name}: {text}"));
+        plan.obstacles.extend(found.obstacles.into_iter().map(named));
+        plan.warnings.extend(found.warnings.into_iter().map(named));
+    }
+}
+
+fn print(plan: &Plan) -> Outcome {
+    line("Plan:");
+    plan.steps.iter().zip(1..).for_each(|(text, number)| line(&format!("  {number}. {text}")));
+    plan.warnings.iter().for_each(|text| line(&format!("Warning: {text}")));
+    plan.obstacles.iter().for_each(|text| line(&format!("Obstacle: {text}")));
+    match plan.obstacles.is_empty() {
+        true => Ok(()),
+        false => Err("the plan has obstacles; nothing was changed".into()),
+    }
+}

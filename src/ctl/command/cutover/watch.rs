@@ -1,0 +1,108 @@
+//! Prints the progress of a restore or major upgrade until the requested step is over.
+use std::time::{Duration, Instant};
+
+use surus_pure::patroni::bodies::cluster::Cluster;
+use surus_pure::patroni::bodies::cutover::Progress;
+
+use crate::ctl::Outcome;
+use crate::ctl::client::{Client, OutageTimer, listing};
+use crate::ctl::render::table::line;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a step may last before the member's own status is printed, and the interval between
+/// such lines.
+const DETAIL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Watches the record that has replaced the version `previous`, which had this number of `switches`.
+pub(super) fn until_done(
+    client: &Client,
+    action: &str,
+    (previous, switches): (u64, u32),
+) -> Outcome {
+    let (started, mut outage) = (Instant::now(), OutageTimer::default());
+    let (mut printed, mut printed_at) = (String::new(), started);
+    loop {
+        let cluster = outage.tolerate(listing(client))?.unwrap_or_default();
+        // A member may not have applied the request yet.
+        if let Some(progress) = cluster.surus.cutover.as_ref().filter(|it| it.version > previous) {
+            if let Some(outcome) = outcome((action, switches), progress, &cluster) {
+                return outcome.map(|lines| lines.iter().for_each(|text| line(text)));
+            }
+            if printed.is_empty() {
+                line("The operation continues if you interrupt this command");
+            }
+            let detail =
+                || detail(progress, &cluster).filter(|_| printed_at.elapsed() >= DETAIL_INTERVAL);
+            if let Some(text) =
+                Some(progress.step.clone()).filter(|it| *it != printed).or_else(detail)
+            {
+                line(&format!("{:6.1} s  {text}", started.elapsed().as_secs_f64()));
+                (printed, printed_at) = (progress.step.clone(), Instant::now());
+            }
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn detail(progress: &Progress, cluster: &Cluster) -> Option<String> {
+    let own = || {
+        let member = cluster.surus.members.get(&progress.member)?;
+        let has_part = member.node_state.as_deref() == Some("cutover");
+        let sentence = member.sentence.as_ref().filter(|_| has_part)?;
+        Some(format!("{}: {sentence}", progress.member))
+    };
+    let next = progress.next.as_deref().unwrap_or("wait");
+    cluster.surus.no_leader.as_ref().map(|why| format!("no leader: {why}; {next}")).or_else(own)
+}
+
+/// Returns the last lines once the `action` is over, or `None` while it continues.
+fn outcome(
+    (action, switches): (&str, u32),
+    progress: &Progress,
+    cluster: &Cluster,
+) -> Option<Outcome<Vec<String>>> {
+    let Progress { operation, step, problem, .. } = progress;
+    let is_serving = cluster.members.iter().any(|it| {
+        let state = cluster.surus.members.get(&it.name).and_then(|it| it.node_state.as_deref());
+        it.is_primary() && it.state == "running" && state == Some("leading")
+    });
+    let failure = problem.as_ref().map(|why| format!("the {operation} failed: {why}"));
+    let mut lines = match (progress.state.as_str(), action) {
+        ("ready", _) => recovery(progress, format!("Ready: {step}")),
+        ("canceled", "cancel") | ("switched", "cancel") | ("finished", _) => {
+            vec![format!("Success: {step}")]
+        }
+        ("canceled", "verify") if failure.is_none() && progress.reached.is_some() => {
+            recovery(progress, "Success: the backup can be restored".into())
+        }
+        ("canceled", _) => {
+            let why = failure.unwrap_or_else(|| format!("the {operation} was canceled"));
+            return Some(Err(format!("{why}\nThe cluster's data is unchanged").into()));
+        }
+        ("switched", "undo") if progress.switches == switches => {
+            let why = problem.as_deref().unwrap_or("it was canceled");
+            return Some(Err(format!("the undo did not take place: {why}").into()));
+        }
+        ("switched", _) if is_serving => vec![format!("Success: {step}")],
+        _ => return None,
+    };
+    lines.extend(
+        problem.iter().filter(|_| progress.is_active()).map(|why| format!("Warning: {why}")),
+    );
+    if !progress.refreshing.is_empty() {
+        lines.push(format!("Still catching up: {}", progress.refreshing.join(", ")));
+    }
+    lines.extend(progress.next.iter().map(|next| format!("Next: {next}")));
+    Some(Ok(lines))
+}
+
+fn recovery(progress: &Progress, title: String) -> Vec<String> {
+    let rows = [
+        ("Recovery stopped", &progress.reached),
+        ("Last restored commit:", &progress.last_commit),
+        ("As PostgreSQL's OS user on that host, run:", &progress.psql),
+    ];
+    let rows =
+        rows.into_iter().filter_map(|(name, text)| Some(format!("  {name} {}", text.as_ref()?)));
+    [title].into_iter().chain(rows).collect()
+}
