@@ -4,6 +4,7 @@ mod checks;
 mod clusters;
 #[path = "../common/contract.rs"]
 mod contract;
+mod cutover;
 mod exhaustive;
 mod fuzz;
 mod linearizability;

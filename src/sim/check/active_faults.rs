@@ -63,7 +63,8 @@ fn holder_is_gone(world: &World) -> bool {
 fn has_pending_requests(cluster: &ClusterState) -> bool {
     let changes = cluster.failover.is_some() || !cluster.removing.is_empty();
     let restarts = cluster.rollout.as_ref().is_some_and(|restart| restart.is_active());
-    changes || restarts || cluster.is_paused() || cluster.standby.is_some()
+    let cuts_over = cluster.cutover().is_some_and(|it| it.is_active() || !it.outdated.is_empty());
+    changes || restarts || cuts_over || cluster.is_paused() || cluster.standby.is_some()
 }
 
 /// Returns true if this host has a current or pending fault, or an unfinished operator request.

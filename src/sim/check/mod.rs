@@ -9,6 +9,7 @@
 //! that checks keep between events is part of the simulation like any other state.
 pub mod active_faults;
 pub mod connected_peers;
+mod lineage;
 pub mod liveness;
 pub mod operator_overrides;
 pub mod per_event;
@@ -112,6 +113,7 @@ pub struct Checks {
     /// Conditions that must be transient, each with the real time in ms since which it has held.
     pub lasting: BTreeMap<&'static str, Millis>,
     /// The servers that are down, and those that a rolling restart has stopped.
+    pub(crate) lineage: lineage::Lineage,
     pub(crate) rollout: safety::rollout_stops::Stops,
     /// The first violation during the current event.
     found: Option<Violation>,

@@ -5,6 +5,7 @@ use super::safety::{
     state_agreement, watchdog_reset,
 };
 use super::{Violation, operator_overrides};
+use crate::check::safety::cutover;
 use crate::engine::world::{World, newest};
 use crate::model::host::Host;
 use surus_pure::cluster::state::ClusterState;
@@ -33,6 +34,8 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
         ("P1", single_writer::lease_outlives_guard(world).filter(|_| !has_failsafe(world))),
         ("P5", flow_termination::stalled_flow(&world.hosts)),
         ("I-PA", second_primary::check_reported(world)),
+        ("P3", cutover::older_data_leads(world)),
+        ("P4", cutover::reserve_has_changed(world)),
         ("I-ROL", rollout::second_server_down(world)),
     ];
     findings.into_iter().for_each(|(promise, finding)| world.checks.record(promise, finding));
@@ -45,6 +48,7 @@ fn watch_log(world: &mut World) {
     let Some(core) = newest else { return };
     let is_synchronous = core.dynamic().synchronous_mode != SynchronousMode::Off;
     let state = core.cluster().clone();
+    cutover::applied(world, &state);
     let checks = &mut world.checks;
     let granted = state.lease.clone().filter(|_| state.epoch > checks.epoch);
     let lease = state.lease.as_ref().map(|lease| lease.epoch);

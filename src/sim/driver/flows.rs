@@ -7,6 +7,7 @@ use super::{pooler, situation};
 use crate::check::Checks;
 use crate::check::liveness::{flow_termination, no_spurious_stop, recovery};
 use crate::check::safety::{pause, write_ahead};
+use crate::driver::cutover;
 use crate::engine::context::Context;
 use crate::engine::event::{DaemonEvent, HostEvent};
 use crate::model::daemon::{RunningFlow, Work};
@@ -18,7 +19,9 @@ use crate::runner::coverage::coverage_point;
 use surus_pure::chart::Name;
 use surus_pure::cluster::pooler::Drain;
 use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::flow::any::Creation;
 use surus_pure::flow::any::{self as flows, Local};
+use surus_pure::flow::cutover::Cutover;
 use surus_pure::flow::node::{Node as NodeFlow, State};
 use surus_pure::flow::restart::Restart;
 use surus_pure::flow::rollout::Rollout;
@@ -54,8 +57,8 @@ impl FlowDriver<'_> {
     pub fn begin(&mut self) {
         let serial = self.ctx.next_serial();
         let disk = &mut self.host.disk;
-        let last = disk.last_record(NodeFlow::ID);
-        let begun = Frame::node(last, serial.to_string(), disk);
+        let last = (disk.last_record(NodeFlow::ID), disk.last_record(Cutover::ID));
+        let begun = Frame::root(last, serial.to_string(), disk);
         self.push(serial, begun);
     }
 
@@ -89,6 +92,7 @@ impl FlowDriver<'_> {
         if let Some(daemon) = &mut self.host.daemon {
             daemon.notify_is_due = false;
         }
+        cutover::do_duties(self.host, self.ctx);
         let Some(basis) = situation::basis(self.host, self.ctx) else { return true };
         let Some(daemon) = &self.host.daemon else { return true };
         let (steps, rest) = (daemon.steps, daemon.idle_situation());
@@ -97,7 +101,8 @@ impl FlowDriver<'_> {
             return true;
         }
         let situation = situation::of(self.host, daemon, self.ctx, &basis);
-        if rest.is_none_or(|rest| rest.situation != situation) {
+        let is_new = rest.is_none_or(|rest| rest.situation != situation);
+        if self.notify_cutover(&situation) || is_new {
             self.occurred(Occurrence::Situation(&situation));
             self.notify_rollout(&situation);
             if self.host.daemon.as_ref().is_none_or(|daemon| daemon.steps != steps) {
@@ -121,6 +126,29 @@ impl FlowDriver<'_> {
             self.moved(serial, outcome);
             level += 1;
         }
+    }
+
+    /// Delivers the node's part in a cutover. Returns true if that caused a step.
+    fn notify_cutover(&mut self, situation: &Situation) -> bool {
+        let cue = cutover::cue(self.host, situation, self.ctx);
+        let root = self.host.daemon.as_mut().and_then(|daemon| daemon.flows.first_mut());
+        let Some((cue, root)) = cue.zip(root) else { return false };
+        let (serial, before) = (root.serial, root.frame.machine().flow());
+        let outcome = root.frame.cue(&cue, &mut self.host.disk);
+        let (has_moved, after) = (!matches!(outcome, Ok(None)), root.frame.machine().flow());
+        match outcome {
+            Ok(Some(Moved { orders, .. })) if before != after => {
+                self.ctx.log(self.host.at, &format!("{after} replaces {before}"));
+                if let Some(daemon) = &mut self.host.daemon {
+                    daemon.steps += 1;
+                    daemon.pooler_facts.node_moved(false);
+                }
+                self.execute(serial, orders, false);
+                self.host.notify_soon(self.ctx);
+            }
+            outcome => self.moved(serial, outcome),
+        }
+        has_moved
     }
 
     /// Delivers the situation to the rollout flow, or starts that flow if it has work.
@@ -235,7 +263,8 @@ impl FlowDriver<'_> {
     fn record_work(&mut self, serial: u64, visit: u64, operation: Option<Operation>) -> u64 {
         let token = self.ctx.next_serial();
         if let Some(flow) = self.host.flow(serial) {
-            flow.work = Some(Work::new(token, visit, operation));
+            let cutover = flow.frame.cutover_work();
+            flow.work = Some(Work { cutover, ..Work::new(token, visit, operation) });
         }
         token
     }
@@ -281,7 +310,10 @@ impl FlowDriver<'_> {
         Local {
             node: self.host.name.clone(),
             postgres_runs: self.host.postgres.runs(),
-            creation: self.ctx.plan.creation(),
+            creation: match self.host.daemon.as_ref().and_then(|it| it.flows[0].frame.cutover()) {
+                Some(_) => Creation { methods: vec!["backup".into()], ..Creation::default() },
+                None => self.ctx.plan.creation(),
+            },
             primary_start_timeout_ms: dynamic.map_or(0, |d| d.primary_start_timeout_ms),
             restart_timeout_ms: None,
             drain,

@@ -1,5 +1,6 @@
 //! Drives the state machines of `surus_pure` on a simulated host, as the daemon does on a real one.
 pub mod consensus;
+mod cutover;
 pub(crate) mod facts;
 pub mod flows;
 pub(crate) mod monitor;

@@ -44,7 +44,7 @@ fn run_round(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &Context) -> O
         own: core.id(),
         cluster,
         heard: &heard.iter().map(|(id, heard)| (*id, &*heard.facts)).collect(),
-        silent: &core.reports(now).absent(cluster),
+        silent: &core.reports(now).without_slot(cluster),
         holds_lease: core.live_lease(now).is_some(),
         dynamic,
         sql,

@@ -1,4 +1,5 @@
 //! Injects faults: applies each fault to the simulation and schedules its end.
+pub mod cutover;
 mod hosts;
 mod local_sites;
 mod manual_start;

@@ -17,9 +17,12 @@ use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::stack::Frame;
 use surus_pure::machine::{Flow, Machine};
 use surus_pure::node::archive_bypass::ArchiveBypass;
+use surus_pure::node::cutover_part::Assignment;
+use surus_pure::node::cutover_role::acts_as;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
 use surus_pure::node::repair::Repairs;
 use surus_pure::node::situation::OperatorRequests;
+use surus_pure::operation::CutoverWork;
 use surus_pure::operation::{Operation, Report};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
@@ -50,6 +53,8 @@ pub struct Work {
     pub(crate) restarts: Option<PromotionRestarts>,
     /// Whether the promotion must be requested again once the restarted standby is ready.
     pub(crate) promotes_again: bool,
+    /// The work of the `cutover` flow that runs instead of `operation`.
+    pub(crate) cutover: Option<(CutoverWork, Assignment)>,
 }
 
 impl Work {
@@ -169,7 +174,9 @@ impl Daemon {
 
     /// Returns the state of the node flow, or `None` before it has started.
     pub fn state(&self) -> Option<State> {
-        self.flows.first().and_then(|flow| State::from_text(flow.frame.machine().state()))
+        let frame = &self.flows.first()?.frame;
+        let replaced = frame.cutover().map(|(state, flow)| acts_as(state, flow));
+        replaced.or_else(|| State::from_text(frame.machine().state()))
     }
 
     /// Returns the index of the entry that ended the last lease whose leader this standby detached

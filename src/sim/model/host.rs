@@ -4,6 +4,7 @@
 //! [`super::network`], [`crate::postgres::replication`] and [`crate::driver::consensus`].
 use std::collections::{BTreeSet, VecDeque};
 
+use super::cutover::CutoverFiles;
 use super::daemon::{Daemon, RunningFlow};
 use super::disk::Disk;
 use super::guard::Guard;
@@ -55,6 +56,7 @@ pub struct Host {
     pub guard: Guard,
     /// The host's pooler, which is used only if the plan has poolers.
     pub(crate) pooler: Pooler,
+    pub(crate) cutover: CutoverFiles,
     /// The daemon, or `None` if it is not running.
     pub daemon: Option<Daemon>,
     /// The number of boots so far.
@@ -121,6 +123,7 @@ impl Host {
             postgres: Postgres::new(),
             guard: Guard::new(at, clock),
             pooler: Pooler::default(),
+            cutover: CutoverFiles::default(),
             daemon: None,
             boot: 0,
             powered: true,

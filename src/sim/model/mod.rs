@@ -1,6 +1,7 @@
 //! Models of the environment: hosts, disks, networks and clients.
 pub mod client;
 pub mod consumer;
+pub(crate) mod cutover;
 pub mod daemon;
 pub mod disk;
 pub mod guard;

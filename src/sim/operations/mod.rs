@@ -4,6 +4,7 @@
 //! PostgreSQL, the guard and the Raft log as the real operation. Each function takes only what it
 //! may change: its host, or the entire simulation if it accesses another host.
 mod bootstrap;
+mod cutover;
 pub mod data_directory;
 mod guard;
 mod inspect;
@@ -118,6 +119,10 @@ fn is_proposal(work: &Work) -> bool {
 }
 
 fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
+    cutover::poll(world, at, work).unwrap_or_else(|| poll_operation(world, at, work))
+}
+
+fn poll_operation(world: &mut World, at: usize, work: &mut Work) -> Progress {
     let Some(operation) = work.operation.clone() else { return Again(1000) };
     let finding = switchover::polled(world, at, (&operation, work.polls));
     world.checks.record("I-SW", finding);

@@ -35,7 +35,11 @@ pub fn missing(hosts: &[Host], now: Millis) -> Option<Missing<'_>> {
         return Some(Missing::Leader);
     };
     let theirs = leader.postgres.cluster()?;
-    for host in hosts.iter().filter(|host| host.at != leader.at && !host.member.witness) {
+    // The restoring member and the reserve wait for the operator.
+    let record = leader.daemon.as_ref().and_then(|daemon| daemon.core.cluster().cutover());
+    let is_exempt =
+        |host: &Host| host.member.witness || record.is_some_and(|it| it.parks(&host.name));
+    for host in hosts.iter().filter(|host| host.at != leader.at && !is_exempt(host)) {
         let is_prefix = host.postgres.cluster().is_some_and(|c| c.wal.is_prefix_of(&theirs.wal));
         if !streams(host, now) || !is_prefix {
             return Some(Missing::Stream(host, leader));

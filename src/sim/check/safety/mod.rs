@@ -1,4 +1,5 @@
 //! Safety properties: conditions that must hold at every instant.
+pub(crate) mod cutover;
 pub mod durability;
 pub mod failsafe_promise;
 pub mod health_checks;

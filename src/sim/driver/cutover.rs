@@ -1,0 +1,36 @@
+//! Gives a node its part in a cutover, and does the leader's work for it.
+use crate::model::cutover::UPGRADED;
+use surus_pure::cluster::cutover::{Change, Stage, Step};
+use surus_pure::consensus::io::Input;
+use surus_pure::node::cutover_part::Cue;
+use surus_pure::node::situation::Situation;
+
+use crate::engine::context::Context;
+use crate::engine::event::DaemonEvent;
+use crate::model::host::Host;
+
+pub(super) fn cue(host: &Host, situation: &Situation, ctx: &Context) -> Option<Cue> {
+    let core = &host.daemon.as_ref()?.core;
+    let reports = core.reports(host.local(ctx));
+    Some(Cue::of((core.id(), situation), (core.cluster(), core.dynamic()), |id| reports.get(id)))
+}
+
+/// Reports the leader's work as done, because the simulation has no archive and no callbacks.
+pub(super) fn do_duties(host: &Host, ctx: &mut Context) {
+    let core = host.daemon.as_ref().map(|daemon| &daemon.core);
+    let record = core.and_then(|core| core.cluster().cutover());
+    let Some(record) = record.filter(|_| host.postgres.accepts_writes()) else { return };
+    let change = match &record.origin {
+        _ if record.stage == Stage::Archiving => Change::new(record.version, Step::Archived),
+        _ if record.stage == Stage::Preparing && record.upgrade().is_some() => {
+            let system_identifier = (UPGRADED + record.id).to_string();
+            Change::new(record.version, Step::Staged { system_identifier })
+        }
+        Some(origin) if record.needs_follow_up => {
+            Change::new(origin.index, Step::FollowedUp { problem: None })
+        }
+        _ => return,
+    };
+    let input = Box::new(Input::Propose { ticket: 0, command: change.into() });
+    ctx.for_daemon(host.at, 0, DaemonEvent::Input(input));
+}

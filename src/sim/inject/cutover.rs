@@ -1,0 +1,36 @@
+//! The simulated operator's requests for a restore or a major upgrade. They are not faults of a
+//! plan, because the released type [`Fault`](crate::fault::Fault) cannot get a variant.
+use surus_pure::cluster::cutover::{Change, Job, Restore, Step, Target, TargetKind, Upgrade};
+
+use crate::driver::consensus::propose;
+use crate::engine::world::World;
+use crate::postgres::wal::lsn_of;
+
+/// Requests a restore on a replica, to a point `records` before the end of the leader's WAL.
+/// `options` supplies everything except the target.
+pub fn restore(world: &mut World, replica: usize, records: usize, options: Restore) {
+    let furthest = world.hosts.iter().filter_map(|host| host.postgres.cluster());
+    let Some(wal) = furthest.map(|it| &it.wal).max_by_key(|wal| (wal.timeline(), wal.len())) else {
+        return;
+    };
+    let value = lsn_of(wal.len().saturating_sub(records).max(1)).to_string();
+    let target = Target { kind: TargetKind::Lsn, value };
+    let job = Job::Restore(Restore { target, timeline: wal.timeline(), ..options });
+    request(world, Step::Start { job, member: world.hosts[replica].name.clone() });
+}
+
+/// Requests a major upgrade, for which this replica keeps the old data.
+pub fn upgrade(world: &mut World, reserve: usize) {
+    let Some(leader) = world.leader() else { return };
+    let reserve = Some(world.hosts[reserve].name.clone());
+    let job = Job::Upgrade(Upgrade { reserve, timeout_ms: 20_000, ..Upgrade::default() });
+    request(world, Step::Start { job, member: world.hosts[leader].name.clone() });
+}
+
+/// Proposes a step of the operator on the arbiter. Without an arbiter the request is lost.
+pub fn request(world: &mut World, step: Step) {
+    let Some(at) = world.arbiter() else { return };
+    let cluster = world.hosts[at].daemon.as_ref().map(|daemon| daemon.core.cluster());
+    let version = cluster.and_then(|it| it.cutover()).map_or(0, |record| record.version);
+    propose(world, at, Change::new(version, step).into());
+}

@@ -1,0 +1,199 @@
+//! Simulates the work of the `cutover` flow, and the `bootstrap` flow within a restore.
+use surus_pure::cluster::cutover::{Change, Job, Restore, Restored, Step};
+use surus_pure::node::cutover_part::Assignment;
+use surus_pure::node::cutover_role::is_isolated;
+use surus_pure::operation::{CutoverWork, Operation, REINITIALIZE, Report, WipePermission};
+use surus_pure::postgres::wal::lsn::Lsn;
+
+use super::{data_directory, propose};
+use crate::engine::world::World;
+use crate::model::cutover::UPGRADED;
+use crate::model::daemon::Progress::{Again, Done};
+use crate::model::daemon::{Progress, Work};
+use crate::model::host::Host;
+use crate::postgres::data_directory::{Cluster, Data};
+use crate::postgres::wal::{RECORD_BYTES, lsn_of};
+
+fn runs_isolated(host: &Host) -> bool {
+    host.cutover.isolated_in == Some(host.boot)
+}
+
+/// Polls an operation that a cutover replaces or affects. Returns `None` for any other.
+pub(super) fn poll(world: &mut World, at: usize, work: &mut Work) -> Option<Progress> {
+    if let Some((step, part)) = work.cutover.clone() {
+        return Some(perform(world, at, work, step, &part));
+    }
+    let root = world.hosts[at].daemon.as_ref()?.flows.first()?.frame.cutover();
+    let part =
+        root.filter(|(state, flow)| is_isolated(*state, flow)).and_then(|it| it.1.assignment());
+    let (part, operation) = (part.cloned(), work.operation.clone()?);
+    let host = &mut world.hosts[at];
+    match (operation, part.as_ref().map(|part| (part, &part.job))) {
+        (Operation::StopPostgres { .. }, _) => {
+            host.cutover.isolated_in = None;
+            None
+        }
+        (operation, Some((part, Job::Restore(job)))) => {
+            bootstrap(world, at, work, operation, (part, job))
+        }
+        (Operation::StartPostgres { .. }, _)
+            if runs_isolated(host) || host.cutover.upgraded.is_some() =>
+        {
+            let what =
+                format!("{} starts a server on the data of an unfinished cutover", host.name);
+            world.checks.violate("P1", what);
+            None
+        }
+        _ => None,
+    }
+}
+
+fn bootstrap(
+    world: &mut World,
+    at: usize,
+    work: &Work,
+    operation: Operation,
+    (part, job): (&Assignment, &Restore),
+) -> Option<Progress> {
+    let (fails, id) = (world.ctx.fails(), world.ctx.next_serial());
+    let host = &mut world.hosts[at];
+    Some(match operation {
+        Operation::CreateCluster { .. } => match host.postgres.cluster() {
+            Some(cluster) if cluster.sealed => Progress::failed("the data directory is not empty"),
+            Some(_) => Done(Report::Done),
+            None if work.polls == 1 => {
+                host.postgres.data = Data::Incomplete;
+                Again(world.ctx.rng.between(300, 1500))
+            }
+            None => match backup(world, part, job).filter(|_| !fails) {
+                Some(cluster) => {
+                    world.hosts[at].postgres.data = Data::Present(Cluster { copy: id, ..cluster });
+                    Done(Report::Done)
+                }
+                None => Progress::failed("the method found no backup"),
+            },
+        },
+        Operation::StartPostgres { .. } => start_isolated(host),
+        Operation::AwaitRecovery | Operation::CheckTarget | Operation::CreateRoles
+            if !runs_isolated(host) =>
+        {
+            Progress::failed("PostgreSQL is not running")
+        }
+        Operation::AwaitRecovery => {
+            for cluster in host.postgres.cluster_mut().into_iter().filter(|it| it.recovers) {
+                cluster.wal.push(part.timeline.max(cluster.wal.timeline() + 1), id);
+                cluster.recovers = false;
+            }
+            Done(Report::Done)
+        }
+        Operation::AwaitRepair { obstacle, .. } => Progress::failed(&obstacle),
+        Operation::VerifyRestored { .. }
+        | Operation::CreateSuperuser
+        | Operation::CreateRoles
+        | Operation::RunPostBootstrap
+        | Operation::SealCluster => Done(Report::Done),
+        _ => return None,
+    })
+}
+
+/// Returns the cluster as it was at the target, which is an LSN. Any copy stands for the archive.
+fn backup(world: &World, part: &Assignment, job: &Restore) -> Option<Cluster> {
+    let length = (job.target.value.parse::<Lsn>().ok()?.since(lsn_of(0)) / RECORD_BYTES) as usize;
+    let copies = world.hosts.iter().filter_map(|host| host.postgres.cluster());
+    let mut copies = copies.filter(|it| it.system_identifier.to_string() == part.system_identifier);
+    let source = copies.find(|it| it.wal.timeline() == job.timeline && it.wal.len() >= length)?;
+    let mut wal = source.wal.clone();
+    wal.truncate(length);
+    Some(Cluster {
+        recovers: true,
+        sealed: false,
+        ..Cluster::complete(source.system_identifier, wal, false)
+    })
+}
+
+fn start_isolated(host: &mut Host) -> Progress {
+    if host.postgres.runs() || host.postgres.cluster().is_none() {
+        return Progress::failed("the data directory has no stopped cluster");
+    }
+    host.cutover.isolated_in = Some(host.boot);
+    Done(Report::Done)
+}
+
+fn perform(
+    world: &mut World,
+    at: usize,
+    work: &mut Work,
+    step: CutoverWork,
+    part: &Assignment,
+) -> Progress {
+    let (fails, id) = (world.ctx.fails(), world.ctx.next_serial());
+    let host = &mut world.hosts[at];
+    let is_running = host.postgres.runs() || runs_isolated(host);
+    let result = match (step, &part.job) {
+        (CutoverWork::CheckRestore, _) => return Done(Report::Done),
+        (CutoverWork::StartIsolated, _) => return start_isolated(host),
+        (CutoverWork::MoveBack, Job::Upgrade(_)) => {
+            host.cutover.upgraded = None;
+            return Done(Report::Done);
+        }
+        (CutoverWork::Announce, _) => host.postgres.cluster().map(|cluster| {
+            Step::Restored(Restored { timeline: cluster.wal.timeline(), ..Restored::default() })
+        }),
+        _ if is_running => return Progress::failed("PostgreSQL is running"),
+        (CutoverWork::SetAside, _) => return set_aside(world, at, work, part),
+        (CutoverWork::MoveBack, _) => return move_back(host, part),
+        (CutoverWork::Convert, _) => return convert(host, work, part, fails),
+        (CutoverWork::Release, _) => {
+            let is_expected =
+                |it: &&mut Cluster| it.system_identifier.to_string() == part.system_identifier;
+            host.postgres.cluster_mut().filter(is_expected).map(|cluster| {
+                (cluster.sealed, cluster.standby) = (true, true);
+                cluster.copy = if cluster.copy == 0 { id } else { cluster.copy };
+                Step::Released { copy: cluster.copy }
+            })
+        }
+        (CutoverWork::Install, _) => {
+            if let Some(upgraded) = host.cutover.upgraded.take() {
+                host.postgres.data = Data::Present(Cluster { copy: id, ..upgraded });
+            }
+            host.postgres.cluster().map(|cluster| Step::Installed { copy: cluster.copy })
+        }
+    };
+    match result {
+        Some(step) => propose::propose(world, at, work, Change::new(part.version, step).into()),
+        None => Progress::failed("the data directory does not contain the expected cluster"),
+    }
+}
+
+fn set_aside(world: &mut World, at: usize, work: &Work, part: &Assignment) -> Progress {
+    let host = &mut world.hosts[at];
+    let Some(cluster) = host.postgres.cluster().filter(|cluster| cluster.sealed).cloned() else {
+        return Done(Report::Done);
+    };
+    if matches!(&part.job, Job::Restore(job) if job.overwrite) {
+        let permission = WipePermission::Operator { what: REINITIALIZE.into() };
+        return data_directory::clear(world, at, work, &permission);
+    }
+    host.cutover.previous = Some((part.id, cluster));
+    host.postgres.empty();
+    Done(Report::Done)
+}
+
+fn move_back(host: &mut Host, part: &Assignment) -> Progress {
+    let is_restored = |it: &Cluster| !it.sealed || it.wal.timeline() == part.timeline;
+    if let Some((_, cluster)) = host.cutover.previous.take_if(|(id, _)| *id == part.id) {
+        host.postgres.data = Data::Present(cluster);
+    } else if host.postgres.cluster().is_none_or(is_restored) {
+        host.postgres.empty();
+    }
+    Done(Report::Done)
+}
+
+/// The upgraded cluster keeps the WAL, so that the checks find the commits in it.
+fn convert(host: &mut Host, work: &Work, part: &Assignment, fails: bool) -> Progress {
+    let Some(old) = host.postgres.cluster().filter(|it| it.clean && !fails) else {
+        return Progress::failed("pg_upgrade failed");
+    };
+    host.cutover.upgraded = Some(Cluster::complete(UPGRADED + part.id, old.wal.clone(), true));
+    if work.polls == 1 { Again(1_500) } else { Done(Report::Done) }
+}
