@@ -46,10 +46,12 @@ nextest() {
 
 # Runs a command with conda-forge's build of the major version $1 first on PATH.
 on_postgresql() {
-    local dir=${PG_VERSIONS_DIR:-/opt/postgresql}/$1/pgsql
+    local dir=${PG_VERSIONS_DIR:-/opt/postgresql}/$1/pgsql newest=${PG_VERSIONS_DIR:-/opt/postgresql}/18/pgsql
     wants "postgresql-$1" || return 0
     scripts/install-conda "$dir" "postgresql=$1" || return
-    PATH="$dir/bin:$PATH" "${@:2}"
+    # The tests of a major upgrade also need the newest version.
+    ! wants postgresql-18 || scripts/install-conda "$newest" postgresql=18 || return
+    SURUS_NEW_BIN_DIR=$newest/bin PATH="$dir/bin:$PATH" "${@:2}"
 }
 
 lint() {

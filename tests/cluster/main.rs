@@ -30,5 +30,6 @@ mod storage;
 mod tracer;
 mod ui;
 
+mod cutover;
 mod differential;
 mod torture;

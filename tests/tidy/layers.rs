@@ -29,20 +29,22 @@ const SHARED: &[&str] = &[
     "host/node/task",
 ];
 
-const FLOWS: &str = "bootstrap cluster_init demote node promote rejoin replica_build restart \
-                     rollout standby_leader switchover";
+const FLOWS: &str = "bootstrap cluster_init cutover demote node promote rejoin replica_build \
+                     restart rollout standby_leader switchover";
 
 const PURE: Rows = &[
     ("postgres", "config keepalive"),
     ("config", "postgres"),
+    ("config/section/restore", "cluster/cutover/Restore"),
     ("cluster", "postgres config shared"),
     ("cluster/standby/peer", "postgres config patroni/format/units"),
     ("operation", "chart machine postgres cluster"),
     ("machine", "chart operation postgres cluster"),
     ("machine/any", "chart operation node cluster"),
-    ("machine/stack", "chart operation flow cluster"),
+    ("machine/stack", "chart operation flow cluster node/cutover_part"),
     ("node", "machine operation postgres cluster config"),
     ("node/assess", "cluster operation postgres"),
+    ("node/cutover_role", "flow cluster"),
     ("node/requests", "flow"),
     ("node/running_flows", "flow machine operation"),
     ("node/status", "flow postgres cluster"),
@@ -71,11 +73,13 @@ const HOST: Rows = &[
     ("config", "postgres guard peer"),
     ("rest_client", "storage config rest/server/unix_socket"),
     ("rest", "rest_client daemon/panics"),
+    ("rest/routes/cutover", "config/local_member config/bin_dir postgres/upgrade"),
     ("rest/routes/demotion", "config/local_member node/remote_choice"),
     ("consensus", "fatal storage guard peer config rest_client daemon/panics"),
     ("node", "postgres storage guard peer config rest consensus"),
     ("node/flow_actor", "fatal operations"),
     ("node/ha_loop", "operations"),
+    ("node/maintenance/cutover", "postgres config/bin_dir operations/propose"),
     ("operations", "postgres guard config consensus node"),
     ("daemon", "fatal postgres storage guard config rest rest_client consensus node operations"),
 ];
@@ -89,6 +93,7 @@ const POSTGRES: Rows = &[
     ("provision", "client conf process datadir recovery"),
     ("replication", "client process provision"),
     ("delta", "client datadir"),
+    ("upgrade", "datadir process provision"),
 ];
 
 const NODE: Rows = &[

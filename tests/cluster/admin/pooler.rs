@@ -16,7 +16,7 @@ use crate::prerequisite::require;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
-struct Pooler {
+pub struct Pooler {
     dir: PathBuf,
     port: u16,
     process: Option<Child>,
@@ -24,7 +24,7 @@ struct Pooler {
 
 impl Pooler {
     /// Starts a pooler, and adds it to the configuration file of node `k`.
-    fn create(cluster: &Cluster, k: usize) -> Option<Pooler> {
+    pub fn create(cluster: &Cluster, k: usize) -> Option<Pooler> {
         let path = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin";
         let mut programs = std::env::split_paths(&path).map(|dir| dir.join("pgbouncer"));
         let program = require("pgbouncer", programs.find(|it| it.exists()).ok_or("not in PATH"))?;
@@ -167,7 +167,7 @@ impl Drop for Stop<'_> {
 }
 
 /// Runs `change` while one client per pooler commits without any error. Returns the IDs of the rows.
-fn without_errors(poolers: &[Pooler], change: impl FnOnce()) -> BTreeSet<u64> {
+pub fn without_errors(poolers: &[Pooler], change: impl FnOnce()) -> BTreeSet<u64> {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     let stopped = AtomicBool::new(false);
     let write = |client: Sql| {
