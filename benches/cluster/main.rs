@@ -21,6 +21,7 @@ mod prerequisite;
 mod alone;
 mod compare;
 mod cost;
+mod cutover;
 mod growth;
 mod latency;
 mod load;
@@ -75,12 +76,15 @@ struct Arguments {
     traffic: bool,
     /// Scenarios to run (default: all): bring_up, switchover, switchover_loaded, postmaster_kill,
     /// daemon_kill, node_death, node_death_loaded, daemon_freeze, idle, full_load, replica_build,
-    /// quorum, postgresql_alone; latency and growth run only if they are the only scenario
+    /// quorum, postgresql_alone; latency, growth, restore and upgrade run only if they are the only
+    /// scenario
     scenarios: Vec<String>,
     #[command(flatten)]
     latency: latency::Options,
     #[command(flatten)]
     growth: growth::Options,
+    #[command(flatten)]
+    cutover: cutover::Options,
     #[arg(long, hide = true)]
     bench: bool,
 }
@@ -100,6 +104,8 @@ fn main() {
     match arguments.scenarios.as_slice() {
         [only] if only == "latency" => return latency::run(&arguments),
         [only] if only == "growth" => return growth::run(&arguments),
+        [only] if only == "restore" => return cutover::restore(&arguments),
+        [only] if only == "upgrade" => return cutover::upgrade(&arguments),
         _ => {}
     }
     let wanted = |name: &str| {
