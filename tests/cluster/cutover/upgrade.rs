@@ -100,7 +100,7 @@ fn assert_obstacles_are_reported_together(cluster: &Cluster, leader: usize, to: 
             "slot cdc",
             "SELECT pg_drop_replication_slot('cdc')::text".into(),
         ),
-        (library.replace('@', "missing"), "$libdir/missing", library.replace('@', "amcheck")),
+        (library.replace('@', "missing"), "could not access file", library.replace('@', "amcheck")),
         (
             "BEGIN; PREPARE TRANSACTION 'open'".into(),
             "'open' is prepared",
