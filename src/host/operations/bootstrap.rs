@@ -34,7 +34,7 @@ pub use roles::{create_roles, create_superuser};
 /// Timeout for the postmaster to write its lock file. Recovery may take longer.
 const LOCK_FILE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Returns the `bootstrap` section. A restore uses only its timeouts, and has its own script.
+/// Returns the `bootstrap` section. A restore replaces the methods, script and rules.
 pub(crate) fn bootstrap(context: &NodeContext) -> Bootstrap {
     let config = context.config();
     let section = config.bootstrap.clone().unwrap_or_default();

@@ -96,7 +96,7 @@ fn bootstrap(
     })
 }
 
-/// Returns the cluster as it was at the target, which is an LSN. Any copy stands for the archive.
+/// Returns the cluster as it was at the target LSN. A member's WAL serves as the archive.
 fn backup(world: &World, part: &Assignment, job: &Restore) -> Option<Cluster> {
     let length = (job.target.value.parse::<Lsn>().ok()?.since(lsn_of(0)) / RECORD_BYTES) as usize;
     let copies = world.hosts.iter().filter_map(|host| host.postgres.cluster());

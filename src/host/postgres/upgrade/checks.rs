@@ -147,7 +147,7 @@ impl NewCluster {
         }
     }
 
-    /// Restores the schema as pg_upgrade would. Its own checks do not find everything that makes
+    /// Restores the schema as pg_upgrade would. `pg_upgrade --check` misses some causes that make
     /// this step fail, such as a catalog change in a later minor version of the old server.
     async fn restore_schema(&self) -> Result<(), Problem> {
         let (dir, new) = (&self.new.data_dir, &self.new);

@@ -167,7 +167,7 @@ impl Saved {
         cluster.removed.clear();
         cluster.member_since.clear();
         cluster.kept = None;
-        // The members' data may have changed since, so the file cannot tell which of it is current.
+        // The saved record may be outdated, and would then exclude members with current data.
         cluster.timelines.cutover = None;
         let index = cluster.applied.max(1);
         cluster.applied = index;

@@ -33,7 +33,7 @@ pub struct Progress {
     pub reserve: Option<String>,
     /// The members that do not follow the leader yet, except the reserve.
     pub refreshing: Vec<String>,
-    /// The number of switches, including those of an undo.
+    /// The number of switches. Each undo counts as a switch.
     pub switches: u32,
     /// True until the leader has run `on_cutover`.
     pub is_following_up: bool,
