@@ -58,7 +58,7 @@ lint() {
     # RustSec's database is on GitHub, which CI cannot reach, so only a local copy is used.
     local advisories=${SURUS_ADVISORIES:-${CARGO_HOME:-$HOME/.cargo}/advisory-db} installer
     local node_modules=$target/lint-js/node_modules
-    local python=(scripts/{check-test-filters,mutations,record-api} tests/package)
+    local python=(scripts/{check-test-filters,mutations,record-api} packaging/licenses.py tests/package)
     local mypy=("$target/lint/bin/mypy" --strict --scripts-are-modules --cache-dir "$target/lint/cache")
     cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
     # Installation mostly waits for the network, so it runs concurrently with clippy.
@@ -69,7 +69,7 @@ lint() {
     check cargo clippy --locked --all-targets -- -D warnings
     wait "$installer" || { cat "$target/install.log" >&2; exit 1; }
     check shellcheck .ci/run .github/run-in-debian scripts/{benchmark,build-release,package,test,unpack-package} \
-        scripts/install-{conda,patroni,test-programs} scripts/tiers/*.sh packaging/{pre,post}{inst,rm}
+        scripts/install-{conda,patroni,test-programs} scripts/tiers/*.sh packaging/deb/{pre,post}{inst,rm}
     check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/patroni/migration benches/{copy,pooler}
     check "${mypy[@]}" "${python[@]}"
     check "${mypy[@]}" benches/copy
