@@ -5,13 +5,15 @@
 //! is added to the journal. `--plan` reads a copy of the files, so it needs no lock.
 mod survivors;
 
-use std::fs::File;
+use std::ffi::OsStr;
+use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use rustix::fs::{AtFlags, Dir, Gid, Mode, OFlags, ResolveFlags, Uid, chownat, openat2};
+use rustix::fs::{AtFlags, Dir, Gid, Mode, OFlags, Uid, chownat, openat};
 use serde_json::{Value, json};
 
 use crate::ctl::config_file::ConfigOption;
@@ -283,26 +285,30 @@ fn names(ids: &[(RaftId, String)]) -> String {
 /// Changes the owner of files created by root to the owner of the state directory, which is the
 /// daemon's OS user.
 pub(super) fn keep_owner(state_dir: &Path) -> io::Result<()> {
-    // Resolve paths relative to an open directory handle and never follow symlinks. The directory's
-    // owner could replace entries while root changes their ownership.
-    let root_dir = File::open(state_dir)?;
-    let owner = root_dir.metadata()?;
-    let mut open = vec![PathBuf::from(state_files::LOG), PathBuf::from(state_files::JOURNAL)];
-    while let Some(path) = open.pop() {
-        let resolve_flags = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let found = File::from(openat2(&root_dir, &path, flags, Mode::empty(), resolve_flags)?);
-        let meta = found.metadata()?;
-        if (meta.uid(), meta.gid()) != (owner.uid(), owner.gid()) {
-            let (uid, gid) = (Uid::from_raw(owner.uid()), Gid::from_raw(owner.gid()));
-            chownat(&found, "", Some(uid), Some(gid), AtFlags::EMPTY_PATH)?;
-        }
-        if meta.is_dir() {
-            let flags = OFlags::DIRECTORY | OFlags::RDONLY | OFlags::CLOEXEC;
-            let dir = openat2(&root_dir, &path, flags, Mode::empty(), resolve_flags)?;
-            for entry in Dir::read_from(&dir)? {
-                let name = entry?.file_name().to_string_lossy().into_owned();
-                open.extend((name != "." && name != "..").then(|| path.join(name)));
+    let dir = File::open(state_dir)?;
+    let owner = dir.metadata()?;
+    [state_files::LOG, state_files::JOURNAL]
+        .into_iter()
+        .try_for_each(|name| chown_tree(&dir, OsStr::new(name), &owner))
+}
+
+/// Opens one name at a time and follows no symlink, because the directory's owner could replace
+/// entries while root changes their ownership.
+fn chown_tree(parent: &File, name: &OsStr, owner: &Metadata) -> io::Result<()> {
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let found = File::from(openat(parent, name, flags, Mode::empty())?);
+    let meta = found.metadata()?;
+    if (meta.uid(), meta.gid()) != (owner.uid(), owner.gid()) {
+        let (uid, gid) = (Uid::from_raw(owner.uid()), Gid::from_raw(owner.gid()));
+        chownat(&found, "", Some(uid), Some(gid), AtFlags::EMPTY_PATH)?;
+    }
+    if meta.is_dir() {
+        let flags = OFlags::DIRECTORY | OFlags::RDONLY | OFlags::CLOEXEC;
+        for entry in Dir::new(openat(&found, ".", flags, Mode::empty())?)? {
+            let entry = entry?;
+            let name = OsStr::from_bytes(entry.file_name().to_bytes());
+            if name != "." && name != ".." {
+                chown_tree(&found, name, owner)?;
             }
         }
     }

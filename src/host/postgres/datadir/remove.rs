@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, open, openat2};
 
 use super::external_dirs::external_dirs;
 use super::inspect::CLEARING;
@@ -155,10 +155,13 @@ fn change_owner(files: Files<'_>, dir: &Path, account: &Account) -> Result<(), P
             account.name
         ));
     }
-    let resolve =
-        if files.may_chown(dir) { ResolveFlags::empty() } else { ResolveFlags::NO_SYMLINKS };
     let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let opened = openat2(CWD, dir, flags, Mode::empty(), resolve).map_err(|error| {
+    let opened = match files.may_chown(dir) {
+        true => open(dir, flags, Mode::empty()),
+        // This fails before Linux 5.6, and the remedy in the message still applies.
+        false => openat2(CWD, dir, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS),
+    };
+    let opened = opened.map_err(|error| {
         format!(
             "{shown} is owned by another OS user and is reached through a symbolic link that \
              users other than root can change ({error}); correct the path, or run `chown {}` on \

@@ -42,7 +42,8 @@ impl ProcessHandle {
     /// Returns an error on any other failure, in which case the process may exist.
     pub fn open(pid: i32) -> io::Result<Option<ProcessHandle>> {
         let Some(target) = Pid::from_raw(pid) else { return Ok(None) };
-        match rustix::process::pidfd_open(target, PidfdFlags::NONBLOCK) {
+        // The descriptor is only polled, so it does not need PIDFD_NONBLOCK from Linux 5.10.
+        match rustix::process::pidfd_open(target, PidfdFlags::empty()) {
             Ok(fd) => ProcessHandle::of(pid, fd).map(Some),
             Err(error) => {
                 let error = io::Error::from(error);
