@@ -33,6 +33,10 @@ pub struct InitArgs {
     /// the host is connected to
     #[arg(long, value_name = "CIDR", value_parser = hosts::network)]
     clients: Vec<String>,
+    /// PostgreSQL's data directory on the hosts; default: the cluster name in /var/lib/postgresql,
+    /// or in /var/lib/pgsql if this machine has only that directory
+    #[arg(long, value_name = "DIR", value_parser = absolute_path)]
+    data_dir: Option<String>,
     /// Directory in which to create NAME/surus.yml for each host; default: the cluster name
     #[arg(short, long, value_name = "DIR")]
     output: Option<PathBuf>,
@@ -58,13 +62,27 @@ fn write_all(args: &InitArgs) -> anyhow::Result<String> {
         }
     }
     let passwords = Passwords::generate().context("could not generate passwords")?;
-    let cluster = Cluster { scope: &args.scope, hosts: &hosts, clients: &args.clients, passwords };
+    let default_dir = || format!("{}/{}", postgres_home(Path::is_dir), args.scope);
+    let data_dir = &args.data_dir.clone().unwrap_or_else(default_dir);
+    let (scope, clients) = (&args.scope, &args.clients);
+    let cluster = Cluster { scope, data_dir, hosts: &hosts, clients, passwords };
     for host in &hosts {
         let dir = output.join(&host.name);
         write(&dir, &cluster.file_of(host))
             .with_context(|| format!("could not write {}/surus.yml", dir.display()))?;
     }
-    Ok(next_steps(output, &hosts))
+    Ok(next_steps(output, &hosts, data_dir))
+}
+
+fn absolute_path(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.starts_with('/') && !text.contains(char::is_control);
+    is_valid.then(|| text.to_owned()).ok_or("expected an absolute path, such as /srv/pg/main")
+}
+
+/// Returns the directory that the PostgreSQL packages of this machine's distribution create.
+fn postgres_home(is_dir: impl Fn(&Path) -> bool) -> &'static str {
+    let (deb, rpm) = ("/var/lib/postgresql", "/var/lib/pgsql");
+    if is_dir(rpm.as_ref()) && !is_dir(deb.as_ref()) { rpm } else { deb }
 }
 
 /// Creates `dir/surus.yml`. The directory protects the passwords here. The file is readable by its
@@ -76,7 +94,7 @@ fn write(dir: &Path, text: &str) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(0o640))
 }
 
-fn next_steps(output: &Path, hosts: &[Host]) -> String {
+fn next_steps(output: &Path, hosts: &[Host], data_dir: &str) -> String {
     let copy = |host: &Host| {
         let file = output.join(&host.name).join("surus.yml").display().to_string();
         let file = shlex::try_quote(&file).unwrap_or_default();
@@ -92,6 +110,7 @@ fn next_steps(output: &Path, hosts: &[Host]) -> String {
     };
     format!(
         "Wrote the configuration to {}. The files contain generated passwords; keep them private.\n\
+         PostgreSQL's data directory will be {data_dir}.\n\
          \n\
          Copy each file to its host:\n{copies}\
          Then run on every host:\n    sudo systemctl enable --now surus\n\

@@ -39,6 +39,7 @@ fn password() -> io::Result<String> {
 /// Everything that the files of one cluster are generated from.
 pub struct Cluster<'a> {
     pub scope: &'a str,
+    pub data_dir: &'a str,
     pub hosts: &'a [Host],
     /// The networks of PostgreSQL's clients. If empty, the hosts' own subnets are allowed.
     pub clients: &'a [String],
@@ -85,13 +86,14 @@ raft:
     }
 
     fn postgresql(&self, host: &Host) -> String {
-        let (scope, address) = (self.scope, host.uri_address());
+        // A JSON string is also a quoted YAML string.
+        let (data_dir, address) = (serde_json::Value::from(self.data_dir), host.uri_address());
         let Passwords { superuser, replication, rewind, .. } = &self.passwords;
         format!(
             r#"postgresql:
   listen: "*:5432"
   connect_address: "{address}:5432"
-  data_dir: /var/lib/postgresql/{scope}
+  data_dir: {data_dir}
   authentication:
     superuser: {{username: postgres, password: "{superuser}"}}
     replication: {{username: replicator, password: "{replication}"}}

@@ -111,3 +111,19 @@ fn invalid_arguments_write_nothing() {
         assert!(!dir.path().join("out").exists());
     }
 }
+
+#[test]
+fn data_directory_follows_the_distribution_or_the_option() {
+    let home =
+        |dirs: &[&str]| postgres_home(|dir| dirs.iter().any(|found| dir == Path::new(found)));
+    let (deb, rpm) = ("/var/lib/postgresql", "/var/lib/pgsql");
+    assert_eq!([home(&[]), home(&[deb]), home(&[rpm]), home(&[deb, rpm])], [deb, deb, rpm, deb]);
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let error = init(dir.path(), &["192.0.2.1", "--data-dir", "main"]).expect_err("relative");
+    assert!(error.contains("expected an absolute path"), "{error}");
+    let data_dir = r#"/srv/a: "b" #c"#;
+    init(dir.path(), &["192.0.2.1", "--data-dir", data_dir]).expect("success");
+    let postgresql = load(dir.path(), "pg1").postgresql.expect("a server");
+    assert_eq!(postgresql.data_dir, Path::new(data_dir));
+}
