@@ -1,18 +1,29 @@
 //! Measures Surus and Patroni in one run, and prints the table of docs/benchmarks.md.
 //!
-//! Both clusters stay up, and each repetition runs on one and then on the other, so that a change
-//! in the machine's speed affects both.
+//! All clusters stay up, and each repetition runs on each in turn, so that a change in the machine's
+//! speed affects all of them.
 use std::path::Path;
+use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::cluster::{Cluster, wait_until};
-use super::{Arguments, alone, cost, http, patroni, under_writes, wait_for_arbiter};
+use super::cluster::{Cluster, bin_dir, wait_until};
+use super::sql::PASSWORD;
+use super::{Arguments, cost, http, latency, patroni, under_writes, wait_for_arbiter};
 
-/// One of the two programs, with a running cluster.
+/// The program of a column.
+#[derive(Clone, Copy)]
+enum Program<'a> {
+    /// A Surus binary, or the default one.
+    Surus(Option<&'a Path>),
+    /// The directory that contains `patroni` and `etcd`.
+    Patroni(&'a Path),
+}
+
+/// The running cluster of one program.
 struct Side {
     cluster: Cluster,
     is_surus: bool,
@@ -26,53 +37,92 @@ const DEFAULT: [[u64; 3]; 2] = [[5, 2, 2], [30, 10, 10]];
 const SHORTEST: [[u64; 3]; 2] = [[2, 1, 1], [20, 1, 3]];
 /// How long a frozen daemon remains frozen after its lease has expired.
 const FROZEN_BEYOND_TTL: Duration = Duration::from_secs(20);
+/// How long pgbench runs before a switchover.
+const WARM_UP: Duration = Duration::from_secs(10);
 
 /// Runs all measurements, or those up to the idle cost. `peer_dir` contains the programs `patroni`
 /// and `etcd`.
 pub fn run(arguments: &Arguments, peer_dir: &Path) {
     let runs = if arguments.idle { 1 } else { arguments.runs };
-    println!("| Measure | Surus | Patroni | Patroni ÷ Surus |\n|---|---|---|---|");
-    let (mut sides, mut start_s) = (Vec::new(), [Vec::new(), Vec::new()]);
+    let mut programs = vec![Program::Surus(None)];
+    programs.extend(arguments.baseline.as_deref().map(|binary| Program::Surus(Some(binary))));
+    programs.push(Program::Patroni(peer_dir));
+    let baseline = if arguments.baseline.is_some() { " Baseline |" } else { "" };
+    println!("| Measure | Surus |{baseline} Patroni | Patroni ÷ Surus |");
+    println!("{}|", "|---".repeat(programs.len() + 2));
+    let (mut sides, mut start_s) = (Vec::new(), vec![Vec::new(); programs.len()]);
     for _ in 0..runs {
         sides.clear();
-        for (index, timings) in DEFAULT.into_iter().enumerate() {
-            let (side, seconds) = start(arguments, (index == 1).then_some(peer_dir), timings);
+        for (program, start_s) in programs.iter().zip(&mut start_s) {
+            let (side, seconds) = start(arguments, *program);
             sides.push(side);
-            start_s[index].push(seconds);
+            start_s.push(seconds);
         }
     }
     row("First start, until both replicas stream (s)", start_s);
-    let costs = cost::while_idle([&sides[0].cluster, &sides[1].cluster]);
-    row("Idle memory per node (MiB)", costs.each_ref().map(|cost| cost.mebibytes.clone()));
-    row("Idle CPU per node (% of a core)", costs.map(|cost| cost.percent));
+    let costs = cost::while_idle(&Vec::from_iter(sides.iter().map(|side| &side.cluster)));
+    row("Idle memory per node (MiB)", costs.iter().map(|cost| cost.mebibytes.clone()));
+    row("Idle CPU per node (% of a core)", costs.into_iter().map(|cost| cost.percent));
     if arguments.idle {
         return;
     }
-    row("Switchover, write pause (s)", repeat(&mut sides, runs, switchover));
+    let mut shares = vec![switchovers("Switchover", &mut sides, runs, switchover)];
     row("Postmaster killed, write pause (s)", repeat(&mut sides, runs, postmaster_kill));
     row("Primary's node killed, write pause (s)", repeat(&mut sides, runs, node_death));
     row("Daemon frozen, two writable primaries (s)", repeat(&mut sides, 1, daemon_freeze));
-    for (side, timings) in sides.iter_mut().zip(SHORTEST) {
-        set_timings(side, timings);
-    }
+    sides.iter_mut().for_each(set_shortest_timings);
     let shortest = repeat(&mut sides, runs, node_death);
     row("Primary's node killed at the shortest `ttl`, write pause (s)", shortest);
-    drop(sides);
-    let pause = |_| alone::switchover(start(arguments, None, DEFAULT[0]).0.cluster).longest_gap();
-    let pauses = (0..runs).map(pause).map(|pause| pause.as_secs_f64()).collect();
-    println!("\nSwitchover by PostgreSQL alone, write pause (s): {}", cell(pauses).1);
+    for side in &sides {
+        let status = pgbench(&side.cluster).args(["--initialize", "--scale=20"]).status();
+        assert!(status.expect("pgbench runs").success(), "could not create pgbench's tables");
+    }
+    let title = "Switchover under pgbench at the shortest `ttl`";
+    shares.push(switchovers(title, &mut sides, runs, loaded_switchover));
+    println!(
+        "
+PostgreSQL's shutdown and promotion in Surus's switchovers (s): {shares:?}"
+    );
+}
+
+/// Prints a row of switchovers. Returns a cell with the time that PostgreSQL itself needed in those
+/// of the first side.
+fn switchovers(
+    title: &str,
+    sides: &mut [Side],
+    runs: usize,
+    switch: fn(&mut Side) -> Duration,
+) -> String {
+    let (first, mut shares) = (sides[0].cluster.root(), Vec::new());
+    let measure = |side: &mut Side| {
+        let old = side.cluster.leader();
+        let pause = switch(side);
+        if side.cluster.root() == first {
+            let [shutdown, promotion, _] =
+                latency::phases(&side.cluster, old, side.cluster.leader());
+            shares.push((shutdown + promotion) / 1000.0);
+        }
+        pause
+    };
+    row(&format!("{title}, write pause (s)"), repeat(sides, runs, measure));
+    cell(shares).1
 }
 
 /// Creates a cluster and returns it with the seconds that it took until all replicas streamed.
-fn start(arguments: &Arguments, peer_dir: Option<&Path>, timings: [u64; 3]) -> (Side, f64) {
+fn start(arguments: &Arguments, program: Program) -> (Side, f64) {
     let mut cluster = super::plan(arguments).expect("PostgreSQL is installed");
-    let [ttl, loop_wait, retry_timeout] = timings;
+    let is_surus = matches!(program, Program::Surus(_));
+    let [ttl, loop_wait, retry_timeout] = DEFAULT[usize::from(!is_surus)];
     let dcs = json!({"ttl": ttl, "loop_wait": loop_wait, "retry_timeout": retry_timeout});
     let file =
         json!({"bootstrap": {"dcs": dcs}, "postgresql": {"basebackup": [{"checkpoint": "fast"}]}});
     (0..3).for_each(|k| cluster.edit(k, &file));
-    if let Some(dir) = peer_dir {
-        patroni::convert(&mut cluster, dir);
+    match program {
+        Program::Surus(None) => {}
+        Program::Surus(Some(binary)) => {
+            cluster.nodes.iter_mut().for_each(|node| node.program = binary.into());
+        }
+        Program::Patroni(dir) => patroni::convert(&mut cluster, dir),
     }
     let started = Instant::now();
     (0..3).for_each(|k| cluster.start(k));
@@ -82,10 +132,11 @@ fn start(arguments: &Arguments, peer_dir: Option<&Path>, timings: [u64; 3]) -> (
     cluster.wait_settled(120);
     cluster.make_table();
     let [ttl, loop_wait] = [ttl, loop_wait].map(Duration::from_secs);
-    (Side { cluster, is_surus: peer_dir.is_none(), ttl, loop_wait }, seconds)
+    (Side { cluster, is_surus, ttl, loop_wait }, seconds)
 }
 
-fn set_timings(side: &mut Side, [ttl, loop_wait, retry_timeout]: [u64; 3]) {
+fn set_shortest_timings(side: &mut Side) {
+    let [ttl, loop_wait, retry_timeout] = SHORTEST[usize::from(!side.is_surus)];
     let change = json!({"ttl": ttl, "loop_wait": loop_wait, "retry_timeout": retry_timeout});
     let at = side.cluster.nodes[side.cluster.leader()].rest();
     let (status, text) = http::patch(&at, "/config", &change.to_string()).expect("a response");
@@ -95,10 +146,14 @@ fn set_timings(side: &mut Side, [ttl, loop_wait, retry_timeout]: [u64; 3]) {
     [side.ttl, side.loop_wait] = [ttl, loop_wait].map(Duration::from_secs);
 }
 
-/// Runs `measure` on both sides in turn. The runs start at evenly spaced points of the daemon's
+/// Runs `measure` on all sides in turn. The runs start at evenly spaced points of the daemon's
 /// loop, because the time to notice a fault depends on that point.
-fn repeat(sides: &mut [Side], runs: usize, measure: fn(&mut Side) -> Duration) -> [Vec<f64>; 2] {
-    let mut seconds = [Vec::new(), Vec::new()];
+fn repeat(
+    sides: &mut [Side],
+    runs: usize,
+    mut measure: impl FnMut(&mut Side) -> Duration,
+) -> Vec<Vec<f64>> {
+    let mut seconds = vec![Vec::new(); sides.len()];
     for run in 0..runs {
         for (side, seconds) in sides.iter_mut().zip(&mut seconds) {
             side.cluster.wait_settled(120);
@@ -122,6 +177,26 @@ fn switchover(side: &mut Side) -> Duration {
     write_log.longest_gap()
 }
 
+fn loaded_switchover(side: &mut Side) -> Duration {
+    let mut load = pgbench(&side.cluster);
+    let load = load.args(["--no-vacuum", "--client=8", "--jobs=2", "--time=120"]).spawn();
+    let mut load = load.expect("pgbench runs");
+    sleep(WARM_UP);
+    assert!(matches!(load.try_wait(), Ok(None)), "pgbench ended before the switchover");
+    let pause = switchover(side);
+    // The shutdown has disconnected its clients.
+    load.wait().expect("pgbench ends");
+    pause
+}
+
+fn pgbench(cluster: &Cluster) -> Command {
+    let primary = cluster.address(cluster.leader());
+    let mut command = Command::new(bin_dir().expect("PostgreSQL is installed").join("pgbench"));
+    command.args(["-U", "postgres", "-h", &primary.host, "-p", &primary.postgresql.to_string()]);
+    command.env("PGPASSWORD", PASSWORD).stdout(Stdio::null()).stderr(Stdio::null());
+    command
+}
+
 fn postmaster_kill(side: &mut Side) -> Duration {
     super::kill_postmaster(&mut side.cluster).longest_gap()
 }
@@ -143,10 +218,12 @@ fn daemon_freeze(side: &mut Side) -> Duration {
     Duration::from_millis(write_log.overlap_ms() as u64)
 }
 
-fn row(title: &str, samples: [Vec<f64>; 2]) {
-    let [(ours, our_cell), (theirs, their_cell)] = samples.map(cell);
+/// Prints a row. The first samples are those of Surus, and the last those of Patroni.
+fn row(title: &str, samples: impl IntoIterator<Item = Vec<f64>>) {
+    let (medians, cells): (Vec<f64>, Vec<String>) = samples.into_iter().map(cell).unzip();
+    let (ours, theirs) = (medians[0], medians[medians.len() - 1]);
     let ratio = if ours > 0.0 { format!("{:.1}", theirs / ours) } else { "–".into() };
-    println!("| {title} | {our_cell} | {their_cell} | {ratio} |");
+    println!("| {title} | {} | {ratio} |", cells.join(" | "));
 }
 
 /// Returns the median, and a table cell with the median and the range.

@@ -29,24 +29,25 @@ pub struct Cost {
 }
 
 /// Measures the cost of several idle clusters during the same minute.
-pub fn while_idle<const N: usize>(clusters: [&Cluster; N]) -> [Cost; N] {
+pub fn while_idle(clusters: &[&Cluster]) -> Vec<Cost> {
     during(clusters, || std::thread::sleep(IDLE))
 }
 
-fn during<const N: usize>(clusters: [&Cluster; N], activity: impl FnOnce()) -> [Cost; N] {
-    let (before, started) = (clusters.map(cpu_ticks), Instant::now());
+fn during(clusters: &[&Cluster], activity: impl FnOnce()) -> Vec<Cost> {
+    let before: Vec<_> = clusters.iter().copied().map(cpu_ticks).collect();
+    let started = Instant::now();
     activity();
     let seconds = started.elapsed().as_secs_f64();
-    std::array::from_fn(|index| {
-        let cluster = clusters[index];
-        let ticks = cpu_ticks(cluster).into_iter().zip(&before[index]);
+    let cost = |(cluster, before): (&&Cluster, Vec<u64>)| {
+        let ticks = cpu_ticks(cluster).into_iter().zip(before);
         let kib = |k| manager_processes(cluster, k).into_iter().map(pss_kib).sum::<u64>();
         Cost {
             // A tick is a hundredth of a second.
             percent: ticks.map(|(after, before)| (after - before) as f64 / seconds).collect(),
             mebibytes: cluster.numbers().into_iter().map(|k| kib(k) as f64 / 1024.0).collect(),
         }
-    })
+    };
+    clusters.iter().zip(before).map(cost).collect()
 }
 
 /// Measures the cost of an idle cluster whose slots are consumed, and counts its Raft log entries.
@@ -55,13 +56,14 @@ pub fn idle(cluster: &mut Cluster) -> String {
         cluster.nodes[0].dump().and_then(|dump| dump["raft"]["commit"].as_u64()).unwrap_or(0)
     };
     let commit_before = commit(cluster);
-    let [Cost { percent, mebibytes }] = during([cluster], || {
+    let mut costs = during(&[cluster], || {
         let until = Instant::now() + IDLE;
         while Instant::now() < until {
             cluster.nodes[cluster.leader()].column(CONSUME).expect("the leader responds");
             std::thread::sleep(Duration::from_secs(5));
         }
     });
+    let Cost { percent, mebibytes } = costs.remove(0);
     let (entries, seconds) = (commit(cluster) - commit_before, IDLE.as_secs());
     format!("{percent:.2?} % of a core, {mebibytes:.1?} MiB; {entries} log entries in {seconds} s")
 }

@@ -81,14 +81,19 @@ fn switchover(cluster: &mut Cluster, nth: usize) -> [f64; 4] {
         };
         new = others.into_iter().find(accepts);
     });
-    let new = new.expect("the switchover succeeds");
+    let [shutdown, promotion, between] = phases(cluster, old, new.expect("a switchover"));
+    [write_log.longest_gap().as_secs_f64() * 1000.0, shutdown, promotion, between]
+}
+
+/// Returns the shutdown, the promotion and the time between these two in the last switchover, in
+/// ms, according to the servers' logs.
+pub fn phases(cluster: &Cluster, old: usize, new: usize) -> [f64; 3] {
     let signaled = logged_at(cluster, old, "received fast shutdown request");
     let stopped = logged_at(cluster, old, "database system is shut down");
     let requested = logged_at(cluster, new, "received promote request");
     let promoted = logged_at(cluster, new, "database system is ready to accept connections");
     let ms = |from: DateTime, to: DateTime| to.duration_since(from).as_millis_f64();
-    let pause = write_log.longest_gap().as_secs_f64() * 1000.0;
-    [pause, ms(signaled, stopped), ms(requested, promoted), ms(stopped, requested)]
+    [ms(signaled, stopped), ms(requested, promoted), ms(stopped, requested)]
 }
 
 /// Returns the time of the last line in a server's log that ends with `message`.

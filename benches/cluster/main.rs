@@ -18,7 +18,6 @@ mod ports;
 #[path = "../../tests/common/prerequisite.rs"]
 mod prerequisite;
 
-mod alone;
 mod compare;
 mod cost;
 mod cutover;
@@ -71,13 +70,15 @@ struct Arguments {
     /// With --patroni, compare only the memory and CPU time of idle clusters
     #[arg(long, requires = "patroni")]
     idle: bool,
+    /// With --patroni, also measure this binary of an earlier release
+    #[arg(long, value_name = "FILE", requires = "patroni")]
+    baseline: Option<PathBuf>,
     /// Measure the traffic of idle clusters instead of running scenarios
     #[arg(long, conflicts_with_all = ["ttl", "scenarios", "patroni"])]
     traffic: bool,
     /// Scenarios to run (default: all): bring_up, switchover, switchover_loaded, postmaster_kill,
     /// daemon_kill, node_death, node_death_loaded, daemon_freeze, idle, full_load, replica_build,
-    /// quorum, postgresql_alone; latency, growth, restore and upgrade run only if they are the only
-    /// scenario
+    /// quorum; latency, growth, restore and upgrade run only if they are the only scenario
     scenarios: Vec<String>,
     #[command(flatten)]
     latency: latency::Options,
@@ -143,11 +144,6 @@ fn main() {
             println!("{name}: {}", scenario(&mut cluster));
             cluster.wait_settled(120);
         }
-    }
-    drop(cluster);
-    let runs = if wanted("postgresql_alone") { arguments.runs } else { 0 };
-    for cluster in (0..runs).filter_map(|_| bring_up(&arguments)) {
-        println!("postgresql_alone: {}", summary(&alone::switchover(cluster)));
     }
 }
 
