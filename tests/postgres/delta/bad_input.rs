@@ -48,8 +48,17 @@ fn invalid_requests_leave_local_data_unchanged() {
         assert_refused(&replica, &Request { check_only: true, ..request }, &[phrase]);
     }
     let before = replica.files();
-    assert!(copy(&replica, &Request { check_only: true, ..valid }).success().uses_baseline);
+    let check = Request { check_only: true, ..valid.clone() };
+    assert!(copy(&replica, &check).success().uses_baseline);
     assert_eq!(differences(&before, &replica.files()), [""; 0]);
+
+    // The source now reports a version that does not exist.
+    primary.sql(
+        "ALTER FUNCTION current_setting(text) RENAME TO real_setting;
+         CREATE FUNCTION pg_catalog.current_setting(text) RETURNS text LANGUAGE sql
+         AS $$ SELECT CASE $1 WHEN 'server_version_num' THEN '990000' ELSE real_setting($1) END $$",
+    );
+    assert_refused(&replica, &valid, &["PostgreSQL 99", "basebackup"]);
 }
 
 /// Spec: CPY-5.
