@@ -1,8 +1,8 @@
-//! Names every public Rust path of the releases 0.2.0 and 0.4.0.
+//! Names every public Rust path of the releases since 0.2.0.
 //!
 //! The test is that this file compiles. The lists were generated from rustdoc's JSON output and
-//! must not be edited: when an item moves, keep a re-export at its old path. The list of 0.4.0 also
-//! matches every struct and enum exhaustively, so a new field or variant is an error. Signatures
+//! must not be edited: when an item moves, keep a re-export at its old path. From 0.4.0, the lists
+//! also match every struct and enum exhaustively, so a new field or variant is an error. Signatures
 //! and the members of traits are not checked.
 #![allow(dead_code, deprecated, unreachable_patterns, unused_imports)]
 use surus::pure::machine::{Flow, Input, Journal, Record};
@@ -98,6 +98,10 @@ fn any<T>() -> T {
 #[rustfmt::skip]
 #[path = "golden/0.4.0/public_api.rs"]
 mod release_0_4_0;
+#[cfg(feature = "sim")]
+#[rustfmt::skip]
+#[path = "golden/0.5.0/public_api.rs"]
+mod release_0_5_0;
 
 #[rustfmt::skip]
 #[path = "public_api/commands.rs"]

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::{env, fs, io};
 
 const TABLE: &str = "src/compat/paths.tsv";
-const BASELINE: &str = "tests/golden/0.4.0/public_api.rs";
+const BASELINE: &str = "tests/golden/0.5.0/public_api.rs";
 const CRATES: [&str; 3] = ["host", "pure", "sim"];
 
 /// A module at its released path.

@@ -24,7 +24,7 @@ use tempfile::TempDir;
 use crate::consensus::peers::{hello, node_with};
 use crate::ports::free_ports;
 
-const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.4.0"];
+const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.4.0", "0.5.0"];
 const NODES: [&str; 3] = ["n1", "n2", "witness"];
 /// Frame types.
 const HELLO: u8 = 1;
@@ -76,7 +76,7 @@ impl StateDir {
 /// A different digest would split a cluster during its rolling upgrade.
 #[test]
 fn state_has_the_digest_that_its_release_reported() {
-    for release in ["0.2.0", "0.1.0-then-0.2.0", "0.4.0"] {
+    for release in ["0.2.0", "0.1.0-then-0.2.0", "0.4.0", "0.5.0"] {
         let digests = read_json(&sample(release, "digests.json"));
         for node in NODES {
             let state = StateDir::unpack(release, node).replay();
@@ -127,7 +127,7 @@ fn dumps_of_all_releases_can_be_replayed() {
 
 #[test]
 fn saved_snapshots_are_read_without_loss() {
-    for release in ["0.2.0", "0.4.0"] {
+    for release in ["0.2.0", "0.4.0", "0.5.0"] {
         let path = sample(release, "saved-snapshot.json");
         let text = fs::read_to_string(&path).expect("the file exists");
         assert_eq!(Saved::read(&text).expect("a valid snapshot").sealed(), read_json(&path));

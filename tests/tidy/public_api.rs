@@ -9,7 +9,7 @@ use syn::{ImplItem, Item, Visibility};
 use super::source::is_test_only;
 use super::{assert_none, read, root};
 
-const RELEASED: &str = "tests/golden/0.4.0/public_api.rs";
+const RELEASED: &str = "tests/golden/0.5.0/public_api.rs";
 const ADDED: &str = "tests/public_api/added.txt";
 
 /// The released names, each as `module::path::Item` and as `Type::member`.

@@ -8,13 +8,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::fields::{self, Fields};
-use super::previous::Release;
 use super::{run_on, start_with_program, switch_to};
 use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
 use crate::harness::http;
 
 /// The recording of 0.4.0 also has every code and field that 0.2.0 returns for these requests.
-const RELEASES: [&str; 1] = ["0.4.0"];
+const RELEASES: [&str; 2] = ["0.4.0", "0.5.0"];
 const ROLES: [&str; 4] = ["leader", "synchronous replica", "replica", "witness"];
 const LATER: &str = "2099-01-01T00:00:00+00:00";
 
@@ -40,6 +39,9 @@ const CHANGES: &str = r#"2 DELETE /switchover
     2 DELETE /reinitialize
     2 DELETE /members/absent
     2 POST /promote-cluster {"even_if_remote_writes":true}
+    2 POST /cutover {"action":"finish"}
+    2 POST /cutover {"action":"absent"}
+    2 POST /check-upgrade {"to":12}
     2 POST /absent
     0 POST /reinitialize {"force":true}
     3 POST /sigterm"#;
@@ -52,6 +54,7 @@ const COMMANDS: &str = "list, list -e -t, list -f json, list -e -f json, list -f
     reinit e2e n3 --cancel --force, flush e2e switchover --force, flush e2e restart --force, \
     failover e2e --force, switchover e2e --candidate absent --force, \
     switchover e2e --candidate n1 --force, promote-cluster e2e --force, \
+    restore --cancel --force, restore --verify --force, upgrade postgresql --undo --force, \
     demote-cluster e2e --force, restart e2e n3 --force";
 
 /// A status code or an exit code, and the fields of the output.
@@ -89,7 +92,7 @@ fn load(release: &str) -> Interface {
 #[test]
 fn responses_have_the_codes_and_fields_of_all_releases() {
     let (releases, mut breaks) = (RELEASES.map(load), Vec::new());
-    observe(&Node::program(), &mut |request, is_read, send| {
+    observe(&mut |request, is_read, send| {
         let losses = || {
             let (now, recorded) = (send(), releases.iter().filter_map(|it| it.get(&request)));
             recorded.flat_map(|before| before.losses(&now)).collect::<Vec<_>>()
@@ -108,11 +111,10 @@ fn responses_have_the_codes_and_fields_of_all_releases() {
 /// Keeps only what three clusters have in common.
 #[test]
 #[ignore = "records a release; see tests/golden/README.md"]
-fn record_previous_release() {
-    let Some(release) = Release::from_environment() else { return };
+fn record_this_release() {
     let mut interface = Interface::new();
     for _ in 0..3 {
-        observe(&release.program, &mut |request, _, send| {
+        observe(&mut |request, _, send| {
             let now = send();
             let code = now.code;
             let fields = now.fields.clone();
@@ -126,7 +128,7 @@ fn record_previous_release() {
         format!("{}: {}", json!(request), json!(response))
     };
     let text = format!("{{\n{}\n}}\n", interface.iter().map(line).collect::<Vec<_>>().join(",\n"));
-    fs::write(recording(&release.version), text).expect("the file is writable");
+    fs::write(recording(env!("CARGO_PKG_VERSION")), text).expect("the file is writable");
 }
 
 /// Starts a cluster whose nodes have the [`ROLES`], after a switchover.
@@ -167,8 +169,8 @@ fn ctl(cluster: &Cluster, command: &str) -> Response {
     Response { code: ended.code, fields }
 }
 
-fn observe(program: &Path, observer: Observer) {
-    let Some(cluster) = start(program) else { return };
+fn observe(observer: Observer) {
+    let Some(cluster) = start(&Node::program()) else { return };
     let is_synchronous = |k| {
         send(&cluster, k, "GET", "/dcs/sync", "").fields.get(".sync_standby") == Some(&json!("n2"))
     };
