@@ -42,7 +42,7 @@ run_part() {
             ;;
         upgrade-*) ! wants previous-release || check upgrade_from "${1#upgrade-}" ;;
         patroni) ! wants patroni || check migrate ;;
-        package) ! wants containers || check tests/package/run.py --cargo-install ;;
+        package) ! wants containers || check tests/package/run.py --release ;;
         mutations)
             install_programs
             check scripts/mutations

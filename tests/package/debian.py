@@ -13,7 +13,7 @@ TARGET = (ROOT / os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
 # What a minimal server has before its administrator first logs in.
 INSTALLED = "systemd-sysv dbus sudo openssh-server iproute2 procps less curl"
 # What `apt install` can add on a host. The hosts have no route to a Debian mirror.
-INSTALLABLE = "postgresql haproxy pgbackrest patroni man-db bash-completion nano"
+INSTALLABLE = "postgresql haproxy pgbackrest patroni man-db bash-completion nano rpm"
 TOOLS = {
     "mmdebstrap": "mmdebstrap",
     "apt-ftparchive": "apt-utils",
@@ -58,7 +58,7 @@ def install_tools(tools: dict[str, str]) -> None:
 def bare_tree() -> Path:
     """Returns the tree, which is built once for each Debian release and each version of the recipe."""
     install_tools(TOOLS)
-    # The package is linked against this machine's C library, so the hosts run the same release.
+    # A debug build is linked against this machine's C library, so the hosts run the same release.
     suite = platform.freedesktop_os_release()["VERSION_CODENAME"]
     recipe = hashlib.sha256((INSTALLED + CUSTOMIZE).encode()).hexdigest()[:8]
     tree = TARGET / "debian-trees" / f"{suite}-{recipe}"

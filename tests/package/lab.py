@@ -7,6 +7,7 @@ sudo, and ssh to every host as admin or root. `apt install` offers PostgreSQL, H
 """
 
 import argparse
+import contextlib
 import hashlib
 import os
 import shutil
@@ -24,17 +25,17 @@ DATABASE_HOSTS = ["pg1", "pg2", "pg3"]
 # Runs in the host's directory and in a new mount namespace, so the mounts disappear with the host.
 BOOT = """
 set -e
-cgroup=$1 name=$2 network=$3
+cgroup=$1 name=$2 network=$3 layers=$4
+shift 4
 echo $$ >"$cgroup/cgroup.procs"
 # The host gets only the cgroup v2 hierarchy, even if this machine also has v1 controllers.
 mount --bind "$cgroup/.." /sys/fs/cgroup
-mount -t overlay -o lowerdir=../tree,upperdir=files,workdir=overlay overlay mount
+mount -t overlay -o lowerdir=$layers,upperdir=files,workdir=overlay overlay mount
 if [ -e disk.img ]; then mount -o loop,X-mount.mkdir disk.img mount/var/lib/postgresql; fi
 mkdir -p /run/systemd/nspawn
 mount -t tmpfs tmpfs /run/systemd/nspawn
-exec systemd-nspawn --boot --directory=mount --machine="$name" --network-namespace-path="/run/netns/$network" \
-    --bind="$PWD/../shared:/srv/shared" \
-    --register=no --keep-unit --settings=no --link-journal=no --resolv-conf=off --timezone=off --console=read-only
+exec systemd-nspawn --directory=mount --machine="$name" --network-namespace-path="/run/netns/$network" \
+    --register=no --keep-unit --settings=no --link-journal=no --resolv-conf=off --timezone=off --console=read-only "$@"
 """
 
 
@@ -86,17 +87,14 @@ class Host:
             output("mkfs.ext4", "-q", "-m0", self.directory / "disk.img", f"{disk_megabytes}M")
 
     def init_pid(self) -> str | None:
-        """Returns the PID of the host's systemd on this machine, or None if the host is off."""
-        try:
-            pids = (self.cgroup / "payload/init.scope/cgroup.procs").read_text().split()
-        except OSError:
-            return None
-        return next(filter(is_init, pids), None)
+        """Returns the PID that the host's first process has on this machine, or None if the host is off."""
+        for directory in ["payload/init.scope", "payload"]:
+            with contextlib.suppress(OSError, StopIteration):
+                return next(filter(is_init, (self.cgroup / directory / "cgroup.procs").read_text().split()))
+        return None
 
-    def power_on(self) -> None:
-        if self.init_pid():
-            return
-        self.power_off()  # A host that shut itself down leaves its namespace and cgroup behind.
+    def start(self, arguments: list[str], layers: str = "../tree") -> subprocess.Popen[bytes]:
+        """Connects the host and runs systemd-nspawn with further `arguments`, on the read-only `layers`."""
         output("ip", "netns", "add", self.network)
         output("ip", "-n", self.switch, "link", "add", self.name, "type", "veth", "peer", "eth0", "netns", self.network)
         output("ip", "-n", self.switch, "link", "set", self.name, "master", "bridge0", "up")
@@ -106,15 +104,26 @@ class Host:
         output("ip", "-n", self.network, "address", "add", f"{self.address}/24", "dev", "eth0")
         output("ip", "-n", self.network, "link", "set", "lo", "up")
         self.cgroup.mkdir()
-        console = self.directory / "console.log"
-        with console.open("a") as log:
-            command = ["setsid", "--fork", "unshare", "--mount", "sh", "-c", BOOT, "boot"]
-            command += [str(self.cgroup), self.name, self.network]
-            subprocess.run(command, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=True)
+        command = ["unshare", "--mount", "sh", "-c", BOOT, "boot", str(self.cgroup), self.name, self.network, layers]
+        with (self.directory / "console.log").open("a") as log:
+            return subprocess.Popen(
+                command + arguments,
+                cwd=self.directory,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+
+    def power_on(self) -> None:
+        if self.init_pid():
+            return
+        self.power_off()  # A host that shut itself down leaves its namespace and cgroup behind.
+        self.start(["--boot", f"--bind={self.directory.parent / 'shared'}:/srv/shared"])
         try:
             wait_until(f"{self.name} has booted", self.has_booted)
         except TimeoutError:
-            print(console.read_text(errors="replace"), file=sys.stderr)
+            print((self.directory / "console.log").read_text(errors="replace"), file=sys.stderr)
             raise
 
     def has_booted(self) -> bool:
@@ -174,7 +183,8 @@ class Lab:
         self.switch = "surus-" + hashlib.sha256(bytes(self.directory)).hexdigest()[:8]
         self.hosts = {name: Host(name, self.directory, self.switch) for name in ADDRESSES}
 
-    def up(self, package: Path | None = None, disk_megabytes: int | None = None) -> None:
+    def create(self) -> None:
+        """Creates the directory and the network, but no host."""
         if self.directory.exists():
             raise SystemExit(f"{self.directory} exists; remove an earlier lab with `down`")
         tree = bare_tree()
@@ -182,6 +192,9 @@ class Lab:
         (self.directory / "tree").symlink_to(tree)
         output("ip", "netns", "add", self.switch)
         output("ip", "-n", self.switch, "link", "add", "bridge0", "up", "type", "bridge")
+
+    def up(self, package: Path | None = None, disk_megabytes: int | None = None) -> None:
+        self.create()
         for name, host in self.hosts.items():
             host.create(disk_megabytes if name in DATABASE_HOSTS else None)
             host.power_on()
@@ -192,7 +205,7 @@ class Lab:
         for host in self.hosts.values():
             host.power_off()
         delete_network_namespace(self.switch)
-        # The link shows that `up` created this directory.
+        # The link shows that `create` made this directory.
         if (self.directory / "tree").is_symlink():
             shutil.rmtree(self.directory)
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Tests the Debian package on bare hosts (see lab.py). Needs root and Debian, and installs the tools that it needs.
+"""Tests the packages on bare hosts (see lab.py). Needs root and Debian, and installs the tools that it needs.
 
 Runs docs/first-cluster.md and docs/recipes/haproxy.cfg as they are written, then upgrades, removes and purges the
-package.
+.deb. Also installs the tarball and the .rpm, and runs the container recipe.
 """
 
 import argparse
@@ -19,6 +19,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import container
+import formats
 import page
 from debian import ROOT, TARGET, install_tools, output
 from lab import DATABASE_HOSTS, Host, Lab, wait_until
@@ -161,6 +163,7 @@ def test_contents(host: Host) -> None:
         "zsh/vendor-completions/_surus",
         "fish/vendor_completions.d/surus.fish",
         "doc/surus/README.md",
+        "doc/surus/THIRD-PARTY-LICENSES",
         "doc/surus/first-cluster.md",
     ]:
         host.run(f"test -s /usr/share/{path}")
@@ -214,23 +217,38 @@ def test_purge(cluster: Cluster, package: Path) -> None:
     cluster.wait_for_both_replicas()
 
 
-def cargo_install() -> Path:
-    """Runs the command of docs/install.md outside the checkout, for the checked-out commit. Returns the program."""
+def test_cargo_install() -> None:
+    """Runs the command of docs/install.md outside the checkout, for the checked-out commit."""
     step("cargo install")
-    (command,) = re.findall(r"cargo install [^`\n]*--git URL[^`\n]*", (ROOT / "docs/install.md").read_text())
+    (command,) = re.findall(r"cargo install [^`
+]*--git URL[^`
+]*", (ROOT / "docs/install.md").read_text())
     root = TARGET / "cargo-install"
     # Only the dependencies are reused. Cargo would keep the output of an earlier commit's build script.
     for fingerprint in root.glob("build/release/.fingerprint/surus-*"):
         shutil.rmtree(fingerprint)
     environment = os.environ | {"CARGO_INSTALL_ROOT": str(root), "CARGO_TARGET_DIR": str(root / "build")}
+    # The packages already contain an optimized build.
+    environment["CARGO_PROFILE_RELEASE_OPT_LEVEL"] = "0"
     with tempfile.TemporaryDirectory() as outside:
         subprocess.run(shlex.split(command.replace("URL", ROOT.as_uri())), cwd=outside, env=environment, check=True)
-    return root / "bin/surus"
+    assert output(root / "bin/surus", "--version") == output(TARGET / "release/surus", "--version")
 
 
-def build_package(binary: Path, revision: int, directory: str) -> Path:
-    script = ROOT / "scripts/package"
-    return Path(output(script, "--binary", binary, "--revision", str(revision), "--output", directory).strip())
+def build_packages(*options: str | Path) -> dict[str, Path]:
+    """Runs scripts/package, verifies the checksums, and returns the files by their suffix."""
+    files = {path.suffix: path for path in map(Path, output(ROOT / "scripts/package", *options).splitlines())}
+    assert set(files) == {"", ".deb", ".gz", ".rpm"}, files
+    subprocess.run(["sha256sum", "--check", "--strict", files[""]], cwd=files[""].parent, check=True)
+    return files
+
+
+def tarball_commands() -> list[str]:
+    section = (ROOT / "docs/install.md").read_text().partition("
+## The tarball
+")[2].partition("
+## ")[0]
+    return re.findall(r"^    (sudo .*)$", section, re.MULTILINE)
 
 
 def print_logs(lab: Lab) -> None:
@@ -244,7 +262,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     source = parser.add_mutually_exclusive_group()
     source.add_argument("--binary", type=Path, metavar="FILE", help="the program to package (default: a debug build)")
-    source.add_argument("--cargo-install", action="store_true", help="build it with `cargo install --git` (slow)")
+    source.add_argument("--release", action="store_true", help="test target/dist and `cargo install --git` (slow)")
     parser.add_argument("--keep", action="store_true", help="leave the hosts in target/package-test running")
     arguments = parser.parse_args()
     if os.geteuid() != 0:
@@ -253,33 +271,40 @@ def main() -> None:
     os.environ["PATH"] += f":{Path.home()}/.cargo/bin"
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 
-    binary: Path = arguments.binary or TARGET / "debug/surus"
-    if arguments.cargo_install:
-        binary = cargo_install()
-    elif not arguments.binary:
+    binary: Path = arguments.binary or TARGET / ("release/surus" if arguments.release else "debug/surus")
+    if not arguments.release and not arguments.binary:
         subprocess.run(["cargo", "build", "--locked", "--bin", "surus"], cwd=ROOT, check=True)
     install_tools({"lintian": "lintian"})
     lab = Lab(TARGET / "package-test")
     lab.down()  # An earlier run may have been killed.
     cluster = Cluster(lab)
     with tempfile.TemporaryDirectory() as directory:
-        step("Build the package and run lintian")
-        package, upgrade = (build_package(binary, revision, directory) for revision in (1, 2))
-        subprocess.run(["lintian", "--allow-root", "--fail-on", "error", package], check=True)
+        step("Build the packages and run lintian")
+        files = build_packages(*([] if arguments.release else ["--binary", binary, "--output", directory]))
+        upgrades = build_packages("--binary", binary, "--revision", "2", "--output", directory)
+        subprocess.run(["lintian", "--allow-root", "--fail-on", "error", files[".deb"]], check=True)
         try:
             step("Boot the hosts")
-            lab.up(package)
+            lab.up(files[".deb"])
             test_first_cluster(cluster)
             test_contents(cluster.members[0])
-            test_upgrade(cluster, upgrade)
+            test_upgrade(cluster, upgrades[".deb"])
             test_power_failure(cluster)
-            test_purge(cluster, upgrade)
+            test_purge(cluster, upgrades[".deb"])
+            step("Tarball")
+            formats.test_tarball(cluster.app, files[".gz"], tarball_commands())
+            step("rpm, with PostgreSQL in the directories of the PGDG packages")
+            formats.test_rpm(cluster.app, files[".rpm"], upgrades[".rpm"])
         except Exception:
             print_logs(lab)
             raise
         finally:
             if not arguments.keep:
                 lab.down()
+        step("Containers")
+        container.test(files[".deb"])
+    if arguments.release:
+        test_cargo_install()
     step("Passed")
 
 
