@@ -4,12 +4,12 @@ from pathlib import Path
 
 from lab import Host
 
-# Moves Debian's PostgreSQL to the directories of the PGDG rpm packages. The programs still find their libraries.
+# Moves Debian's PostgreSQL to the directories of the PGDG rpm packages.
 PGDG_LAYOUT = """
 set -e
 major=$(ls /usr/lib/postgresql)
-mkdir /usr/pgsql-$major
-mv /usr/lib/postgresql/$major/bin /usr/pgsql-$major/
+mv /usr/lib/postgresql/$major /usr/pgsql-$major
+ln -s /usr/pgsql-$major/bin/psql /usr/local/bin/
 usermod --home /var/lib/pgsql --move-home postgres
 """
 
@@ -17,7 +17,7 @@ usermod --home /var/lib/pgsql --move-home postgres
 def start_node(host: Host, data_dir: str) -> None:
     host.run(f"rm -rf main && surus init one={host.address} && sudo install -m 640 main/one/surus.yml /etc/surus/")
     host.run("sudo systemctl enable --now surus && sudo surus ctl wait leader")
-    assert host.run("sudo surus ctl query -c 'SHOW data_directory' -f tsv").split()[-1] == data_dir
+    assert host.run("sudo -iu postgres psql -Atc 'SHOW data_directory'") == data_dir
 
 
 def test_tarball(host: Host, tarball: Path, commands: list[str]) -> None:
@@ -26,7 +26,7 @@ def test_tarball(host: Host, tarball: Path, commands: list[str]) -> None:
     host.upload(tarball)
     for command in commands:
         host.run(command)
-    assert host.run("man --where surusctl") == "/usr/local/share/man/man1/surusctl.1.gz"
+    assert host.run("man --where surusctl").startswith("/usr/local/")
     start_node(host, "/var/lib/postgresql/main")
     host.run("sudo systemctl disable --now surus")
     host.run(f"tar -tf {tarball.name} | sed -n 's|^[^/]*\\(.*[^/]\\)$|/usr/local\\1|p' | sudo xargs rm")

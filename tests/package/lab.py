@@ -88,7 +88,8 @@ class Host:
 
     def init_pid(self) -> str | None:
         """Returns the PID that the host's first process has on this machine, or None if the host is off."""
-        for directory in ["payload/init.scope", "payload"]:
+        # systemd moves itself from the first cgroup to the second.
+        for directory in ["payload", "payload/init.scope"]:
             with contextlib.suppress(OSError, StopIteration):
                 return next(filter(is_init, (self.cgroup / directory / "cgroup.procs").read_text().split()))
         return None

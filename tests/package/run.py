@@ -220,9 +220,7 @@ def test_purge(cluster: Cluster, package: Path) -> None:
 def test_cargo_install() -> None:
     """Runs the command of docs/install.md outside the checkout, for the checked-out commit."""
     step("cargo install")
-    (command,) = re.findall(r"cargo install [^`
-]*--git URL[^`
-]*", (ROOT / "docs/install.md").read_text())
+    (command,) = re.findall(r"cargo install [^`\n]*--git URL[^`\n]*", (ROOT / "docs/install.md").read_text())
     root = TARGET / "cargo-install"
     # Only the dependencies are reused. Cargo would keep the output of an earlier commit's build script.
     for fingerprint in root.glob("build/release/.fingerprint/surus-*"):
@@ -244,10 +242,7 @@ def build_packages(*options: str | Path) -> dict[str, Path]:
 
 
 def tarball_commands() -> list[str]:
-    section = (ROOT / "docs/install.md").read_text().partition("
-## The tarball
-")[2].partition("
-## ")[0]
+    section = (ROOT / "docs/install.md").read_text().partition("\n## The tarball\n")[2].partition("\n## ")[0]
     return re.findall(r"^    (sudo .*)$", section, re.MULTILINE)
 
 
@@ -280,7 +275,7 @@ def main() -> None:
     cluster = Cluster(lab)
     with tempfile.TemporaryDirectory() as directory:
         step("Build the packages and run lintian")
-        files = build_packages(*([] if arguments.release else ["--binary", binary, "--output", directory]))
+        files = build_packages(*([] if arguments.release else ["--binary", str(binary), "--output", directory]))
         upgrades = build_packages("--binary", binary, "--revision", "2", "--output", directory)
         subprocess.run(["lintian", "--allow-root", "--fail-on", "error", files[".deb"]], check=True)
         try:
