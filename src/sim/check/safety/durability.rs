@@ -71,8 +71,8 @@ pub fn lag(world: &World, lease: &Lease) -> Option<String> {
     let winner = world.hosts.iter().find(ours);
     let wal = &winner.and_then(|host| host.postgres.cluster())?.wal;
     let (epoch, position) = arbiter.leader_at;
-    let heard =
-        |c: &&Commit| c.epoch < epoch || c.epoch == epoch && lsn_of(c.index + 1) <= position;
+    // A primary that is elected again may report a position from before its last commits.
+    let heard = |c: &&Commit| c.epoch <= epoch && lsn_of(c.index + 1) <= position;
     let gone = world.client.commits.iter().filter(heard).filter(|commit| !commit.is_in(wal));
     let gone = gone.count() as u64 * RECORD_BYTES;
     (lease.purpose == Purpose::Lead && gone > lag_max).then(|| {
