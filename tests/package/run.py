@@ -227,7 +227,7 @@ def test_cargo_install() -> None:
         shutil.rmtree(fingerprint)
     environment = os.environ | {"CARGO_INSTALL_ROOT": str(root), "CARGO_TARGET_DIR": str(root / "build")}
     # The packages already contain an optimized build.
-    environment["CARGO_PROFILE_RELEASE_OPT_LEVEL"] = "0"
+    environment |= {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "0", "CARGO_PROFILE_RELEASE_LTO": "off"}
     with tempfile.TemporaryDirectory() as outside:
         subprocess.run(shlex.split(command.replace("URL", ROOT.as_uri())), cwd=outside, env=environment, check=True)
     assert output(root / "bin/surus", "--version") == output(TARGET / "release/surus", "--version")
