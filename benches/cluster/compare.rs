@@ -50,6 +50,10 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
     let baseline = if arguments.baseline.is_some() { " Baseline |" } else { "" };
     println!("| Measure | Surus |{baseline} Patroni | Patroni ÷ Surus |");
     println!("{}|", "|---".repeat(programs.len() + 2));
+    if arguments.loaded {
+        let mut sides = Vec::from_iter(programs.iter().map(|program| start(arguments, *program).0));
+        return loaded_switchovers(&mut sides, runs);
+    }
     let (mut sides, mut start_s) = (Vec::new(), vec![Vec::new(); programs.len()]);
     for _ in 0..runs {
         sides.clear();
@@ -66,33 +70,27 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
     if arguments.idle {
         return;
     }
-    let mut shares = vec![switchovers("Switchover", &mut sides, runs, switchover)];
+    switchovers("Switchover", &mut sides, runs, switchover);
     row("Postmaster killed, write pause (s)", repeat(&mut sides, runs, postmaster_kill));
     row("Primary's node killed, write pause (s)", repeat(&mut sides, runs, node_death));
     row("Daemon frozen, two writable primaries (s)", repeat(&mut sides, 1, daemon_freeze));
     sides.iter_mut().for_each(set_shortest_timings);
     let shortest = repeat(&mut sides, runs, node_death);
     row("Primary's node killed at the shortest `ttl`, write pause (s)", shortest);
-    for side in &sides {
-        let status = pgbench(&side.cluster).args(["--initialize", "--scale=20"]).status();
-        assert!(status.expect("pgbench runs").success(), "could not create pgbench's tables");
-    }
-    let title = "Switchover under pgbench at the shortest `ttl`";
-    shares.push(switchovers(title, &mut sides, runs, loaded_switchover));
-    println!(
-        "
-PostgreSQL's shutdown and promotion in Surus's switchovers (s): {shares:?}"
-    );
 }
 
-/// Prints a row of switchovers. Returns a cell with the time that PostgreSQL itself needed in those
-/// of the first side.
-fn switchovers(
-    title: &str,
-    sides: &mut [Side],
-    runs: usize,
-    switch: fn(&mut Side) -> Duration,
-) -> String {
+fn loaded_switchovers(sides: &mut [Side], runs: usize) {
+    for side in sides.iter_mut() {
+        let created = pgbench(&side.cluster).args(["--initialize", "--scale=20"]).output();
+        let created = created.expect("pgbench runs");
+        assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
+        set_shortest_timings(side);
+    }
+    switchovers("Switchover under pgbench at the shortest `ttl`", sides, runs, loaded_switchover);
+}
+
+/// Prints a row of switchovers, and a row with PostgreSQL's share of those of the first side.
+fn switchovers(title: &str, sides: &mut [Side], runs: usize, switch: fn(&mut Side) -> Duration) {
     let (first, mut shares) = (sides[0].cluster.root(), Vec::new());
     let measure = |side: &mut Side| {
         let old = side.cluster.leader();
@@ -105,7 +103,8 @@ fn switchovers(
         pause
     };
     row(&format!("{title}, write pause (s)"), repeat(sides, runs, measure));
-    cell(shares).1
+    let empty = " – |".repeat(sides.len());
+    println!("| The same, PostgreSQL's shutdown and promotion (s) | {} |{empty}", cell(shares).1);
 }
 
 /// Creates a cluster and returns it with the seconds that it took until all replicas streamed.
@@ -179,8 +178,8 @@ fn switchover(side: &mut Side) -> Duration {
 
 fn loaded_switchover(side: &mut Side) -> Duration {
     let mut load = pgbench(&side.cluster);
-    let load = load.args(["--no-vacuum", "--client=8", "--jobs=2", "--time=120"]).spawn();
-    let mut load = load.expect("pgbench runs");
+    let load = load.args(["--no-vacuum", "--client=8", "--jobs=2", "--time=120"]);
+    let mut load = load.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("pgbench runs");
     sleep(WARM_UP);
     assert!(matches!(load.try_wait(), Ok(None)), "pgbench ended before the switchover");
     let pause = switchover(side);
@@ -193,7 +192,7 @@ fn pgbench(cluster: &Cluster) -> Command {
     let primary = cluster.address(cluster.leader());
     let mut command = Command::new(bin_dir().expect("PostgreSQL is installed").join("pgbench"));
     command.args(["-U", "postgres", "-h", &primary.host, "-p", &primary.postgresql.to_string()]);
-    command.env("PGPASSWORD", PASSWORD).stdout(Stdio::null()).stderr(Stdio::null());
+    command.env("PGDATABASE", "postgres").env("PGPASSWORD", PASSWORD);
     command
 }
 

@@ -70,6 +70,9 @@ struct Arguments {
     /// With --patroni, compare only the memory and CPU time of idle clusters
     #[arg(long, requires = "patroni")]
     idle: bool,
+    /// With --patroni, compare only switchovers under pgbench
+    #[arg(long, requires = "patroni", conflicts_with = "idle")]
+    loaded: bool,
     /// With --patroni, also measure this binary of an earlier release
     #[arg(long, value_name = "FILE", requires = "patroni")]
     baseline: Option<PathBuf>,
