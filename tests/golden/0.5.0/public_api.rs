@@ -950,7 +950,7 @@ structure!(surus::host::consensus::CoreInput; (_));
 structure!(surus::host::consensus::GiveUpVote; (_));
 enumeration!(surus::host::consensus::NodeRequest; AskFresh(_),);
 methods!(surus::host::consensus::OverRest; note record_raft_message);
-structure!(surus::host::consensus::PeerHeard; (_));
+structure!(surus::host::consensus::PeerNotification; (_));
 structure!(surus::host::consensus::PromiseOverRest; (_, _));
 structure!(surus::host::consensus::Propose; (_, _));
 structure!(surus::host::consensus::SetMember; (_, _));
@@ -973,8 +973,9 @@ structure!(surus::host::guard::deadline::Deadline; {epoch: _, deadline: _, guard
 methods!(surus::host::guard::deadline::Deadline; awaits_guard binds_guard close_watchdog_in_pause deadline_of);
 methods!(surus::host::guard::watchdog_device::Watchdog; activate disarm feed follow_ttl reserve_ms stand_down);
 methods!(surus::host::log::Queue; flush put to);
-structure!(surus::host::node::context::Asked; {requests: _, restart_reply: _, scheduled_restart: _, reloading: _});
-methods!(surus::host::node::context::Asked; order_copy order_restart request_reinitialize request_restart);
+structure!(surus::host::node::context::PendingRequests; {requests: _, restart_reply: _, scheduled_restart: _, reloading:
+    _});
+methods!(surus::host::node::context::PendingRequests; order_copy order_restart request_reinitialize request_restart);
 methods!(surus::host::node::flow_actor::FlowActor; node);
 structure!(surus::host::node::flow_actor::SituationChanged; (_));
 structure!(surus::host::node::health::monitor::PostgresDied; );
@@ -1033,7 +1034,6 @@ methods!(surus::host::os::privileges::Impersonation; begin);
 methods!(surus::host::os::ticker::Ticker; new set tick);
 enumeration!(surus::host::peer::Access; Key(_), Loopback, Everybody, Members(_),);
 methods!(surus::host::peer::Access; admits of token);
-structure!(surus::host::peer::Flaw; {key: _, problem: _});
 structure!(surus::host::peer::Hello; {magic: _, version: _, version_oldest: _, scope: _, cluster_id: _, cluster_epoch:
     _, raft_id: _, name: _, raft_addr: _, state: _, voucher: _});
 methods!(surus::host::peer::Hello; new);
@@ -1046,6 +1046,7 @@ enumeration!(surus::host::peer::PeerEvent; Up{addr: _, hello: _}, Hello{hello: _
 methods!(surus::host::peer::Peers; certificate_ends_at certificate_expires_at is_open local_addr send send_to_id
     set_access set_hello set_keys set_known_keys set_pki set_targets spawn);
 methods!(surus::host::peer::Pki; check check_time ends_at is_asking of prove requires_certificate);
+structure!(surus::host::peer::PkiError; {key: _, problem: _});
 methods!(surus::host::peer::Tls; accept connect new set_key show);
 enumeration!(surus::host::peer::frame::Frame; Raft(_), Peer(_), Challenge(_), Echo(_),);
 methods!(surus::host::peer::frame::Frame; is_empty len payload);
@@ -1342,7 +1343,6 @@ structure!(surus::pure::cluster::state::Failsafe; {members: _, addrs: _, named_b
 structure!(surus::pure::cluster::state::HistoryRow; {timeline: _, lsn: _, reason: _, timestamp: _, new_leader: _});
 enumeration!(surus::pure::cluster::state::Initialize; Absent, Done{system_identifier: _},);
 structure!(surus::pure::cluster::state::InitializeFailure; {node: _, reason: _, attempts: _, at: _});
-structure!(surus::pure::cluster::state::Kept; {id: _, index: _, reason: _});
 structure!(surus::pure::cluster::state::Lease; {holder: _, epoch: _, ttl_ms: _, purpose: _, lowest_ms: _, retimes: _});
 methods!(surus::pure::cluster::state::Lease; counted_ms new renewal_ttl_ms);
 structure!(surus::pure::cluster::state::Member; {name: _, raft_addr: _, api_url: _, conn_url: _, version: _, tags: _,
@@ -1352,6 +1352,7 @@ methods!(surus::pure::cluster::state::Member; has_same_description host_port is_
 structure!(surus::pure::cluster::state::Order; {token: _, even_if_remote_writes: _});
 structure!(surus::pure::cluster::state::Pause; {resumed: _, handing_over: _, leader_is_down: _});
 enumeration!(surus::pure::cluster::state::Purpose; Initialise, Lead,);
+structure!(surus::pure::cluster::state::RejectedRemoval; {id: _, index: _, reason: _});
 structure!(surus::pure::cluster::state::Standby; {section: _, order: _, owes_demotion: _});
 structure!(surus::pure::cluster::state::Status; {optime: _, timeline: _});
 structure!(surus::pure::cluster::state::Sync; {leader: _, sync_standby: _, quorum: _, copies: _, timeline: _, ended_at:
