@@ -15,6 +15,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
+          fetch-depth: 0
           persist-credentials: false
       - name: Compare the tag with the version
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml

@@ -89,7 +89,7 @@ fn loaded_switchovers(sides: &mut [Side], runs: usize) {
     switchovers("Switchover under pgbench at the shortest `ttl`", sides, runs, loaded_switchover);
 }
 
-/// Prints a row of switchovers, and a row with PostgreSQL's share of those of the first side.
+/// Prints the write pauses of switchovers. A second row has PostgreSQL's own time on the first side.
 fn switchovers(title: &str, sides: &mut [Side], runs: usize, switch: fn(&mut Side) -> Duration) {
     let (first, mut shares) = (sides[0].cluster.root(), Vec::new());
     let measure = |side: &mut Side| {
@@ -217,7 +217,7 @@ fn daemon_freeze(side: &mut Side) -> Duration {
     Duration::from_millis(write_log.overlap_ms() as u64)
 }
 
-/// Prints a row. The first samples are those of Surus, and the last those of Patroni.
+/// Prints a row. `samples` begins with Surus and ends with Patroni.
 fn row(title: &str, samples: impl IntoIterator<Item = Vec<f64>>) {
     let (medians, cells): (Vec<f64>, Vec<String>) = samples.into_iter().map(cell).unzip();
     let (ours, theirs) = (medians[0], medians[medians.len() - 1]);
