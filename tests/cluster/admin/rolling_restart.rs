@@ -149,9 +149,10 @@ fn minor_upgrade_that_does_not_start_halts_at_first_replica() {
     let postmasters = || cluster.nodes.iter().map(|node| node.postmaster()).collect::<Vec<_>>();
     let before = postmasters();
 
+    // The pattern for `-C` has spaces, because the data directory's random name can contain `-C`.
     install(&format!(
         "[ \"$1\" = --version ] && exec echo 'postgres (PostgreSQL) {major}.99'\n\
-         case \"$*\" in *-C*|*--single*|*--check*|*--describe*) ;; *) exit 1;; esac"
+         case \" $* \" in *' -C '*|*--single*|*--check*|*--describe*) ;; *) exit 1;; esac"
     ));
     wait_until("three pending restarts", 60, || {
         cluster.ctl(0, &["list", "-f", "json"]).1.matches(&format!("{major}.99")).count() == 3
