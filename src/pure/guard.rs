@@ -47,12 +47,22 @@ impl Grant {
         self.is_armed() && self.0 >> DEADLINE_BITS == epoch << DEADLINE_BITS >> DEADLINE_BITS
     }
 
+    /// Returns true if both grants are armed for the same epoch.
+    pub(crate) fn has_epoch_of(self, other: Grant) -> bool {
+        other.is_armed() && self.is_of(other.0 >> DEADLINE_BITS)
+    }
+
+    /// Returns true if the daemon has set the deadline 0, because the cluster continues without it.
+    pub(crate) fn is_revoked(self) -> bool {
+        self.deadline() == 1
+    }
+
     /// Returns true if the guard is armed with a deadline that can expire, unlike during a pause.
     pub fn can_expire(self) -> bool {
         self.is_armed() && self.deadline() != NEVER
     }
 
-    /// Returns true if the guard is armed and past its deadline, so PostgreSQL must be stopped.
+    /// Returns true if the guard is armed and past its deadline, so PostgreSQL must not run.
     pub fn is_expired(self, now: Millis) -> bool {
         self.is_armed() && now >= self.deadline()
     }

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use data_directory::{Cluster, Data};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::suspension::Suspension;
 use wal::Record;
 
 /// A standby as its primary sees it.
@@ -78,6 +79,8 @@ pub struct Server {
     pub by_hand: Option<ManualPromotion>,
     /// What blocks recovery, and whether the server has a restore_command.
     pub(crate) recovery: recovery::Recovery,
+    /// Set while the guard has suspended the server.
+    pub(crate) suspension: Option<Suspension>,
 }
 
 /// A data directory and the server that runs in it.
@@ -168,6 +171,15 @@ impl Postgres {
         self.server.is_some()
     }
 
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.server.as_ref().is_some_and(|server| server.suspension.is_some())
+    }
+
+    /// Returns true if a server exists and is not suspended.
+    pub(crate) fn is_active(&self) -> bool {
+        self.runs() && !self.is_suspended()
+    }
+
     /// Returns true if the server runs as a primary, even if it does not accept connections yet.
     pub fn runs_as_primary(&self) -> bool {
         self.server.as_ref().is_some_and(|server| !server.in_recovery)
@@ -178,14 +190,14 @@ impl Postgres {
         self.server.as_ref().is_some_and(|server| server.by_hand.is_some())
     }
 
-    /// Returns true if the server can commit, which lasts until its last process exits.
+    /// Returns true if the server can commit, which lasts until it is suspended or has exited.
     pub fn is_writable(&self) -> bool {
-        self.server.as_ref().is_some_and(|s| s.accepts && !s.in_recovery)
+        self.server.as_ref().is_some_and(|s| s.accepts && !s.in_recovery) && !self.is_suspended()
     }
 
     /// Returns true if the server responds to queries.
     pub fn responds(&self) -> bool {
-        self.server.as_ref().is_some_and(|s| s.accepts && !s.stopping)
+        self.server.as_ref().is_some_and(|s| s.accepts && !s.stopping) && !self.is_suspended()
     }
 
     pub fn accepts_writes(&self) -> bool {
@@ -235,6 +247,7 @@ impl Postgres {
             unmanaged: false,
             by_hand: None,
             recovery: recovery::Recovery::default(),
+            suspension: None,
         });
         Some(generation)
     }

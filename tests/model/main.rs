@@ -6,4 +6,5 @@
 mod failsafe;
 mod lease;
 mod log;
+mod suspension;
 mod sync;

@@ -187,6 +187,11 @@ impl Consensus {
         self.cluster().lease.as_ref().map_or_else(|| self.ttl_ms(), |lease| lease.renewal_ttl_ms())
     }
 
+    /// Returns true while this node withholds its renewals, so that another member takes over.
+    pub(crate) fn is_yielding(&self) -> bool {
+        self.holder.is_yielding()
+    }
+
     pub fn id(&self) -> RaftId {
         self.own.id
     }

@@ -22,6 +22,8 @@ mod rollout;
 mod standby;
 mod upstream;
 
+pub use compute::compute;
+
 /// The value of [`Situation::timeline_behind_since`] while a standby leader is under repair.
 pub(crate) const TIMELINE_IS_CHANGING: u32 = 0;
 
@@ -114,7 +116,8 @@ pub struct LocalServer {
     pub timeline: u32,
     /// Whether the server's system identifier differs from the cluster's.
     pub foreign: bool,
-    /// Whether a guard is armed for the latest lease and its deadline has not passed.
+    /// Whether a guard is armed for the latest lease, and either its deadline has not passed or it
+    /// has suspended the server until that lease is renewed.
     pub guarded: bool,
     /// The armed guard's lease epoch, even if its deadline has passed. `None` if no guard is armed.
     pub armed: Option<u64>,
@@ -293,11 +296,12 @@ impl Sources<'_> {
         self.heard.get(&id).copied().filter(|_| id == self.own || !self.silent.contains(&id))
     }
 
-    /// Returns the lease epoch of an armed guard whose deadline has not passed. A later lease
-    /// supersedes it, because a guard left over from a pause has no deadline.
-    fn guarded(&self) -> Option<u64> {
+    /// Returns the lease epoch of an armed guard whose deadline has not passed, or that has
+    /// suspended the server. A later lease supersedes it, because a guard left over from a pause has
+    /// no deadline.
+    fn guarded(&self, is_suspended: bool) -> Option<u64> {
         let is_current = |(epoch, deadline): &(u64, Millis)| {
-            self.now < *deadline && *epoch >= self.cluster.epoch
+            (self.now < *deadline || is_suspended) && *epoch >= self.cluster.epoch
         };
         self.guard.filter(is_current).map(|(epoch, _)| epoch)
     }

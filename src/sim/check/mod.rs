@@ -1,9 +1,9 @@
-//! Checks the promises P1 to P7 after every event. Each check has its own module.
+//! Checks the promises P1 to P8 after every event. Each check has its own module.
 //!
 //! The promises are: at most one writer (P1), no loss of acknowledged commits (P2), at most one
 //! initialization (P3), no removal of needed data (P4), every flow ends or reports what it waits
-//! for (P5), no effect before its cause is durable (P6), and recovery after faults stop (P7). Codes
-//! that start with `I-` name invariants of individual features.
+//! for (P5), no effect before its cause is durable (P6), recovery after faults stop (P7), and no
+//! needless harm in a stall (P8). Codes that start with `I-` name invariants of individual features.
 //!
 //! A check reads the simulation and returns a description of the violation, or `None`. The state
 //! that checks keep between events is part of the simulation like any other state.
@@ -31,7 +31,7 @@ use surus_pure::consensus::lease::Promise;
 /// A violated promise and a description of the violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The violated rule: `P1` to `P7`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
+    /// The violated rule: `P1` to `P8`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
     /// `I-WD`, `I-ROL`), a rule of the specification (`HA-4`), a scenario expectation or an
     /// assertion.
     pub promise: &'static str,

@@ -44,6 +44,7 @@ pub fn feed(world: &mut World, at: usize, input: Input) -> bool {
         }
         execute(world, at, output);
     }
+    world.hosts[at].instruct_guard(&mut world.ctx);
     is_idle
 }
 

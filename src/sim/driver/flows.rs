@@ -6,7 +6,7 @@ use super::situation_inputs::IdleSituation;
 use super::{pooler, situation};
 use crate::check::Checks;
 use crate::check::liveness::{flow_termination, no_spurious_stop, recovery};
-use crate::check::safety::{pause, write_ahead};
+use crate::check::safety::{no_needless_harm, pause, write_ahead};
 use crate::driver::cutover;
 use crate::engine::context::Context;
 use crate::engine::event::{DaemonEvent, HostEvent};
@@ -245,6 +245,7 @@ impl FlowDriver<'_> {
                     pause::operation_begins(self.checks, self.host, &operation);
                     let now = self.ctx.now;
                     no_spurious_stop::operation_begins(self.checks, self.host, &operation, now);
+                    no_needless_harm::operation_begins(self.checks, self.host, &operation);
                     let token = self.record_work(serial, visit, Some(operation));
                     let (checks, host) = (&mut *self.checks, &*self.host);
                     write_ahead::operation_is_recorded(checks, host, serial, visit, resumed);

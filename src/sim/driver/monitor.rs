@@ -41,7 +41,7 @@ pub fn poll(world: &mut World, at: usize, round: u64) -> bool {
 /// has changed something.
 pub fn poll_immediately(world: &mut World, at: usize, round: u64) -> bool {
     let host = &mut world.hosts[at];
-    let (number, sql) = (host.polls.sequence.begin(), facts::sql(host, &world.ctx));
+    let (number, sql) = (host.polls.sequence.begin(), query(host, &world.ctx));
     publish(world, at, (round, number), sql)
 }
 
@@ -60,6 +60,14 @@ pub fn postgres_died(world: &mut World, at: usize) {
     world.flows(at).occurred(Occurrence::PostgresDied);
 }
 
+/// Queries PostgreSQL. A suspended server is not queried, and its last facts remain true.
+fn query(host: &Host, ctx: &Context) -> Option<SqlFacts> {
+    if host.postgres.is_suspended() && host.guard_has_suspended(ctx) {
+        return host.daemon.as_ref()?.published.as_ref()?.sql.clone();
+    }
+    facts::sql(host, ctx)
+}
+
 fn begin_poll(host: &mut Host, ctx: &mut Context) {
     if host.polls.is_polling {
         return;
@@ -67,7 +75,7 @@ fn begin_poll(host: &mut Host, ctx: &mut Context) {
     let Some(round) = host.polls.wanted.pop_last() else { return };
     let number = host.polls.sequence.begin();
     host.polls.is_polling = true;
-    let sql = Box::new(facts::sql(host, ctx));
+    let sql = Box::new(query(host, ctx));
     let takes = ctx.rng.between(0, ctx.plan.look_ms_max);
     ctx.for_daemon(host.at, takes, DaemonEvent::Polled { round, number, sql });
 }

@@ -11,7 +11,7 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::consensus::Consensus;
-use surus_pure::node::situation::{Situation, Sources};
+use surus_pure::node::situation::{Situation, Sources, compute};
 use surus_pure::operation::Method;
 use surus_pure::view::ReceivedFacts;
 
@@ -22,14 +22,14 @@ pub fn basis(host: &Host, ctx: &Context) -> Option<Basis> {
     let (local, daemon) = (host.local(ctx), host.daemon.as_ref()?);
     let core = &daemon.core;
     let (cluster, heard) = (core.cluster(), core.received_facts());
-    let guard = host.guard.process.as_ref();
+    let (guard, is_suspended) = (host.guard.process.as_ref(), host.guard_has_suspended(ctx));
     let live_epoch = core.live_lease(local).map(|(epoch, _)| epoch);
     let positions_count = depends_on_positions(core, live_epoch.is_some(), ctx);
     let known = |heard: &ReceivedFacts| KnownFacts { facts: heard.facts.clone(), positions_count };
     Some(Basis {
         applied: cluster.applied,
         live_epoch,
-        guard: guard.map(|guard| (guard.epoch, local < guard.page.deadline())),
+        guard: guard.map(|guard| (guard.epoch, local < guard.page.deadline() || is_suspended)),
         copy: host.postgres.cluster().map_or(0, |cluster| cluster.copy),
         postmaster_alive: host.postgres.runs(),
         data_is_gone: host.postgres.removed,
@@ -69,7 +69,7 @@ pub fn of(host: &Host, daemon: &Daemon, ctx: &Context, basis: &Basis) -> Situati
     let cluster = daemon.core.cluster();
     let heard = basis.heard.iter().map(|(id, known)| (*id, &*known.facts));
     let heard: BTreeMap<u64, &Facts> = heard.collect();
-    Situation::compute(Sources {
+    let sources = Sources {
         own: daemon.core.id(),
         copy: basis.copy,
         cluster,
@@ -89,7 +89,8 @@ pub fn of(host: &Host, daemon: &Daemon, ctx: &Context, basis: &Basis) -> Situati
         wall_clock: wall_clock(ctx.now),
         another_can_lead: basis.another_can_lead,
         is_returning: basis.is_returning,
-    })
+    };
+    compute(sources, host.guard_has_suspended(ctx))
 }
 
 /// Returns the simulated wall-clock time at this real time.

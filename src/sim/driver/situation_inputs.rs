@@ -22,7 +22,8 @@ pub struct Basis {
     pub applied: u64,
     /// The epoch of this node's lease, if its deadline has not passed.
     pub live_epoch: Option<u64>,
-    /// The lease epoch of an armed guard, and whether its deadline is still ahead.
+    /// The lease epoch of an armed guard, and whether its deadline is still ahead or it has
+    /// suspended PostgreSQL.
     pub guard: Option<(u64, bool)>,
     /// The copy ID of the data directory, or 0 if it has none.
     pub copy: CopyId,

@@ -4,7 +4,7 @@
 //! resumes.
 use super::event::{DaemonEvent, Event, HostEvent};
 use super::world::World;
-use crate::check::safety::watchdog_reset;
+use crate::check::safety::{no_needless_harm, watchdog_reset};
 use crate::check::{Violation, per_event, periodic};
 use crate::driver::{consensus, monitor, pooler, slot_maintenance, standby_maintenance, startup};
 use crate::fault::Fault;
@@ -13,6 +13,7 @@ use crate::operations;
 use crate::postgres::{commits, postmaster, replication};
 use surus_pure::consensus::io::Input;
 use surus_pure::machine::any::Answer;
+use surus_pure::suspension::Action;
 
 /// The interval between checks of all connections, in ms.
 const CONNECTIONS_MS: u64 = 100;
@@ -143,7 +144,16 @@ fn handle_host_event(world: &mut World, node: usize, what: HostEvent) {
     match what {
         HostEvent::StartDaemon => startup::start_daemon(world, node),
         HostEvent::Flush { boot } => host.flush_log(boot, ctx),
-        HostEvent::GuardWake { guard } => host.guard.wake(guard, host.postgres.runs(), ctx),
+        HostEvent::GuardWake { guard } => {
+            let was_suspended = host.postgres.is_suspended();
+            match host.guard_wakes(guard, ctx) {
+                Some(Action::Stop(why)) => {
+                    no_needless_harm::guard_stops(&mut world.checks, host, why)
+                }
+                Some(Action::Run) if was_suspended => commits::release(world, node),
+                _ => {}
+            }
+        }
         HostEvent::GuardKill { guard } => host.guard_kills(guard, ctx),
         HostEvent::PgReady { generation } => postmaster::ready(world, node, generation),
         HostEvent::PgPromoted { generation } => postmaster::promoted(world, node, generation),

@@ -6,6 +6,7 @@ use crate::engine::event::HostEvent;
 use crate::engine::rng::Clock;
 use surus_pure::cluster::Millis;
 use surus_pure::guard::Grant;
+use surus_pure::suspension::Order;
 
 /// The longest time that the kill takes after the deadline, in ms (SIGQUIT, 300 ms, SIGKILL, and
 /// load).
@@ -59,13 +60,33 @@ pub struct Guard {
     pub waking_until: Millis,
     /// The open watchdog device that backs up the guard, if the plan has one and a leader needs it.
     pub watchdog: Option<Watchdog>,
+    /// What the guard does once its deadline has passed.
+    pub(crate) order: Order,
+    /// Whether the daemon has given an order since the guard was armed.
+    pub(crate) is_instructed: bool,
+    /// The time on the host's clock at which a daemon last attended to the guard.
+    pub(crate) instructed_at: Millis,
+    /// The time on the host's clock at which the watchdog was last fed during a suspension.
+    pub(crate) kept_alive_at: Millis,
 }
 
 impl Guard {
     /// Creates the unarmed guard state of host `at`.
     pub fn new(at: usize, clock: Clock) -> Guard {
         let (process, right_until, watchdog) = (None, None, None);
-        Guard { at, clock, process, right_until, found_at: 0, waking_until: 0, watchdog }
+        Guard {
+            at,
+            clock,
+            process,
+            right_until,
+            found_at: 0,
+            waking_until: 0,
+            watchdog,
+            order: Order::INITIAL,
+            is_instructed: false,
+            instructed_at: 0,
+            kept_alive_at: 0,
+        }
     }
 
     /// Returns the epoch of the guard process, regardless of its deadline.
@@ -130,7 +151,8 @@ impl Guard {
         ctx.on_host(self.at, wait, HostEvent::GuardWake { guard: process.life });
     }
 
-    /// Handles this guard's timer by killing PostgreSQL or waiting for the extended deadline.
+    /// Handles the timer of a guard that cannot suspend. It kills PostgreSQL or waits for the
+    /// extended deadline.
     pub fn wake(&mut self, life: u64, runs: bool, ctx: &mut Context) {
         let local = self.clock.at(ctx.now);
         let Some(process) = self.process.as_mut().filter(|p| p.life == life) else { return };
@@ -140,8 +162,15 @@ impl Guard {
         if !process.page.is_expired(local) {
             return self.set_timer(runs, ctx);
         }
+        self.fire(ctx);
+    }
+
+    /// Begins to kill PostgreSQL.
+    pub(crate) fn fire(&mut self, ctx: &mut Context) {
+        let Some(process) = &mut self.process else { return };
+        let life = process.life;
         process.fires = true;
-        ctx.log(self.at, "the guard's deadline has passed");
+        ctx.log(self.at, "the guard is stopping PostgreSQL");
         let took = ctx.rng.between(KILL_MS_MAX / 2, KILL_MS_MAX);
         ctx.on_host(self.at, took, HostEvent::GuardKill { guard: life });
     }

@@ -24,6 +24,7 @@ use surus_pure::consensus::message::{FoundingStatus, Greeting};
 use surus_pure::flow::node::State;
 
 mod guard;
+mod suspension;
 
 /// The state of the PostgreSQL polls. They run one at a time, unless an operation cannot wait.
 #[derive(Default)]

@@ -5,6 +5,7 @@ use crate::model::guard::GuardProcess;
 use crate::model::host::Host;
 use surus_pure::guard::Grant;
 use surus_pure::operation::Report;
+use surus_pure::suspension::Order;
 
 pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
     let (local, incarnation) = (host.local(ctx), ctx.next_serial());
@@ -22,12 +23,18 @@ pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
         Ok(page) => page,
         Err(problem) => return Failed(problem),
     };
+    let is_other_lease = armed.1 != epoch;
     match process.as_mut().filter(|guard| guard.epoch == epoch && !guard.spent) {
         Some(guard) => guard.page = page,
         None => *process = Some(GuardProcess::new(epoch, deadline, incarnation)),
     }
+    if is_other_lease && host.postgres.is_suspended() {
+        // The real guard stays the same process, and kills the server when it sees the new epoch.
+        host.end_postgres(false, ctx);
+    }
     host.guard.found_at = 0;
-    host.guard.set_timer(host.postgres.runs(), ctx);
+    (host.guard.order, host.guard.is_instructed) = (Order::INITIAL, false);
+    host.guard.set_timer(host.postgres.is_active(), ctx);
     host.notify_bound(epoch, deadline, ctx);
     host.open_watchdog(ctx);
     Done(Report::Done)

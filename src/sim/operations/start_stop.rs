@@ -136,6 +136,7 @@ pub fn standby_sync_names(host: &Host) -> &'static str {
 }
 
 pub fn stop(host: &mut Host, work: &mut Work, mode: StopMode, ctx: &mut Context) -> Progress {
+    host.forbid_suspension();
     let (slow, limit) = (ctx.fails(), fast_stop_ms(host));
     let Some(server) = &mut host.postgres.server else {
         return Done(shutdown(&host.postgres));

@@ -12,7 +12,7 @@
 //! ```
 //!
 //! Every key under `cluster` has a default ([`Plan::quiet`]), and `config` is the initial dynamic
-//! configuration. All seven promises are checked in addition to the expectations, and the cluster
+//! configuration. All promises are checked in addition to the expectations, and the cluster
 //! must become healthy after `heal_at`.
 use std::collections::BTreeMap;
 

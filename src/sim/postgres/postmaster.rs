@@ -14,6 +14,9 @@ pub fn ready(world: &mut World, at: usize, generation: u64) {
     if !world.hosts[at].postgres.is_generation(generation) {
         return;
     }
+    if world.hosts[at].postgres.is_suspended() {
+        return world.ctx.on_host(at, CONSISTENT_MS, HostEvent::PgReady { generation });
+    }
     if world.ctx.fails() {
         world.ctx.log(at, "PostgreSQL fails to start");
         return world.hosts[at].end_postgres(false, &mut world.ctx);
@@ -89,6 +92,7 @@ pub fn stopped(world: &mut World, at: usize, generation: u64, clean: bool) {
     if !world.hosts[at].postgres.is_generation(generation) {
         return;
     }
+    let clean = clean && !world.hosts[at].postgres.is_suspended();
     if clean {
         world.hosts[at].postgres.flush_all();
         send_remaining_wal(world, at);

@@ -126,6 +126,11 @@ impl Holder {
         self.held.iter_mut().for_each(|held| held.is_yielding = is_yielding);
     }
 
+    /// Returns true if the last due renewal was withheld.
+    pub(crate) fn is_yielding(&self) -> bool {
+        self.held.as_ref().is_some_and(|held| held.is_yielding)
+    }
+
     /// Returns true if the deadline has passed while renewals were withheld.
     pub(super) fn has_yielded(&self, now: Millis) -> bool {
         let yielding = self.held.as_ref().filter(|held| held.is_yielding);

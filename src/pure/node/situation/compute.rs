@@ -20,55 +20,62 @@ use crate::operation::RejoinRules;
 use crate::operation::{BUILT_IN_DELTA, Method};
 
 impl Situation {
-    /// Returns the situation that these sources describe.
+    /// Calls [`compute`] for a server that is not suspended.
     pub fn compute(s: Sources) -> Situation {
-        // Expired reports are replaced here, so that no rule below can use their contents.
-        let expired = expired_reports(&s);
-        let mut heard = s.heard.clone();
-        heard.extend(expired.iter().map(|(id, facts)| (*id, facts)));
-        let s = Sources { heard: &heard, ..s };
-        let lease = lease_status(&s);
-        let own = s.heard.get(&s.own).copied();
-        let standby = standby_status(&s, own);
-        let upstream = upstream(&s, &lease, &standby.remote);
-        let leader_has_begun = match (&standby.remote, &lease) {
-            (Some(_), LeaseStatus::Mine { .. }) => !s.dynamic.leaves_standby,
-            (Some(_), _) => true,
-            (None, _) => leader_is_writable(&s, &lease),
-        };
-        let sync_step = sync_step(&s, &lease, own);
-        let rollout = rollout_status(&s, &lease);
-        Situation {
-            hand_over: hand_over(&s, &lease),
-            timeline_behind_since: timeline_behind_since(&s, &lease),
-            timeline_diverged_from: timeline_diverged_from(&s, &lease),
-            clone_offers: clone_offers(&s, &lease, &upstream),
-            cluster: known_cluster(&s, &lease),
-            local: local_server(&s, own),
-            policy: Policy {
-                rejoin: rules(&s),
-                pre_promote: s.settings.pre_promote.is_some(),
-                another_can_lead: s.another_can_lead,
-                paused: s.cluster.is_paused(),
-                pause_ends: pause_ends(&s),
-                is_returning: s.is_returning,
-            },
-            requests: OperatorRequests {
-                restart: s.requests.restart || rollout.own_turn.is_some(),
-                reinitialize: s.requests.reinitialize && leader_has_begun,
-                ..s.requests
-            },
-            sync: SyncStatus {
-                step: sync_step,
-                version: s.cluster.sync_version,
-                barrier: s.cluster.sync.as_ref().filter(|_| waits_for_a_standby(own)).cloned(),
-                ended_at: s.cluster.detaches_since(),
-            },
-            lease,
-            upstream,
-            standby,
-            rollout,
-        }
+        compute(s, false)
+    }
+}
+
+/// Returns the situation that these sources describe. `is_suspended` is true if the guard has
+/// suspended PostgreSQL.
+pub fn compute(s: Sources, is_suspended: bool) -> Situation {
+    // Expired reports are replaced here, so that no rule below can use their contents.
+    let expired = expired_reports(&s);
+    let mut heard = s.heard.clone();
+    heard.extend(expired.iter().map(|(id, facts)| (*id, facts)));
+    let s = Sources { heard: &heard, ..s };
+    let guarded = s.guarded(is_suspended);
+    let lease = lease_status(&s, guarded);
+    let own = s.heard.get(&s.own).copied();
+    let standby = standby_status(&s, own);
+    let upstream = upstream(&s, &lease, &standby.remote);
+    let leader_has_begun = match (&standby.remote, &lease) {
+        (Some(_), LeaseStatus::Mine { .. }) => !s.dynamic.leaves_standby,
+        (Some(_), _) => true,
+        (None, _) => leader_is_writable(&s, &lease),
+    };
+    let sync_step = sync_step(&s, &lease, own);
+    let rollout = rollout_status(&s, &lease);
+    Situation {
+        hand_over: hand_over(&s, &lease),
+        timeline_behind_since: timeline_behind_since(&s, &lease),
+        timeline_diverged_from: timeline_diverged_from(&s, &lease),
+        clone_offers: clone_offers(&s, &lease, &upstream),
+        cluster: known_cluster(&s, &lease),
+        local: local_server(&s, own, guarded.is_some()),
+        policy: Policy {
+            rejoin: rules(&s),
+            pre_promote: s.settings.pre_promote.is_some(),
+            another_can_lead: s.another_can_lead,
+            paused: s.cluster.is_paused(),
+            pause_ends: pause_ends(&s),
+            is_returning: s.is_returning,
+        },
+        requests: OperatorRequests {
+            restart: s.requests.restart || rollout.own_turn.is_some(),
+            reinitialize: s.requests.reinitialize && leader_has_begun,
+            ..s.requests
+        },
+        sync: SyncStatus {
+            step: sync_step,
+            version: s.cluster.sync_version,
+            barrier: s.cluster.sync.as_ref().filter(|_| waits_for_a_standby(own)).cloned(),
+            ended_at: s.cluster.detaches_since(),
+        },
+        lease,
+        upstream,
+        standby,
+        rollout,
     }
 }
 
@@ -111,7 +118,7 @@ fn known_cluster(s: &Sources, lease: &LeaseStatus) -> KnownCluster {
     }
 }
 
-fn local_server(s: &Sources, own: Option<&Facts>) -> LocalServer {
+fn local_server(s: &Sources, own: Option<&Facts>, guarded: bool) -> LocalServer {
     let sql = own.and_then(|facts| facts.sql.as_ref());
     LocalServer {
         postmaster_alive: s.postmaster_alive,
@@ -121,7 +128,7 @@ fn local_server(s: &Sources, own: Option<&Facts>) -> LocalServer {
         accepts_connections: sql.is_some() || own.is_some_and(|facts| facts.sql_failure.is_some()),
         timeline: sql.map_or(0, |sql| sql.timeline),
         foreign: runs_foreign_cluster(s, own),
-        guarded: s.guarded().is_some(),
+        guarded,
         armed: s.guard.map(|(epoch, _)| epoch),
     }
 }
@@ -136,9 +143,9 @@ fn is_own_former_id(s: &Sources, holder: RaftId) -> bool {
 /// Returns the lease as seen by this node. If the local guard is armed for a lease that the Raft
 /// log does not contain yet, the log has not caught up since the daemon restarted, and the lease in
 /// the log is outdated.
-fn lease_status(s: &Sources) -> LeaseStatus {
+fn lease_status(s: &Sources, guarded: Option<u64>) -> LeaseStatus {
     match &s.cluster.lease {
-        _ if s.guarded().is_some_and(|epoch| epoch > s.cluster.epoch) => LeaseStatus::Nobody,
+        _ if guarded.is_some_and(|epoch| epoch > s.cluster.epoch) => LeaseStatus::Nobody,
         None => LeaseStatus::Nobody,
         Some(lease) if is_own_former_id(s, lease.holder) => LeaseStatus::Nobody,
         Some(lease) if lease.holder == s.own => match s.live_epoch {

@@ -25,7 +25,10 @@ pub fn granted(world: &World, lease: &Lease) -> Option<String> {
         let device = host.guard.watchdog.as_ref();
         let is_stalled =
             world.network.is_suspended(host.at) || world.ctx.now < host.guard.waking_until;
-        let writes = is_stalled && host.raft_id != lease.holder && host.postgres.runs_as_primary();
+        let writes = is_stalled
+            && host.raft_id != lease.holder
+            && host.postgres.runs_as_primary()
+            && !host.postgres.is_suspended();
         writes && device.is_some_and(|device| device.countdown.fits(lease.ttl_ms))
     })?;
     let (name, epoch) = (&host.name, lease.epoch);

@@ -23,7 +23,7 @@ impl Host {
         let local = self.local(ctx);
         let core = self.daemon.as_ref().map(|daemon| &daemon.core);
         if let Some((epoch, deadline)) = core.and_then(|core| core.write_deadline(local)) {
-            self.guard.move_deadline(self.postgres.runs(), epoch, deadline, ctx);
+            self.guard.move_deadline(self.postgres.is_active(), epoch, deadline, ctx);
         }
     }
 
@@ -46,7 +46,7 @@ impl Host {
         device.take_if(|device| next == Step::Close || !device.follow_ttl(ttl_ms));
         let reserve_ms = device.as_ref().map_or(0, |device| device.countdown.reserve_ms());
         let deadline = daemon.core.reserve(reserve_ms).unwrap_or(deadline);
-        self.guard.move_deadline(self.postgres.runs(), epoch, deadline, ctx);
+        self.guard.move_deadline(self.postgres.is_active(), epoch, deadline, ctx);
         self.notify_bound(epoch, deadline, ctx);
         let fed = self.guard.watchdog.as_mut().filter(|_| next == Step::Feed);
         fed.into_iter().for_each(|device| device.feed(deadline, local, ctx));

@@ -1,0 +1,234 @@
+//! Decides whether the guard suspends, resumes or stops PostgreSQL (P1, P8).
+//!
+//! A suspended server commits nothing, so suspension satisfies P1 as a stop does. The guard resumes
+//! the server only for a later deadline of the same lease. The daemon sets such a deadline only
+//! after an acknowledged renewal, which proves that no other lease was granted in the meantime.
+//!
+//! The daemon's [`Order`] has no effect on P1. It only chooses between two ways to prevent commits.
+pub mod episode;
+
+use crate::cluster::Millis;
+use crate::cluster::facts::Phase;
+use crate::consensus::Consensus;
+use crate::guard::Grant;
+
+/// The longest suspension, in ms.
+pub const LIMIT_MS: Millis = 120_000;
+/// The time in ms for which a suspended server waits for an exited daemon to be restarted.
+pub const DAEMON_WAIT_MS: Millis = 5_000;
+
+/// The reason why the guard stops PostgreSQL instead of suspending it, or ends a suspension.
+///
+/// The shared page stores the numbers, so they must not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum StopReason {
+    /// The server was not in service as the primary, so it had no sessions to preserve.
+    NotServing = 0,
+    /// `primary_suspend_timeout` is 0.
+    Disabled = 1,
+    LeaseEnded = 2,
+    /// The member withheld its renewals, so that another member takes over.
+    GaveWay = 3,
+    /// The daemon is stopping the server. Only arming the guard again withdraws this reason.
+    Requested = 4,
+    /// The guard could not make sure that every process is suspended.
+    Unsupported = 5,
+    Limit = 6,
+    DaemonExited = 7,
+    ServerExited = 8,
+    GuardExited = 9,
+}
+
+impl StopReason {
+    /// Returns the reason with this number. An unknown number selects the default reason.
+    pub fn of_number(number: u64) -> StopReason {
+        match number {
+            1 => StopReason::Disabled,
+            2 => StopReason::LeaseEnded,
+            3 => StopReason::GaveWay,
+            4 => StopReason::Requested,
+            5 => StopReason::Unsupported,
+            6 => StopReason::Limit,
+            7 => StopReason::DaemonExited,
+            8 => StopReason::ServerExited,
+            9 => StopReason::GuardExited,
+            _ => StopReason::NotServing,
+        }
+    }
+}
+
+/// What the daemon wants the guard to do while the deadline has passed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Order {
+    Suspend { limit_ms: Millis },
+    Stop(StopReason),
+}
+
+/// The number of low bits of an order's word that hold a [`StopReason`].
+const REASON_BITS: u32 = 8;
+
+impl Order {
+    /// The order of a guard that has just been armed. Its word is 0.
+    pub const INITIAL: Order = Order::Stop(StopReason::NotServing);
+
+    /// Interprets a word read from the shared page.
+    pub fn of_word(word: u64) -> Order {
+        match word >> REASON_BITS {
+            0 => Order::Stop(StopReason::of_number(word)),
+            limit_ms => Order::Suspend { limit_ms },
+        }
+    }
+
+    pub fn word(self) -> u64 {
+        match self {
+            Order::Suspend { limit_ms } => {
+                limit_ms.clamp(1, u64::MAX >> REASON_BITS) << REASON_BITS
+            }
+            Order::Stop(reason) => reason as u64,
+        }
+    }
+
+    /// Returns the order that applies after the daemon has given `next`.
+    pub fn followed_by(self, next: Order) -> Order {
+        if self == Order::Stop(StopReason::Requested) { self } else { next }
+    }
+}
+
+/// Returns the order for a guard that is armed for `epoch`, or `None` if the previous order still
+/// applies. A restarted daemon therefore leaves a suspended server alone until it knows more.
+pub fn order(core: &Consensus, epoch: u64) -> Option<Order> {
+    let cluster = core.cluster();
+    if cluster.epoch < epoch {
+        return None;
+    }
+    let lease = cluster.lease.as_ref();
+    if !lease.is_some_and(|lease| lease.holder == core.id() && lease.epoch == epoch) {
+        return Some(Order::Stop(StopReason::LeaseEnded));
+    }
+    if core.is_yielding() {
+        return Some(Order::Stop(StopReason::GaveWay));
+    }
+    let own = core.received_facts().get(&core.id())?;
+    (own.facts.phase == Phase::Leading).then_some(match LIMIT_MS {
+        0 => Order::Stop(StopReason::Disabled),
+        limit_ms => Order::Suspend { limit_ms },
+    })
+}
+
+/// A suspension in progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Suspension {
+    /// The grant whose deadline had passed.
+    pub grant: Grant,
+    /// The start of the suspension. After a stall of the host, this is long after the deadline.
+    pub since: Millis,
+}
+
+/// What the guard knows at one poll.
+#[derive(Clone, Copy, Debug)]
+pub struct Poll {
+    pub now: Millis,
+    pub grant: Grant,
+    pub order: Order,
+    /// The time in ms since the daemon exited, or `None` if a daemon is running.
+    pub daemon_absent_ms: Option<Millis>,
+    pub suspension: Option<Suspension>,
+}
+
+/// The state in which the guard must put or keep PostgreSQL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Run,
+    Suspend,
+    /// A suspended server is killed without running again.
+    Stop(StopReason),
+}
+
+impl Poll {
+    pub fn action(&self) -> Action {
+        let Poll { now, grant, order, daemon_absent_ms, suspension } = *self;
+        // Under another lease, the sessions would commit on a history that may have been abandoned.
+        if suspension.is_some_and(|it| !grant.has_epoch_of(it.grant)) {
+            return Action::Stop(StopReason::LeaseEnded);
+        }
+        if !grant.is_expired(now) {
+            return Action::Run;
+        }
+        let lasted_ms = suspension.map_or(0, |it| now.saturating_sub(it.since));
+        match order {
+            _ if grant.is_revoked() => Action::Stop(StopReason::LeaseEnded),
+            Order::Stop(reason) => Action::Stop(reason),
+            _ if daemon_absent_ms >= Some(DAEMON_WAIT_MS) => Action::Stop(StopReason::DaemonExited),
+            Order::Suspend { limit_ms } if lasted_ms >= limit_ms => Action::Stop(StopReason::Limit),
+            Order::Suspend { .. } => Action::Suspend,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SUSPEND: Order = Order::Suspend { limit_ms: 60_000 };
+
+    /// Returns a poll one second into a suspension under the lease of epoch 7.
+    fn suspended() -> Poll {
+        let grant = Grant::new(7, 10_000);
+        let suspension = Some(Suspension { grant, since: 10_000 });
+        Poll { now: 11_000, grant, order: SUSPEND, daemon_absent_ms: None, suspension }
+    }
+
+    #[test]
+    fn server_is_suspended_at_deadline_only_if_ordered() {
+        let running = Poll { suspension: None, ..suspended() };
+        assert_eq!(Poll { now: 9_999, ..running }.action(), Action::Run);
+        assert_eq!(Poll { now: 10_000, ..running }.action(), Action::Suspend);
+        let stop = Action::Stop(StopReason::NotServing);
+        assert_eq!(Poll { order: Order::INITIAL, ..running }.action(), stop);
+        assert_eq!(Poll { order: Order::INITIAL, now: 9_999, ..running }.action(), Action::Run);
+    }
+
+    /// Promise P1.
+    #[test]
+    fn suspended_server_runs_only_for_future_deadline_of_same_lease() {
+        let with = |grant| Poll { grant, ..suspended() }.action();
+        assert_eq!(with(Grant::new(7, 11_001)), Action::Run);
+        assert_eq!(with(Grant::new(7, 11_000)), Action::Suspend, "the renewal came too late");
+        for grant in [Grant::new(8, 20_000), Grant::NONE, Grant::new(7, 0)] {
+            assert_eq!(with(grant), Action::Stop(StopReason::LeaseEnded), "{grant:?}");
+        }
+    }
+
+    /// A host that was frozen for an hour still gets the whole time to renew its lease.
+    #[test]
+    fn limit_counts_from_start_of_suspension() {
+        assert_eq!(Poll { now: 69_999, ..suspended() }.action(), Action::Suspend);
+        assert_eq!(Poll { now: 70_000, ..suspended() }.action(), Action::Stop(StopReason::Limit));
+        let thawed = Poll { now: 3_600_000, suspension: None, ..suspended() };
+        assert_eq!(thawed.action(), Action::Suspend);
+    }
+
+    #[test]
+    fn suspension_survives_restart_of_daemon_but_not_its_absence() {
+        let absent = |ms| Poll { daemon_absent_ms: Some(ms), ..suspended() }.action();
+        assert_eq!(absent(DAEMON_WAIT_MS - 1), Action::Suspend);
+        assert_eq!(absent(DAEMON_WAIT_MS), Action::Stop(StopReason::DaemonExited));
+    }
+
+    #[test]
+    fn orders_survive_encoding() {
+        assert_eq!(Order::of_word(0), Order::INITIAL);
+        assert_eq!(Order::of_word(SUSPEND.word()), SUSPEND);
+        for number in 0..=StopReason::GuardExited as u64 {
+            assert_eq!(Order::of_word(number).word(), number);
+        }
+    }
+
+    /// Consensus may still report a serving primary after the stop has begun.
+    #[test]
+    fn requested_stop_is_not_withdrawn() {
+        let requested = Order::Stop(StopReason::Requested);
+        assert_eq!(requested.followed_by(SUSPEND), requested);
+        assert_eq!(Order::Stop(StopReason::GaveWay).followed_by(SUSPEND), SUSPEND);
+    }
+}
