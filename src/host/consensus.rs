@@ -30,6 +30,7 @@ pub use over_rest::{AskOverRest, OverRest, PromiseOverRest};
 use crate::consensus::keyring::Keyring;
 use crate::fatal::{fence, halt};
 use crate::guard::deadline::{SharedDeadline, lock};
+use crate::guard::suspension::instruct_guard;
 use crate::guard::watchdog_device::Watchdog;
 use crate::log::{self, rate_limit::LogRateLimiter};
 use crate::os::clock;
@@ -189,6 +190,7 @@ impl Consensus {
                 Output::Event(event) => self.log_event(&event),
             }
         }
+        instruct_guard(&mut lock(&self.deadline), &self.core);
         if changed {
             self.publish();
         }

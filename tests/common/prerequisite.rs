@@ -3,7 +3,7 @@
 //! A machine opts out of a prerequisite by listing its name in `SURUS_WITHOUT`, separated by
 //! commas. The names are `postgresql`, `root`, `namespaces` (which includes mounting),
 //! `loop-devices`, `pgbackrest`, `barman`, `wal-e`, `promtool`, `previous-release`, `strace`,
-//! `pgbouncer`, `chromium`, `systemd` and `git`.
+//! `pgbouncer`, `chromium`, `systemd`, `ptrace`, `cgroups` and `git`.
 #![allow(dead_code)] // each test uses only a part
 use std::fmt::Display;
 
@@ -38,4 +38,12 @@ pub fn has(name: &str, is_present: bool, problem: &str) -> bool {
 #[track_caller]
 pub fn has_root() -> bool {
     has("root", rustix::process::geteuid().is_root(), "the test does not run as root")
+}
+
+/// Like [`has`], for the prerequisite `ptrace`: a process may attach to any other of its OS user.
+#[track_caller]
+pub fn has_ptrace() -> bool {
+    let scope = std::fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope");
+    let is_allowed = !scope.is_ok_and(|scope| scope.trim() != "0");
+    has("ptrace", is_allowed, "kernel.yama.ptrace_scope is not 0")
 }

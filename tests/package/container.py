@@ -86,7 +86,8 @@ class Container(Host):
         os.kill(int(self.init_pid() or ""), number)
 
     def is_primary(self) -> bool:
-        return self.attempt("psql -Atc 'SELECT pg_is_in_recovery()'").stdout == "f\n"
+        # A suspended server accepts a connection but does not answer.
+        return self.attempt("psql -Atc 'SELECT pg_is_in_recovery()' connect_timeout=5").stdout == "f\n"
 
     def log(self) -> str:
         return (self.directory / "console.log").read_text(errors="replace")
@@ -141,7 +142,7 @@ def test_reaping(project: Project) -> None:
 
 
 def test_guard(project: Project) -> None:
-    """The guard stops the primary of a frozen daemon. The container then ends with its daemon."""
+    """The guard suspends the primary of a frozen daemon. The container then ends with its daemon."""
     old = project.primary()
     daemon = old.daemon()
     old.run(f"kill -STOP {daemon}")

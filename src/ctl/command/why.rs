@@ -10,6 +10,7 @@ use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop};
 use surus_pure::patroni::bodies::status::Status;
 use surus_pure::patroni::why::Explanation;
+use surus_pure::patroni::why::milestones::GuardAction;
 
 /// The response to `GET /why`.
 #[derive(serde::Deserialize)]
@@ -18,16 +19,20 @@ struct Body {
     explanation: Explanation,
     #[serde(default)]
     standby_cluster: bool,
+    #[serde(default)]
+    guard: Vec<GuardAction>,
 }
 
 pub fn why(client: &Client, task: &Why) -> Outcome {
-    let Body { explanation, standby_cluster } = fetch(client, "/why", "why")?;
+    let Body { explanation, standby_cluster, guard } = fetch(client, "/why", "why")?;
     let is_json = task.format.is_json();
     let Some(name) = &task.member else {
         line(&if is_json {
-            json!(explanation).to_string()
+            let mut body = json!(explanation);
+            body["guard"] = json!(guard);
+            body.to_string()
         } else {
-            text::cluster(&explanation, standby_cluster)
+            text::cluster(&explanation, standby_cluster) + &text::guard(&guard)
         });
         return Ok(());
     };

@@ -7,7 +7,7 @@ use crate::node::NodeContext;
 use crate::node::archive::{history_files, pending_wal};
 use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
-use crate::node::ha_loop::{self, rejoin_note, second_primaries, status_log};
+use crate::node::ha_loop::{self, guard_report, rejoin_note, second_primaries, status_log};
 use crate::node::health::{
     disk_probe, disk_space, login_probe, monitor, peer_monitor, postmaster_probe, remote_monitor,
     restored_data,
@@ -34,6 +34,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<disk_probe::DiskProbe>(context);
     start::<disk_space::FreeSpace>(context);
     start::<foreign_history::TimelineCheck>(context);
+    start::<guard_report::GuardReport>(context);
     start::<history_files::HistoryArchiver>(context);
     start::<log_size::LogSize>(context);
     start::<logical::LogicalSlots>(context);

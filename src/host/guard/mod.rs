@@ -6,6 +6,7 @@
 //! untouched and continues to extend the deadline.
 pub mod deadline;
 mod exit_signal;
+mod freezer;
 mod launch;
 mod legacy;
 pub mod orphans;
@@ -14,6 +15,9 @@ pub mod process;
 mod resume_timer;
 mod scan;
 mod shared_page;
+mod suspender;
+pub mod suspension;
+mod suspension_record;
 pub mod watchdog_device;
 
 use std::fs;
@@ -190,6 +194,8 @@ impl Guard {
             armed.armed_for(current_epoch, epoch, deadline, clock::now()).map_err(invalid)?;
         self.page.epoch.store(epoch, SeqCst);
         self.set_grant(grant);
+        // After the grant, so that a suspended server is not stopped for the previous deadline.
+        self.page.suspension.reset_order();
         Ok(())
     }
 

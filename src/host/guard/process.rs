@@ -1,9 +1,9 @@
-//! The guard: a process that stops PostgreSQL when its permission to write expires.
+//! The guard: a process that suspends or stops PostgreSQL when its permission to write expires.
 //!
 //! The guard depends on as little as possible. It uses no network or disk, does not allocate once
 //! it is running, locks its memory, runs in its own session and ignores termination signals where
-//! it can. Its only input is one shared page, and its only action is `Guard::fence`. It exits when
-//! it is disarmed and its daemon has either exited or told it to exit.
+//! it can. Its only input is one shared page, and [`surus_pure::suspension`] chooses its action. It
+//! exits when it is disarmed and its daemon has either exited or told it to exit.
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -18,10 +18,13 @@ use super::pidfd::Watched;
 use super::resume_timer::ResumeTimer;
 use super::scan::Scan;
 use super::shared_page::{Memory, PATH_BYTES_MAX};
+use super::suspender::{SUSPENDED_INTERVAL, Suspender};
+use super::suspension_record::State;
 use super::{GUARD_FD, PIPE_FD};
 use crate::os::clock;
 use surus_pure::cluster::Millis;
 use surus_pure::guard::Grant;
+use surus_pure::suspension::{Action, StopReason};
 
 /// Grace period for an immediate shutdown of PostgreSQL before SIGKILL is sent, in ms.
 const QUIT_MS: Millis = 300;
@@ -43,6 +46,7 @@ pub fn main(_arguments: impl Iterator<Item = OsString>) -> ! {
         Ok(mut guard) => {
             detach_and_harden();
             guard.run();
+            guard.suspender.clean_up();
             0
         }
         Err(e) => {
@@ -84,6 +88,10 @@ struct Fence {
 }
 
 impl Fence {
+    fn new(deadline: Millis, now: Millis) -> Fence {
+        Fence { deadline, started: now, found: false, finished: false, quiet: None }
+    }
+
     /// Returns true during the grace period in which PostgreSQL may shut down by itself. A server
     /// that appears after the first stop gets no grace period.
     fn in_grace_period(&self, now: Millis) -> bool {
@@ -116,6 +124,7 @@ struct Guard {
     postmaster: Watched,
     search_at: Millis,
     fence: Option<Fence>,
+    suspender: Suspender,
 }
 
 impl Guard {
@@ -128,7 +137,8 @@ impl Guard {
         let scan = Scan::new(path, path_bytes)?;
         let (daemon, postmaster) = (Watched::default(), Watched::default());
         let exit_signal = ExitSignal::open(&format!("/proc/self/fd/{PIPE_FD}"))?;
-        Ok(Guard { page, exit_signal, scan, daemon, postmaster, search_at: 0, fence: None })
+        let (suspender, fence) = (Suspender::new(&path[..path_bytes]), None);
+        Ok(Guard { page, exit_signal, scan, daemon, postmaster, search_at: 0, fence, suspender })
     }
 
     fn run(&mut self) {
@@ -141,18 +151,26 @@ impl Guard {
         self.page.guard_pid.store(number(getpid()), SeqCst);
         loop {
             let sequence = self.page.sequence();
+            // Arming resets the order after it has written the grant, so the order is read first.
+            let order = self.page.suspension.order();
             let (now, grant) = self.time_and_grant(clock::now);
             self.page.heartbeat.store(now, SeqCst);
             self.follow_daemon();
+            self.suspender.observe(order, grant, !self.daemon.is_gone(), now);
             self.follow_server();
             self.exit_signal.sync_with_grant(&self.page);
             self.page.has_exit_signal.store(self.exit_signal.works().into(), SeqCst);
             self.page.acknowledge(sequence);
             let fencing = self.fence.as_ref().is_some_and(|fence| !fence.finished);
-            if !grant.is_armed() && !fencing && self.may_exit() {
+            let is_busy = fencing || self.suspender.is_suspending();
+            if !grant.is_armed() && !is_busy && self.may_exit() {
                 return;
             }
-            let pause = self.check_deadline(grant, now);
+            let mut pause = self.check_deadline(grant, now);
+            if self.suspender.release() {
+                pause = pause.min(SUSPENDED_INTERVAL);
+            }
+            self.suspender.expect_poll(grant, now + pause.as_millis() as Millis);
             timer.expect_within(pause);
             self.page.sleep(sequence, pause);
         }
@@ -206,15 +224,49 @@ impl Guard {
         if let Some(Fence { deadline, finished: false, .. }) = self.fence {
             return self.fence(deadline, now);
         }
-        if !grant.is_armed() {
-            self.fence = None;
-            return IDLE_INTERVAL;
+        let stop = match self.suspender.poll(grant, now).action() {
+            Action::Run => return self.let_run(grant, now),
+            _ if self.fence.is_some() => return self.fence(grant.deadline(), now),
+            Action::Stop(reason) => reason,
+            Action::Suspend => {
+                let server =
+                    (&self.scan, self.postmaster.as_pid().filter(|_| !self.postmaster.is_gone()));
+                match self.suspender.suspend(&self.page.suspension, server, (grant, now)) {
+                    Ok(pause) => return pause,
+                    Err(reason) => reason,
+                }
+            }
+        };
+        self.begin_stop(stop, grant, now)
+    }
+
+    fn begin_stop(&mut self, reason: StopReason, grant: Grant, now: Millis) -> Duration {
+        self.suspender.begin_stop(&self.page.suspension, &self.scan, (reason, now));
+        if self.suspender.is_suspending() {
+            // The processes may have exited before the first scan.
+            self.fence = Some(Fence { found: true, ..Fence::new(now, now) });
         }
-        if grant.is_expired(now) {
-            return self.fence(grant.deadline(), now);
+        self.fence(grant.deadline(), now)
+    }
+
+    /// Lets PostgreSQL run, because the guard is disarmed or the deadline is ahead.
+    fn let_run(&mut self, grant: Grant, now: Millis) -> Duration {
+        if self.suspender.is_suspending() {
+            self.suspender.resume(&self.page.suspension, now);
+            return Duration::ZERO;
         }
         self.fence = None;
+        self.page.suspension.set_state(State::Running);
+        if !grant.is_armed() {
+            return IDLE_INTERVAL;
+        }
         self.watch_postmaster(now);
+        let postmaster = self.postmaster.as_pid().filter(|_| !self.postmaster.is_gone());
+        if postmaster
+            .is_some_and(|it| self.suspender.prepare(&self.page.suspension, &self.scan, it))
+        {
+            return Duration::ZERO; // the preparation has taken some time
+        }
         let interval = match self.page.has_resume_timer.load(SeqCst) {
             0 => Duration::from_millis(ARMED_INTERVAL_MS),
             _ => IDLE_INTERVAL,
@@ -222,11 +274,11 @@ impl Guard {
         Duration::from_millis(grant.deadline() - now).min(interval)
     }
 
-    /// Stops PostgreSQL with an immediate shutdown, then SIGKILL. Processes that appear later are
-    /// killed at once. When everything is stopped, scans are skipped until a new process starts.
+    /// Stops PostgreSQL with an immediate shutdown, then SIGKILL. Suspended processes and those
+    /// that appear later are killed at once. When everything is stopped, scans are skipped until a
+    /// new process starts.
     fn fence(&mut self, deadline: Millis, now: Millis) -> Duration {
-        let fresh = Fence { deadline, started: now, found: false, finished: false, quiet: None };
-        let fence = self.fence.get_or_insert(fresh);
+        let fence = self.fence.get_or_insert(Fence::new(deadline, now));
         let idle_interval = if self.daemon.is_gone() { FENCED_INTERVAL } else { FENCING_INTERVAL };
         // Read this before the scan, so that a process that starts during it triggers another scan.
         let newest = self.scan.newest_process();
@@ -235,7 +287,7 @@ impl Guard {
         {
             return idle_interval;
         }
-        let in_grace_period = fence.in_grace_period(now);
+        let in_grace_period = fence.in_grace_period(now) && !self.suspender.is_suspending();
         let signal = if in_grace_period { Signal::QUIT } else { Signal::KILL };
         let seen = self.scan.signal_all(signal);
         // Signal the tracked postmaster even if the scan did not find it.
@@ -246,6 +298,7 @@ impl Guard {
         if seen.count > 0 || is_running {
             fence.found = true;
         } else if seen.sure {
+            self.suspender.end_stop(&self.page.suspension, fence.found, now);
             if fence.found {
                 self.page.fenced_count.fetch_add(1, SeqCst);
             }

@@ -11,6 +11,7 @@ use std::ffi::CStr;
 use std::io::{self, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
+use std::str::FromStr;
 
 use rustix::fs::{
     AtFlags, CWD, Mode, OFlags, RawDir, SeekFrom, StatxFlags, openat, readlinkat_raw, seek, statx,
@@ -119,8 +120,22 @@ impl Scan {
     /// Returns true if the process may be PostgreSQL and started at `start` (clock ticks since
     /// boot). Unreadable attributes are assumed to match.
     pub fn is_server_since(&self, pid: Pid, start: u64) -> bool {
-        let started = self.number_in_stat(pid, START_FIELD);
+        let started: Option<u64> = self.field_in_stat(pid, START_FIELD);
         self.is_server(pid) != Match::No && started.is_none_or(|at| at == start)
+    }
+
+    /// Returns true if the process certainly belongs to the data directory.
+    pub fn contains(&self, pid: Pid) -> bool {
+        self.is_target(pid) == Match::Yes
+    }
+
+    /// Returns true if the process has exited or runs another program.
+    pub fn has_left(&self, pid: Pid) -> bool {
+        self.is_target(pid) == Match::No
+    }
+
+    pub fn is_stopped_by_tracer(&self, pid: Pid) -> bool {
+        self.field_in_stat(pid, STATE_FIELD) == Some('t')
     }
 
     /// Opens a pidfd, checks the process again and then signals it, because its PID may have been
@@ -206,12 +221,12 @@ impl Scan {
         }
     }
 
-    fn parent(&self, pid: Pid) -> Option<Pid> {
-        let number = self.number_in_stat(pid, PARENT_FIELD)?;
+    pub fn parent(&self, pid: Pid) -> Option<Pid> {
+        let number: u32 = self.field_in_stat(pid, PARENT_FIELD)?;
         i32::try_from(number).ok().and_then(Pid::from_raw)
     }
 
-    fn number_in_stat(&self, pid: Pid, field: usize) -> Option<u64> {
+    fn field_in_stat<T: FromStr>(&self, pid: Pid, field: usize) -> Option<T> {
         let mut buffer = [0; 512];
         let stat = self.read(pid, "stat", &mut buffer).ok()?;
         // The name in parentheses may contain any character, so the fields follow the last `)`.
@@ -220,7 +235,8 @@ impl Scan {
         std::str::from_utf8(field).ok()?.parse().ok()
     }
 
-    fn read<'a>(&self, pid: Pid, file: &str, to: &'a mut [u8]) -> rustix::io::Result<&'a [u8]> {
+    /// Reads the beginning of `/proc/PID/FILE`.
+    pub fn read<'a>(&self, pid: Pid, file: &str, to: &'a mut [u8]) -> rustix::io::Result<&'a [u8]> {
         let mut name = [0; 32];
         let name = file_name(&mut name, pid, file).ok_or(Errno::NAMETOOLONG)?;
         let file = openat(&self.proc, name, OFlags::CLOEXEC, Mode::empty())?;
@@ -230,6 +246,7 @@ impl Scan {
 }
 
 /// Field indexes in /proc/PID/stat, counted from the space after the name.
+const STATE_FIELD: usize = 1;
 const PARENT_FIELD: usize = 2;
 const START_FIELD: usize = 20;
 

@@ -15,6 +15,7 @@ use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, fstat, ftruncate, memfd
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 use rustix::thread::futex;
 
+use super::suspension_record::SuspensionRecord;
 use surus_pure::cluster::Millis;
 use surus_pure::guard::Grant;
 
@@ -22,7 +23,7 @@ use surus_pure::guard::Grant;
 const MAGIC: u64 = u64::from_be_bytes(*b"surusgrd");
 /// Layout version. A daemon replaces a guard with another layout and reads its grant. From layout 2
 /// on, fields may therefore only be appended, and none may move or change its meaning.
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 const VERSION_MIN: u32 = 2;
 /// Size of the page in bytes.
 pub const SIZE: usize = 4096;
@@ -74,6 +75,8 @@ pub struct Page {
     /// 1 if the kernel will signal PostgreSQL when the guard exits after its daemon, otherwise 0.
     /// Written by the guard.
     pub has_exit_signal: AtomicU32,
+    /// All zeros in a page of layout 2.
+    pub(super) suspension: SuspensionRecord,
 }
 
 const _: () = assert!(size_of::<Page>() <= SIZE);

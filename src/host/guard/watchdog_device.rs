@@ -27,6 +27,8 @@ const WDIOC_SETTIMEOUT: libc::c_ulong = 0xC004_5706;
 const SYSFS_DIR: &str = "/sys/class/watchdog";
 /// The `bootstatus` bit (WDIOF_CARDRESET) that indicates that the device caused the last reset.
 const HAS_RESET: u32 = 0x20;
+/// The interval at which the device is fed during a suspension, in ms.
+const KEEP_ALIVE_MS: Millis = 500;
 
 pub struct Watchdog {
     device: File,
@@ -172,6 +174,13 @@ impl Watchdog {
         match self.device.write_all(b"1") {
             Ok(()) => self.fed_at = clock::now(),
             Err(error) => tracing::error!(%error, %device, "could not feed the watchdog"),
+        }
+    }
+
+    /// Restarts the whole countdown while the guard has suspended PostgreSQL.
+    pub(super) fn keep_alive(&mut self, now: Millis) {
+        if now >= self.fed_at + KEEP_ALIVE_MS {
+            self.feed(now + self.countdown.ttl_ms);
         }
     }
 

@@ -1,5 +1,6 @@
 //! The HA loop. Computes the situation on every change and at least once per `loop_wait`, and sends
 //! it to the `node` flow. Also runs housekeeping once per `loop_wait`.
+pub(crate) mod guard_report;
 pub(crate) mod rejoin_note;
 mod rollout;
 pub(crate) mod second_primaries;
@@ -31,7 +32,7 @@ use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::schedule::is_stale;
 use surus_pure::doctor::preflight::Action;
 use surus_pure::node::lease_in_pause::Leadership;
-use surus_pure::node::situation::{Situation, Sources};
+use surus_pure::node::situation::{Situation, Sources, compute};
 use surus_pure::operation::Method;
 use surus_pure::patroni::admin::restart::{self, STARTED};
 use surus_pure::view::View;
@@ -78,6 +79,7 @@ pub(crate) async fn run_cycles(
 fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>) {
     callbacks::adopted(context);
     callbacks::lost_leadership(context);
+    callbacks::resumed(context);
     watchdog::maintain_watchdog(context, false);
     guard::start_guard_early(context);
     let mut current = situation(context);
@@ -122,7 +124,7 @@ async fn run_housekeeping(context: &Rc<NodeContext>) {
     if context.awaits_adoption() {
         let runs = context.seen.borrow().server.postmaster_alive;
         takeover::survey(context, &context.observed_data(), runs).await;
-    } else {
+    } else if !context.guarding.has_suspended() {
         maintain_server(context).await;
     }
     guard::replace_dead_guard(context).await;
@@ -318,7 +320,9 @@ pub fn situation(context: &NodeContext) -> Situation {
         (seen.server.postmaster_alive, seen.server.data_is_gone, seen.server.data_is_back)
     };
     let started_at = context.seen.borrow().started_at;
-    let mut situation = Situation::compute(Sources {
+    // The order of the reads matters: the clock, the suspension, and then the guard's deadline.
+    let is_suspended = context.guarding.has_suspended();
+    let sources = Sources {
         own: context.id,
         copy: own.copy,
         cluster: &view.cluster,
@@ -338,7 +342,8 @@ pub fn situation(context: &NodeContext) -> Situation {
         wall_clock: Timestamp::now(),
         another_can_lead: view.another_can_lead,
         is_returning: view.is_returning,
-    });
+    };
+    let mut situation = compute(sources, is_suspended);
     takeover::restrict(context, &mut situation, &reported.into_values().collect::<Vec<_>>());
     situation
 }

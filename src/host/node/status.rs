@@ -273,6 +273,9 @@ impl NodeContext {
         if let Some(obstacle) = seen.adoption.obstacle() {
             return format!("waiting to adopt the existing data: {obstacle}");
         }
+        if self.guarding.has_suspended() {
+            return "PostgreSQL is suspended until the lease is renewed".into();
+        }
         if let Some((state, _)) = self.flows.borrow().cutover() {
             let recovery = seen.creation.recovery.iter().map(|it| format!("; {}", it.text()));
             let failure = Some(&seen.shown.failure).filter(|text| !text.is_empty());

@@ -51,7 +51,7 @@ pub fn maintain_watchdog(context: &NodeContext, again: bool) {
     }
     if lacks
         && (again || !failed)
-        && context.view().lease.held
+        && (context.view().lease.held || context.guarding.has_suspended())
         && let Err(problem) = open_watchdog(context)
     {
         context.warn_once(&format!("running as leader without a watchdog: {problem}"));

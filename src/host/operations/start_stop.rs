@@ -269,6 +269,8 @@ async fn started(
 /// Returns an error if a process is still using the data directory, or this cannot be determined.
 pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, Problem> {
     let server = context.server()?;
+    // A suspended server cannot shut down, so the guard must kill it.
+    context.guarding.process.borrow().iter().for_each(|guard| guard.forbid_suspension());
     sync::leave_before_planned_stop(context).await;
     if !context.is_isolated() {
         before_stop::run(context, &server, mode).await;

@@ -12,7 +12,13 @@ pub fn now() -> Millis {
 
 /// Returns the wall-clock time as ISO 8601 in UTC with microseconds, for logs and history.
 pub fn wall() -> String {
-    Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S.%6f+00:00").to_string()
+    wall_before(0)
+}
+
+/// Like [`wall`], for the time `ms` milliseconds ago.
+pub(crate) fn wall_before(ms: u64) -> String {
+    let time = Timestamp::now().saturating_sub(std::time::Duration::from_millis(ms));
+    time.unwrap_or_default().strftime("%Y-%m-%dT%H:%M:%S.%6f+00:00").to_string()
 }
 
 /// Returns the Unix time in seconds, for Patroni's `dcs_last_seen`.

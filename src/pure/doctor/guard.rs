@@ -1,4 +1,4 @@
-//! Findings about the kernel's protections for when a signal reaches both the daemon and the guard.
+//! Findings about the kernel features on which the guard depends.
 use super::{Finding, Severity, warning};
 
 /// Facts about the guard on a node. The default value applies if no guard is running.
@@ -8,6 +8,15 @@ pub struct GuardFacts {
     pub lacks_resume_timer: bool,
     /// Whether the kernel cannot shut PostgreSQL down after both the daemon and the guard exit.
     pub lacks_exit_signal: bool,
+}
+
+/// Returns the finding for a primary whose guard has no way to suspend it.
+pub fn cannot_suspend() -> Finding {
+    let text = "the guard cannot suspend PostgreSQL, so it stops PostgreSQL and ends all sessions \
+                when a stall delays the lease's renewal";
+    let remedy = "set Delegate=yes in the systemd unit and restart the service, or allow ptrace \
+                  (kernel.yama.ptrace_scope = 0, and no system call filter that rejects it)";
+    Finding::new(Severity::Info, "guard_cannot_suspend", text.into(), remedy)
 }
 
 pub fn findings(guard: GuardFacts) -> Vec<Finding> {

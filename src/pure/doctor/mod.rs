@@ -10,7 +10,7 @@ mod cluster;
 pub mod disk;
 mod environment;
 pub mod failures;
-mod guard;
+pub mod guard;
 mod host;
 #[cfg(test)]
 mod host_tests;

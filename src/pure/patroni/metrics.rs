@@ -4,6 +4,7 @@
 //! differ.
 pub mod certificates;
 mod cutover;
+pub mod guard;
 mod own;
 mod replacements;
 
@@ -66,12 +67,23 @@ impl Page {
         label: &str,
         rows: impl Iterator<Item = (&'a str, String)>,
     ) {
+        self.labeled("gauge", name, help, label, rows);
+    }
+
+    fn labeled<'a>(
+        &mut self,
+        kind: &str,
+        name: &str,
+        help: &str,
+        label: &str,
+        rows: impl Iterator<Item = (&'a str, String)>,
+    ) {
         let labels = self.labels.trim_end_matches('}');
         let rows = rows.map(|(which, value)| {
             format!("{name}{labels},{label}=\"{}\"}} {value}\n", escape(which))
         });
         let rows: String = rows.collect();
-        self.text.push_str(&format!("# HELP {name} {help}\n# TYPE {name} gauge\n{rows}"));
+        self.text.push_str(&format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{rows}"));
     }
 
     fn series(&mut self, kind: &str, name: &str, help: &str, comment: &str, value: String) {

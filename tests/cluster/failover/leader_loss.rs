@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::sql::Sql;
 use crate::harness::writers::Writers;
 use crate::harness::{http, process};
 
@@ -65,14 +66,23 @@ fn leader_with_frozen_daemon_is_replaced_and_rejoins() {
     let writers = cluster.writers();
     wait_until("some writes", 10, || writers.acked().len() > 50);
 
+    let at = cluster.address(leader);
+    let session =
+        Sql::connect(&at.host, at.postgresql, Duration::from_secs(120)).expect("a session");
+
     let frozen = Instant::now();
     cluster.nodes[leader].signal(Signal::STOP);
     wait_until("another node to become leader", 30, || {
         cluster.writable().is_some_and(|k| k != leader)
     });
     eprintln!("another node accepts writes after {:?}", frozen.elapsed());
-    wait_until("the guard to stop PostgreSQL", 10, || cluster.nodes[leader].postmaster().is_none());
+    let waiting = std::thread::spawn(move || session.value("SELECT txid_current()"));
     cluster.nodes[leader].signal(Signal::CONT);
+    wait_until("the old primary's session to end", 20, || waiting.is_finished());
+    assert!(
+        waiting.join().expect("the session finishes").is_err(),
+        "the old primary has run again"
+    );
 
     assert_ne!(cluster.wait_settled(60), leader);
     let write_log = writers.stop();

@@ -120,14 +120,14 @@ fn lost_quorum_and_fencing_are_warnings() {
     let leader = cluster.leader();
     let log = Tail::of(&cluster.nodes[leader]);
     cluster.others(leader).into_iter().for_each(|k| cluster.nodes[k].kill());
-    // The guard stops PostgreSQL while the daemon can neither act nor log.
+    // The guard suspends or stops PostgreSQL while the daemon can neither act nor log.
     cluster.nodes[leader].signal(Signal::STOP);
     let postmaster = cluster.nodes[leader].postmaster().expect("the primary is running");
-    wait_until("the guard to stop PostgreSQL", 30, || {
-        fs::read_link(format!("/proc/{postmaster}/cwd")).is_err()
-    });
+    wait_until("the guard to act", 30, || !super::moved_data_dir::is_running(postmaster));
     cluster.nodes[leader].signal(Signal::CONT);
-    log.wait_for("WARNING: the guard stopped PostgreSQL because this node's lease was not renewed");
+    log.wait_for("WARNING: the guard ");
+    let report = log.starting_with("WARNING: the guard ").join("\n");
+    assert!(report.contains("because the daemon stalled and did not renew the lease"), "{report}");
     log.wait_for("WARNING: lost quorum");
     assert_eq!(log.starting_with("WARNING: regained quorum"), [""; 0]);
     cluster.others(leader).into_iter().for_each(|k| cluster.start(k));

@@ -10,6 +10,7 @@ pub(crate) mod partition;
 mod serving;
 pub(crate) mod silent_hosts;
 mod sites;
+pub(crate) mod suspension;
 pub(crate) mod switchover;
 pub(crate) mod watchdog;
 pub(crate) mod why;

@@ -15,8 +15,14 @@ pub fn guard(cluster: &Cluster, k: usize) -> Option<i32> {
     all.into_iter().find(|pid| process::title(*pid).starts_with("surus guard"))
 }
 
-fn is_running(pid: i32) -> bool {
-    fs::read_link(format!("/proc/{pid}/cwd")).is_ok()
+/// Returns false if the process has exited or the guard has suspended it, with either method.
+pub(crate) fn is_running(pid: i32) -> bool {
+    let read = |file: &str| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+    let is_traced = read("stat").rsplit(')').next().is_some_and(|rest| rest.starts_with(" t"));
+    let cgroup = read("cgroup").lines().find_map(|it| Some(it.strip_prefix("0::")?.to_owned()));
+    let freeze = format!("/sys/fs/cgroup{}/cgroup.freeze", cgroup.unwrap_or_default());
+    let is_frozen = fs::read_to_string(freeze).is_ok_and(|state| state.trim() == "1");
+    fs::read_link(format!("/proc/{pid}/cwd")).is_ok() && !is_traced && !is_frozen
 }
 
 /// What is at the data directory's path after the move.
@@ -28,7 +34,7 @@ enum Replacement {
 }
 
 /// Moves the leader's data directory. Asserts that another node becomes leader only after the old
-/// postmaster has exited, and that no two nodes acknowledged writes concurrently.
+/// postmaster has stopped running, and that no two nodes acknowledged writes concurrently.
 fn assert_failover_after_move(cluster: &Cluster, freeze: bool, replacement: Replacement) {
     let old = cluster.leader();
     let writers = cluster.resume_writers(old);

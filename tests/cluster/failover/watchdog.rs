@@ -2,23 +2,23 @@
 use std::fs::{File, OpenOptions};
 use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::admin::single_node::single_node_spec;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::{http, process};
 
 /// A node's simulated watchdog device and the data written to it.
-struct Device {
+pub(super) struct Device {
     pipe: File,
     written: String,
-    _temp_dir: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
 }
 
 impl Device {
-    /// Starts one node that requires its watchdog, and waits until it leads and feeds the device.
-    fn of_one_node() -> Option<(Cluster, Device)> {
+    pub(super) fn new() -> Device {
         let temp_dir = tempfile::tempdir().expect("a directory");
         crate::harness::cluster::open_to_all(temp_dir.path());
         let device = temp_dir.path().join("pipe");
@@ -26,17 +26,31 @@ impl Device {
         let mut pipe = OpenOptions::new();
         let pipe = pipe.read(true).write(true).custom_flags(libc::O_NONBLOCK);
         let pipe = pipe.open(&device).expect("open the FIFO");
-        let watchdog = json!({"mode": "required", "driver": "testing", "device": device});
+        Device { pipe, written: String::new(), temp_dir }
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        self.temp_dir.path().join("pipe")
+    }
+
+    /// Returns the `watchdog` section of a node that requires this device.
+    pub(super) fn section(&self) -> Value {
+        json!({"mode": "required", "driver": "testing", "device": self.path()})
+    }
+
+    /// Starts one node that requires its watchdog, and waits until it leads and feeds the device.
+    fn of_one_node() -> Option<(Cluster, Device)> {
+        let mut device = Device::new();
+        let watchdog = device.section();
         // PostgreSQL is stopped long before the lease expires, so a restarting daemon needs a long
         // `ttl` to return in time.
         let spec = Spec { ttl_s: 30, ..single_node_spec(json!({ "watchdog": watchdog })) };
         let mut cluster = Cluster::plan(spec)?;
-        cluster.chown_to_daemon_user(&device);
+        cluster.chown_to_daemon_user(&device.path());
         cluster.start(0);
         wait_until("the node to become leader", 30, || {
             cluster.nodes[0].log_count("the leader with the lock") > 0
         });
-        let mut device = Device { pipe, written: String::new(), _temp_dir: temp_dir };
         device.wait_fed("the device to be fed");
         Some((cluster, device))
     }
@@ -48,14 +62,14 @@ impl Device {
         self.written += &String::from_utf8_lossy(&text[..length]);
     }
 
-    fn discard_output(&mut self) {
+    pub(super) fn discard_output(&mut self) {
         self.poll();
         self.written.clear();
     }
 
     /// Waits until the device has been reopened and then fed.
     #[track_caller]
-    fn wait_fed(&mut self, what: &str) {
+    pub(super) fn wait_fed(&mut self, what: &str) {
         wait_until(what, 10, || {
             self.poll();
             self.written.starts_with("Ctimeout=") && self.written.ends_with("11")

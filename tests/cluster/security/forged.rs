@@ -12,8 +12,8 @@ use surus::pure::consensus::message::PeerMessage;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 
-/// Both other daemons are frozen and their responses are forged. The guard must still stop
-/// PostgreSQL.
+/// Both other daemons are frozen and their responses are forged. The guard must still suspend or
+/// stop PostgreSQL.
 /// Spec: SEC-9.
 #[test]
 fn forged_renewal_acks_do_not_keep_primary_alive() {
@@ -39,9 +39,7 @@ fn forged_renewal_acks_do_not_keep_primary_alive() {
     let stop_flag = Arc::new(AtomicBool::new(false));
     let end = stop_flag.clone();
     let forging = std::thread::spawn(move || forge(&holder, arbiter, &stolen, &end));
-    // The daemon may immediately restart the server as a standby.
-    let is_gone = || cluster.nodes[leader].postmaster() != Some(primary);
-    wait_until("the guard to stop PostgreSQL", 15, is_gone);
+    wait_until("the guard to act", 15, || !crate::failover::moved_data_dir::is_running(primary));
     stop_flag.store(true, SeqCst);
     assert!(forging.join().expect("the forger thread finishes"), "the forger was not admitted");
     for k in cluster.others(leader) {

@@ -6,6 +6,7 @@ mod moved;
 mod orphans;
 mod process;
 mod signalled;
+mod suspension;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -40,7 +40,8 @@ fn page() -> String {
     node.local.rest_certificate_ends_at = Some(1_795_332_300);
     let phases = Phases { writable: Some(1_050), ..Phases::default() };
     node.view.cluster.leader_changes.push(LeaderChange { phases, ..LeaderChange::default() });
-    metrics::text(&node.snapshot()) + &metrics::wrong_passwords(&node.snapshot(), 0)
+    let guard = surus_pure::patroni::metrics::guard::text(&node.snapshot(), &Default::default());
+    metrics::text(&node.snapshot()) + &metrics::wrong_passwords(&node.snapshot(), 0) + &guard
 }
 
 fn all_metrics() -> Vec<Metric> {

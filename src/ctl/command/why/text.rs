@@ -2,6 +2,7 @@
 use jiff::Timestamp;
 
 use surus_pure::patroni::format::units::size;
+use surus_pure::patroni::why::milestones::GuardAction;
 use surus_pure::patroni::why::{Change, Check, DryRun, Explanation, Outage, OutageKind, Promotion};
 
 const WIDTH: usize = 80;
@@ -68,6 +69,17 @@ pub fn cluster(explanation: &Explanation, is_standby_cluster: bool) -> String {
         }
     }
     page.finish()
+}
+
+/// Formats the latest suspensions and stops by a guard, to follow the text of [`cluster`].
+pub fn guard(actions: &[GuardAction]) -> String {
+    let mut page = Page::default();
+    for action in actions {
+        page.blank();
+        page.wrap("Interruption: ", &action.what);
+        page.field("When", &time(&action.at));
+    }
+    page.0.iter().map(|line| format!("\n{line}")).collect()
 }
 
 fn quorum_warning(page: &mut Page, explanation: &Explanation) {

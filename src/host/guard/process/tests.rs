@@ -20,6 +20,7 @@ fn guard_of(data: &Path) -> Guard {
         postmaster,
         search_at: 0,
         fence: None,
+        suspender: Suspender::new(bytes),
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::config::{check_prerequisites, exposures};
+use crate::guard::suspension::cannot_suspend;
 use crate::node::NodeContext;
 use crate::node::diagnostics::{memory, other_managers, server};
 use crate::node::health::disk_space;
@@ -71,6 +72,8 @@ pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
     let mut seen = seen.await.unwrap_or_default();
     seen.prerequisites.extend(super::failures::findings(context, has_restarted));
     seen.prerequisites.extend(obstacles);
+    let is_stop_only = context.guarding.process.borrow().iter().any(|it| cannot_suspend(it));
+    seen.prerequisites.extend(is_stop_only.then(surus_pure::doctor::guard::cannot_suspend));
     let left_s = |end: i64| end - clock::epoch_s() as i64;
     let verdict = context.seen.borrow().settings.verdict.clone();
     let mut refused_settings: Vec<String> = verdict.refusals().map(|it| it.entry.key()).collect();

@@ -1,5 +1,5 @@
-//! Logs the changes of this node's condition that no flow causes: the quorum, the guard's stops of
-//! PostgreSQL, and the start of streaming. Also selects the HA loop's status messages for the log.
+//! Logs the changes of this node's condition that no flow causes: the quorum and the start of
+//! streaming. Also selects the HA loop's status messages for the log.
 use std::rc::Rc;
 
 use tracing::Level;
@@ -9,19 +9,14 @@ use crate::node::NodeContext;
 use crate::node::standby::streaming_check;
 use surus_pure::cluster::Millis;
 use surus_pure::flow::node::State;
-use surus_pure::view::{GuardView, View};
+use surus_pure::view::View;
 
 /// Logs changes for as long as the daemon runs.
 pub(crate) async fn log_changes(context: Rc<NodeContext>) {
     let (mut view, mut local) = (context.view.clone(), context.local.subscribe());
     let mut logged = Logged::default();
     loop {
-        let guard = context.guarding.process.borrow().as_ref().map(|guard| guard.view());
-        let lines = [
-            guard.and_then(|guard| logged.fence(&guard)),
-            logged.quorum(&context.view()),
-            logged.streaming(&context),
-        ];
+        let lines = [logged.quorum(&context.view()), logged.streaming(&context)];
         lines.into_iter().flatten().for_each(|(level, text)| log::emit!(level, "{text}"));
         let changed = tokio::select! {
             changed = view.changed() => changed,
@@ -59,8 +54,6 @@ type Line = Option<(Level, String)>;
 struct Logged {
     /// The time of the last contact with a majority, while the quorum is lost.
     quorum_lost_at: Option<Millis>,
-    /// The guard's PID and its number of stops.
-    guard: Option<(u32, u64)>,
     /// The upstream and the timeline, while this node is streaming.
     stream: Option<(String, u32)>,
 }
@@ -87,22 +80,6 @@ impl Logged {
             }
             _ => return None,
         };
-        Some((Level::WARN, text))
-    }
-
-    /// The guard has no log, and it also acts while the daemon is frozen or dead. Its stops are
-    /// therefore reported from its counter.
-    fn fence(&mut self, guard: &GuardView) -> Line {
-        let (pid, count) = (guard.pid?, guard.fenced_count);
-        let known = self.guard.replace((pid, count)).filter(|(known, _)| *known == pid);
-        let when = match known {
-            None if count > 0 => " before this daemon started,",
-            Some((_, before)) if count > before => "",
-            _ => return None,
-        };
-        let text = format!(
-            "the guard stopped PostgreSQL{when} because this node's lease was not renewed in time"
-        );
         Some((Level::WARN, text))
     }
 
@@ -136,17 +113,6 @@ mod tests {
         (view.raft.quorum, view.now) = (true, 24_000);
         assert_eq!(logged.quorum(&view), Some((Level::WARN, "regained quorum after 20 s".into())));
         assert_eq!(logged.quorum(&view), None);
-    }
-
-    #[test]
-    fn each_stop_by_the_guard_is_logged_once() {
-        let mut logged = Logged::default();
-        let mut line = |pid, fenced_count| {
-            let guard = GuardView { pid: Some(pid), fenced_count, ..GuardView::default() };
-            logged.fence(&guard).map(|(_, text)| text.contains("before this daemon started"))
-        };
-        assert_eq!([line(7, 1), line(7, 1), line(7, 2)], [Some(true), None, Some(false)]);
-        assert_eq!([line(8, 0), line(8, 1)], [None, Some(false)], "the guard was replaced");
     }
 
     #[actix::test]

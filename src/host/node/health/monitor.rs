@@ -69,7 +69,10 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
     if context.is_isolated() {
         let server = &mut context.seen.borrow_mut().server;
         (server.sql, server.sql_failure) = (None, None);
+    } else if context.guarding.has_suspended() {
+        // A suspended server does not respond, and its last facts remain true.
     } else if context.seen.borrow().server.postmaster_alive {
+        let started = clock::now();
         let ours = context.sync_names.borrow().is_some();
         let number = context.seen.borrow_mut().server.looks.begin();
         let mut result = query(context).await;
@@ -84,11 +87,13 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
             sql.names_from_the_start =
                 context.seen.borrow().server.names_unchanged_since_promotion(sql);
         }
-        let responded = context.seen.borrow().server.sql.is_some();
-        if responded && matches!(result, Err((None, _))) {
-            actix::spawn(postmaster::report_internal_restart(context.clone()));
+        if result.is_ok() || !context.guarding.has_suspended_since(started) {
+            let responded = context.seen.borrow().server.sql.is_some();
+            if responded && matches!(result, Err((None, _))) {
+                actix::spawn(postmaster::report_internal_restart(context.clone()));
+            }
+            record_poll(context, number, result);
         }
-        record_poll(context, number, result);
         second_primary::record_writes(context).await;
     }
     for round in rounds {

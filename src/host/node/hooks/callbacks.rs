@@ -99,18 +99,31 @@ fn current_role(context: &NodeContext) -> Role {
     if in_recovery == Some(true) { standby } else { seen.shown.role }
 }
 
-/// Calls `on_role_change` in the HA loop iteration that finds a leader without both its server and
-/// its lease. Surus stopped nothing, so `on_stop` was not called, but a script that holds an
-/// address for the leader must release it.
+/// Calls `on_role_change` in the HA loop iteration that finds a leader without its lease, and
+/// with a server that is dead or suspended. Surus stopped nothing, so `on_stop` was not called, but
+/// a script that holds an address for the leader must release it.
 pub fn lost_leadership(context: &NodeContext) {
-    let held = context.view().lease.held;
+    let (held, is_suspended) = (context.view().lease.held, context.guarding.has_suspended());
     let is_demoted = {
         let seen = context.seen.borrow();
-        has_lost_leadership(seen.called.role, seen.called.stop, seen.server.postmaster_alive, held)
+        let runs = seen.server.postmaster_alive && !is_suspended;
+        has_lost_leadership(seen.called.role, seen.called.stop, runs, held)
     };
     if is_demoted {
         context.seen.borrow_mut().called.role = Some(Role::Demoted);
         call(context, Action::OnRoleChange, Role::Demoted);
+    }
+}
+
+/// Calls `on_role_change` for a primary that was reported as demoted and that the guard has resumed.
+pub(crate) fn resumed(context: &NodeContext) {
+    let is_unreported = {
+        let seen = context.seen.borrow();
+        let serves = seen.phase() == Phase::Leading && seen.server.postmaster_alive;
+        serves && seen.called.role == Some(Role::Demoted)
+    };
+    if is_unreported && context.view().lease.held {
+        started(context, Role::Primary);
     }
 }
 

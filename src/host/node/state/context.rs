@@ -101,6 +101,16 @@ pub struct GuardState {
 }
 
 impl GuardState {
+    /// See [`Guard::has_suspended`].
+    pub(crate) fn has_suspended(&self) -> bool {
+        self.process.borrow().as_ref().is_some_and(|guard| guard.has_suspended())
+    }
+
+    /// See [`Guard::has_suspended_since`].
+    pub(crate) fn has_suspended_since(&self, time: Millis) -> bool {
+        self.process.borrow().as_ref().is_some_and(|guard| guard.has_suspended_since(time))
+    }
+
     /// Creates the state for a node that has no guard yet.
     pub fn with(deadline: SharedDeadline) -> GuardState {
         GuardState {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
+use crate::guard::suspension;
 use crate::os::clock;
 use crate::rest::auth::lockout;
 use crate::rest::handle::{Handle, Request};
@@ -66,7 +67,8 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
                 "leader-changes" => Reply::json(200, &cluster::leader_changes(snapshot)),
                 "metrics" => {
                     let own = metrics::wrong_passwords(snapshot, lockout::total());
-                    Reply::metrics(metrics::text(snapshot) + &own)
+                    let guard = metrics::guard::text(snapshot, &suspension::totals());
+                    Reply::metrics(metrics::text(snapshot) + &own + &guard)
                 }
                 "liveness" => probe(probe::liveness(snapshot)),
                 "readiness" => health_check(probe(probe::readiness(snapshot, &query))),
@@ -133,6 +135,10 @@ pub(super) fn why(handle: &Handle, path: &str, trusted: bool) -> Reply {
         "why" => {
             let mut body = json!(why::explain(snapshot, trusted));
             body["standby_cluster"] = snapshot.in_standby_cluster().into();
+            let current = suspension::totals().current;
+            let current = current.map(|it| (it.current_text(), suspension::wall_time(&it)));
+            let (cluster, name) = (&snapshot.view.cluster, &snapshot.config.name);
+            body["guard"] = json!(why::milestones::guard_actions(cluster, name, current));
             Reply::json(200, &body)
         }
         _ => Reply::error(

@@ -1,5 +1,8 @@
-//! Events that explain a change of primary but are not part of its decision: a restore, a handover
-//! between sites, and the return of the former primary. They are stored as audit events.
+//! Events that explain an outage or a change of primary but are not part of a decision: a restore,
+//! a handover between sites, an action of the guard, and the return of the former primary. They are
+//! stored as audit events.
+use serde::{Deserialize, Serialize};
+
 use super::origin::origin;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::events::{Event, Operator};
@@ -7,6 +10,10 @@ use crate::cluster::state::{ClusterState, Decision};
 
 /// The beginning of the event of a restore. Members of other versions match it.
 const RESTORED: &str = "a backup was restored";
+/// The beginning of the event of a suspension or stop by the guard.
+const GUARD: &str = "the guard of ";
+/// The number of such events that `GET /why` shows.
+const GUARD_EVENTS_MAX: usize = 3;
 
 fn note(member: &str, what: String, at: String) -> Command {
     let (by, member) = ("Surus".into(), member.to_owned());
@@ -19,9 +26,46 @@ pub fn note_restore(member: &str, method: &str, target: &str, at: String) -> Com
     note(member, format!("{RESTORED} by method {method:.100}, for recovery to {target:.200}"), at)
 }
 
+/// Returns the command that records what the guard of `member` did at the time `at`.
+pub fn note_guard(member: &str, action: &str, at: String) -> Command {
+    note(member, format!("{GUARD}{member} {action}"), at)
+}
+
+/// Returns true if the event log contains the event that `command` records.
+pub fn has_event(cluster: &ClusterState, command: &Command) -> bool {
+    let Command::NoteEvent { event } = command else { return false };
+    cluster.events.iter().any(|known| **known == *event)
+}
+
+/// An action of a guard, in the body of `GET /why`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct GuardAction {
+    /// The time at which the action began.
+    pub at: String,
+    pub what: String,
+}
+
+/// Returns the latest actions of the guards, oldest first. `current` is the text and the start of a
+/// suspension that is in progress on `member`.
+pub fn guard_actions(
+    cluster: &ClusterState,
+    member: &str,
+    current: Option<(String, String)>,
+) -> Vec<GuardAction> {
+    let recorded = cluster.events.iter().filter(|event| event.what.starts_with(GUARD));
+    let mut actions: Vec<GuardAction> = recorded
+        .map(|event| GuardAction { at: event.at.clone(), what: event.what.clone() })
+        .collect();
+    actions.sort_by(|a, b| a.at.cmp(&b.at));
+    actions.extend(
+        current.map(|(text, at)| GuardAction { at, what: format!("{GUARD}{member} {text}") }),
+    );
+    actions.split_off(actions.len().saturating_sub(GUARD_EVENTS_MAX))
+}
+
 /// Returns the restore that created the cluster under `decision`.
 pub(super) fn restore(cluster: &ClusterState, decision: &Decision) -> Option<String> {
-    let since = cluster.events.iter().rev().take_while(|event| event.at >= decision.at);
+    let since = cluster.events.iter().rev().filter(|event| event.at >= decision.at);
     let event = since.into_iter().find(|event| event.what.starts_with(RESTORED))?;
     decision.is_creation().then(|| event.what.clone())
 }
@@ -35,7 +79,7 @@ pub(super) fn handover(cluster: &ClusterState, decision: &Decision) -> Option<St
         ));
     }
     let is_accepted = |event: &Event| event.operator.as_ref().is_some_and(|it| it.code < 300);
-    let mut since = cluster.events.iter().rev().take_while(|event| event.at >= decision.at);
+    let mut since = cluster.events.iter().rev().filter(|event| event.at >= decision.at);
     let event = since.find(|it| it.what.starts_with("POST /promote-cluster") && is_accepted(it))?;
     Some(format!("this cluster was promoted from a standby cluster at {}", event.at))
 }

@@ -1,0 +1,59 @@
+//! Reports the guard's suspensions and stops of PostgreSQL in the log, the metrics and the history.
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use crate::guard::suspension::{totals, wall_time};
+use crate::node::NodeContext;
+use crate::node::task::{Schedule, Task};
+use crate::operations::propose::propose;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::patroni::why::milestones::{has_event, note_guard};
+use surus_pure::problem::Problem;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum time for which a proposal delays the reports in the log and the metrics.
+const PROPOSE_MAX: Duration = Duration::from_secs(3);
+/// The maximum number of events that wait for a majority.
+const PENDING_MAX: usize = 32;
+
+#[derive(Default)]
+pub(crate) struct GuardReport {
+    /// The events that are not in the Raft log yet, oldest first.
+    pending: VecDeque<Command>,
+}
+
+impl Task for GuardReport {
+    const RUNS_AT_START: bool = true;
+
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(INTERVAL)
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let Some(guard) = context.guarding.process.borrow().clone() else { return Ok(()) };
+        let (finished, current) = guard.take_episodes();
+        for episode in finished {
+            tracing::warn!("the guard {}", episode.text());
+            totals().add(&episode);
+            let name = &context.config().name;
+            self.pending.push_back(note_guard(name, &episode.text(), wall_time(&episode)));
+        }
+        let before = std::mem::replace(&mut totals().current, current);
+        if let Some(episode) = current.filter(|it| before.is_none_or(|old| old.began != it.began)) {
+            tracing::warn!("the guard {}", episode.current_text());
+        }
+        let view = context.view();
+        // A proposal that seemed to fail may have been committed.
+        self.pending.retain(|command| !has_event(&view.cluster, command));
+        self.pending.drain(..self.pending.len().saturating_sub(PENDING_MAX));
+        if let Some(command) = self.pending.front().filter(|_| view.raft.quorum)
+            && timeout(PROPOSE_MAX, propose(context, command.clone())).await.is_ok()
+        {
+            self.pending.pop_front();
+        }
+        Ok(())
+    }
+}
