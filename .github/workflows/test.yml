@@ -42,6 +42,7 @@ jobs:
           - differential
           - upgrade-0.2.0
           - upgrade-0.4.0
+          - upgrade-0.5.0
           - patroni
           - package
           - mutations

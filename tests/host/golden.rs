@@ -1,4 +1,5 @@
 //! Opens the files in `tests/golden/`, which earlier releases wrote.
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write;
 use std::net::TcpStream;
@@ -18,6 +19,7 @@ use surus::pure::cluster::slots::logical::LogicalSlotTracker;
 use surus::pure::cluster::state::ClusterState;
 use surus::pure::consensus::recovery::quorum_loss::last_state;
 use surus::pure::consensus::recovery::snapshot_file::Saved;
+use surus::pure::patroni::{cluster, metrics, why};
 use surus::sim::plan::scenario::Scenario;
 use tempfile::TempDir;
 
@@ -127,8 +129,8 @@ fn dumps_of_all_releases_can_be_replayed() {
 
 #[test]
 fn saved_snapshots_are_read_without_loss() {
-    for release in ["0.2.0", "0.4.0", "0.5.0"] {
-        let path = sample(release, "saved-snapshot.json");
+    let saved = ["0.2.0", "0.4.0", "0.5.0"].map(|release| sample(release, "saved-snapshot.json"));
+    for path in saved.into_iter().chain([sample("0.5.0", "markers/daily-snapshot.json")]) {
         let text = fs::read_to_string(&path).expect("the file exists");
         assert_eq!(Saved::read(&text).expect("a valid snapshot").sealed(), read_json(&path));
     }
@@ -147,6 +149,88 @@ fn small_state_files_of_0_4_0_are_read() {
     assert_eq!(TriedMethods::load(&dir).recent(1_798_508_642), ["basebackup"]);
     let slots = serde_json::from_value(read_json(&dir.join("logical_slots")));
     assert_eq!(slots.ok(), Some(LogicalSlotTracker::default()));
+}
+
+#[test]
+fn ready_logical_slot_of_0_5_0_is_read() {
+    let slots = serde_json::from_value(read_json(&sample("0.5.0", "markers/logical_slots")));
+    assert!(slots.is_ok_and(|slots: LogicalSlotTracker| slots.is_ready("cdc")));
+}
+
+/// Unpacks the cutovers of 0.5.0. Also returns the name of each recorded state's directory.
+fn cutovers() -> (StateDir, Vec<String>) {
+    let dir = StateDir::unpack("0.5.0", "cutovers");
+    let entries = fs::read_dir(dir.path("states")).expect("the directory exists").flatten();
+    let names = entries.map(|entry| format!("states/{}", entry.file_name().display())).collect();
+    (dir, names)
+}
+
+fn saved_state(dir: &StateDir, name: &str) -> ClusterState {
+    let path = dir.path(name).join("snapshot.json");
+    let text = fs::read_to_string(&path).expect("the file exists");
+    let saved = Saved::read(&text).expect("a valid snapshot");
+    assert_eq!(saved.sealed(), read_json(&path), "{name}");
+    saved.state
+}
+
+#[test]
+fn cutover_of_0_5_0_is_read_in_every_stage() {
+    let ((dir, names), mut stages) = (cutovers(), BTreeSet::new());
+    for name in names {
+        let state = saved_state(&dir, &name);
+        let record = state.cutover().expect("a record");
+        let job = if record.upgrade().is_some() { "upgrade" } else { "restore" };
+        let stage = format!("{:?}", record.stage).to_lowercase();
+        assert!(name.ends_with(&format!("-{job}-{stage}-{}", record.switches)), "{name}");
+        stages.insert(stage);
+
+        let mut log = SledLog::read_stopped(&dir.path("log")).expect("the log opens");
+        log.entries.retain(|(index, ..)| *index <= state.applied);
+        let replayed = last_state(&restored(&log).expect("a readable log")).expect("it applies");
+        assert_eq!(replayed.cutover(), Some(record), "{name}");
+        let reported = read_json(&dir.path(&name).join("digest.json"));
+        assert_eq!(reported["digest"], replayed.digest(), "{name}");
+    }
+    assert_eq!(stages.len(), 9);
+}
+
+/// Asserts that `now` has each field of `before` with its value. Sentences may be reworded.
+#[track_caller]
+fn assert_has_values(before: &Value, now: &Value, sentences: &[&str], name: &str) {
+    for (key, value) in before.as_object().expect("an object") {
+        let is_reworded = sentences.contains(&key.as_str()) && value.is_string();
+        let is_kept = if is_reworded { now[key].is_string() } else { now.get(key) == Some(value) };
+        assert!(is_kept, "{name}: {key} was {value} and is {}", now[key]);
+    }
+}
+
+#[test]
+fn cutover_of_0_5_0_has_the_same_rest_bodies_in_every_stage() {
+    let (dir, names) = cutovers();
+    for name in names {
+        let (mut node, at) = (crate::rest::node::leader(), dir.path(&name));
+        node.view.cluster = saved_state(&dir, &name);
+        let (before, now) = (read_json(&at.join("cluster.json")), cluster::body(&node.snapshot()));
+        let sentences = ["goal", "step", "next"];
+        assert_has_values(&before["surus"]["cutover"], &now["surus"]["cutover"], &sentences, &name);
+
+        let now = serde_json::json!(why::explain(&node.snapshot(), true));
+        let before = read_json(&at.join("why.json"));
+        let is_cutover = |why: &Value| why["last_change"]["title"].to_string().contains("Cutover");
+        assert_eq!(is_cutover(&before), is_cutover(&now), "{name}");
+
+        let values = |text: &str| -> BTreeSet<String> {
+            let prefixes = ["surus_cutover_", "surus_restore_drill_"];
+            let lines = text.lines().filter(|line| prefixes.iter().any(|it| line.starts_with(it)));
+            let without_labels = |line: &str| {
+                Some(format!("{}{}", line.split_once('{')?.0, line.split_once('}')?.1))
+            };
+            lines.filter_map(without_labels).collect()
+        };
+        let before = values(&fs::read_to_string(at.join("metrics.txt")).expect("the file exists"));
+        let now = values(&metrics::text(&node.snapshot()));
+        assert!(before.len() == 4 && before.is_subset(&now), "{name}: {before:?} {now:?}");
+    }
 }
 
 /// Returns the payloads of the recorded frames of one kind.

@@ -118,3 +118,30 @@ mod slow {
         }
     }
 }
+
+#[tokio::test]
+async fn state_files_of_0_5_0_are_read() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    for sample in std::fs::read_dir(crate::testing::golden("0.5.0/markers")).expect("the samples") {
+        let sample = sample.expect("an entry");
+        std::fs::copy(sample.path(), server.state_dir.join(sample.file_name())).expect("copied");
+    }
+    let [space, wal] = ["space", "wal"].map(|name| Path::new("/tmp/golden/n2").join(name));
+    let recorded = Server { data_dir: "/tmp/golden/n2/data".into(), ..server.clone() };
+    assert_eq!(recorded.data().recorded_waldir(), Ok(Some(wal.clone())));
+    assert_eq!(server.data().recorded_tablespaces(), Ok(vec![space, wal]));
+    assert_eq!(server.saved_restore_command(), Ok(Some("cp /tmp/golden/archive/%f %p".into())));
+    assert_eq!(server.second_primary_timeline(0x3dba_82e2_7b24_4e8c).await, Ok(Some(4)));
+
+    server.data().restore_tls_files().expect("the files are restored");
+    let key = std::fs::read_to_string(server.data_dir.join("server.key")).expect("the key exists");
+    assert!(key.contains("PRIVATE KEY") && server.data_dir.join("server.crt").exists());
+
+    let snapshots = server.data_dir.join("pg_logical/snapshots");
+    std::fs::create_dir_all(&snapshots).expect("mkdir");
+    create_dir(server.data_dir.join("pg_replslot")).expect("mkdir");
+    assert_eq!(server.install_slots(&["cdc".into()], 10), Ok(vec!["cdc".into()]));
+    assert_eq!(server.has_logical_slots(), Ok(true));
+    assert!(snapshots.join("0-2000028.snap").exists());
+}

@@ -13,7 +13,7 @@ mod health;
 mod input_files;
 mod live;
 mod metrics;
-mod node;
+pub mod node;
 mod prometheus;
 mod proposals;
 mod targets;

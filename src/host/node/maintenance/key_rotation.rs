@@ -88,6 +88,16 @@ mod tests {
         assert_eq!(seen("cd", 20), 20, "the state file was corrupt");
     }
 
+    #[test]
+    fn key_age_of_0_5_0_is_read() {
+        let place = tempfile::tempdir().expect("a directory");
+        let state_file = place.path().join(KEY_SINCE);
+        let sample = crate::testing::golden("0.5.0/markers").join(KEY_SINCE);
+        let text = std::fs::read_to_string(sample).expect("the sample exists");
+        private_file::write(&state_file, &text).expect("written");
+        assert_eq!(in_use_since(&state_file, &text[..64], 0).ok(), Some(1_798_595_430));
+    }
+
     /// Two simultaneous rotations would disconnect a member that was away at the time from both
     /// nodes.
     /// Spec: SEC-15.

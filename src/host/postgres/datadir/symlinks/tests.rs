@@ -139,3 +139,13 @@ async fn relative_symlink_is_restored() {
     server.data().restore_links();
     assert_eq!(fs::read_link(&log).expect("a link"), Path::new("../logs"));
 }
+
+#[test]
+fn record_of_0_5_0_is_read() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let sample = crate::testing::golden("0.5.0/markers/own.links");
+    fs::copy(sample, server.data().links_file()).expect("copied");
+    let link = (server.data_dir.join("pg_wal"), PathBuf::from("/tmp/golden/n2/wal"));
+    assert_eq!(server.data().recorded_links(), Ok(vec![link]));
+}
