@@ -1,4 +1,4 @@
-# Runs the README's test command on each push, and the parts of the full tier each night.
+# Runs CI and the README's test commands on each push, and the parts of the full tier each night.
 name: Test
 
 on:
@@ -18,7 +18,17 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - run: .github/run-in-debian scripts/test
+      - uses: mamba-org/setup-micromamba@v2
+      - run: .github/run-in-debian .ci/run
+
+  unprivileged:
+    if: github.event_name == 'push' || github.event_name == 'pull_request'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - run: cargo test --locked
+      - run: scripts/test
 
   part:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

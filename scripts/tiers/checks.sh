@@ -5,6 +5,8 @@ failed=()
 panics=()
 not_run=()
 durations=()
+# Cargo's default selection lacks tests/cluster and tests/postgres.
+readonly ALL_TESTS=(--lib --bins --test '*')
 
 # Runs a command and reports its duration.
 timed() {
@@ -28,14 +30,15 @@ install_programs() {
     scripts/install-test-programs "$target" </dev/null
 }
 
-# Runs the tests of a profile in .config/nextest.toml. There are more threads than cores, because
-# many tests wait for timers or for PostgreSQL.
+# Runs the tests of a profile in .config/nextest.toml, except those that the filter `excluded` selects.
+# There are more threads than cores, because many tests wait for timers or for PostgreSQL.
 nextest() {
     local report=target/nextest/$1/junit.xml options=(--test-threads "$(($(nproc) * 2))") code=0
     # Only the caller's filter may leave a profile without tests.
     [ "$filter" = 'all()' ] || options+=(--no-tests warn)
     rm -f "$report"
-    cargo nextest run --locked --no-fail-fast "${options[@]}" -E "$filter" --profile "$@" || code=$?
+    cargo nextest run --locked --no-fail-fast "${ALL_TESTS[@]}" "${options[@]}" \
+        -E "($filter) and not (${excluded:-none()})" --profile "$@" || code=$?
     if [ -f "$report" ]; then
         durations+=("$(sed -n 's/^ *<testcase name="\([^"]*\)".* time="\([0-9]*\).*/\2 s  \1/p' "$report")")
         # The output of a failed test may be thousands of lines above the summary.
@@ -63,13 +66,15 @@ lint() {
     cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
     # Installation mostly waits for the network, so it runs concurrently with clippy.
     mkdir -p "$target"
+    echo "Installing the missing programs of scripts/install-test-programs, which include Chromium, Barman and npm."
     install_programs >"$target/install.log" 2>&1 &
     installer=$!
     check cargo fmt --all --check
     check cargo clippy --locked --all-targets -- -D warnings
     wait "$installer" || { cat "$target/install.log" >&2; exit 1; }
     check shellcheck .ci/run .github/run-in-debian scripts/{benchmark,build-release,package,test,unpack-package} \
-        scripts/install-{conda,patroni,test-programs} scripts/tiers/*.sh packaging/deb/{pre,post}{inst,rm}
+        scripts/install-{conda,patroni,test-programs} scripts/test-runner scripts/tiers/*.sh \
+        packaging/deb/{pre,post}{inst,rm}
     check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/patroni/migration benches/{copy,pooler}
     check "${mypy[@]}" "${python[@]}"
     check "${mypy[@]}" benches/copy
@@ -86,7 +91,7 @@ lint() {
 # Records the tests that a profile excludes, counted by test binary and top-level module.
 list_excluded() {
     mapfile -t -O "${#not_run[@]}" not_run < <(
-        cargo nextest list --locked --cargo-quiet --message-format oneline --ignore-default-filter \
+        cargo nextest list --locked --cargo-quiet "${ALL_TESTS[@]}" --message-format oneline --ignore-default-filter \
             -E "not (default() and ($filter))" --profile "$@" |
             awk '{ split($2, path, "::"); count[$1 " " path[1]]++ }
                 END { for (group in count) print group ": " count[group] " test(s)" }' | sort

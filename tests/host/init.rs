@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use crate::ports::free_ports;
-use crate::prerequisite::require;
+use crate::prerequisite::{has, require};
 
 /// Timeout for steps that take milliseconds on an idle machine.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -58,6 +58,10 @@ fn wait_for_exit(mut container: Child) -> Option<i32> {
 /// If zombies fill the process table, the server can no longer fork.
 #[test]
 fn pid_1_reaps_zombies_and_forwards_signals() {
+    let probe = Command::new("unshare").args(["--pid", "--fork", "true"]).output();
+    if !has("namespaces", probe.is_ok_and(|it| it.status.success()), "unshare --pid failed") {
+        return;
+    }
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("surus.yml");
     let [rest, raft] = free_ports(2)[..] else { panic!("two ports") };
@@ -71,13 +75,8 @@ fn pid_1_reaps_zombies_and_forwards_signals() {
     let mut command = Command::new("unshare");
     command.args(["--pid", "--fork", "--kill-child", env!("CARGO_BIN_EXE_surus"), "run"]);
     let container = command.arg(&file).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-    let container = container.map_err(|error| error.to_string()).and_then(|container| {
-        let first = child(container.id()).ok_or("unshare started no process")?;
-        Ok((container, first))
-    });
-    let Some((container, first)) = require("namespaces", container) else {
-        return;
-    };
+    let container = container.expect("unshare runs");
+    let first = child(container.id()).expect("unshare starts a process");
     // PID 1 starts holding signals for its child before the child starts.
     assert!(child(first).is_some(), "no daemon was started");
     let send_signal = |pid: u32, signal| {

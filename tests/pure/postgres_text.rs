@@ -1,5 +1,4 @@
-//! Checks the text that Surus generates against a real PostgreSQL. If PostgreSQL is not installed,
-//! these tests print a notice and pass.
+//! Checks the text that Surus generates against a real PostgreSQL.
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

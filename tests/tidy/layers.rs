@@ -268,7 +268,7 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("Machine::start", "pure sim/fuzz", USE_FRAME),
     ("Machine::resume", "pure sim/fuzz", USE_FRAME),
     ("persist", "pure sim/fuzz host/consensus sim/driver/consensus", USE_FRAME),
-    ("says", "pure/problem sim", "it exists only with the `testing` feature"),
+    ("says", "pure/problem sim", "only tests and the simulator may match on a message"),
 ];
 const USE_FRAME: &str = "run flows through `Frame`, so that daemon and simulator share its rules";
 

@@ -6,11 +6,14 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::prerequisite::require;
+
 /// A checkout of the test scripts in which every program that they call does nothing.
 struct Checkout(TempDir);
 
 impl Checkout {
-    fn new() -> Checkout {
+    fn new() -> Option<Checkout> {
+        require("git", Command::new("git").arg("--version").output())?;
         let checkout = Checkout(tempfile::tempdir().expect("a temporary directory"));
         let stubs = "bin/cargo bin/shellcheck scripts/build-release scripts/check-test-filters \
                      scripts/install-conda scripts/install-patroni scripts/install-postgresql \
@@ -26,7 +29,7 @@ impl Checkout {
             super::root().display()
         ));
         assert_eq!(output.0, Some(0));
-        checkout
+        Some(checkout)
     }
 
     /// Replaces a program by `true` or `false`.
@@ -56,7 +59,7 @@ impl Checkout {
 
 #[test]
 fn full_tier_repeats_only_parts_that_have_not_passed_with_this_source() {
-    let checkout = Checkout::new();
+    let Some(checkout) = Checkout::new() else { return };
     checkout.stub("scripts/install-conda", "false");
     let (code, all) = checkout.full();
     assert_eq!(code, Some(1));
@@ -70,7 +73,7 @@ fn full_tier_repeats_only_parts_that_have_not_passed_with_this_source() {
 
 #[test]
 fn missing_postgresql_version_fails_unless_it_is_left_out() {
-    let checkout = Checkout::new();
+    let Some(checkout) = Checkout::new() else { return };
     checkout.stub("scripts/install-conda", "false");
     let (code, summary) = checkout.shell("SURUS_WITHOUT=postgresql-13 scripts/test versions");
     assert_eq!(code, Some(1), "{summary}");
@@ -79,8 +82,37 @@ fn missing_postgresql_version_fails_unless_it_is_left_out() {
 }
 
 #[test]
+fn default_command_fails_if_a_cluster_test_does_not_exist() {
+    let Some(checkout) = Checkout::new() else { return };
+    let (code, summary) = checkout.shell("scripts/test");
+    assert_eq!(code, Some(1), "{summary}");
+    assert!(summary.ends_with("\nFAILED: quick_clusters\n"), "{summary}");
+}
+
+#[test]
+fn runner_reports_each_test_and_fails_if_one_fails() {
+    let Some(checkout) = Checkout::new() else { return };
+    let binary = r#"#!/bin/sh
+        case $1 in
+            --list) printf '%s: test\n' good bad killed needy ;;
+            bad) echo the reason; exit 101 ;;
+            killed) kill -9 $$ ;;
+            needy) echo 'skipped needy, which needs root' ;;
+        esac"#;
+    fs::write(checkout.0.path().join("binary"), binary).expect("the directory is writable");
+    let (code, output) = checkout.shell(&format!(
+        "install -D binary deps/host-0 && '{}/scripts/test-runner' ./deps/host-0",
+        super::root().display()
+    ));
+    assert_eq!(code, Some(101), "{output}");
+    assert!(output.contains("test bad ... FAILED\nthe reason\n"), "{output}");
+    assert!(output.contains("FAILED. 1 passed; 2 failed; 0 ignored; 1 skipped"), "{output}");
+}
+
+#[test]
 fn workflow_and_manual_name_every_part() {
-    let status = Checkout::new().shell("scripts/test status").1;
+    let Some(checkout) = Checkout::new() else { return };
+    let status = checkout.shell("scripts/test status").1;
     let parts: Vec<&str> = status.lines().skip(1).filter_map(|it| it.split(' ').next()).collect();
     let workflow = super::read(".github/workflows/test.yml");
     let workflow: Value = serde_saphyr::from_str(&workflow).expect("valid YAML");
