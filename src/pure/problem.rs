@@ -41,8 +41,9 @@ impl Problem {
         self.sqlstate().is_some_and(|code| classes.iter().any(|class| code.starts_with(class)))
     }
 
-    /// Returns true if the message contains the given text. This method exists only for tests and
-    /// is not compiled into the product.
+    /// Returns true if the message contains the given text. Only tests and the simulator may call
+    /// this method. The default feature `sim` compiles it into the program, so `tests/tidy`
+    /// enforces that rule.
     #[cfg(any(test, feature = "testing"))]
     pub fn says(&self, text: &str) -> bool {
         self.0.contains(text)
