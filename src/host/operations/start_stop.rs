@@ -48,11 +48,24 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
     }
     let _doing = context.override_state(PgState::Starting);
     rewind::remember_crashed_primary(context, &start_as).await;
-    start_or_await(context, start_as).await.inspect_err(|problem| {
+    start_or_adopt(context, start_as).await.inspect_err(|problem| {
         let mut seen = context.seen.borrow_mut();
         seen.shown.rest = PgState::StartFailed;
         seen.server.failures.start = Some(problem.to_string());
     })
+}
+
+/// Repeats a start that failed because another program, such as `pg_ctl restart`, started the
+/// server first. The second attempt finds that server and waits for it.
+async fn start_or_adopt(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Report, Problem> {
+    let server = context.server()?;
+    let known = server.held.alive().map(|held| held.pid);
+    let started = start_or_await(context, start_as.clone()).await;
+    if started.is_ok() || !server.was_started_by_another(known).await {
+        return started;
+    }
+    tracing::info!("another program has started PostgreSQL; taking over that server");
+    start_or_await(context, start_as).await
 }
 
 async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Report, Problem> {
@@ -175,6 +188,7 @@ fn syncfs_argument(version: Version) -> Option<String> {
 /// second whether the lock file is gone, and would miss a stop that is immediately followed by a
 /// start. After a crash the lock file remains and no wait is needed. On a busy host pg_ctl may
 /// check late, so the start is delayed by up to a few seconds while it is running.
+/// `pg_ctl restart` gets the same time to start its own server.
 async fn wait_for_pg_ctl_stop(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let Some(at) = context.seen.borrow_mut().server.died_at.take() else { return Ok(()) };
     if server.files().exists(&server.data_dir.join("postmaster.pid"))? {

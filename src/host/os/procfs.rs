@@ -250,7 +250,7 @@ pub fn start_ticks(pid: i32) -> Result<Option<u64>, Problem> {
     stat_field(pid, 22)
 }
 
-/// Returns true if `pg_ctl stop` is running on this host, for any server.
+/// Returns true if `pg_ctl stop` or `pg_ctl restart` is running on this host, for any server.
 ///
 /// # Errors
 /// Returns an error if this cannot be determined.
@@ -260,7 +260,7 @@ pub fn is_pg_ctl_stopping() -> Result<bool, Problem> {
         let line = String::from_utf8_lossy(&line);
         let mut args = line.split('\0');
         let is_pg_ctl = args.next().is_some_and(|program| program.contains("pg_ctl"));
-        Ok(is_pg_ctl && args.any(|wanted| wanted == "stop"))
+        Ok(is_pg_ctl && args.any(|wanted| wanted == "stop" || wanted == "restart"))
     };
     filter_pids(pids()?, stops).map(|found| !found.is_empty())
 }

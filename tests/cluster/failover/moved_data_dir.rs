@@ -151,7 +151,8 @@ fn node_leads_again_after_data_is_moved_back() {
     assert_eq!(node.sql("SELECT n FROM kept").as_deref(), Some("7"));
 }
 
-/// pg_ctl observes a successful stop, and the server is then restarted, as under Patroni.
+/// pg_ctl observes a successful stop, and the server is then restarted, as under Patroni. A server
+/// that pg_ctl restarts itself is taken over under the same lease.
 #[test]
 fn manual_pg_ctl_stop_succeeds_and_server_restarts() {
     let spec = Spec { nodes: 1, ..Spec::default() };
@@ -161,4 +162,10 @@ fn manual_pg_ctl_stop_succeeds_and_server_restarts() {
     tool("pg_ctl", &["stop", "-D", &data, "-m", "fast", "-t", "90"]);
     wait_until("the server to be writable again", 30, || cluster.writable() == Some(0));
     assert_ne!(cluster.nodes[0].postmaster(), before);
+
+    let epoch = || cluster.nodes[0].dump().expect("a dump")["cluster"]["epoch"].as_u64();
+    let (before, log) = (epoch().expect("an epoch"), format!("{data}/manual.log"));
+    tool("pg_ctl", &["restart", "-D", &data, "-l", &log, "-t", "90"]);
+    assert_eq!(cluster.wait_settled(60), 0);
+    assert_eq!(epoch(), Some(before));
 }

@@ -96,17 +96,31 @@ impl Server {
     }
 
     /// Waits briefly for the children of a postmaster that has exited. The logging collector exits
-    /// last and writes until then.
+    /// last and writes until then. The processes of another postmaster are not awaited.
     async fn wait_for_children(&self) {
         let deadline = Instant::now() + CHILD_EXIT_TIMEOUT;
         loop {
             let server = self.clone();
             let left = blocking(move || server.postmaster().presence()).await.and_then(|left| left);
-            if left.is_ok_and(|left| left == Presence::default()) || Instant::now() > deadline {
+            let is_over = left.is_ok_and(|left| left == Presence::default());
+            if is_over || Instant::now() > deadline || self.was_started_by_another(None).await {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns true if the lock file names a running postmaster that Surus did not start, other than
+    /// the process `known`. Returns false if this cannot be determined.
+    pub(crate) async fn was_started_by_another(&self, known: Option<i32>) -> bool {
+        let server = self.clone();
+        let check = move || -> Result<bool, Problem> {
+            let named = server.postmaster().pid_file()?.map(|file| file.pid);
+            let Some(pid) = named.filter(|pid| Some(*pid) != known) else { return Ok(false) };
+            let is_running = server.postmaster().presence()?.postmaster == Some(pid);
+            Ok(is_running && !server.data().was_started_by_surus(pid)?)
+        };
+        blocking(check).await == Ok(Ok(true))
     }
 
     /// Waits until an already running postmaster is `ready`.
