@@ -279,3 +279,21 @@ async fn database_without_connections_is_reported_as_login_denied() {
     let refused = Session::open(&closed, "test").await.map(|_| ()).expect_err("refused");
     assert!(refused.is_denied(), "{refused:?}");
 }
+
+/// The backend of an abandoned login would wait for the lock, and occupy a connection slot.
+#[tokio::test]
+async fn monitor_starts_no_logins_while_pg_authid_is_locked() {
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.primary("one").await;
+    let (locker, mut monitor) = (session(&server).await, Monitor::default());
+    let to = Connection { statement_ms: Some(500), ..server.connection.clone() };
+    monitor.facts(&to).await.expect("the server responds");
+    locker.run("BEGIN; LOCK pg_authid").await.expect("locked");
+    for _ in 0..3 {
+        monitor.facts(&to).await.expect_err("the query waits for the lock");
+    }
+    let waiting = locker.value("SELECT count(*) FROM pg_locks WHERE NOT granted").await;
+    assert_eq!(waiting.expect("answered").as_deref(), Some("0"));
+    locker.run("COMMIT").await.expect("unlocked");
+    monitor.facts(&to).await.expect("the server responds again");
+}

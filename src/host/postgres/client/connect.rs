@@ -94,6 +94,9 @@ async fn connect_by_socket(
     let account = to.socket.as_ref().and_then(|socket| socket.account.clone());
     let open = move || open_socket(&path, account.as_ref());
     let opened = blocking_serialized(&SOCKET_ACCESS, open).await;
+    if matches!(&opened, Ok(Err(error)) if error.kind() == std::io::ErrorKind::WouldBlock) {
+        return Err(Refusal::Failed(problem!("{address}: the server's listen queue is full")));
+    }
     let stream = opened
         .and_then(|opened| opened.and_then(UnixStream::from_std).map_err(|e| e.to_string().into()))
         .context(&address)

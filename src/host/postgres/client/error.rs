@@ -11,7 +11,7 @@ pub enum Refusal {
     NotThere(Problem),
     /// The server is up but refuses the login (role, password, pg_hba.conf, TLS, connection limit).
     Denied(Problem),
-    /// The server accepted the login and then returned an error.
+    /// The server is up, but was too busy to complete the login, or returned an error after it.
     Failed(Problem),
 }
 

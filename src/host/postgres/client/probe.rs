@@ -57,6 +57,8 @@ mod tests {
     use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
     use super::*;
+    use crate::postgres::client::error::Refusal;
+    use crate::postgres::client::session::Session;
     use crate::postgres::testing::listening;
 
     const SHORT: Duration = Duration::from_millis(100);
@@ -102,5 +104,8 @@ mod tests {
             "{}",
             queue.len()
         );
+        // Otherwise an overloaded primary would be reported as starting, and fail its health checks.
+        let refusal = Session::open(&to, "test").await.err();
+        assert!(matches!(refusal, Some(Refusal::Failed(_))), "{refusal:?}");
     }
 }

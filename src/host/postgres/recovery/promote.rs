@@ -7,6 +7,7 @@ use rustix::process::Signal;
 
 use super::timelines::skip;
 use crate::os::procfs::{blocking, handles_hangup};
+use crate::postgres::client::blocked::unless_blocked;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::process::pidfd::ProcessHandle;
@@ -255,7 +256,7 @@ impl Server {
 
     /// Opens a session with short timeouts.
     pub async fn session(&self, application_name: &str) -> Result<Session, Problem> {
-        Ok(Session::open(&self.connection, application_name).await?)
+        Ok(unless_blocked(Box::pin(Session::open(&self.connection, application_name))).await?)
     }
 
     async fn running_postmaster(&self) -> Result<Arc<ProcessHandle>, Problem> {

@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::postgres::Connection;
+use crate::postgres::client::blocked::{record_poll, unless_blocked};
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
 use crate::postgres::replication::status::Monitor;
@@ -38,8 +39,12 @@ pub(crate) async fn session_after_poll() -> Option<Arc<Session>> {
 pub(crate) async fn facts(to: &Connection) -> Result<SqlFacts, Refusal> {
     let monitor = MONITOR.with(Rc::clone);
     match timeout(BUSY_TIMEOUT, monitor.lock()).await {
-        Ok(mut monitor) => monitor.facts(to).await,
-        Err(_) => Monitor::default().facts(to).await,
+        Ok(mut monitor) => {
+            let result = monitor.facts(to).await;
+            record_poll(&result);
+            result
+        }
+        Err(_) => unless_blocked(Box::pin(Monitor::default().facts(to))).await,
     }
 }
 

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use tokio_postgres::SimpleQueryRow;
 
 use crate::postgres::Connection;
+use crate::postgres::client::blocked::QUERY_CANCELED;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
 use surus_pure::cluster::facts::sql::{Slot, SqlFacts, Walsender};
@@ -113,7 +114,12 @@ impl Monitor {
                     self.session = Some(session);
                     return Ok(facts);
                 }
-                Err(error) if !session.is_closed() => return Err(Refusal::Failed(error)),
+                Err(error) if !session.is_closed() => {
+                    // A query that the server canceled leaves the session usable. A new login would
+                    // wait for the same lock or in the same queue, and be abandoned at every poll.
+                    self.session = Some(session).filter(|_| error.is_of_class(&[QUERY_CANCELED]));
+                    return Err(Refusal::Failed(error));
+                }
                 Err(_) => {}
             }
         }
