@@ -9,8 +9,8 @@ use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
 use crate::node::ha_loop::{self, guard_report, rejoin_note, second_primaries, status_log};
 use crate::node::health::{
-    disk_probe, disk_space, login_probe, monitor, peer_monitor, postmaster_probe, remote_monitor,
-    restored_data,
+    disk_probe, disk_space, log_probe, login_probe, monitor, peer_monitor, postmaster_probe,
+    remote_monitor, restored_data, tablespace_probe,
 };
 use crate::node::maintenance::cutover;
 use crate::node::maintenance::{daily_snapshot, log_size};
@@ -36,6 +36,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<foreign_history::TimelineCheck>(context);
     start::<guard_report::GuardReport>(context);
     start::<history_files::HistoryArchiver>(context);
+    start::<log_probe::LogProbe>(context);
     start::<log_size::LogSize>(context);
     start::<logical::LogicalSlots>(context);
     start::<login_probe::LoginProbe>(context);
@@ -47,6 +48,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<second_primaries::SecondPrimaries>(context);
     start::<stalled_replay::RemovedWalCheck>(context);
     start::<streaming_check::StreamingCheck>(context);
+    start::<tablespace_probe::TablespaceProbe>(context);
     start::<torn_record::TornRecordCheck>(context);
     // These loops wait for events instead of a schedule.
     actix::spawn(monitor::watch_postmaster(context.clone(), node.clone().recipient()));

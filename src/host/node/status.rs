@@ -56,7 +56,7 @@ impl NodeContext {
         }
         let mut remarks = seen.remarks.current(clock::now(), self.view().cluster.is_paused());
         remarks.extend(seen.adoption.obstacle());
-        let locked_out = seen.server.login_failure.as_ref().filter(|_| state == PgState::Running);
+        remarks.extend(seen.server.outages.values().cloned());
         Facts {
             raft_id: self.id,
             name: config.name.clone(),
@@ -69,7 +69,7 @@ impl NodeContext {
             data: seen.server.data.clone(),
             copy: seen.local_copy.id,
             sql: seen.server.sql.clone(),
-            sql_failure: locked_out.or(seen.server.sql_failure.as_ref()).cloned(),
+            sql_failure: seen.server.sql_failure.clone(),
             proxy_url: config.postgresql.as_ref().and_then(local_member::proxy_url),
             pooler: seen.pooler.published(),
             tags: config.tags.clone(),
@@ -96,7 +96,7 @@ impl NodeContext {
             paused: self.acts_as_paused(),
             pre_promote_failed: declined(&seen, self.dynamic().ttl_ms),
             disk_hangs: seen.server.disk_prevents_leading(),
-            postmaster_hangs: seen.server.postmaster_hangs || locked_out.is_some(),
+            postmaster_hangs: seen.server.postmaster_hangs,
             logical_slots_ready,
             detached_at: self.flows.borrow().detached_at(),
             failed_timeline: self.flows.borrow().failed_timeline(),

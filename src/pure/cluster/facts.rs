@@ -104,11 +104,11 @@ pub struct Facts {
     /// Wall-clock time (ISO 8601) at which `pre_promote` failed, if it did within the last ttl.
     #[serde(default)]
     pub pre_promote_failed: Option<String>,
-    /// Whether a write to the data directory's disk has been blocked for longer than the ttl.
+    /// Whether a disk of PostgreSQL accepts no writes. See [`super::failover::health`].
     #[serde(default)]
     pub disk_hangs: bool,
-    /// Whether new clients get no session although the server is running: the postmaster does not
-    /// respond, or logins fail because of its host. See [`super::failover::service`].
+    /// Whether clients cannot work although the server is running, because of its postmaster, its
+    /// logging collector or failing logins. `remarks` has the details.
     #[serde(default)]
     pub postmaster_hangs: bool,
     /// Number of permanent logical slots whose consumers could continue on this node.
@@ -134,7 +134,7 @@ pub struct Facts {
     /// How long the node had been in `node_state` when it sent this report. 0 for an older version.
     #[serde(default)]
     pub phase_ms: Millis,
-    /// Notices for the member list: what the node recently dropped, and what a pause prevents.
+    /// Notices for the member list: what the node dropped, what a pause prevents, and an outage.
     #[serde(default)]
     pub remarks: Vec<String>,
     /// True if the node has had no contact with a Raft majority for `ttl`. The consensus sets it.
@@ -151,13 +151,17 @@ impl Facts {
         self.disk_hangs || self.postmaster_hangs
     }
 
-    /// Returns true if a new client can log in and work. The health checks, the lease and `doctor`
-    /// all use this definition. A refused login of Surus, or a slow query, does not count against
-    /// the server. A standby serves reads without writing to its disk.
+    /// Returns true if PostgreSQL is up. A refused login of Surus, or a slow query, does not count
+    /// against the server.
+    pub(crate) fn responds(&self) -> bool {
+        self.sql.is_some() || self.sql_failure.is_some()
+    }
+
+    /// Returns true if a new client can log in and work. A standby serves reads without writing to
+    /// its disk.
     pub(crate) fn serves(&self) -> bool {
-        let responds = self.sql.is_some() || self.sql_failure.is_some();
         let is_standby = self.sql.as_ref().is_some_and(|sql| sql.in_recovery);
-        responds && !self.postmaster_hangs && (is_standby || !self.disk_hangs)
+        self.responds() && !self.postmaster_hangs && (is_standby || !self.disk_hangs)
     }
 
     /// Returns what remains of this report once it has expired: the member's identity, its copy ID

@@ -290,9 +290,13 @@ impl Consensus {
     }
 
     /// Like [`Consensus::another_can_lead`], but also while a server in a crash loop is writing.
+    /// Returns false if a successor would probably get the same fault.
     fn has_successor(&self) -> bool {
-        self.has_recent_quorum()
-            && election::has_successor(&self.context(), &self.gossip, &self.evidence.seen)
+        let (ctx, seen) = (self.context(), &self.evidence.seen);
+        let is_down = self.gossip.is_down(ctx.now, ctx.dynamic.primary_start_timeout_ms);
+        let own = self.gossip.facts_of(self.own.id);
+        let holds_off = !is_down && own.is_some_and(|own| seen.holds_off(&ctx, own));
+        !holds_off && self.has_recent_quorum() && election::has_successor(&ctx, &self.gossip, seen)
     }
 
     fn has_recent_quorum(&self) -> bool {

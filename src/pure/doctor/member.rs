@@ -2,6 +2,8 @@
 use super::{Finding, critical, disk, service, warning};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::failover::cause::Cause;
+use crate::cluster::failover::health;
 use crate::cluster::state::Member;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::postgres::state::PgState;
@@ -85,23 +87,22 @@ fn watchdog(facts: &Facts) -> Option<Finding> {
 }
 
 fn hung_disk(facts: &Facts) -> Option<Finding> {
-    let text = "the disk of the data directory does not accept writes";
+    let text = health::outage_of(facts, Cause::DiskHung);
+    let text = text.unwrap_or("the disk of the data directory does not accept writes");
     let remedy = "free some space if the disk is full (`df`), but not in pg_wal; otherwise check the \
          storage (`dmesg`)";
     facts.disk_hangs.then(|| critical("disk_hangs", text, remedy))
 }
 
 fn postmaster(facts: &Facts) -> Option<Finding> {
-    let (text, remedy) = match &facts.sql_failure {
-        Some(failure) => (
-            format!("new clients get no session: {}", failure.text),
-            "fix this error; a primary is replaced if another member can take over",
-        ),
-        None => (
-            "the postmaster does not respond to new connections".into(),
-            "find out what the postmaster is waiting for, then restart PostgreSQL",
-        ),
+    // Version 0.5.0 reports a failing login in `sql_failure`.
+    let text = match (health::outage_of(facts, Cause::ServerHung), &facts.sql_failure) {
+        (Some(text), _) => text.into(),
+        (None, Some(failure)) => format!("new clients get no session: {}", failure.text),
+        (None, None) => String::from("the postmaster does not respond to new connections"),
     };
+    let remedy = "fix the error, or find out what PostgreSQL is waiting for; a primary is replaced if \
+         another member can take over, unless its predecessor has just had the same fault";
     facts.postmaster_hangs.then(|| critical("postmaster_hangs", text, remedy))
 }
 
@@ -110,9 +111,7 @@ fn sql_failure(facts: &Facts) -> Option<Finding> {
     let is_expected = facts.phase == Phase::Initialising || facts.state != PgState::Running;
     let failure = facts.sql_failure.as_ref().filter(|_| !is_expected && !facts.postmaster_hangs)?;
     let text = format!("Surus could not query PostgreSQL: {}", failure.text);
-    let remedy = "if the password was changed, update postgresql.authentication.superuser and run `surus \
-         ctl reload`; otherwise fix pg_hba";
-    Some(critical("no_answer", text, remedy))
+    Some(critical("no_answer", text, health::advice(failure)))
 }
 
 fn restart(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {

@@ -258,7 +258,7 @@ fn lag_excludes_wal_beyond_switch_point() {
 fn refused_login_remedy_needs_no_restart() {
     let mut made = fixture();
     let text = String::from("password authentication failed");
-    made.facts(2).sql_failure = Some(SqlFailure { text, ..SqlFailure::default() });
+    made.facts(2).sql_failure = Some(SqlFailure { text, denied: true });
     let refused = found(&made).remove(0);
     assert_eq!(refused.id, "no_answer");
     assert!(refused.remedy.contains("`surus ctl reload`"), "{}", refused.remedy);
@@ -293,9 +293,12 @@ fn broken_data_remedy_suggests_fix_before_reinit() {
 /// Existing sessions continue, and the member list looks normal.
 #[test]
 fn hung_postmaster_is_critical() {
+    use crate::cluster::failover::health::Symptom;
     let mut made = fixture();
     made.facts(3).postmaster_hangs = true;
     assert_eq!(ids(&made), ["postmaster_hangs"]);
+    made.facts(3).remarks = [Symptom::DiskHangs, Symptom::LogHangs].map(|it| it.notice("")).into();
+    assert!(found(&made)[0].sentence.starts_with("the logging collector"));
 }
 
 /// No client can write, but the member list looks as it does in any pause.

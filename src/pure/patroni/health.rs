@@ -1,7 +1,7 @@
 //! Computes the status code of each health check path.
 //!
 //! Load balancers poll these paths. One result deliberately differs from Patroni: a node whose
-//! PostgreSQL cannot accept writes never returns 200 on a write path, even with a valid lease.
+//! PostgreSQL is not running as a primary never returns 200 on a write path, even with a lease.
 pub mod probe;
 pub mod query;
 pub mod tag_filter;
@@ -18,10 +18,11 @@ pub fn code(snapshot: &Snapshot, path: &str, query: &Query) -> u16 {
     let slashes = path.len() - path.trim_start_matches('/').len();
     let path = &path[slashes.saturating_sub(1)..];
     let (healthy, reads_tags) = condition(snapshot, path, query);
-    // Only `/leader` reports the lease alone.
-    let is_lease = path.contains("leader") && !path.contains("standby");
     let is_locked_out = snapshot.facts().is_some_and(|facts| facts.hangs() && !facts.serves());
-    let healthy = healthy && (is_lease || !is_locked_out);
+    // While the leader keeps its lease, no other member passes its checks. A failed check would only
+    // make a load balancer close sessions that continue when the stall ends.
+    let is_irreplaceable = snapshot.lease() && !path.contains("health");
+    let healthy = healthy && (is_irreplaceable || !is_locked_out);
     let healthy = healthy && (!reads_tags || tags_match(snapshot, query));
     if healthy { 200 } else { 503 }
 }

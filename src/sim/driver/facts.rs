@@ -10,7 +10,7 @@ use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::{SqlFacts, Walsender};
 use surus_pure::cluster::facts::{Facts, RemoteFacts};
-use surus_pure::cluster::failover::promotion_progress::{hangs_since, has_declined};
+use surus_pure::cluster::failover::promotion_progress::has_declined;
 use surus_pure::cluster::slots::logical::wanted;
 use surus_pure::cluster::state::Purpose;
 use surus_pure::node::status;
@@ -44,7 +44,7 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         phase: host.state().map(status::phase).unwrap_or_default(),
         paused: host.daemon.as_ref().is_some_and(|daemon| daemon.core.cluster().pause_is_active()),
         pre_promote_failed: declined(host, ctx),
-        disk_hangs: disk_hangs(host, ctx),
+        disk_hangs: host.daemon.as_ref().is_some_and(|daemon| daemon.disk_health.1),
         leaving: host.daemon.as_ref().is_some_and(|daemon| daemon.requests.stop),
         bootstrap_ttl_ms: Some(ctx.plan.ttl_ms),
         begins_as_standby: ctx.plan.standby,
@@ -65,12 +65,6 @@ fn declined(host: &Host, ctx: &Context) -> Option<String> {
     let daemon = host.daemon.as_ref()?;
     let (at, ttl_ms) = (daemon.pre_promote_failed?, daemon.core.dynamic().ttl_ms);
     has_declined(at, ttl_ms, host.local(ctx)).then(|| at.to_string())
-}
-
-fn disk_hangs(host: &Host, ctx: &Context) -> bool {
-    let Some(daemon) = &host.daemon else { return false };
-    let (now, ttl_ms) = (host.local(ctx), daemon.core.dynamic().ttl_ms);
-    daemon.write_waits_since.is_some_and(|begun| hangs_since(begun, ttl_ms, now))
 }
 
 fn state(postgres: &Postgres) -> (PgState, Role) {

@@ -9,6 +9,7 @@ use crate::model::host::Host;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::failover::health::{Conditions, Symptom};
 use surus_pure::config::POLL_MS_MAX;
 use surus_pure::consensus::io::Input;
 use surus_pure::machine::any::Occurrence;
@@ -19,6 +20,8 @@ const LATE_MS_MAX: Millis = 50;
 /// Runs a regular poll and schedules the next one at the daemon's interval. This function and the
 /// following ones return the result of [`consensus::feed`].
 pub fn observe(world: &mut World, at: usize) -> bool {
+    // The probe does not wait for a slow poll.
+    probe_disk(&mut world.hosts[at], &world.ctx);
     let is_idle = poll(world, at, 0);
     let (host, ctx) = (&world.hosts[at], &mut world.ctx);
     let interval = host.loop_wait_ms(ctx).min(POLL_MS_MAX);
@@ -87,6 +90,17 @@ fn probe_disk(host: &mut Host, ctx: &Context) {
     let Some(daemon) = &mut host.daemon else { return };
     let begun = daemon.write_waits_since.or(runs.then_some(now));
     daemon.write_waits_since = begun.filter(|_| is_stuck);
+    let (core, (evidence, has_outage)) = (&daemon.core, &mut daemon.disk_health);
+    if daemon.write_waits_since.is_none() {
+        *has_outage = false;
+        return evidence.clear();
+    }
+    let conditions = Conditions::new(
+        (now, host.guard.armed().map(|(_, deadline)| deadline)),
+        (core.id(), core.cluster(), core.dynamic()),
+        core.received_facts().values().map(|report| (report.heard_at, &*report.facts)),
+    );
+    *has_outage = evidence.observe(Symptom::DiskHangs, &conditions).is_some();
 }
 
 /// Records that PostgreSQL accepts writes without a lease, as the daemon does after each poll.

@@ -1,6 +1,6 @@
 //! Tests which conditions of a running primary cause a failover, and which do not.
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::json;
@@ -16,6 +16,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 const CHECKPOINTER: &str = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'";
 const END_OTHER_SESSIONS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
     WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()";
+const OUTAGE: &str = "the logging collector blocks every session that logs";
 
 /// Promise P7.
 #[test]
@@ -71,4 +72,51 @@ fn only_primary_that_cannot_serve_is_replaced() {
         cluster.others(old).iter().any(|k| cluster.nodes[*k].accepts_writes())
     });
     assert_eq!(http::get(&node.rest(), "/primary").map(|it| it.0), Some(503));
+}
+
+/// Stops the node's logging collector, and fills its pipe from a session that then hangs.
+fn block_log(cluster: &Cluster, k: usize) -> i32 {
+    let mut processes = process::of(&cluster.nodes[k].data()).into_iter();
+    let collector = processes.find(|pid| process::title(*pid).contains(": logger"));
+    let collector = collector.expect("the logging collector is running");
+    process::signal(collector, Signal::STOP);
+    let logs = "DO $$ BEGIN RAISE LOG '%', repeat('x', 2000000); END $$";
+    assert_eq!(cluster.nodes[k].column(logs), None, "the session hangs");
+    collector
+}
+
+#[test]
+fn blocked_log_causes_one_failover_and_only_without_commits() {
+    let spec = Spec::default();
+    let long_enough = 3 * Duration::from_secs(spec.ttl_s.into());
+    let Some(mut cluster) = Cluster::plan(spec) else { return };
+    let parameters = json!({"logging_collector": "on", "log_checkpoints": "off"});
+    (0..3).for_each(|k| cluster.edit(k, &json!({"postgresql": {"parameters": parameters}})));
+    (0..3).for_each(|k| cluster.start(k));
+    let first = cluster.wait_settled(120);
+    cluster.make_table();
+    let code = |k: usize, path| http::get(&cluster.nodes[k].rest(), path).map(|(code, _)| code);
+
+    let writers = cluster.writers();
+    wait_until("some writes", 30, || writers.acked().len() > 10);
+    block_log(&cluster, first);
+    std::thread::sleep(long_enough);
+    let late = Instant::now();
+    wait_until("further writes", 30, || writers.acked_since(late) > 10);
+    assert_eq!(code(first, "/primary"), Some(200), "sessions that do not log still commit");
+
+    writers.stop();
+    let successor =
+        || cluster.others(first).into_iter().find(|k| code(*k, "/primary") == Some(200));
+    wait_until("a failover", 60, || successor().is_some());
+    let second = cluster.wait_settled(120);
+    let why = cluster.ctl(second, &["why"]).1;
+    assert!(why.contains(OUTAGE), "{why}");
+
+    let collector = block_log(&cluster, second);
+    wait_until("the outage", 60, || cluster.nodes[second].log_count(OUTAGE) > 0);
+    std::thread::sleep(long_enough / 2);
+    assert_eq!([code(second, "/primary"), code(second, "/health")], [Some(200), Some(503)]);
+    process::signal(collector, Signal::CONT);
+    wait_until("the end of the outage", 30, || code(second, "/health") == Some(200));
 }

@@ -74,6 +74,10 @@ fn health_endpoints_match_matrix() {
     let text = String::from("it did not answer in time");
     busy.facts().sql_failure = Some(SqlFailure { text, denied: false });
     assert_row("leader, too busy to answer the status query", &busy, "+ + - - . . - - - +");
+    let (mut stalled, mut locked_out) = (leader(), replica());
+    (stalled.facts().disk_hangs, locked_out.facts().postmaster_hangs) = (true, true);
+    assert_row("leader that keeps its lease in a stall", &stalled, "+ + - - + - - - - +");
+    assert_row("replica whose clients cannot work", &locked_out, "- - - - - - - - - .");
     assert_row("standby leader", &standby_leader(), "- + + - + + - - - +");
     let mut granted = standby_leader();
     granted.facts().role = Role::Replica;

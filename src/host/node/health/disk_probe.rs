@@ -4,17 +4,18 @@ pub mod writer;
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use crate::node::NodeContext;
-use crate::node::health::hang_detector::{Part, watch};
+use crate::node::health::detector::{Detector, REPEAT};
 use crate::node::task::{Schedule, Task};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::external_dirs::DISK_PROBE;
+use surus_pure::cluster::failover::health::Symptom;
 use surus_pure::problem::{Problem, ResultExt};
-use writer::Writer;
+use writer::{Writer, is_fault_of_disk};
 
 /// The probe file on the data disk. Backups skip the contents of this directory.
 const DATA_PROBE: &str = "pg_dynshmem/surus.disk";
@@ -25,21 +26,76 @@ const DATA_PROBE: &str = "pg_dynshmem/surus.disk";
 pub(crate) struct DiskProbe {
     /// The writer of the previous probe, unless that one failed.
     writer: Option<Writer>,
+    detector: Detector,
 }
 
 impl Task for DiskProbe {
     fn schedule(&self, context: &NodeContext) -> Schedule {
-        Schedule::every_loop_wait(context)
+        match self.detector.has_symptom() {
+            true => Schedule::Every(REPEAT),
+            false => Schedule::every_loop_wait(context),
+        }
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         if !context.seen.borrow().server.postmaster_alive {
             self.writer = None;
+            self.detector.clear(context);
             return Ok(());
         }
-        let probed = probe(context, context.server()?, &mut self.writer).await;
-        probed.context("could not probe the disk of the data directory")
+        let server = context.server()?;
+        let errors =
+            self.write(context, &server).await.inspect_err(|_| self.detector.clear(context));
+        let errors = errors.context("could not probe the disk of the data directory")?;
+        let text = |(path, error): &(PathBuf, io::Error)| format!("{}: {error}", path.display());
+        match errors.iter().find(|(_, error)| is_fault_of_disk(error)) {
+            Some(fault) => self.detector.record(context, Symptom::DiskFails, &text(fault)),
+            None => self.detector.clear(context),
+        }
+        if let Some(error) =
+            errors.first().filter(|_| context.seen.borrow().server.postmaster_alive)
+        {
+            let error = text(error);
+            context
+                .warn_once(&format!("could not write to the disk of the data directory: {error}"));
+        }
+        // The disk has just responded, so this call is unlikely to hang.
+        let check = move || {
+            server.data().apply_file_mode(&wal_probe(&server));
+            server.has_space_for_segment()
+        };
+        let fits = blocking(check).await.unwrap_or(true);
+        context.seen.borrow_mut().server.lacks_segment = !fits;
+        Ok(())
     }
+}
+
+impl DiskProbe {
+    /// Writes the probe files, and returns those that could not be written.
+    async fn write(
+        &mut self,
+        context: &NodeContext,
+        server: &Server,
+    ) -> io::Result<Vec<(PathBuf, io::Error)>> {
+        let mut writer = Writer::reuse_or_start(self.writer.take(), server.run_as.as_ref())?;
+        let (symptom, reader) = ((Symptom::DiskHangs, writer.blocked_check()), server.clone());
+        let write = async {
+            let is_separate = blocking(move || has_separate_wal_disk(&reader)).await == Ok(true);
+            let data_probe = is_separate.then(|| server.data_dir.join(DATA_PROBE));
+            let mut errors = Vec::new();
+            for path in std::iter::once(wal_probe(server)).chain(data_probe) {
+                errors.extend(writer.write(&path).await?.map(|error| (path, error)));
+            }
+            io::Result::Ok(errors)
+        };
+        let errors = self.detector.wait(context, symptom, write).await?;
+        self.writer = Some(writer);
+        Ok(errors)
+    }
+}
+
+fn wal_probe(server: &Server) -> PathBuf {
+    server.data_dir.join("pg_wal").join(DISK_PROBE)
 }
 
 fn has_separate_wal_disk(server: &Server) -> bool {
@@ -48,57 +104,24 @@ fn has_separate_wal_disk(server: &Server) -> bool {
     device(&server.data_dir.join("global")).zip(wal).is_some_and(|(data, wal)| data != wal)
 }
 
-async fn probe(context: &NodeContext, server: Server, idle: &mut Option<Writer>) -> io::Result<()> {
-    let mut writer = match idle.take_if(Writer::is_running) {
-        Some(writer) => writer,
-        None => Writer::start(server.run_as.as_ref())?,
-    };
-    let path = server.data_dir.join("pg_wal").join(DISK_PROBE);
-    let reader = server.clone();
-    let write = async {
-        let refused = writer.write(&path).await?;
-        match blocking(move || has_separate_wal_disk(&reader)).await {
-            Ok(true) => writer.write(&server.data_dir.join(DATA_PROBE)).await.map(|_| refused),
-            _ => Ok(refused),
-        }
-    };
-    let refused = watch(context, Part::Disk, write).await?;
-    *idle = Some(writer);
-    // A full, read-only or faulty disk does not hang. PostgreSQL gets the same error, and exits by
-    // itself if its WAL is affected.
-    if let Some(why) = refused.filter(|_| context.seen.borrow().server.postmaster_alive) {
-        let path = path.display();
-        context.warn_once(&format!(
-            "could not write to the disk of the data directory: {path}: {why}"
-        ));
-    }
-    // The disk has just responded, so this call is unlikely to hang.
-    let check = move || {
-        server.data().apply_file_mode(&path);
-        server.has_space_for_segment()
-    };
-    let fits = blocking(check).await.unwrap_or(true);
-    context.seen.borrow_mut().server.lacks_segment = !fits;
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
     use super::*;
-    use crate::node::health::hang_detector::STEP;
+    use crate::node::health::detector::STEP;
     use crate::node::task::repeat;
     use crate::node::testing::{FakeNode, within};
     use surus_pure::cluster::facts::sql::SqlFacts;
 
-    /// A disk that is full or was remounted read-only must not be treated as writable.
+    /// The error concerns the probe file, and says nothing about the disk.
     #[actix::test]
-    async fn failed_probe_write_is_logged() {
+    async fn unusable_probe_file_is_logged_and_is_no_outage() {
         let node = FakeNode::new("");
         let probe = node.dir.path().join("data/pg_wal").join(DISK_PROBE);
         std::fs::create_dir(probe).expect("a directory makes the write fail");
+        node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).ttl_ms = 0);
         node.context.dynamic.send_modify(|dynamic| Arc::make_mut(dynamic).loop_wait_ms = 10);
         node.context.seen.borrow_mut().server.postmaster_alive = true;
         actix::spawn(repeat::<DiskProbe>(node.context.clone()));
@@ -106,6 +129,7 @@ mod tests {
         let is_logged =
             || warned().contains("could not write to the disk") && warned().contains(DISK_PROBE);
         assert!(within(Duration::from_secs(30), is_logged).await, "{}", warned());
+        assert!(!node.context.facts(0).disk_hangs);
     }
 
     /// Otherwise, with full disks, each member would be chosen in turn once per second. PostgreSQL

@@ -1,7 +1,9 @@
 //! Monitors PostgreSQL and its disks, and publishes the results as facts.
+mod activity;
+mod detector;
 pub mod disk_probe;
 pub mod disk_space;
-pub(crate) mod hang_detector;
+pub(crate) mod log_probe;
 pub(crate) mod login_probe;
 pub mod monitor;
 pub(crate) mod peer_monitor;
@@ -9,3 +11,4 @@ pub mod postmaster_probe;
 pub mod remote_monitor;
 pub mod restored_data;
 pub(crate) mod second_primary;
+pub(crate) mod tablespace_probe;

@@ -17,6 +17,7 @@ use crate::os::{clock, pulse};
 use crate::postgres::client::error::Refusal;
 use crate::postgres::replication::shared_monitor;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
+use surus_pure::cluster::failover::health;
 use surus_pure::cluster::failover::reception::shared_position;
 use surus_pure::config::POLL_MS_MAX;
 use surus_pure::consensus::io::Input;
@@ -172,10 +173,10 @@ fn record_poll(context: &NodeContext, number: u64, result: PollResult) {
     let alive = seen.server.postmaster_alive;
     let failure = result.as_ref().err().and_then(|(failure, _)| failure.clone()).filter(|_| alive);
     match change(seen.server.sql_failure.as_ref(), failure.as_ref(), result.is_ok()) {
-        Some(Change::Denied(text)) => tracing::error!(
-            "PostgreSQL rejected Surus's login: {text}; check postgresql.authentication.superuser \
-             and pg_hba.conf"
-        ),
+        Some(Change::Denied(text)) => {
+            let advice = failure.as_ref().map_or("", health::advice);
+            tracing::error!("PostgreSQL rejected Surus's login: {text}; {advice}");
+        }
         Some(Change::Failed(text)) => {
             tracing::warn!("Surus's monitoring query failed: {text}");
         }

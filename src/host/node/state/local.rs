@@ -20,6 +20,7 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::poll_sequence::PollSequence;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::facts::{DataDirectory, Phase, RemoteFacts};
+use surus_pure::cluster::failover::health::Symptom;
 use surus_pure::cluster::failover::reception::Reception;
 use surus_pure::cluster::pooler::PoolerFacts;
 use surus_pure::cluster::slots::Orphans;
@@ -132,14 +133,14 @@ pub struct Observed {
     pub data_is_gone: bool,
     /// True if someone else put a cluster into the data directory while the node awaits a build.
     pub data_is_back: bool,
-    /// True while a probe write in pg_wal has been blocked for longer than the ttl.
+    /// True while one of `outages` concerns a disk.
     pub disk_hangs: bool,
     /// True while the disk has no space for another WAL segment.
     pub lacks_segment: bool,
-    /// True while a new connection has had no response for longer than the ttl.
+    /// True while one of `outages` does not concern a disk.
     pub postmaster_hangs: bool,
-    /// The error with which new clients have been locked out for some time, if they are.
-    pub(crate) login_failure: Option<SqlFailure>,
+    /// The symptoms because of which clients cannot work, each with its notice.
+    pub(crate) outages: BTreeMap<Symptom, String>,
     /// True while a postmaster is known to be running on the data directory.
     pub postmaster_alive: bool,
     /// Time at which the postmaster exited while no operation was running. `None` if it exited

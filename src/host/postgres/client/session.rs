@@ -45,7 +45,16 @@ impl Session {
     pub async fn open(to: &Connection, application_name: &str) -> Result<Session, Refusal> {
         let statement_ms = to.statement_ms.unwrap_or(STATEMENT_MS);
         let limit = Duration::from_millis(statement_ms.into()) + CLIENT_TIMEOUT_MARGIN;
-        Self::connect(to, application_name, statement_ms, Some(limit)).await
+        Self::connect(to, application_name, statement_ms, (CONNECT_TIMEOUT, Some(limit))).await
+    }
+
+    /// Like [`Session::open`], with one `timeout` for the login and for each statement.
+    pub(crate) async fn open_patiently(
+        to: &Connection,
+        name: &str,
+        timeout: Duration,
+    ) -> Result<Session, Refusal> {
+        Self::connect(to, name, 0, (timeout, Some(timeout))).await
     }
 
     /// Opens a session without a statement timeout, as needed for a checkpoint.
@@ -53,7 +62,7 @@ impl Session {
     /// # Errors
     /// See [`Session::open`].
     pub async fn open_without_timeout(to: &Connection, name: &str) -> Result<Session, Refusal> {
-        Self::connect(to, name, 0, None).await
+        Self::connect(to, name, 0, (CONNECT_TIMEOUT, None)).await
     }
 
     /// Like [`Session::open_without_timeout`], for a step that must not fail because the server is
@@ -97,12 +106,11 @@ impl Session {
         to: &Connection,
         application_name: &str,
         statement_timeout_ms: u32,
-        limit: Option<Duration>,
+        limits: (Duration, Option<Duration>),
     ) -> Result<Session, Refusal> {
         let mut config = config(to, application_name);
         let options = session_options(statement_timeout_ms);
         config.options(options.as_str());
-        let limits = (CONNECT_TIMEOUT, limit);
         let session = match Self::begin(to, config.clone(), limits).await {
             Err(refused) if refused.is_after_login() => {
                 config.options(format!("{options} {NO_EVENT_TRIGGERS}"));

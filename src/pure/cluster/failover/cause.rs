@@ -84,8 +84,8 @@ impl Cause {
                  had no quorum"
             ),
             Cause::NotRenewed => format!("{name} did not renew its lease for {ttl}"),
-            Cause::DiskHung => format!("writes to the data directory of {name} hung"),
-            Cause::ServerHung => format!("PostgreSQL on {name} did not respond to new connections"),
+            Cause::DiskHung => format!("writes to the data directory of {name} hung or failed"),
+            Cause::ServerHung => format!("PostgreSQL on {name} could not serve its clients"),
             Cause::DaemonStopped => format!("the daemon on {name} was stopped"),
             Cause::Switchover => "an operator requested a switchover".into(),
             Cause::ScheduledSwitchover => "a scheduled switchover was due".into(),
@@ -132,10 +132,15 @@ impl Cause {
 
     /// Returns the reason for a `LeaseOver` command.
     pub(crate) fn expiry_reason(self, name: &str, ttl_ms: Millis) -> String {
+        self.expiry_reason_with(name, ttl_ms, "")
+    }
+
+    /// Like [`Cause::expiry_reason`], with the error that the holder reported, which may be empty.
+    pub(crate) fn expiry_reason_with(self, name: &str, ttl_ms: Millis, error: &str) -> String {
         let expired = format!("primary {name} has not renewed its lease for {}", duration(ttl_ms));
         match self {
             Cause::Unreachable | Cause::NotRenewed => self.reason(&expired, ""),
-            _ => self.reason(&format!("{expired}: {}", self.describe(name, ttl_ms)), ""),
+            _ => self.reason(&format!("{expired}: {}", self.describe(name, ttl_ms)), error),
         }
     }
 

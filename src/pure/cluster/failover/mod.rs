@@ -4,6 +4,7 @@ pub mod data_loss;
 pub(crate) mod detach;
 pub mod eligibility;
 pub mod failsafe;
+pub mod health;
 pub mod last_leader;
 pub(crate) mod leader_history;
 pub mod pause;

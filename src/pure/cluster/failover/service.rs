@@ -1,10 +1,9 @@
-//! Decides when a server that is running no longer serves, and for how long it has not.
+//! Measures for how long a server has been down although its postmaster may be running.
 //!
 //! A server that is starting or recovering from a crash has `primary_start_timeout` to return, as
-//! in Patroni. A server that is up, but hangs or fails every login, has only `ttl`.
+//! in Patroni. [`super::health`] has the rule for a server that is up.
 use crate::cluster::Millis;
 use crate::cluster::facts::{Facts, Phase};
-use crate::config::Dynamic;
 
 /// The time since which a server has been out of service.
 #[derive(Debug, Default)]
@@ -29,10 +28,10 @@ impl Downtime {
             Phase::Idle => follows,
             _ => return *self = Downtime::default(),
         };
-        self.is_down = should_serve && !own.serves();
+        self.is_down = should_serve && !own.responds();
         let has_relapsed = self.is_down && self.back_since.is_some();
         self.is_looping |= has_relapsed && self.since.is_some_and(|since| now > since + ttl_ms);
-        self.back_since = own.serves().then(|| self.back_since.unwrap_or(now));
+        self.back_since = own.responds().then(|| self.back_since.unwrap_or(now));
         if self.is_down {
             self.since.get_or_insert(now);
         } else if self.back_since.is_some_and(|since| now >= since + ttl_ms) {
@@ -45,42 +44,6 @@ impl Downtime {
     pub(crate) fn exceeds(&self, now: Millis, limit_ms: Millis) -> bool {
         (self.is_down || self.is_looping)
             && self.since.is_some_and(|since| now > since.saturating_add(limit_ms))
-    }
-}
-
-/// The result of a test login.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Login {
-    /// The login succeeded, or was refused for a reason that a failover would not remove, such as a
-    /// wrong password or the connection limit.
-    Answered,
-    /// The server failed the login because of its disk, its memory or damaged data.
-    Failed,
-    /// No session was started in time. The cause may be a lock or a saturated host.
-    Unanswered,
-}
-
-/// Tracks how long the test logins have been unsuccessful.
-#[derive(Debug, Default)]
-pub struct Logins {
-    failing_since: Option<Millis>,
-}
-
-impl Logins {
-    /// Records a login, and returns true if new clients count as being locked out.
-    pub fn observe(&mut self, now: Millis, login: Login, dynamic: &Dynamic) -> bool {
-        let limit_ms = match login {
-            Login::Answered => None,
-            Login::Failed => Some(dynamic.ttl_ms),
-            Login::Unanswered => Some(dynamic.primary_start_timeout_ms.max(4 * dynamic.ttl_ms)),
-        };
-        self.failing_since = limit_ms.map(|_| self.failing_since.unwrap_or(now));
-        self.failing_since.zip(limit_ms).is_some_and(|(since, limit_ms)| now >= since + limit_ms)
-    }
-
-    pub fn are_failing(&self) -> bool {
-        self.failing_since.is_some()
     }
 }
 
@@ -122,13 +85,10 @@ mod tests {
         ]));
     }
 
+    /// Otherwise `primary_start_timeout` would end the hold-off after a failover.
     #[test]
-    fn slow_logins_are_tolerated_longer_than_failed_ones() {
-        let locked_out_after = |login| {
-            let (mut logins, dynamic) = (Logins::default(), Dynamic::default());
-            (0..1000).find(|second| logins.observe(second * 1000, login, &dynamic))
-        };
-        let seconds = [Login::Answered, Login::Failed, Login::Unanswered].map(locked_out_after);
-        assert_eq!(seconds, [None, Some(5), Some(300)]);
+    fn server_with_an_outage_is_not_down() {
+        let (phase, sql) = (Phase::Leading, Some(SqlFacts::default()));
+        assert!(!is_overdue(vec![Facts { phase, sql, disk_hangs: true, ..Facts::default() }; 60]));
     }
 }

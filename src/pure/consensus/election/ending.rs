@@ -91,7 +91,8 @@ pub fn explain(
             if let Some(lease) = &ctx.cluster.lease {
                 let name = ctx.name_of(lease.holder).or_else(|| last_winner(ctx.cluster));
                 let cause = expiry_cause(ctx, (gossip, seen), lease.holder);
-                *reason = cause.expiry_reason(name.unwrap_or("unknown"), lease.ttl_ms);
+                let error = seen.describe_hang(cause);
+                *reason = cause.expiry_reason_with(name.unwrap_or("unknown"), lease.ttl_ms, error);
             }
             return;
         }

@@ -1,6 +1,7 @@
 //! Tracks the last leader's highest reported WAL position on every member.
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::cause::Cause;
+use crate::cluster::failover::health;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::state::ClusterState;
 use crate::cluster::{Millis, RaftId};
@@ -18,6 +19,10 @@ pub struct LeaderSeen {
     recovering: Option<(u64, RaftId)>,
     /// The last hang that a lease holder reported: its epoch, the time of the report, and what hung.
     hang: Option<(u64, Millis, Cause)>,
+    /// The holder's description of that hang. Empty if it gave none.
+    hang_text: String,
+    /// The epoch of the current lease, and the time of the first report of its holder.
+    lease_since: Option<(u64, Millis)>,
     /// The current or last outage of a lease holder whose postmaster kept running.
     outage: Option<Outage>,
 }
@@ -79,6 +84,19 @@ impl LeaderSeen {
         (epoch == lease.epoch && (is_recent || is_reachable)).then_some(cause)
     }
 
+    /// Returns the holder's description of its last hang if that is the `cause`, or else "".
+    pub(crate) fn describe_hang(&self, cause: Cause) -> &str {
+        if self.hang.is_some_and(|(_, _, hang)| hang == cause) { &self.hang_text } else { "" }
+    }
+
+    /// Returns true if the lease holder has the fault of its predecessor, and took over so recently
+    /// that it must not give way.
+    pub(crate) fn holds_off(&self, ctx: &Context, holder: &Facts) -> bool {
+        let since = self.lease_since.filter(|(epoch, _)| *epoch == ctx.cluster.epoch);
+        let held_ms = since.map_or(0, |(_, at)| ctx.now.saturating_sub(at));
+        health::cause_of(holder).is_some_and(|it| held_ms < health::hold_off_ms(ctx.cluster, it))
+    }
+
     /// Records the lease holder's position, so that the lag of candidates can be evaluated after it
     /// fails.
     pub fn observe(&mut self, ctx: &Context, facts: &Facts) {
@@ -86,9 +104,11 @@ impl LeaderSeen {
             self.learn(facts.last_leader);
         }
         if ctx.lease_is(facts.raft_id, ctx.cluster.epoch) {
-            if facts.hangs() {
-                let cause = if facts.disk_hangs { Cause::DiskHung } else { Cause::ServerHung };
+            self.lease_since.take_if(|(epoch, _)| *epoch != ctx.cluster.epoch);
+            self.lease_since.get_or_insert((ctx.cluster.epoch, ctx.now));
+            if let Some(cause) = health::cause_of(facts) {
                 self.hang = Some((ctx.cluster.epoch, ctx.now, cause));
+                self.hang_text = health::outage_of(facts, cause).unwrap_or_default().to_owned();
             } else if facts.sql.is_some() && self.hang(ctx, false).is_none() {
                 // PostgreSQL responds more than one ttl after the hang, so it has recovered.
                 // An earlier report may still contain SQL facts from before the hang.

@@ -184,8 +184,8 @@ fn not_serving(snapshot: &Snapshot, name: &str, report: Option<&Facts>) -> Outag
 fn holder_state(report: Option<&Facts>) -> String {
     let state = match report {
         None => "is unreachable",
-        Some(facts) if facts.disk_hangs => "has a full or hung disk",
-        Some(facts) if facts.postmaster_hangs => "does not respond to new connections",
+        Some(facts) if facts.disk_hangs => "has a full, failed or hung disk",
+        Some(facts) if facts.postmaster_hangs => "cannot serve its clients",
         Some(facts) => match facts.phase {
             Phase::Promoting => "is being promoted",
             Phase::Recovering => "is restarting PostgreSQL after a crash",

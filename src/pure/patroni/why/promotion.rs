@@ -167,7 +167,7 @@ impl<'a> Contest<'a> {
 pub(super) fn phrase(why: &Ineligible) -> String {
     match why {
         Ineligible::NotHeard => "is unreachable".into(),
-        Ineligible::DiskHangs => "has a full or hung disk".into(),
+        Ineligible::DiskHangs => "has a full, failed or hung disk".into(),
         Ineligible::Lags { lag_bytes, .. } => {
             format!("is {} behind, which exceeds maximum_lag_on_failover", size(*lag_bytes))
         }

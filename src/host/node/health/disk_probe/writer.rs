@@ -4,8 +4,8 @@
 //! writes. The child is reused, because starting one costs several times as much as the write. It
 //! keeps no file open between probes, and exits when the daemon does.
 //!
-//! Its standard input is a socket. A request is a path and a NUL byte. The response is an error
-//! message, which is empty on success, and a NUL byte.
+//! Its standard input is a socket. A request is a path and a NUL byte; the path of a directory ends
+//! with a slash. The response is an error number in decimal, or nothing on success, and a NUL byte.
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, BufRead as _, Write as _};
@@ -15,27 +15,44 @@ use std::os::unix::net;
 use std::path::Path;
 use std::process::Stdio;
 
-use rustix::process::{Gid, Uid};
+use rustix::process::{Gid, Pid, Signal, Uid, kill_process};
 use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 
+use crate::node::health::activity::Activity;
 use crate::os::account::Account;
 
 /// The first argument of `surus` that selects [`main`].
 pub const COMMAND: &str = "disk-probe";
 const BLOCK: [u8; 512] = [0; 512];
+/// A name that does not exist in a tested directory.
+const ABSENT: &str = "surus.absent";
+
+/// Returns true if the error concerns the whole file system and not only the probe's file.
+pub(in crate::node::health) fn is_fault_of_disk(error: &io::Error) -> bool {
+    use libc::{EIO, ENOTCONN, EROFS, ESTALE, EUCLEAN};
+    matches!(error.raw_os_error(), Some(EROFS | EIO | EUCLEAN | ESTALE | ENOTCONN))
+}
 
 /// A running writer process. Dropping this value kills it.
-pub(super) struct Writer {
+pub(in crate::node::health) struct Writer {
     child: Child,
     socket: BufReader<UnixStream>,
 }
 
 impl Writer {
+    /// Returns `idle` if it is still running, and otherwise a new writer.
+    pub(in crate::node::health) fn reuse_or_start(
+        mut idle: Option<Writer>,
+        account: Option<&Account>,
+    ) -> io::Result<Writer> {
+        idle.take_if(Writer::is_running).map_or_else(|| Writer::start(account), Ok)
+    }
+
     /// Starts a writer that runs as `account`, or as the daemon's OS user if there is none.
-    pub(super) fn start(account: Option<&Account>) -> io::Result<Writer> {
+    fn start(account: Option<&Account>) -> io::Result<Writer> {
         let (ours, theirs) = net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let mut command = command(account);
@@ -45,21 +62,46 @@ impl Writer {
         Ok(Writer { child: command.spawn()?, socket: BufReader::new(UnixStream::from_std(ours)?) })
     }
 
-    pub(super) fn is_running(&mut self) -> bool {
+    fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Writes and flushes one block in the file `path`. Returns the disk's error message, if any.
+    /// Returns a function that tells whether a missing response is due to the disk. That is not the
+    /// case if the writer is waiting for a CPU, or if it was stopped, in which case it is resumed.
+    /// The function must not outlive the writer, whose PID could then be reused.
+    pub(in crate::node::health) fn blocked_check(&self) -> impl Fn() -> bool + use<> {
+        let pid = self.child.id().and_then(|pid| Pid::from_raw(pid as i32));
+        move || {
+            let activity = pid.and_then(|pid| Some((pid, Activity::of(pid.as_raw_pid())?)));
+            let Some((pid, activity)) = activity else { return false };
+            if activity.is_stopped() {
+                kill_process(pid, Signal::CONT).ok();
+            }
+            !activity.is_stopped() && !activity.is_runnable()
+        }
+    }
+
+    /// Like [`Writer::write`], but tests the file system of a directory without writing to it.
+    pub(in crate::node::health) async fn test_directory(
+        &mut self,
+        dir: &Path,
+    ) -> io::Result<Option<io::Error>> {
+        self.write(&dir.join("")).await
+    }
+
+    /// Writes and flushes one block in the file `path`. Returns the disk's error, if any.
     ///
     /// # Errors
     /// Returns an error if the writer has exited, in which case the disk was not tested.
-    pub(super) async fn write(&mut self, path: &Path) -> io::Result<Option<String>> {
+    pub(super) async fn write(&mut self, path: &Path) -> io::Result<Option<io::Error>> {
         self.socket.write_all(&[path.as_os_str().as_bytes(), b"\0"].concat()).await?;
         let mut response = Vec::new();
         self.socket.read_until(0, &mut response).await?;
         match response.pop() {
-            Some(0) if response.is_empty() => Ok(None),
-            Some(0) => Ok(Some(String::from_utf8_lossy(&response).into_owned())),
+            Some(0) => Ok(String::from_utf8_lossy(&response)
+                .parse()
+                .ok()
+                .map(io::Error::from_raw_os_error)),
             _ => Err(io::Error::other("the probe's process exited")),
         }
     }
@@ -112,8 +154,11 @@ fn serve() -> io::Result<()> {
         request.clear();
         requests.read_until(0, &mut request)?;
         let Some((0, path)) = request.split_last() else { return Ok(()) };
-        let written = write_block(Path::new(OsStr::from_bytes(path)));
-        let response = written.map_or_else(|error| format!("{error}\0"), |()| "\0".into());
+        let probe = if path.ends_with(b"/") { test_directory } else { write_block };
+        let error = probe(Path::new(OsStr::from_bytes(path))).err();
+        // Only a write of zero bytes fails without an error number.
+        let number = error.map(|error| error.raw_os_error().unwrap_or(libc::ENOSPC));
+        let response = number.map_or("\0".into(), |number| format!("{number}\0"));
         (&socket).write_all(response.as_bytes())?;
     }
 }
@@ -123,6 +168,15 @@ fn write_block(path: &Path) -> io::Result<()> {
     let mut file = File::create(path)?;
     file.write_all(&BLOCK)?;
     file.sync_all()
+}
+
+/// The kernel obtains write access to the file system before it looks up a name to remove. That
+/// blocks on a frozen file system and fails on a read-only one. The flush reaches the device.
+fn test_directory(dir: &Path) -> io::Result<()> {
+    match std::fs::remove_file(dir.join(ABSENT)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => File::open(dir)?.sync_all(),
+    }
 }
 
 #[cfg(test)]
@@ -148,10 +202,13 @@ mod tests {
         let path = dir.path().join("probe");
         let mut writer = Writer::start(None).expect("the writer starts");
         for _ in 0..3 {
-            assert_eq!(writer.write(&path).await.expect("a response"), None);
+            assert!(writer.write(&path).await.expect("a response").is_none());
             assert_eq!(std::fs::read(&path).expect("the file exists"), BLOCK);
             std::fs::remove_file(&path).expect("the file exists");
-            assert!(writer.write(dir.path()).await.expect("a response").is_some());
+            let error = writer.write(dir.path()).await.expect("a response").expect("an error");
+            assert!(error.kind() == io::ErrorKind::IsADirectory && !is_fault_of_disk(&error));
+            assert!(writer.test_directory(dir.path()).await.expect("a response").is_none());
+            assert_eq!(dir.path().read_dir().expect("the directory exists").count(), 0);
         }
         assert!(writer.is_running());
     }
@@ -161,6 +218,21 @@ mod tests {
     #[test]
     fn probe_block_is_flushed() {
         assert!(write_block(Path::new("/dev/null")).is_err());
+    }
+
+    #[tokio::test]
+    async fn stopped_writer_is_resumed_and_is_not_blocked_by_the_disk() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut writer = Writer::start(None).expect("the writer starts");
+        let pid = writer.child.id().expect("the writer is running") as i32;
+        kill_process(Pid::from_raw(pid).expect("a PID"), Signal::STOP).expect("a signal");
+        let (limit, is_stopped) = (std::time::Duration::from_secs(30), || {
+            Activity::of(pid).is_some_and(Activity::is_stopped)
+        });
+        assert!(crate::node::testing::within(limit, is_stopped).await);
+        assert!(!writer.blocked_check()());
+        let tested = tokio::time::timeout(limit, writer.test_directory(dir.path())).await;
+        assert!(matches!(tested, Ok(Ok(None))));
     }
 
     #[tokio::test]

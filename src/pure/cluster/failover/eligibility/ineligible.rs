@@ -14,7 +14,7 @@ pub enum Ineligible {
     Nofailover,
     WatchdogUnusable,
     DiskHangs,
-    /// The postmaster does not respond to new connections, although existing sessions may continue.
+    /// The postmaster or the logging collector hangs, or logins fail.
     PostmasterHangs,
     /// The operator's `pre_promote` script failed within the last ttl.
     PrePromoteFailed {
@@ -117,9 +117,7 @@ impl fmt::Display for Ineligible {
             Ineligible::Nofailover => "is tagged nofailover",
             Ineligible::WatchdogUnusable => "requires a watchdog that is unusable",
             Ineligible::DiskHangs => "cannot write to the disk of its data directory",
-            Ineligible::PostmasterHangs => {
-                "has a postmaster that does not respond to new connections"
-            }
+            Ineligible::PostmasterHangs => "runs a PostgreSQL server that cannot serve its clients",
             Ineligible::PrePromoteFailed { at } => {
                 return write!(f, "failed its pre_promote at {at}");
             }
