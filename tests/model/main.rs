@@ -6,5 +6,6 @@
 mod failsafe;
 mod lease;
 mod log;
+mod stall;
 mod suspension;
 mod sync;

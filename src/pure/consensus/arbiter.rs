@@ -24,6 +24,8 @@ pub struct Arbiter {
     pub(super) membership: Membership,
     /// The timing of leader changes.
     timing: Timing,
+    /// Whether a renewal could be acknowledged at the last input.
+    can_acknowledge: bool,
 }
 
 /// The observations that every member retains for the next decision.
@@ -43,6 +45,17 @@ impl Arbiter {
             election: Election::new(now),
             membership: Membership::new(now),
             timing: Timing::default(),
+            can_acknowledge: true,
+        }
+    }
+
+    /// Determines whether a renewal could be acknowledged now, which requires a responding majority
+    /// of `voters`. The lease expires only in such time (P8). Called after every input.
+    pub(super) fn track_stalls(&mut self, ctx: &Context, voters: &[RaftId]) {
+        self.can_acknowledge =
+            self.membership.reach.has_majority(ctx, voters) && !self.lease.awaits_disk();
+        if self.can_acknowledge {
+            self.lease.detect_suspension(ctx.now, ctx.ttl_ms());
         }
     }
 
@@ -94,9 +107,6 @@ impl Arbiter {
 
     fn watch_lease(&mut self, ctx: &Context, lease: &Lease, seen: &LeaderSeen) -> Option<Command> {
         self.election.reset();
-        if ctx.cluster.failsafe.is_some() {
-            self.lease.detect_suspension(ctx.now, lease.ttl_ms);
-        }
         let is_kept = ctx.cluster.keeps_lease(lease.epoch);
         if is_kept {
             self.lease.cancel_expiry();
@@ -105,7 +115,8 @@ impl Arbiter {
             self.election.clear_proposal();
             return None;
         }
-        if !self.election.may_propose(ctx.now) {
+        // An entry that cannot be committed now would end the lease when the stall is over.
+        if !self.can_acknowledge || !self.election.may_propose(ctx.now) {
             return None;
         }
         self.lease.end(lease.epoch);

@@ -7,6 +7,11 @@ use crate::config::Dynamic;
 /// Raft ticks per wakeup. A tick rarely triggers anything, and wakeups dominate idle CPU time.
 pub const TICKS_PER_WAKEUP: u64 = 2;
 
+/// Returns the interval between two ticks for this ttl, in ms.
+pub(crate) fn tick_interval(ttl_ms: Millis) -> Millis {
+    TICKS_PER_WAKEUP * (ttl_ms / 50).clamp(40, 250)
+}
+
 /// Identity and configuration of this node.
 pub struct Settings {
     /// The Raft ID, which is generated once per state directory.
@@ -68,7 +73,7 @@ impl<'a> Context<'a> {
     /// effective ttl, because an election (10 to 20 Raft ticks) must fit into the remainder of the
     /// holder's lease when the arbiter fails.
     pub fn tick_every(&self) -> Millis {
-        TICKS_PER_WAKEUP * (self.ttl_ms() / 50).clamp(40, 250)
+        tick_interval(self.ttl_ms())
     }
 
     /// Returns the time in ms within which a live peer responds. It is longer than two Raft

@@ -94,6 +94,7 @@ impl Consensus {
             if consequence.creation_failed {
                 self.evidence.creation.failed(self.clock.now);
             }
+            self.evidence.seen.record_lapse(self.agreed.ending().and_then(ending::Ending::lapse));
             if consequence.created {
                 // WAL positions from an earlier creation attempt are meaningless for this cluster.
                 self.evidence.seen = LeaderSeen::default();
@@ -154,6 +155,7 @@ impl Consensus {
             self.raft.record_quorum(ctx.now);
         }
         if ctx.role.is_settled {
+            arbiter.track_stalls(&ctx, self.raft.voters());
             let log = self.raft.group().map(Group::log);
             let unapplied = log.map(|log| log.after(ctx.cluster.applied)).unwrap_or_default();
             let waits = arbiter.prepare_handover(&ctx, unapplied, &mut self.gossip, &mut self.out);

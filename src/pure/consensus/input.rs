@@ -66,7 +66,11 @@ impl Consensus {
         }
         self.joining.greeting_received(&greeting);
         self.joining.resend_genesis(&mut self.out, &greeting);
+        let is_holder = ctx.lease_is(greeting.id, ctx.cluster.epoch);
         self.gossip.on_handshake(&ctx, &mut self.out, greeting);
+        if let Some(group) = self.raft.group_mut().filter(|_| is_holder) {
+            group.announce_leader();
+        }
     }
 
     fn peer_disconnected(&mut self, id: RaftId) {

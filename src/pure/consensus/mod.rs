@@ -165,6 +165,7 @@ impl Consensus {
     /// leader.
     pub fn tick_every(&self) -> Millis {
         let every = self.context().tick_every();
+        let every = self.group().map_or(every, |group| group.wakeup_interval(every));
         let end = self.lease_not_before().map_or(0, |(_, not_before)| not_before);
         if end > self.clock.now { every.min(end - self.clock.now) } else { every }
     }

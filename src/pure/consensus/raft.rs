@@ -100,7 +100,7 @@ impl Raft {
     pub fn tick(&mut self, ctx: &Context) {
         let stuck = self.stuck_since().is_some_and(|since| ctx.now > since + ctx.stuck_ms());
         if let Some(group) = self.group_mut() {
-            (0..TICKS_PER_WAKEUP).for_each(|_| group.tick(stuck));
+            group.wake_up(TICKS_PER_WAKEUP, stuck);
         }
     }
 

@@ -28,7 +28,7 @@ fn lease_passes_to_another_node_after_holder_dies() {
     assert!(net.now < died + 3500, "took {} ms", net.now - died);
 }
 
-/// With regular ticks at the default ttl, the expiry would be detected up to 200 ms late.
+/// With regular ticks at the default ttl, the expiry would be detected up to 400 ms late.
 #[test]
 fn arbiter_ticks_at_lease_expiry() {
     let mut net = Net::new(3);

@@ -7,6 +7,7 @@ mod lease;
 mod links;
 mod members;
 mod no_quorum;
+mod stalls;
 mod tokens;
 mod versions;
 mod votes;

@@ -9,8 +9,21 @@ use crate::postgres::wal::lsn::Lsn;
 
 /// Returns the winner's ID and a verdict for each member.
 pub fn rank(election: &Election, candidates: &[Candidate]) -> (Option<u64>, Vec<Verdict>) {
+    rank_after(election, candidates, None)
+}
+
+/// Like [`rank`], but `last_primary` wins a tie that the names would otherwise decide.
+pub(crate) fn rank_after(
+    election: &Election,
+    candidates: &[Candidate],
+    last_primary: Option<u64>,
+) -> (Option<u64>, Vec<Verdict>) {
+    let score = |candidate: &Candidate| {
+        let was_primary = last_primary == Some(candidate.id);
+        evaluate(election, candidates, candidate).map(|score| Score { was_primary, ..score })
+    };
     let evaluated: Vec<(&Candidate, Result<Score, Ineligible>)> =
-        candidates.iter().map(|c| (c, evaluate(election, candidates, c))).collect();
+        candidates.iter().map(|c| (c, score(c))).collect();
     let best = evaluated
         .iter()
         .filter_map(|(c, j)| j.as_ref().ok().map(|score| (score, *c)))
@@ -35,7 +48,8 @@ pub fn furthest<'a>(
 }
 
 /// The sort key of a candidate. The criteria, in order, are: named by the operator, no failed
-/// promotion, timeline, WAL position, number of ready logical slots, site, and priority.
+/// promotion, timeline, WAL position, number of ready logical slots, site, priority, and having
+/// been the primary.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score {
     wanted: bool,
@@ -49,6 +63,7 @@ struct Score {
     /// Whether the member is in the preferred site.
     in_site: bool,
     priority: i64,
+    was_primary: bool,
 }
 
 impl Score {
@@ -71,7 +86,8 @@ fn evaluate(
     let site = election.cluster.preferred_site();
     let in_site = site.is_some() && candidate.member.site() == site;
     let planned = (election.leader_runs && site.is_some()).then_some((slots, in_site));
-    Ok(Score { wanted, failed, planned, timeline, position, slots, in_site, priority })
+    let was_primary = false;
+    Ok(Score { wanted, failed, planned, timeline, position, slots, in_site, priority, was_primary })
 }
 
 /// Returns the timeline of this member's last failed promotion, or 0 if there was none or a leader
@@ -145,6 +161,7 @@ fn reason_for_winning(own: &Score, others: &[(&Score, &str)], site: &str) -> Str
         () if own.slots != other.slots => "because it has more logical slots ready".to_owned(),
         () if own.in_site != other.in_site => format!("because it is in site {site}"),
         () if own.priority != other.priority => "by failover_priority".to_owned(),
+        () if own.was_primary => "because it was the primary".to_owned(),
         () => "by name".to_owned(),
     };
     format!("ties with {name} at {} and is chosen {criterion}", own.position)
@@ -171,6 +188,9 @@ fn reason_for_losing(own: &Score, winner: &Score, name: &str, site: &str) -> Str
     }
     if winner.in_site != own.in_site {
         return format!("ties with {name}, which is preferred because it is in site {site}");
+    }
+    if winner.priority == own.priority && winner.was_primary {
+        return format!("ranks equally with {name}, which was the primary");
     }
     if winner.priority == own.priority {
         return format!("ranks equally with {name}, whose name sorts first");

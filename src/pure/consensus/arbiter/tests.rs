@@ -2,7 +2,7 @@ use super::*;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::failover::last_leader::LastLeader;
-use crate::cluster::state::{ClusterState, Failsafe, Member, Pause};
+use crate::cluster::state::{ClusterState, Member, Pause};
 use crate::consensus::context::Example;
 use crate::postgres::wal::lsn::Lsn;
 
@@ -46,14 +46,41 @@ fn lease_expiry_records_position_of_its_holder_only() {
 /// Spec: PA-40.
 #[test]
 fn lease_expires_during_pause_only_if_leader_declared_down() {
-    let ends = |leader_is_down, failsafe| {
+    let ends = |leader_is_down| {
         let lease = Some(Lease::new(2, 4, 2_000, Purpose::Lead));
         let pause = Some(Pause { leader_is_down, ..Pause::default() });
-        let cluster = ClusterState { lease, pause, failsafe, last_pause: 20, ..cluster() };
+        let cluster = ClusterState { lease, pause, last_pause: 20, ..cluster() };
         next(&mut Arbiter::new(2, 0), cluster, LastLeader::default()).0.is_some()
     };
-    assert_eq!([None, Some(3), Some(4)].map(|down| ends(down, None)), [false, false, true]);
-    assert!(!ends(Some(4), Some(Failsafe::default())), "the arbiter may have been suspended");
+    assert_eq!([None, Some(3), Some(4)].map(ends), [false, false, true]);
+}
+
+/// Member 2 holds a lease of 2 s and is silent from time 0. Member 3 is the other voter (P8).
+#[test]
+fn lease_expires_only_while_arbiter_can_acknowledge() {
+    let ends_at = |is_stalled: &dyn Fn(&mut Arbiter, Millis) -> bool| {
+        let lease = Some(Lease::new(2, 4, 2_000, Purpose::Lead));
+        let example = Example::of(ClusterState { lease, ..cluster() });
+        let (mut evidence, mut gossip) = (Evidence::default(), Gossip::new(1));
+        let mut arbiter = Arbiter::new(2, 0);
+        (0..20_000).step_by(20).find(|now| {
+            if !is_stalled(&mut arbiter, *now) {
+                arbiter.membership.reach.record_response(*now, 3);
+            }
+            let (ctx, out) = (example.at(*now), &mut Outbox::default());
+            arbiter.track_stalls(&ctx, &[1, 2, 3]);
+            arbiter.arbitrate(&ctx, (&mut evidence, &mut gossip), out).is_some()
+        })
+    };
+    assert_eq!(ends_at(&|_, _| false), Some(2_020));
+    assert_eq!(ends_at(&|_, now| (1_000..9_000).contains(&now)), Some(9_820), "no majority");
+    let disk_stalls = |arbiter: &mut Arbiter, now| {
+        if now == 1_000 {
+            arbiter.lease.confirmed(31, Vec::new());
+        }
+        false
+    };
+    assert_eq!(ends_at(&disk_stalls), None, "entry 31 is not applied");
 }
 
 /// The leader continues, and its renewals are confirmed again.

@@ -5,7 +5,7 @@ use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
 use crate::cluster::failover::eligibility::{Candidate, Election};
-use crate::cluster::failover::rank::{furthest, rank};
+use crate::cluster::failover::rank::{furthest, rank, rank_after};
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::standby::peer::NAMED_BY_OPERATOR;
 use crate::cluster::state::{Decision, Verdict};
@@ -59,7 +59,8 @@ fn ranked<'a>(
 ) -> (Option<RaftId>, Vec<Verdict>) {
     let timelines = seen.last_leader(ctx.cluster).timelines(ctx.cluster);
     let election = election(ctx, seen, &timelines, wanted);
-    let all = rank(&election, &candidates(ctx, &fresh, |_| true));
+    let last_primary = seen.interrupted_primary(ctx.cluster);
+    let all = rank_after(&election, &candidates(ctx, &fresh, |_| true), last_primary);
     // A primary that gave way in a crash loop may run as a standby, but would fail again.
     let Some(failed) = all.0.filter(|id| wanted.is_none() && seen.was_down(ctx.cluster, *id))
     else {
@@ -139,9 +140,12 @@ fn election<'a>(
 mod tests {
     use super::*;
     use crate::cluster::facts::sql::SqlFacts;
+    use crate::cluster::failover::cause::Cause;
     use crate::cluster::failover::last_leader::LastLeader;
+    use crate::cluster::state::command::Command;
     use crate::cluster::state::{ClusterState, FailoverRequest, Lease, Member, Purpose, Sync};
     use crate::consensus::context::{Example, Role, Settings};
+    use crate::consensus::election::ending::Ending;
     use crate::consensus::io::Outbox;
     use crate::consensus::message::Greeting;
     use crate::postgres::state::PgState;
@@ -215,6 +219,32 @@ mod tests {
             next_leader(&example.at(1), &LeaderSeen::default(), fresh)
         };
         assert_eq!([next(&[1, 2]), next(&[2]), next(&[])], [Some(1), Some(2), None]);
+    }
+
+    /// A change of primary has a cost, but a primary that gave way must not return for that reason.
+    #[test]
+    fn last_primary_wins_tie_unless_it_gave_way() {
+        let chosen = |cause: Cause, ahead: Lsn| {
+            let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
+            let mut cluster = ClusterState { lease, epoch: 4, ..two_members() };
+            let reason = cause.expiry_reason("n2", 6_000);
+            let over = Command::LeaseOver { epoch: 4, reason, last: None, judged_at: None };
+            let mut seen = LeaderSeen::default();
+            seen.record_lapse(Ending::of(&cluster, &over).and_then(|it| it.lapse()));
+            cluster.apply(1, over);
+            let (example, mut facts) = (Example::of(cluster), [standby(1), standby(2)]);
+            facts[0].sql.iter_mut().for_each(|sql| sql.receive_lsn = ahead);
+            let fresh = |id: RaftId| facts.iter().find(|it| it.raft_id == id);
+            let (_, verdicts) = ranked(&example.at(1), &seen, fresh, None);
+            let winner = verdicts.into_iter().find(|it| it.outcome == "chosen").expect("a winner");
+            format!("{} {}", winner.member, winner.rule)
+        };
+        assert_eq!(
+            chosen(Cause::Unreachable, Lsn(0)),
+            "n2 ties with n1 at 0/0 and is chosen because it was the primary"
+        );
+        assert_eq!(chosen(Cause::Unreachable, Lsn(8)), "n1 is furthest ahead");
+        assert_eq!(chosen(Cause::DiskHung, Lsn(0)), "n1 ties with n2 at 0/0 and is chosen by name");
     }
 
     /// The last leader was partitioned before the switch point of its timeline was recorded.

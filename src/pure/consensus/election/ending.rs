@@ -1,7 +1,7 @@
 //! Determines why a lease ended, and adds that to the arbiter's next decision.
 //!
 //! Every member remembers the last end of a lease that it applied, because any member may be the
-//! arbiter that chooses the successor. Nothing here affects who is chosen or when.
+//! arbiter that chooses the successor. The cause affects the choice only in a tie.
 use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
 use crate::cluster::cutover::{Change, Step};
@@ -64,6 +64,12 @@ impl Ending {
             _ => None,
         };
         Some(Ending { epoch: lease.epoch, previous, selected })
+    }
+
+    /// Returns the epoch and the holder's name if the lease ended only for lack of renewals.
+    pub(crate) fn lapse(&self) -> Option<(u64, String)> {
+        let is_lapse = matches!(self.previous.cause, Cause::Unreachable | Cause::NotRenewed);
+        is_lapse.then(|| (self.epoch, self.previous.name.clone()))
     }
 }
 

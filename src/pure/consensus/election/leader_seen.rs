@@ -25,6 +25,8 @@ pub struct LeaderSeen {
     lease_since: Option<(u64, Millis)>,
     /// The current or last outage of a lease holder whose postmaster kept running.
     outage: Option<Outage>,
+    /// The epoch and the holder's name of the last lease, if it ended only for lack of renewals.
+    lapse: Option<(u64, String)>,
 }
 
 /// A series of reports in which the server of a lease holder did not serve.
@@ -57,6 +59,19 @@ impl LeaderSeen {
     /// Returns true if `id` held the last lease and let it expire because its server was down.
     pub(crate) fn was_down(&self, cluster: &ClusterState, id: RaftId) -> bool {
         self.outage.is_some_and(|it| (it.epoch, it.holder) == (cluster.epoch, id) && it.is_long)
+    }
+
+    /// Records the epoch and the holder of the last lease if it ended only for lack of renewals.
+    pub(crate) fn record_lapse(&mut self, lapse: Option<(u64, String)>) {
+        self.lapse = lapse;
+    }
+
+    /// Returns the last primary, unless it gave up its lease or its server failed.
+    pub(super) fn interrupted_primary(&self, cluster: &ClusterState) -> Option<RaftId> {
+        let (_, name) = self.lapse.as_ref().filter(|(epoch, _)| *epoch == cluster.epoch)?;
+        let (id, _) = cluster.member_named(name)?;
+        let has_hung = self.hang.is_some_and(|(epoch, ..)| epoch == cluster.epoch);
+        (!has_hung && !self.failed_to_recover(cluster, id)).then_some(id)
     }
 
     /// Tracks the outage of the lease holder. Short periods of service do not end it.

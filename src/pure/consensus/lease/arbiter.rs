@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::arithmetic::{Ack, ExpiryTimer, Renewal};
 use crate::cluster::state::Lease;
 use crate::cluster::{Millis, RaftId};
-use crate::consensus::context::Context;
+use crate::consensus::context::{Context, tick_interval};
 
 /// The maximum number of renewals in flight. A holder sends only a few per ttl.
 const RENEWALS_MAX: usize = 256;
@@ -22,7 +22,7 @@ pub struct Arbiter {
     /// Rounds confirmed by a majority, kept until the preceding entries are applied on this node.
     confirmed: Vec<(u64, Vec<u8>)>,
     next_context: u64,
-    /// The time of the last lease check.
+    /// The last time at which this arbiter could acknowledge renewals.
     checked_at: Millis,
 }
 
@@ -44,7 +44,7 @@ impl Arbiter {
         self.term
     }
 
-    /// Returns the time at which the election was won, on this node's clock.
+    /// Returns the time at which the election was won, plus the duration of later stalls.
     pub fn won_at(&self) -> Millis {
         self.expiry.won_at
     }
@@ -60,14 +60,19 @@ impl Arbiter {
         now >= self.not_before(lease.epoch, lease.ttl_ms)
     }
 
-    /// Records a lease check, which happens after every input. An arbiter that was suspended has
-    /// received no renewals in the meantime, so it restarts the expiry timer. A leader that
-    /// continued in `failsafe_mode` then has a full ttl to renew its lease.
+    /// Records that this arbiter can acknowledge renewals. While it can, this is called at least
+    /// once per tick. A longer interval was a stall and does not count toward the expiry (P8).
     pub fn detect_suspension(&mut self, now: Millis, ttl_ms: Millis) {
-        if now > self.checked_at + ttl_ms / 2 {
-            self.expiry.won_at = now;
+        let interval = now.saturating_sub(self.checked_at);
+        if interval > 2 * tick_interval(ttl_ms) {
+            self.expiry.postpone(now, interval);
         }
         self.checked_at = now;
+    }
+
+    /// Returns true while a confirmed round waits for this node's disk.
+    pub(crate) fn awaits_disk(&self) -> bool {
+        !self.confirmed.is_empty()
     }
 
     /// Returns true if this arbiter has proposed to end the lease of `epoch`.
@@ -224,13 +229,16 @@ mod tests {
     }
 
     #[test]
-    fn suspended_arbiter_restarts_expiry_timer() {
-        let won_at = |check_times: [Millis; 2]| {
+    fn stall_of_arbiter_does_not_count_toward_expiry() {
+        let not_before = |granted_at, check_times: &[Millis]| {
             let mut arbiter = Arbiter::new(2, 0);
-            check_times.into_iter().for_each(|now| arbiter.detect_suspension(now, 6_000));
-            arbiter.won_at()
+            arbiter.granted(granted_at, 4);
+            check_times.iter().for_each(|now| arbiter.detect_suspension(*now, 10_000));
+            arbiter.not_before(4, 10_000)
         };
-        assert_eq!((won_at([3_000, 6_000]), won_at([3_000, 6_001])), (0, 6_001));
+        assert_eq!(not_before(100, &[400, 1_200]), 10_200, "one tick was late");
+        assert_eq!(not_before(100, &[400, 3_400, 3_800, 63_800]), 73_200);
+        assert_eq!(not_before(60_000, &[60_000]), 70_100, "the stall preceded the renewal");
     }
 
     #[test]

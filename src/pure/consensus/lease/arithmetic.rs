@@ -10,6 +10,11 @@ use crate::cluster::{Millis, NEVER};
 pub const MARGIN_MS: Millis = 700;
 /// The clock *rates* of two nodes differ by at most one part in `DRIFT`.
 const DRIFT: u64 = 100;
+/// The longest interval in ms between renewals. The expiry counts from the last renewal, so the
+/// interval is subtracted from the stall that the holder survives.
+const RENEW_MS_MAX: Millis = 750;
+/// The time in ms after which an unanswered renewal is repeated.
+const RETRY_MS: Millis = 200;
 /// The maximum number of unacknowledged renewals that are tracked.
 const SENT_MAX: usize = 64;
 
@@ -42,7 +47,8 @@ pub fn ttl_with_drift(ttl_ms: Millis) -> Millis {
     ttl_ms + ttl_ms.div_ceil(DRIFT)
 }
 
-/// Returns the interval between renewals, in ms.
+/// Returns the interval between renewals that is needed to keep a lease, in ms. A holder with a
+/// long ttl renews more often.
 pub fn renew_every(ttl_ms: Millis) -> Millis {
     (ttl_ms / 6).clamp(150, 2000)
 }
@@ -66,6 +72,8 @@ pub struct HeldLease {
     serial: u64,
     /// The local send time of the last renewal. `None` if none was sent yet or one is due at once.
     pub last_sent: Option<Millis>,
+    /// True if no acknowledgment has arrived since the last renewal was sent.
+    is_unanswered: bool,
     /// The ttl of the last renewal sent, and the ttl of the last renewal acknowledged.
     sent_ttl_ms: Millis,
     acked_ttl_ms: Option<Millis>,
@@ -105,7 +113,7 @@ impl HeldLease {
         if self.sent.len() > SENT_MAX {
             self.sent.pop_first();
         }
-        (self.last_sent, self.sent_ttl_ms) = (Some(now), ttl_ms);
+        (self.last_sent, self.sent_ttl_ms, self.is_unanswered) = (Some(now), ttl_ms, true);
         (self.serial, nonce)
     }
 
@@ -130,7 +138,7 @@ impl HeldLease {
         let Some((sent, carried, _)) = self.sent.remove(&serial) else { return false };
         let ttl_ms = carried.min(ttl_ms);
         self.latest = Some(latest_deadline(sent, ttl_ms));
-        self.acked_ttl_ms = Some(ttl_ms);
+        (self.acked_ttl_ms, self.is_unanswered) = (Some(ttl_ms), false);
         // The last report of the guard does not apply to the new deadline.
         self.bound = None;
         self.sent = self.sent.split_off(&serial);
@@ -163,7 +171,12 @@ impl HeldLease {
             0 => renew_every(shortest),
             _ => renew_every_with_watchdog(shortest),
         };
-        last + every
+        last + every.min(RENEW_MS_MAX)
+    }
+
+    /// Returns the time at which the last renewal is repeated, or [`NEVER`] if it was answered.
+    pub(super) fn retry_at(&self) -> Millis {
+        self.last_sent.filter(|_| self.is_unanswered).map_or(NEVER, |last| last + RETRY_MS)
     }
 
     /// Removes the deadline because the cluster is paused, until a later acknowledgment sets one
@@ -213,7 +226,7 @@ fn latest_deadline(sent: Millis, ttl_ms: Millis) -> Millis {
 /// The arbiter's timing state, which determines when a lease may be declared expired.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ExpiryTimer {
-    /// The time at which the election was won, on this node's clock.
+    /// The time at which the election was won, plus the duration of later stalls.
     pub won_at: Millis,
     /// The epoch and time of the last confirmed renewal or grant.
     confirmed: Option<(u64, Millis)>,
@@ -234,6 +247,14 @@ impl ExpiryTimer {
         }
         self.confirmed = Some((epoch, now));
         true
+    }
+
+    /// Delays the expiry by `ms`, but no further than a renewal at `now` would.
+    pub(super) fn postpone(&mut self, now: Millis, ms: Millis) {
+        let confirmed = self.confirmed.as_mut().map(|(_, at)| at);
+        for at in confirmed.into_iter().chain([&mut self.won_at]) {
+            *at += ms.min(now.saturating_sub(*at));
+        }
     }
 
     /// Returns the earliest time at which the lease `epoch` may be declared expired, given the

@@ -113,8 +113,9 @@ impl Holder {
             self.publish_deadline(ctx, out);
         }
         let ttl_ms = lease.renewal_ttl_ms();
-        let held = self.held.as_mut().filter(|held| held.is_due(ctx.now, ttl_ms))?;
         let has_arbiter = ctx.role.arbiter != 0;
+        let retries = |held: &HeldLease| has_arbiter && ctx.now >= held.retry_at();
+        let held = self.held.as_mut().filter(|it| it.is_due(ctx.now, ttl_ms) || retries(it))?;
         (has_arbiter || self.failsafe.is_needed(ctx, ttl_ms)).then(|| {
             let (serial, nonce) = held.renewal(ctx.now, ttl_ms);
             Renewal { epoch: held.epoch, serial, nonce }
@@ -133,15 +134,19 @@ impl Holder {
 
     /// Returns true if the deadline has passed while renewals were withheld.
     pub(super) fn has_yielded(&self, now: Millis) -> bool {
-        let yielding = self.held.as_ref().filter(|held| held.is_yielding);
-        yielding.and_then(HeldLease::deadline).is_some_and(|deadline| deadline <= now)
+        self.is_overdue(now) && self.held.as_ref().is_some_and(|held| held.is_yielding)
+    }
+
+    /// Returns true if the deadline has passed, so that the guard keeps PostgreSQL from running.
+    pub(super) fn is_overdue(&self, now: Millis) -> bool {
+        self.deadline().is_some_and(|deadline| deadline <= now)
     }
 
     /// Returns the time from which the holder needs ticks, for a renewal or an expiring promise.
     pub(crate) fn needs_ticks_at(&self, ttl_ms: Millis) -> Millis {
         match &self.held {
             _ if self.promised.record().is_some() => 0,
-            Some(held) => held.due_at(ttl_ms),
+            Some(held) => held.due_at(ttl_ms).min(held.retry_at()),
             None => NEVER,
         }
     }

@@ -13,7 +13,12 @@
 //! since the last renewal it confirmed, since the grant, and since it won its election. The last
 //! condition covers unknown renewals that an earlier arbiter confirmed. By quorum intersection, the
 //! majority round of such a renewal ended before one of the voters in this election voted, and
-//! therefore before the election was won.
+//! therefore before the election was won. Time in which the arbiter could not acknowledge a renewal
+//! is not counted (P8), which only delays the expiry.
+//!
+//! A deadline that has passed does not end the lease. The holder keeps renewing until the Raft log
+//! records the end. An acknowledgment proves that no later lease existed when the renewal was sent,
+//! so it gives the guard a new deadline of the same epoch.
 mod arbiter;
 pub mod arithmetic;
 pub mod failsafe;

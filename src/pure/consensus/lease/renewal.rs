@@ -63,11 +63,14 @@ impl Consensus {
     /// The decision is final at the deadline. Stopping PostgreSQL ends the hang, so a renewal would
     /// otherwise race with the expiry at the arbiter.
     ///
+    /// A hang after the deadline is no reason to yield, because the guard causes it (P8).
+    ///
     /// A guard that has no deadline because of a pause would not stop PostgreSQL. In that case
     /// renewals continue until an acknowledgment sets a deadline.
     fn should_yield_lease(&self) -> bool {
         let hangs = self.is_down_for_too_long()
             || self.gossip.facts_of(self.own.id).is_some_and(Facts::hangs);
+        let hangs = hangs && !self.holder.is_overdue(self.clock.now);
         let can_end =
             !self.cluster().lease_expiry_is_suspended() && self.holder.deadline() != Some(NEVER);
         can_end && (self.holder.has_yielded(self.clock.now) || hangs && self.has_successor())

@@ -88,6 +88,11 @@ impl Reach {
         is_due
     }
 
+    /// Returns true if a majority of `voters` has responded to the last heartbeats.
+    pub fn has_majority(&self, ctx: &Context, voters: &[RaftId]) -> bool {
+        voters.iter().filter(|id| !self.is_silent(ctx, **id)).count() * 2 > voters.len()
+    }
+
     /// Returns a member that only other voters reach. A member that reaches only a minority of
     /// `voters` is not returned. It would depend on one arbiter, so it is better replaced as the
     /// primary or synchronous standby.

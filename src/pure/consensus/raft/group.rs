@@ -15,7 +15,7 @@ use super::entry::change_of;
 use super::log::MemoryLog;
 use super::message_filter;
 use super::unpersisted::HeldBack;
-use crate::cluster::RaftId;
+use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
 use crate::random;
 
@@ -23,6 +23,9 @@ use crate::random;
 const HEARTBEAT_TICKS: usize = 4;
 /// Minimum number of ticks without a leader before an election. Randomization can double it.
 pub const ELECTION_TICKS: usize = 10;
+
+/// The longest interval in ms between two pre-vote requests of a node that has no leader.
+const PRE_VOTE_MS_MAX: Millis = 300;
 
 /// Maximum size in bytes of the entries in one message. A larger entry is sent alone.
 const APPEND_BYTES_MAX: u64 = 1 << 20;
@@ -174,14 +177,46 @@ impl Group {
         self.is_leader() && active.count() * 2 > voters.len()
     }
 
-    pub fn tick(&mut self, disk_is_stuck: bool) {
-        self.ticks += 1;
+    /// Delivers the `ticks` of one wakeup.
+    ///
+    /// A node that has lost its majority requests pre-votes at every wakeup, so that no election
+    /// timeout delays the recovery from a stall. A pre-vote changes no state, and nodes that have a
+    /// leader ignore it. An election in progress keeps its full timeout.
+    pub(crate) fn wake_up(&mut self, ticks: u64, disk_is_stuck: bool) {
+        let asked_or_led = self.is_pre_candidate() || self.is_leader();
+        (0..ticks).for_each(|_| self.tick(disk_is_stuck));
+        let is_leaderless = asked_or_led && self.leader() == 0 && self.raw.raft.promotable();
+        if is_leaderless && self.may_campaign(disk_is_stuck) {
+            self.campaign();
+        }
+    }
+
+    /// Returns the time in ms until the next wakeup, given the regular interval. It is random while
+    /// pre-votes are requested, because nodes that ask simultaneously can split the vote.
+    pub(crate) fn wakeup_interval(&self, regular: Millis) -> Millis {
+        if !self.is_pre_candidate() {
+            return regular;
+        }
+        let (half, mut rng) = (regular.min(PRE_VOTE_MS_MAX) / 2, self.seed ^ (self.ticks << 8));
+        half + random::next(&mut rng) % half
+    }
+
+    fn is_pre_candidate(&self) -> bool {
+        self.raw.raft.state == StateRole::PreCandidate
+    }
+
+    fn may_campaign(&self, disk_is_stuck: bool) -> bool {
         // Between the arrival of a snapshot and its write, there is no log to campaign with, and a
         // sole voter would become the leader immediately.
         let installs = self.held.installs_snapshot();
         let too_early =
             self.voters().len() == 1 && message_filter::has_unpersisted_entries(&self.raw.raft);
-        let may_campaign = !(disk_is_stuck || installs || too_early);
+        !(disk_is_stuck || installs || too_early)
+    }
+
+    pub fn tick(&mut self, disk_is_stuck: bool) {
+        self.ticks += 1;
+        let may_campaign = self.may_campaign(disk_is_stuck);
         if !self.is_leader() && may_campaign && self.is_sole_voter() {
             self.campaign();
         } else if self.is_leader() || may_campaign {
@@ -227,14 +262,22 @@ impl Group {
         if self.is_stale(&message) {
             return Ok(());
         }
-        let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
+        let kind = message.get_msg_type();
         // Errors here concern messages that are irrelevant to this node (unknown peer, no leader).
         let _ = self.raw.step(message);
-        if is_snapshot {
-            self.refresh_voters();
+        match kind {
+            MessageType::MsgSnapshot => self.refresh_voters(),
+            MessageType::MsgRequestPreVote => self.announce_leader(),
+            _ => {}
         }
         self.reset_election_timeout();
         Ok(())
+    }
+
+    /// Sends heartbeats immediately if this node is the leader. A holder that has lost contact
+    /// renews its lease only when it knows the leader again.
+    pub(crate) fn announce_leader(&mut self) {
+        self.raw.ping();
     }
 
     /// Proposes an entry to the arbiter of the current term only.

@@ -39,7 +39,7 @@ fn shorter_ttl_applies_from_first_ack_and_waits_for_guard() {
     assert!(holder.acknowledged(4, one, nonce, 30_000));
     holder.guard_is_bound(30_300);
     assert!(
-        !holder.is_due(2_900, 30_000) && holder.is_due(2_900, 2_000),
+        !holder.is_due(1_100, 30_000) && holder.is_due(1_100, 2_000),
         "a renewal is due immediately"
     );
     let (two, nonce) = holder.renewal(2_900, 2_000);
@@ -58,10 +58,10 @@ fn shorter_ttl_applies_from_first_ack_and_waits_for_guard() {
 #[test]
 fn holder_with_watchdog_renews_more_often() {
     let mut holder = HeldLease::new(4, 7);
-    holder.renewal(1_000, 6_000);
-    assert!(!holder.is_due(1_750, 6_000));
+    holder.renewal(1_000, 3_000);
+    assert!(!holder.is_due(1_375, 3_000));
     holder.reserve_ms = 1_500;
-    assert!(!holder.is_due(1_749, 6_000) && holder.is_due(1_750, 6_000));
+    assert!(!holder.is_due(1_374, 3_000) && holder.is_due(1_375, 3_000));
 }
 
 /// Otherwise the watchdog could reset the machine while the guard still allows writes, until two

@@ -168,7 +168,9 @@ fn renewal_is_due_periodically_and_after_changes() {
     let is_due = |holder: &mut Holder, example: &Example, now| {
         holder.follow(&example.at(now), &mut Outbox::default()).is_some()
     };
-    assert!(!is_due(&mut holder, &example, 1_999) && is_due(&mut holder, &example, 2_000));
+    assert!(!is_due(&mut holder, &example, 1_749) && is_due(&mut holder, &example, 1_750));
+    assert!(!is_due(&mut holder, &example, 1_949));
+    assert!(is_due(&mut holder, &example, 1_950), "the last renewal is unanswered");
     holder.arbiter_changed();
     assert!(is_due(&mut holder, &example, 2_001), "the new arbiter must acknowledge a renewal");
     example.cluster.pause = Some(Pause::default());
