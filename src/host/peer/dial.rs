@@ -13,6 +13,7 @@ use super::access::Access;
 use super::connection::{self, ConnectionContext};
 use super::handshake::{self, Established, Failure, HANDSHAKE_TIMEOUT};
 use super::hello::{self, End};
+use super::outage::{PROBE_INTERVAL, Socket, await_reachable};
 use super::queue::Queue;
 use super::tls::{self, Opened};
 use super::{PeerEvent, set_socket_options};
@@ -27,6 +28,9 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection that lasted this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
+/// Time for which the address of a lost peer is probed during the backoff. It covers the longest
+/// stall that a primary survives.
+const PROBE_FOR: Duration = Duration::from_secs(120);
 
 /// Names the connection in the log line of a panic.
 const SUBJECT: &str = "an outbound peer connection";
@@ -45,44 +49,85 @@ pub struct Dial {
     pub around: ConnectionContext,
 }
 
+/// An outbound connection whose handshake succeeded.
+struct Link {
+    live: Established,
+    socket: Socket,
+}
+
 /// Keeps connecting until `stop` is dropped, which closes any open connection with a `Down` event.
 /// `back_off` is the initial delay between attempts.
 pub async fn dial_loop(dial: Dial, mut back_off: Duration, mut stop: oneshot::Receiver<()>) {
     let mut last_failure = LastLogged::default();
-    let mut lost_at: Option<Instant> = None;
+    let mut lost: Option<(Instant, SocketAddr)> = None;
+    let mut is_first = true;
     loop {
-        let access = dial.access.borrow().clone();
+        let back_off_now = (!std::mem::take(&mut is_first)).then_some(&mut back_off);
+        let attempt = async {
+            let stream = next_stream(&dial, back_off_now, lost).await?;
+            let access = dial.access.borrow().clone();
+            Ok((introduce(&dial, stream, &access).await?, access))
+        };
         let outcome = tokio::select! {
             _ = &mut stop => return,
-            outcome = contain(SUBJECT, connect(&dial, &access)) => {
+            outcome = contain(SUBJECT, attempt) => {
                 outcome.unwrap_or_else(|| Err(Failure::Unreachable(PANICKED.into())))
             }
         };
         match outcome {
-            Ok(live) => {
-                let since = Instant::now();
+            Ok((link, access)) => {
+                let (since, address) = (Instant::now(), link.socket.address);
                 last_failure = LastLogged::default();
-                if serve(&dial, live, &access, &mut stop).await.is_none() {
+                if serve(&dial, link, &access, &mut stop).await.is_none() {
                     return;
                 }
-                lost_at = Some(Instant::now());
+                lost = Some((Instant::now(), address));
                 if since.elapsed() >= STABLE_AFTER {
                     back_off = BACK_OFF_MIN;
                 }
             }
             // The loss of the connection has just been logged.
             Err(Failure::Unreachable(why))
-                if lost_at.is_some_and(|at| at.elapsed() < REPEAT_AFTER) =>
+                if lost.is_some_and(|(at, _)| at.elapsed() < REPEAT_AFTER) =>
             {
                 debug!("no connection to the peer at {}: {why}", dial.addr);
             }
-            Err(failure) => report_failure(&dial, failure, &mut last_failure).await,
+            Err(failure) => {
+                // A peer that refuses this node is reachable, so a probe would cancel every backoff.
+                lost.take_if(|_| !matches!(failure, Failure::Unreachable(_)));
+                report_failure(&dial, failure, &mut last_failure).await;
+            }
         }
-        tokio::select! {
-            _ = &mut stop => return,
-            () = dial.redial.notified() => back_off = BACK_OFF_MIN,
-            () = sleep(jittered(back_off)) => back_off = next_back_off(back_off),
+    }
+}
+
+/// Opens a TCP connection after the backoff, if any, or as soon as a recently `lost` peer is
+/// reachable at its last address.
+async fn next_stream(
+    dial: &Dial,
+    back_off: Option<&mut Duration>,
+    lost: Option<(Instant, SocketAddr)>,
+) -> Result<TcpStream, Failure> {
+    let after_back_off = async {
+        if let Some(back_off) = back_off {
+            tokio::select! {
+                () = dial.redial.notified() => *back_off = BACK_OFF_MIN,
+                () = sleep(jittered(*back_off)) => *back_off = next_back_off(*back_off),
+            }
         }
+        connect(dial).await
+    };
+    let Some((_, address)) = lost.filter(|(at, _)| at.elapsed() < PROBE_FOR) else {
+        return after_back_off.await;
+    };
+    let has_returned = async {
+        sleep(PROBE_INTERVAL).await;
+        await_reachable(address).await;
+    };
+    tokio::select! {
+        outcome = after_back_off => outcome,
+        // The probe is not used as the connection, because the address may have been reassigned.
+        () = has_returned => connect(dial).await,
     }
 }
 
@@ -90,8 +135,8 @@ fn next_back_off(back_off: Duration) -> Duration {
     (back_off * 2).min(BACK_OFF_MAX)
 }
 
-/// Connects and performs the handshake. Resolves the host each time, as its addresses may change.
-async fn connect(dial: &Dial, access: &Access) -> Result<Established, Failure> {
+/// Opens a TCP connection. Resolves the host each time, as its addresses may change.
+async fn connect(dial: &Dial) -> Result<TcpStream, Failure> {
     let HostPort { host, port } = &dial.addr;
     let addresses = timeout(CONNECT_TIMEOUT * 3, tokio::net::lookup_host((host.as_str(), *port)))
         .await
@@ -100,20 +145,27 @@ async fn connect(dial: &Dial, access: &Access) -> Result<Established, Failure> {
     let mut last_error = "the host name has no address".to_owned();
     for address in addresses {
         match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => {
-                set_socket_options(&stream);
-                let demand = access.admits(address.ip(), &dial.around.known.borrow());
-                let demand = demand.map_err(Failure::Refused)?;
-                dial.around.routes.dialled(address.ip());
-                let (opened, context) = (open(dial, address, stream), &dial.around);
-                let (side, limit) = ((context.own.clone(), &context.known), HANDSHAKE_TIMEOUT);
-                return handshake::perform(opened, End::Dialled, side, &demand, limit).await;
-            }
+            Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(e)) => last_error = format!("could not connect: {e}"),
             Err(_) => last_error = "could not connect: timed out".to_owned(),
         }
     }
     Err(Failure::Unreachable(last_error.into()))
+}
+
+/// Performs the handshake on a new TCP connection.
+async fn introduce(dial: &Dial, stream: TcpStream, access: &Access) -> Result<Link, Failure> {
+    set_socket_options(&stream);
+    let socket = Socket::of(&stream)
+        .map_err(|e| Failure::Unreachable(problem!("could not connect: {e}")))?;
+    let address = socket.address;
+    let demand = access.admits(address.ip(), &dial.around.known.borrow());
+    let demand = demand.map_err(Failure::Refused)?;
+    dial.around.routes.dialled(address.ip());
+    let (opened, context) = (open(dial, address, stream), &dial.around);
+    let side = (context.own.clone(), &context.known);
+    let live = handshake::perform(opened, End::Dialled, side, &demand, HANDSHAKE_TIMEOUT).await?;
+    Ok(Link { live, socket })
 }
 
 /// Starts TLS on a connection, or opens a plain connection if the peer's version predates TLS.
@@ -132,18 +184,15 @@ async fn open(dial: &Dial, address: SocketAddr, stream: TcpStream) -> io::Result
 /// policy under which the connection was admitted.
 async fn serve(
     dial: &Dial,
-    live: Established,
+    link: Link,
     access: &Access,
     stop: &mut oneshot::Receiver<()>,
 ) -> Option<()> {
-    let hello = live.hello.clone();
-    let raft_id = hello.raft_id;
-    let peer = format!("{} at {}", hello::clip(&hello.name), dial.addr);
+    let raft_id = link.live.hello.raft_id;
+    let peer = format!("{} at {}", hello::clip(&link.live.hello.name), dial.addr);
     info!("connected to {peer}");
-    dial.queue.set_open(Some(raft_id));
-    let up = PeerEvent::Up { addr: dial.addr.clone(), hello };
-    dial.around.events.send(up).await.ok()?;
-    let running = connection::run_dialled(live, dial.queue.clone(), dial.around.clone());
+    announce(dial, &link).await?;
+    let running = run(dial, link, access, &peer);
     let (why, keep_dialing) = tokio::select! {
         _ = stop => ("the node is no longer a peer".to_owned(), None),
         () = is_revoked(dial.access.clone(), access) => {
@@ -162,6 +211,53 @@ async fn serve(
     let down = PeerEvent::Down { addr: dial.addr.clone(), raft_id };
     dial.around.events.send(down).await.ok()?;
     keep_dialing
+}
+
+/// Opens the queue for a new connection and reports it. Returns `None` if this node is stopping.
+async fn announce(dial: &Dial, link: &Link) -> Option<()> {
+    let hello = link.live.hello.clone();
+    dial.queue.set_open(Some(hello.raft_id));
+    dial.around.events.send(PeerEvent::Up { addr: dial.addr.clone(), hello }).await.ok()
+}
+
+/// Runs a connection and its replacements until one closes, and returns the reason. A replacement
+/// causes no `Down` event, because the peer is reachable at that moment.
+async fn run(dial: &Dial, mut link: Link, access: &Access, peer: &str) -> String {
+    loop {
+        let Link { live, socket } = link;
+        let raft_id = live.hello.raft_id;
+        link = tokio::select! {
+            why = connection::run_dialled(live, dial.queue.clone(), dial.around.clone()) => {
+                return why;
+            }
+            next = replacement(dial, &socket, access) => next,
+        };
+        socket.discard_unsent();
+        if link.live.hello.raft_id != raft_id {
+            return "another node responds at that address".to_owned();
+        }
+        info!("reconnected to {peer} after a network outage");
+        announce(dial, &link).await;
+    }
+}
+
+/// Returns a new connection once frames wait on the stalled `socket` although the peer is
+/// reachable. The socket is inspected only when a frame is sent, which needs no timer.
+async fn replacement(dial: &Dial, socket: &Socket, access: &Access) -> Link {
+    loop {
+        dial.queue.pushed().await;
+        while socket.is_stalled() {
+            await_reachable(socket.address).await;
+            let attempt = async { introduce(dial, connect(dial).await?, access).await };
+            if socket.is_stalled()
+                && let Ok(link) = attempt.await
+                && socket.is_stalled()
+            {
+                return link;
+            }
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
 }
 
 /// Waits until the policy no longer covers the one under which the connection was admitted.
@@ -257,7 +353,7 @@ mod tests {
             access: watch::channel(Access::Loopback).1,
             around: ConnectionContext::for_tests(),
         };
-        let outcome = timeout(Duration::from_secs(20), connect(&dial, &Access::Loopback)).await;
+        let outcome = timeout(Duration::from_secs(20), connect(&dial)).await;
         assert!(matches!(outcome, Ok(Err(Failure::Unreachable(_)))), "the listen backlog is full");
     }
 

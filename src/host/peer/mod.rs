@@ -21,6 +21,7 @@ pub(super) mod fuzz;
 pub(super) mod handshake;
 mod hello;
 mod identity;
+mod outage;
 #[cfg(test)]
 mod panic_tests;
 mod pki;

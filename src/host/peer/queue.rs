@@ -17,6 +17,7 @@ pub const BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
 pub struct Queue {
     inner: Mutex<Inner>,
     filled: Notify,
+    pushed: Notify,
 }
 
 #[derive(Default)]
@@ -58,7 +59,13 @@ impl Queue {
         inner.frames.push_back(frame);
         drop(inner);
         self.filled.notify_one();
+        self.pushed.notify_one();
         true
+    }
+
+    /// Waits until a frame has been queued since the last call. The frame stays in the queue.
+    pub async fn pushed(&self) {
+        self.pushed.notified().await;
     }
 
     /// Drops the queued frames and opens the queue for this Raft ID, or closes it (`None`).
