@@ -23,7 +23,7 @@ log_disconnections = 0
 %include {directory}/leader.ini
 """
 
-# The health checks are those of docs/recipes/haproxy.cfg.
+# The health checks have the intervals of docs/recipes/haproxy.cfg.
 HAPROXY = """\
 global
     maxconn {clients}
