@@ -54,6 +54,14 @@ pub fn signal(pid: i32, signal: Signal) {
     }
 }
 
+/// Stops the processes that belong to these directories with SIGSTOP, and resumes them after `time`.
+pub fn freeze(dirs: &[&Path], time: Duration) {
+    let pids: Vec<i32> = dirs.iter().flat_map(|dir| of(dir)).collect();
+    pids.iter().for_each(|pid| signal(*pid, Signal::STOP));
+    std::thread::sleep(time);
+    pids.iter().for_each(|pid| signal(*pid, Signal::CONT));
+}
+
 /// Kills the processes that belong to `dir` until none is left.
 pub fn kill_all(dir: &Path) {
     let started = Instant::now();

@@ -50,7 +50,7 @@ pub struct FaultTargets {
 
 pub struct FaultInjector<'a> {
     pub cluster: &'a mut Cluster,
-    targets: &'a FaultTargets,
+    pub targets: &'a FaultTargets,
     log: fs::File,
     started: Instant,
     due: BTreeMap<(Instant, u64), Undo>,

@@ -13,6 +13,7 @@ mod faults;
 mod history;
 mod inject;
 mod run;
+mod stalls;
 mod wall_clock;
 
 use super::disk;

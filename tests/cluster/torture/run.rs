@@ -21,7 +21,7 @@ use super::network::Network;
 use super::sql::Sql;
 use super::state_disks::state_disks;
 use super::wall_clock::WallClocks;
-use super::{http, process};
+use super::{http, process, stalls};
 
 const TTL_S: u32 = 3;
 /// The cluster's initial `ttl` and `loop_wait`, in seconds.
@@ -29,6 +29,8 @@ pub const DEFAULT_TIMINGS_S: (u32, u32) = (TTL_S, 1);
 const LAG_MAX: u64 = 131_072;
 /// All replicas must stream again within this many seconds after the faults are reverted.
 const RECOVERY_TIMEOUT_S: u64 = 120;
+/// The duration of the faults, divided by the duration of the stalls that follow them.
+const STALL_SHARE: u64 = 5;
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -119,13 +121,19 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
     make_tables(&cluster, leader);
     let clients = Clients::start(cluster.addresses(), leader);
     let started = clients.started();
-    let (back, ended) = inject_faults(&mut cluster, &means, settings, &clients);
+    let mut injector = FaultInjector::new(&mut cluster, &means, started);
+    let back = inject_faults(&mut injector, settings, &clients);
+    let stall_ms = settings.seconds * 1000 / STALL_SHARE;
+    let harm = back.and_then(|_| stalls::inject(&mut injector, settings.seed, stall_ms).err());
+    let ended = injector.ended;
+    drop(injector);
     let history = clients.stop();
     let dir = cluster.root();
     let violations = check_recovery(&mut cluster, back);
     let (last, unequal) = final_state(&cluster);
     let mut report = check(&history, &last, settings.rules());
     report.violations.extend(violations);
+    report.violations.extend(harm);
     report.violations.extend(unequal);
     report.violations.extend(panics(&cluster));
     report.violations.extend(stop(&mut cluster));
@@ -160,17 +168,14 @@ fn fault_targets(cluster: &mut Cluster, network: Network, clocks: &Clocks) -> Fa
     FaultTargets { network, disks: state_disks(cluster).unwrap_or_default(), clocks: wall }
 }
 
-/// Injects the scheduled faults. Returns the recovery time after they are reverted and the number
-/// of daemons that exited unexpectedly.
+/// Injects the scheduled faults. Returns the recovery time after they are reverted.
 fn inject_faults(
-    cluster: &mut Cluster,
-    fault_targets: &FaultTargets,
+    injector: &mut FaultInjector,
     settings: &Settings,
     clients: &Clients,
-) -> (Option<Duration>, usize) {
+) -> Option<Duration> {
     let started = Instant::now();
     let steps = settings.steps();
-    let mut injector = FaultInjector::new(cluster, fault_targets, clients.started());
     for step in &steps {
         injector.run_until(started + Duration::from_millis(step.at_ms));
         injector.inject(step, clients.writable());
@@ -187,12 +192,11 @@ fn inject_faults(
         } else if is_healthy(injector.cluster) && clients.writes_since(healed) > 0 {
             let back = healed.elapsed();
             injector.log_event(&format!("healthy {back:.1?} after the faults were reverted"));
-            injector.run_until(Instant::now() + Duration::from_secs(3));
-            return (Some(back), injector.ended);
+            return Some(back);
         }
     }
     injector.log_event("NOT HEALTHY IN TIME");
-    (None, injector.ended)
+    None
 }
 
 /// Returns the only node that accepts writes. All nodes are queried concurrently with a long
