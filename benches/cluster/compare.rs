@@ -16,7 +16,7 @@ use super::{Arguments, cost, http, latency, patroni, under_writes, wait_for_arbi
 
 /// The program of a column.
 #[derive(Clone, Copy)]
-enum Program<'a> {
+pub enum Program<'a> {
     /// A Surus binary, or the default one.
     Surus(Option<&'a Path>),
     /// The directory that contains `patroni` and `etcd`.
@@ -24,15 +24,15 @@ enum Program<'a> {
 }
 
 /// The running cluster of one program.
-struct Side {
-    cluster: Cluster,
-    is_surus: bool,
+pub struct Side {
+    pub cluster: Cluster,
+    pub is_surus: bool,
     ttl: Duration,
-    loop_wait: Duration,
+    pub loop_wait: Duration,
 }
 
 /// The programs' default `ttl`, `loop_wait` and `retry_timeout`, in seconds: Surus's, then Patroni's.
-const DEFAULT: [[u64; 3]; 2] = [[5, 2, 2], [30, 10, 10]];
+const DEFAULT: [[u64; 3]; 2] = [[10, 2, 2], [30, 10, 10]];
 /// The shortest timings that each program accepts, in the same order.
 const SHORTEST: [[u64; 3]; 2] = [[2, 1, 1], [20, 1, 3]];
 /// How long a frozen daemon remains frozen after its lease has expired.
@@ -44,9 +44,7 @@ const WARM_UP: Duration = Duration::from_secs(10);
 /// and `etcd`.
 pub fn run(arguments: &Arguments, peer_dir: &Path) {
     let runs = if arguments.idle { 1 } else { arguments.runs };
-    let mut programs = vec![Program::Surus(None)];
-    programs.extend(arguments.baseline.as_deref().map(|binary| Program::Surus(Some(binary))));
-    programs.push(Program::Patroni(peer_dir));
+    let programs = programs(arguments, peer_dir);
     let baseline = if arguments.baseline.is_some() { " Baseline |" } else { "" };
     println!("| Measure | Surus |{baseline} Patroni | Patroni ÷ Surus |");
     println!("{}|", "|---".repeat(programs.len() + 2));
@@ -79,6 +77,14 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
     row("Primary's node killed at the shortest `ttl`, write pause (s)", shortest);
 }
 
+/// Returns the program of each column.
+pub fn programs<'a>(arguments: &'a Arguments, peer_dir: &'a Path) -> Vec<Program<'a>> {
+    let mut programs = vec![Program::Surus(None)];
+    programs.extend(arguments.baseline.as_deref().map(|binary| Program::Surus(Some(binary))));
+    programs.push(Program::Patroni(peer_dir));
+    programs
+}
+
 fn loaded_switchovers(sides: &mut [Side], runs: usize) {
     for side in sides.iter_mut() {
         let created = pgbench(&side.cluster).args(["--initialize", "--scale=20"]).output();
@@ -109,7 +115,11 @@ fn switchovers(title: &str, sides: &mut [Side], runs: usize, switch: fn(&mut Sid
 
 /// Creates a cluster and returns it with the seconds that it took until all replicas streamed.
 fn start(arguments: &Arguments, program: Program) -> (Side, f64) {
-    let mut cluster = super::plan(arguments).expect("PostgreSQL is installed");
+    start_planned(super::plan(arguments).expect("PostgreSQL is installed"), program)
+}
+
+/// Like [`start`], but for a cluster whose files exist.
+pub fn start_planned(mut cluster: Cluster, program: Program) -> (Side, f64) {
     let is_surus = matches!(program, Program::Surus(_));
     let [ttl, loop_wait, retry_timeout] = DEFAULT[usize::from(!is_surus)];
     let dcs = json!({"ttl": ttl, "loop_wait": loop_wait, "retry_timeout": retry_timeout});

@@ -104,7 +104,7 @@ fn logged_at(cluster: &Cluster, k: usize, message: &str) -> DateTime {
     line[.."2000-01-01 00:00:00.000".len()].parse().expect("the line starts with a timestamp")
 }
 
-fn plan_in(network: &Network, arguments: &Arguments) -> Option<Cluster> {
+pub fn plan_in(network: &Network, arguments: &Arguments) -> Option<Cluster> {
     let (ttl_s, file) = (arguments.ttl.unwrap_or_default(), configuration(arguments));
     let mut cluster = network.plan(Spec { ttl_s, file, ..Spec::default() })?;
     if let Some(program) = &arguments.program {

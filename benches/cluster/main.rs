@@ -26,6 +26,7 @@ mod latency;
 mod load;
 mod patroni;
 mod quorum;
+mod stall;
 mod traffic;
 
 use std::path::PathBuf;
@@ -73,6 +74,9 @@ struct Arguments {
     /// With --patroni, compare only switchovers under pgbench
     #[arg(long, requires = "patroni", conflicts_with = "idle")]
     loaded: bool,
+    /// With --patroni, compare only the longest tolerated stalls; requires root
+    #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded"])]
+    stalls: bool,
     /// With --patroni, also measure this binary of an earlier release
     #[arg(long, value_name = "FILE", requires = "patroni")]
     baseline: Option<PathBuf>,
@@ -100,7 +104,8 @@ type Scenario<'a> = (&'a str, bool, &'a dyn Fn(&mut Cluster) -> String);
 fn main() {
     let arguments = Arguments::parse();
     if let Some(dir) = &arguments.patroni {
-        return compare::run(&arguments, dir);
+        let run = if arguments.stalls { stall::run } else { compare::run };
+        return run(&arguments, dir);
     }
     if arguments.traffic {
         return traffic::run(&arguments);

@@ -12,8 +12,9 @@ use super::ports::free_ports;
 /// etcd runs in the node's directory, so it is killed with the node and counted in its cost.
 pub fn convert(cluster: &mut Cluster, bin_dir: &Path) {
     let ports = free_ports(2 * cluster.nodes.len());
-    let client = |k: usize| format!("127.0.0.1:{}", ports[2 * k]);
-    let peer = |k: usize| format!("http://127.0.0.1:{}", ports[2 * k + 1]);
+    let addresses = cluster.addresses();
+    let client = |k: usize| format!("{}:{}", addresses[k].host, ports[2 * k]);
+    let peer = |k: usize| format!("http://{}:{}", addresses[k].host, ports[2 * k + 1]);
     let clients: Vec<String> = cluster.numbers().into_iter().map(client).collect();
     let members: Vec<String> =
         cluster.numbers().into_iter().map(|k| format!("etcd{k}={}", peer(k))).collect();
