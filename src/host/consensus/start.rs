@@ -23,7 +23,8 @@ use crate::storage::raft_log::{
     Identity, Loaded, LogStore, LogWrite, LogWriter, PrivateKey, SledLog,
 };
 use surus_pure::cluster::state::Member;
-use surus_pure::config::{Config, Dynamic, JoinToken};
+use surus_pure::config::dynamic::default_ttl::first_settings;
+use surus_pure::config::{Config, JoinToken};
 use surus_pure::consensus::io::Options;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::HeardOf;
@@ -187,7 +188,7 @@ fn options(
         member,
         partners: partners.map(ToString::to_string).collect(),
         voters_max: config.raft.voters_max.max(1),
-        ttl_ms: Dynamic::from_value(config.bootstrap.as_ref().map(|b| &b.dcs)).ttl_ms,
+        ttl_ms: first_settings(config.bootstrap.as_ref().map(|b| &b.dcs)).ttl_ms,
         seed: random_id(),
         log,
         founding_record,

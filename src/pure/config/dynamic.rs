@@ -4,6 +4,7 @@
 //! warning. [`Dynamic::unusable`] lists such values, so that they can be refused before they are
 //! stored.
 pub(crate) mod command_settings;
+pub mod default_ttl;
 pub mod effective;
 pub mod for_patroni;
 pub mod ignore_slots;
@@ -21,7 +22,7 @@ use serde_json::Value;
 use super::keys::{self, DYNAMIC_NAMES, Key, Kind};
 use super::parse::diagnostics::{Fault, Report};
 use super::parse::reader::Section;
-use super::parse::tree::Node;
+use super::parse::tree::{self, Node};
 use super::parse::unknown_keys;
 use super::section::postgresql_parse;
 use super::value::scalar::setting_text;
@@ -44,7 +45,7 @@ impl Dynamic {
     pub fn from_value(value: Option<&Value>) -> Dynamic {
         let source: Arc<str> = Arc::from("dynamic configuration");
         let tree = Node::from_value(value.unwrap_or(&Value::Null), &source);
-        let (mut dynamic, warnings) = from_node(&tree, "");
+        let (mut dynamic, warnings, _) = parse(&tree, "");
         dynamic.warnings = warnings.iter().map(ToString::to_string).collect();
         dynamic
     }
@@ -55,10 +56,17 @@ impl Dynamic {
     }
 }
 
-/// Parses the dynamic configuration at `path` in a file. Also returns its errors and warnings.
-pub(super) fn from_node(node: &Node, path: &str) -> (Dynamic, Vec<Fault>) {
-    let (dynamic, warnings, _) = parse(node, path);
-    (dynamic, warnings)
+/// Returns the errors and warnings of a new cluster's configuration, which is at `path` in a file.
+pub(super) fn check_first(node: &Node, path: &str) -> Vec<Fault> {
+    let mut node = node.clone();
+    if let tree::Kind::Map(entries) = &mut node.kind {
+        entries.retain(|(key, value)| key != "ttl" || !value.is_null());
+        if entries.iter().all(|(key, _)| key != "ttl") {
+            let kind = tree::Kind::Scalar(default_ttl::DEFAULT_TTL_S.into());
+            entries.push(("ttl".into(), Node { place: node.place.clone(), kind }));
+        }
+    }
+    parse(&node, path).1
 }
 
 fn parse(node: &Node, path: &str) -> (Dynamic, Vec<Fault>, Vec<Unusable>) {

@@ -98,6 +98,7 @@ macro_rules! section {
 }
 
 dynamic! {
+    // A new cluster stores a longer default; see `dynamic::default_ttl`.
     "ttl" => Seconds { min: 2, default: 5 };
     "loop_wait" => Seconds { min: 1, default: 2 };
     "retry_timeout" => Seconds { min: 1, default: 2 };

@@ -1,7 +1,7 @@
 //! The single registry of flows. Looks up a flow by its ID and starts each flow from its input.
 use std::io;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::bootstrap::{Bootstrap, Limits};
 use super::cluster_init::ClusterInit;
@@ -18,6 +18,7 @@ use crate::chart::{Name, Names};
 use crate::cluster::Millis;
 use crate::cluster::pooler::Drain;
 use crate::config;
+use crate::config::dynamic::default_ttl::with_default_ttl;
 use crate::flow::cutover::Cutover;
 use crate::machine::any::{self, AnyEffect, AnyJournal, AnyMachine};
 use crate::machine::{Flow, FollowsSituation};
@@ -130,7 +131,7 @@ impl Creation {
 
     /// Returns the cluster's initial dynamic configuration.
     fn config(&self) -> Value {
-        let mut config = if self.dcs.is_object() { self.dcs.clone() } else { json!({}) };
+        let mut config = with_default_ttl(&self.dcs);
         // `pause` has no effect and is refused in a request. Storing it would suggest an effect.
         config.as_object_mut().map(|keys| keys.shift_remove("pause"));
         config

@@ -6,8 +6,9 @@ use serde_json::Value;
 use self::Finding::{Error, Note, Warning};
 use super::api::{Member, Patroni};
 use surus_pure::adoption::{CACHE, differing};
+use surus_pure::config::dynamic::default_ttl::DEFAULT_TTL_S;
 use surus_pure::config::value::scalar::{parse_int, python_truth};
-use surus_pure::config::{Config, Dynamic, yaml_value};
+use surus_pure::config::{Config, yaml_value};
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::version::{MANAGED, Version};
 use surus_pure::problem::Problem;
@@ -237,7 +238,7 @@ fn scheduled_actions(patroni: &Patroni) -> Vec<Finding> {
 }
 
 fn timings(live: &Value) -> Option<Finding> {
-    let default_s = Dynamic::default().ttl_ms / 1000;
+    let default_s = DEFAULT_TTL_S;
     let ttl = live.get("ttl").and_then(|ttl| parse_int(ttl, Some("s")));
     Some(match ttl {
         Some(ttl) if ttl.unsigned_abs() <= default_s => return None,

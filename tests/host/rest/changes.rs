@@ -128,7 +128,7 @@ fn put_config_is_validated_without_omitted_keys() {
 fn patch_replaces_parameter_case_insensitively() {
     let patch = r#"{"ttl": null, "postgresql": {"parameters": {"Work_Mem": "8MB"}}}"#;
     let (code, body) = Live::start(leader()).send("PATCH", "/config", "", patch);
-    let merged = r#"{"postgresql": {"parameters": {"Work_Mem": "8MB"}}}"#;
+    let merged = r#"{"ttl": 10, "postgresql": {"parameters": {"Work_Mem": "8MB"}}}"#;
     assert_eq!((code, body.as_str()), (200, merged));
 }
 
@@ -136,7 +136,8 @@ fn patch_replaces_parameter_case_insensitively() {
 fn changes_are_forwarded_to_node() {
     let live = Live::start(leader());
     let (code, body) = live.send("PATCH", "/config", "", r#"{"loop_wait": 5, "ttl": null}"#);
-    let merged = r#"{"postgresql": {"parameters": {"work_mem": "4MB"}}, "loop_wait": 5}"#;
+    let merged =
+        r#"{"ttl": 10, "postgresql": {"parameters": {"work_mem": "4MB"}}, "loop_wait": 5}"#;
     assert_eq!((code, body.as_str()), (200, merged));
     let misspelled = r#"{"loopwait": 5}"#;
     let request = format!(

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use serde_json::Value;
 
 use surus_pure::config::Dynamic;
+use surus_pure::config::dynamic::default_ttl::first_settings;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct BootstrapFacts {
@@ -21,7 +22,7 @@ impl BootstrapFacts {
         LAST.with_borrow_mut(|last| match last {
             Some((known, facts)) if known == config => *facts,
             _ => {
-                let Dynamic { ttl_ms, standby_cluster, .. } = Dynamic::from_value(Some(config));
+                let Dynamic { ttl_ms, standby_cluster, .. } = first_settings(Some(config));
                 let facts = BootstrapFacts { ttl_ms, is_standby: standby_cluster.is_some() };
                 *last = Some((config.clone(), facts));
                 facts

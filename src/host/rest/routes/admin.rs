@@ -18,6 +18,7 @@ use crate::rest::snapshot;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::config_patch::difference;
 use surus_pure::config::RestRole;
+use surus_pure::config::dynamic::default_ttl;
 use surus_pure::config::public;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::patroni::admin::{config, fields, hba_check, pause, reinit, restart};
@@ -123,6 +124,7 @@ pub async fn patch_config(handle: &Handle, body: Body<'_>, role: RestRole) -> Re
         return answer.into();
     }
     let patch = config::with_case_variants_deleted(&current, Value::Object(patch));
+    let patch = default_ttl::patch(&current, patch);
     let merged = config::patched(&current, &patch);
     if let Err(answer) = may_change(handle, &merged, &demoted) {
         return answer.into();
@@ -158,7 +160,7 @@ pub async fn put_config(handle: &Handle, body: Body<'_>) -> Reply {
     if let Err(answer) = config::check(&config::different(current.as_ref(), &config)) {
         return answer.into();
     }
-    let value = Value::Object(config);
+    let value = default_ttl::replacement(current.as_ref(), Value::Object(config));
     let change = difference(current.as_ref().unwrap_or(&Value::Null), &value);
     if let Value::Object(requested) = &change {
         request.extensions_mut().insert(RequestedChange(requested.clone()));

@@ -29,7 +29,7 @@ pub(crate) fn read(section: &Section) -> Bootstrap {
         );
     }
     if let Some(dcs) = section.get("dcs") {
-        let (_, odd) = crate::config::dynamic::from_node(dcs, &format!("{}.dcs", section.path));
+        let odd = crate::config::dynamic::check_first(dcs, &format!("{}.dcs", section.path));
         odd.into_iter().for_each(|warning| section.forward_warning(warning));
         if section.child("dcs").truthy("pause") {
             let message = "cannot be enabled before the cluster exists, because no node would create it; \

@@ -1,4 +1,6 @@
 //! Tests the initial knowledge of flows and the timeouts of their steps.
+use serde_json::json;
+
 use super::*;
 use crate::chart::Name;
 use crate::machine::Delay;
@@ -148,7 +150,7 @@ fn start_timeout_depends_on_role_unless_overridden() {
 fn initial_config_is_bootstrap_dcs_without_pause() {
     let config = |dcs: Value| Creation { dcs, ..Creation::default() }.config();
     assert_eq!(config(json!({"ttl": 7, "pause": true})), json!({"ttl": 7}));
-    assert_eq!(config(Value::Null), json!({}));
+    assert_eq!(config(Value::Null), json!({"ttl": 10}));
 }
 
 #[test]
