@@ -2,19 +2,31 @@
 //!
 //! For every `statecharts/<id>.json`, this script writes `$OUT_DIR/<id>.rs`, which the flow's
 //! module includes. The file contains the enums `State`, `EventName`, `Guard`, `Action`, `Activity`
-//! and `Delay`, the type `Names` and the table `CHART`. Only names and data are generated, never
-//! logic. An invalid chart fails the build with an error message. `$OUT_DIR/built_in.rs` contains
-//! the JSON texts for `surus chart`.
+//! and `Delay`, the type `Names` and the table `CHART`. The names in `added.txt` get enums of their
+//! own. Only names and data are generated, never logic. An invalid chart fails the build with an
+//! error message. `$OUT_DIR/built_in.rs` contains the JSON texts for `surus chart`.
 #![expect(
     clippy::disallowed_macros,
     clippy::disallowed_methods,
     reason = "the ban on I/O in surus-pure is not meant for its build script"
 )]
+mod added;
+
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use added::Added;
 use surus_statechart::{Chart, Edge, StateRow, Text};
+
+/// Lines that `src/pure/machine/added/tests.rs` applies to `demote.json`, one of each kind.
+const EXAMPLE: [&str; 5] = [
+    "demote state holding checkpointing",
+    "demote guard has_poolers",
+    "demote action note_position",
+    "demote activity hold_clients",
+    "demote delay hold_timeout stop_timeout",
+];
 
 fn main() {
     let dir = PathBuf::from(variable("CARGO_MANIFEST_DIR")).join("../../statecharts");
@@ -22,11 +34,27 @@ fn main() {
     println!("cargo::rerun-if-changed={}", dir.display());
     let mut errors = vec![];
     let mut built_in = String::from("&[\n");
+    let in_list = |fault: String| format!("statecharts/added.txt: {fault}");
+    let (list, mut added) = (read(&dir.join("added.txt")), vec![]);
+    for line in list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        match added::parse(line) {
+            Ok(it) if dir.join(format!("{}.json", it.chart)).exists() => added.push(it),
+            Ok(it) => errors.push(in_list(format!("there is no chart `{}`", it.chart))),
+            Err(fault) => errors.push(in_list(fault)),
+        }
+    }
     for file in charts_in(&dir) {
         let json = read(&file);
         match checked(&file, &json) {
             Ok(chart) => {
-                write(&out.join(format!("{}.rs", chart.id)), &code(&chart));
+                let added: Vec<&Added> = added.iter().filter(|it| it.chart == chart.id).collect();
+                errors.extend(added::faults(&chart, &added).into_iter().map(in_list));
+                write(&out.join(format!("{}.rs", chart.id)), &code(&chart, &added));
+                if chart.id == "demote" {
+                    let example: Vec<Added> = EXAMPLE.into_iter().flat_map(added::parse).collect();
+                    let all: Vec<&Added> = example.iter().collect();
+                    write(&out.join("added_example.rs"), &code(&chart, &all));
+                }
                 let _ = writeln!(built_in, "({:?}, {json:?}),", chart.id);
             }
             Err(more) => errors.extend(more),
@@ -75,23 +103,12 @@ fn checked(file: &Path, json: &str) -> Result<Chart, Vec<String>> {
     Err(vec![sentence(&format!("the chart id `{}` does not match the file name", chart.id))])
 }
 
-fn code(chart: &Chart) -> String {
+fn code(chart: &Chart, added: &[&Added]) -> String {
     let mut code = format!("// From statecharts/{}.json, by statecharts/build.rs.\n\n", chart.id);
-    let states: Vec<Text> = chart.states.iter().map(|row| row.name.clone()).collect();
-    let docs: Vec<Text> = chart.states.iter().map(|row| row.description.clone()).collect();
-    names(&mut code, "State", &states, &docs);
-    let kinds = [
-        ("EventName", &chart.events),
-        ("Guard", &chart.guards),
-        ("Action", &chart.actions),
-        ("Activity", &chart.activities),
-        ("Delay", &chart.delays),
-    ];
-    for (kind, words) in kinds {
-        let description =
-            |word: &Text| Text::Owned(chart.sentence(word).unwrap_or_default().to_owned());
-        names(&mut code, kind, words, &words.iter().map(description).collect::<Vec<_>>());
+    for kind in ["State", "EventName", "Guard", "Action", "Activity", "Delay"] {
+        names(&mut code, chart, kind, added);
     }
+    added::code(&mut code, chart, added, pascal);
     code.push_str(
         "/// The chart's vocabulary.\n#[derive(Clone, Copy, Debug)]\npub struct Names;\n\n\
          impl crate::chart::Names for Names {\n\
@@ -103,22 +120,52 @@ fn code(chart: &Chart) -> String {
     code
 }
 
-/// Generates one enum whose variants are in table order.
-fn names(code: &mut String, kind: &str, names: &[Text], docs: &[Text]) {
+/// Generates one enum, with a variant for each name that is not added.
+///
+/// `ALL` lists an added state or delay with the variant that stands for it, so that its order is
+/// that of the table. It omits the other added names, and `at` and `text` then skip them.
+fn names(code: &mut String, chart: &Chart, kind: &str, added: &[&Added]) {
     let _ = write!(
         code,
         "/// `{kind}` in the chart.\n#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, \
          Hash, serde::Serialize, serde::Deserialize)]\npub enum {kind} {{\n"
     );
-    let mut all = String::new();
-    for (place, name) in names.iter().enumerate() {
-        let variant = pascal(name);
-        let doc = docs.get(place).unwrap_or(name);
-        let _ = writeln!(code, "#[doc = {doc:?}]\n#[serde(rename = {name:?})]\n{variant},");
+    let (mut all, mut indexes, mut variants) = (String::new(), vec![], String::new());
+    let mut has_gaps = false;
+    for (place, name) in added::names_of(chart, kind).iter().enumerate() {
+        let variant = match added::find(added, kind, name).map(|it| it.released) {
+            Some(Some(released)) => pascal(released),
+            Some(None) => {
+                has_gaps = true;
+                continue;
+            }
+            None => {
+                let doc = match kind {
+                    "State" => &*chart.states[place].description,
+                    _ => chart.sentence(name).unwrap_or_default(),
+                };
+                let variant = pascal(name);
+                let _ = writeln!(code, "#[doc = {doc:?}]\n#[serde(rename = {name:?})]\n{variant},");
+                let _ = writeln!(variants, "{place} => {kind}::{variant},");
+                indexes.push(place);
+                variant
+            }
+        };
         let _ = write!(all, "({kind}::{variant}, {name:?}), ");
     }
     // An enum without variants cannot be cast to an integer.
-    let index = if names.is_empty() { "" } else { "fn index(self) -> usize {\nself as usize\n}\n" };
+    let mut index = match indexes.is_empty() {
+        true => String::new(),
+        false => format!("fn index(self) -> usize {{\n{indexes:?}[self as usize]\n}}\n"),
+    };
+    if has_gaps && !indexes.is_empty() {
+        let _ = write!(
+            index,
+            "fn text(self) -> &'static str {{\nSelf::ALL[self as usize].1\n}}\n\
+             fn at(index: usize) -> Self {{\nmatch index {{\n{variants}\
+             _ => panic!(\"the name at {{index}} is not in this enum\"),\n}}\n}}\n"
+        );
+    }
     let _ = write!(
         code,
         "}}\n\nimpl crate::chart::Name for {kind} {{\n\

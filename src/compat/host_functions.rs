@@ -13,6 +13,9 @@ use crate::node::maintenance::{daily_snapshot, log_size};
 use crate::node::slots::logical;
 use crate::node::standby::streaming_check;
 use crate::node::{NodeContext, task};
+use crate::operations::bootstrap::{self, Mode};
+use surus_pure::operation::Report;
+use surus_pure::problem::Problem;
 
 macro_rules! repeating {
     ($($name:ident $task:ty,)*) => {$(
@@ -70,6 +73,25 @@ pub fn warn_of_expiry(context: &NodeContext) {
     let mut task = CertificateExpiry { warnings };
     task.check(context);
     context.seen.borrow_mut().upkeep.certificates = task.warnings;
+}
+
+/// Defines bootstrap operations that determine their mode themselves.
+macro_rules! with_mode {
+    ($($name:ident($($argument:ident: $type:ty),*),)*) => {$(
+        pub async fn $name(
+            context: &Rc<NodeContext>,
+            $($argument: $type),*
+        ) -> Result<Report, Problem> {
+            bootstrap::$name(context, &Mode::of(context), $($argument),*).await
+        }
+    )*};
+}
+
+with_mode! {
+    create_cluster(method: &str),
+    post_bootstrap(),
+    start_restored(epoch: u64, method: &str),
+    verify_restored(method: &str),
 }
 
 /// Returns the SQLSTATE at the end of the text of a server error.

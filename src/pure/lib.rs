@@ -33,3 +33,5 @@ pub use surus_statechart as chart;
 
 #[path = "../compat/pure_methods.rs"]
 mod compat;
+#[path = "../compat/command_serde.rs"]
+mod compat_command;

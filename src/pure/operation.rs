@@ -1,7 +1,8 @@
 //! The operations that a node can perform on its environment, and their reports.
 //!
 //! An operation is plain data. A flow never imports another flow, but runs it through
-//! [`Operation::Run`] with a [`FlowInput`].
+//! [`Operation::Run`] with a [`FlowInput`]. `Operation` is released and cannot get a variant, so a
+//! new operation is a variant of [`WorkUnit`].
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Millis;
@@ -12,10 +13,12 @@ use super::postgres::wal::lsn::Lsn;
 mod cutover_work;
 mod flow_input;
 mod report;
+mod work;
 
 pub use cutover_work::CutoverWork;
 pub use flow_input::{BUILT_IN_DELTA, FlowInput, Method, ReinitOptions, RejoinRules, Release};
 pub use report::{Inspection, Ran, Report, StartFault};
+pub use work::WorkUnit;
 
 /// The timeout in ms for [`Operation::GiveUpVote`]. The arbiter may be lost meanwhile, and an
 /// election takes up to 5 s. A node that stops as a voter may cost the cluster its majority.

@@ -9,6 +9,8 @@ use super::source::{Modules, is_within, modules, parse};
 const READ_BY_METHODS: &[&str] = &[
     "namespace",               // Config::qualified_scope
     "primary_stop_timeout_ms", // Dynamic::fast_stop_ms
+    "restore_args",            // restore::method
+    "restore_method",          // restore::method
     "spare_methods",           // Postgresql::method
 ];
 

@@ -36,15 +36,18 @@ const PURE: Rows = &[
     ("postgres", "config keepalive"),
     ("config", "postgres"),
     ("config/section/restore", "cluster/cutover/Restore"),
+    ("config/section/tags", "postgres cluster/facts/FactAdditions"),
     ("cluster", "postgres config shared"),
     ("cluster/standby/peer", "postgres config patroni/format/units"),
     ("operation", "chart machine postgres cluster"),
+    ("operation/work", "cluster node/cutover_part"),
     ("machine", "chart operation postgres cluster"),
     ("machine/any", "chart operation node cluster"),
     ("machine/stack", "chart operation flow cluster node/cutover_part"),
     ("node", "machine operation postgres cluster config"),
     ("node/assess", "cluster operation postgres"),
     ("node/cutover_role", "flow cluster"),
+    ("node/release_cause", "flow cluster"),
     ("node/requests", "flow"),
     ("node/running_flows", "flow machine operation"),
     ("node/status", "flow postgres cluster"),
@@ -269,7 +272,11 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("Machine::resume", "pure sim/fuzz", USE_FRAME),
     ("persist", "pure sim/fuzz host/consensus sim/driver/consensus", USE_FRAME),
     ("says", "pure/problem sim", "only tests and the simulator may match on a message"),
+    ("state_additions", "pure/cluster/failover/timelines pure/cluster/state", USE_ACCESSOR),
+    ("fact_additions", "pure/config/section/tags pure/cluster/facts", USE_ACCESSOR),
+    ("cutover_work", "pure/operation pure/machine/stack/root", "execute `directives` instead"),
 ];
+const USE_ACCESSOR: &str = "use the functions `of` and `of_mut` of its type";
 const USE_FRAME: &str = "run flows through `Frame`, so that daemon and simulator share its rules";
 
 #[test]

@@ -12,7 +12,7 @@ use super::{assert_none, read, root};
 const RELEASED: &str = "tests/golden/0.5.0/public_api.rs";
 const ADDED: &str = "tests/public_api/added.txt";
 
-/// The released names, each as `module::path::Item` and as `Type::member`.
+/// The released names, each as `module::path::Item`, as `Type::member` and as `crate Item`.
 fn released() -> BTreeSet<String> {
     let is_name = |c: char| c.is_alphanumeric() || c == '_';
     let mut names = BTreeSet::new();
@@ -22,11 +22,15 @@ fn released() -> BTreeSet<String> {
         let last = path.rsplit("::").next().unwrap_or(path);
         for member in members.split(|c| !is_name(c)) {
             names.extend([format!("{path}::{member}"), format!("{last}::{member}")]);
-            names.insert(format!("::{member}"));
+            names.insert(format!("{} {member}", crate_of(path)));
         }
         names.insert(path.to_owned());
     }
     names
+}
+
+fn crate_of(path: &str) -> &str {
+    path.split("::").next().filter(|name| ["pure", "host", "sim"].contains(name)).unwrap_or("surus")
 }
 
 fn is_public(visibility: &Visibility) -> bool {
@@ -81,10 +85,10 @@ fn collect(module: &str, is_exported: bool, released: &BTreeSet<String>, found: 
     let items = syn::parse_file(&read(file)).expect("the file is valid Rust").items;
     let defined: Vec<String> = items.iter().filter_map(definition).map(|(_, name)| name).collect();
     let parents = || std::iter::successors(Some(module), |it| Some(it.rsplit_once("::")?.0));
-    // A type from another file is known only by its name.
+    // A type from another file is known only by its crate and its name.
     let is_released = |name: &String| match defined.contains(name) {
         true => parents().any(|parent| released.contains(&format!("{parent}::{name}"))),
-        false => released.contains(&format!("::{name}")),
+        false => released.contains(&format!("{} {name}", crate_of(module))),
     };
     for item in &items {
         if let Some((visibility, name)) = definition(item) {

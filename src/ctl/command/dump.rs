@@ -10,9 +10,10 @@ use crate::ctl::client::{self, Client};
 use crate::ctl::config_file::ConfigOption;
 use crate::ctl::render::table;
 use crate::ctl::{Outcome, Stop};
+use surus_host::config::examine_node;
 use surus_host::storage::offline_dump::from_state_dir;
-use surus_pure::dump::SCHEMA;
 use surus_pure::dump::text::text;
+use surus_pure::dump::{SCHEMA, add_keys};
 use surus_pure::patroni::format::python_json::dumps;
 
 /// Print the complete state of a node
@@ -72,9 +73,13 @@ fn local_dump(client: &Client) -> Outcome<Value> {
             Err(error) => errors.push(error.to_string()),
         }
     }
-    from_state_dir(config).map_err(|error| {
+    let mut dump = from_state_dir(config).map_err(|error| {
         Stop::Error(format!("no daemon responded ({}) and {error}", errors.join("; ")))
-    })
+    })?;
+    if let Some(complete) = examine_node(&config.path).config {
+        add_keys(&mut dump, &complete);
+    }
+    Ok(dump)
 }
 
 fn print_all(client: &Client, as_json: bool) -> Outcome {

@@ -7,7 +7,7 @@ use actix::prelude::*;
 
 use super::drop_privileges::drop_root_privileges;
 use super::signals::Signals;
-use super::startup::{Built, build};
+use super::startup::{Built, build_node};
 use super::tasks;
 use crate::fatal::arm_exit_alarm;
 use crate::guard::watchdog_device;
@@ -19,7 +19,7 @@ use crate::node::{NodeContext, config_files, ha_loop, pooler};
 use crate::operations::{inspect, propose};
 use crate::os::systemd::Notifier;
 use crate::{config, log};
-use surus_pure::config::Config;
+use surus_pure::config::NodeConfig;
 use surus_pure::operation::VOTE_MS_MAX;
 use surus_pure::problem::Problem;
 
@@ -69,8 +69,11 @@ pub fn run(path: &Path) -> i32 {
 }
 
 /// Reads the configuration file and sets up logging, the descriptor limit and secret redaction.
-fn initialize(path: &Path) -> Result<Config, Problem> {
-    let config = config::load_file(path)
+fn initialize(path: &Path) -> Result<NodeConfig, Problem> {
+    let reading = config::examine_node(path);
+    let config = reading
+        .config
+        .ok_or(reading.faults)
         .and_then(|config| match config::check_start(&config) {
             faults if faults.is_empty() => Ok(config),
             faults => Err(faults),
@@ -87,7 +90,7 @@ fn initialize(path: &Path) -> Result<Config, Problem> {
     let warnings = config.warnings.iter().cloned().chain(config::exposures(path, Some(&config)));
     warnings.for_each(|warning| tracing::warn!("configuration: {warning}"));
     crate::os::rlimit::raise_limit();
-    crate::log::redact::register(&config);
+    crate::log::redact::register_node(&config);
     watchdog_device::warn_if_reset(&config.watchdog);
     for finding in config::check_prerequisites(&config) {
         tracing::warn!("{}; {}", finding.sentence, finding.remedy);
@@ -97,10 +100,10 @@ fn initialize(path: &Path) -> Result<Config, Problem> {
 
 /// Builds and runs the daemon. A stop signal during startup exits immediately, because nothing
 /// needs a clean shutdown yet.
-async fn serve(config: Config, mut signals: Signals) -> Result<(), Problem> {
+async fn serve(config: NodeConfig, mut signals: Signals) -> Result<(), Problem> {
     let notifier = Rc::new(Notifier::from_environment());
     let built = tokio::select! {
-        built = build(config) => built?,
+        built = build_node(config) => built?,
         () = signals.stop_requested() => {
             notifier.stopping();
             tracing::info!("received a stop signal during startup");

@@ -15,6 +15,7 @@ use crate::consensus::{AskOverRest, Consensus, NodeRequest};
 use crate::consensus::{start, state_dir_advice};
 use crate::guard::deadline::{Deadline, SharedDeadline};
 use crate::node::NodeContext;
+use crate::node::api::requests::serve_proposals;
 use crate::node::state::context::{GuardState, PendingRequests, Wake};
 use crate::node::state::method_history::TriedMethods;
 use crate::node::state::scheduled_restart::ScheduledRestart;
@@ -22,13 +23,14 @@ use crate::os::rng::random_id;
 use crate::postgres::Server;
 use crate::postgres::process::callback::Callbacks;
 use crate::rest;
+use crate::rest::backend::Backend;
 use crate::rest::handle::{Handle, Request};
 use crate::state_files;
 use crate::storage::journal::Journal;
 use crate::storage::load::restored;
 use crate::storage::raft_log::{Loaded, SledLog};
 use surus_pure::cluster::RaftId;
-use surus_pure::config::Config;
+use surus_pure::config::{Config, NodeConfig};
 use surus_pure::consensus::recovery::quorum_loss::last_state;
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::{LocalView, View};
@@ -43,12 +45,21 @@ pub struct Built {
     pub requests: mpsc::Receiver<Request>,
 }
 
+/// Builds a node as the daemon does, with the defaults of the keys that `Config` cannot hold.
+///
+/// # Errors
+/// Returns an error if a directory, a store, an address or the PostgreSQL binaries are unusable.
+pub async fn build(config: Config) -> Result<Built, Problem> {
+    build_node(NodeConfig::with_defaults(Arc::new(config))).await
+}
+
 /// Opens the stores, starts consensus and opens the REST listener.
 ///
 /// # Errors
 /// Returns an error if a directory, a store, an address or the PostgreSQL binaries are unusable.
 /// The message names the object and, where applicable, the configuration key and the remedy.
-pub async fn build(config: Config) -> Result<Built, Problem> {
+pub(super) async fn build_node(node_config: NodeConfig) -> Result<Built, Problem> {
+    let config = node_config.released.clone();
     let state_dir = make_state_dir(&config.raft.data_dir)?;
     let server = config.postgresql.as_ref().map(|p| server_of(p, &state_dir)).transpose()?;
     if let Some(server) = &server {
@@ -62,7 +73,6 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
     }
     let journal = open_journal(&state_dir, loaded.identity.is_none())?;
     let id = loaded.identity.as_ref().map_or_else(random_id, |i| i.raft_id);
-    let config = Arc::new(config);
     let ConsensusHandles { consensus, view, words, deadline } =
         start_consensus(id, config.clone(), (log, loaded)).await?;
     let (local, local_out) = watch::channel(Arc::new(LocalView::default()));
@@ -78,7 +88,8 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
         dynamic: dynamic_out,
         requests: requests_in,
     };
-    let rest = rest::Interface::open(handle, &listen).map_err(|error| error.to_string())?;
+    let (backend, proposals) = Backend::new(handle, node_config);
+    let rest = rest::Interface::open_for(backend, &listen).map_err(|error| error.to_string())?;
     let run_as = server.as_ref().and_then(|s| s.run_as.clone());
     let context = Rc::new(NodeContext {
         id,
@@ -105,6 +116,7 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
         callbacks: RefCell::new(Callbacks::new(state_dir, run_as)),
         is_over: Cell::new(false),
     });
+    actix::spawn(serve_proposals(Rc::downgrade(&context), proposals));
     Ok(Built { context, words, requests })
 }
 

@@ -4,7 +4,7 @@ use std::sync::{PoisonError, RwLock};
 
 use surus_pure::config::public::hide_quoted_command;
 use surus_pure::config::redact::{HIDDEN, named_secrets, redacted_text};
-use surus_pure::config::{Config, JoinToken, PgUser, Secret};
+use surus_pure::config::{Config, JoinToken, NodeConfig, PgUser, Secret};
 
 /// Minimum length of a secret that is redacted. A shorter one would match everywhere.
 const SECRET_CHARS_MIN: usize = 4;
@@ -20,7 +20,16 @@ pub fn register(config: &Config) {
     let environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
-    let all = secrets_of(config).into_iter().chain(external_command_secrets(config, &environment));
+    remember(secrets_of(config).into_iter().chain(external_command_secrets(config, &environment)));
+}
+
+/// Like [`register`], and adds the secrets in the commands among the added keys.
+pub(crate) fn register_node(config: &NodeConfig) {
+    register(config);
+    remember(named_secrets(config).into_iter().filter(|value| looks_random(value)));
+}
+
+fn remember(all: impl Iterator<Item = String>) {
     let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
     for secret in all {
         if secret.chars().count() >= SECRET_CHARS_MIN && !known.contains(&secret) {
@@ -60,14 +69,15 @@ fn external_command_secrets(
     config: &Config,
     environment: &BTreeMap<String, String>,
 ) -> Vec<String> {
-    // A secret-like name can also hold an ordinary word or path, as in `credential-type: default`.
-    // Such a value would then be redacted everywhere.
-    let looks_random = |value: &String| {
-        let has_digit = value.contains(|c: char| c.is_ascii_digit());
-        has_digit && value.chars().count() >= RANDOM_CHARS_MIN && !value.starts_with('/')
-    };
     let found = named_secrets(config).into_iter().chain(named_secrets(environment));
-    found.filter(looks_random).collect()
+    found.filter(|value| looks_random(value)).collect()
+}
+
+/// A secret-like name can also hold an ordinary word or path, as in `credential-type: default`.
+/// Such a value would then be redacted everywhere.
+fn looks_random(value: &str) -> bool {
+    let has_digit = value.contains(|c: char| c.is_ascii_digit());
+    has_digit && value.chars().count() >= RANDOM_CHARS_MIN && !value.starts_with('/')
 }
 
 /// Redacts the secrets in a line of command output. Returns `None` if it quotes an SQL statement.

@@ -28,9 +28,9 @@ use surus_pure::flow::cutover::Cutover;
 use surus_pure::machine::Flow as _;
 use surus_pure::machine::Machine;
 use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
-use surus_pure::machine::stack::{ChildOf, Frame, Moved, Order, Outcome};
+use surus_pure::machine::stack::{ChildOf, Directive, Frame, Moved, Order, Outcome, directives};
 use surus_pure::node::situation::Situation;
-use surus_pure::operation::{FlowInput, Operation, Report};
+use surus_pure::operation::{FlowInput, Report, WorkUnit};
 use surus_pure::problem::Problem;
 use surus_pure::view::{MachineView, Recorded, TransitionView};
 
@@ -230,15 +230,15 @@ impl FlowActor {
     }
 
     fn execute(&mut self, orders: Vec<Order>, ctx: &mut Context<Self>) {
-        for order in orders {
-            match order {
-                Order::Cancel => self.cancel(ctx),
-                Order::RunFlow { visit, input, child_of } => {
+        for directive in directives(&mut self.frame, orders) {
+            match directive {
+                Directive::Cancel => self.cancel(ctx),
+                Directive::RunFlow { visit, input, child_of } => {
                     self.run(visit, input, child_of, ctx);
                 }
-                Order::Begin { visit, operation } => self.begin(visit, operation, ctx),
-                Order::Wake { visit, delay, after } => self.wake((visit, delay), after, ctx),
-                Order::End(result) => self.end(result, ctx),
+                Directive::Begin { visit, work } => self.begin(visit, work, ctx),
+                Directive::Wake { visit, delay, after } => self.wake((visit, delay), after, ctx),
+                Directive::End(result) => self.end(result, ctx),
             }
         }
     }
@@ -252,17 +252,11 @@ impl FlowActor {
         }
     }
 
-    fn begin(&mut self, visit: u64, operation: Operation, ctx: &mut Context<Self>) {
-        let (context, work) = (self.context.clone(), self.frame.cutover_work());
-        if work.is_none() {
-            self.log.borrow_mut().operation_started(&self.context, &operation);
+    fn begin(&mut self, visit: u64, work: WorkUnit, ctx: &mut Context<Self>) {
+        if let Some(operation) = work.operation() {
+            self.log.borrow_mut().operation_started(&self.context, operation);
         }
-        let execution = async move {
-            match work {
-                Some(work) => operations::cutover::execute(context, work).await,
-                None => operations::execute(context, operation).await,
-            }
-        };
+        let execution = operations::run(self.context.clone(), work);
         let work = ctx.spawn(execution.into_actor(self).map(move |result, actor, ctx| {
             actor.answer(Answer::of(visit, result), ctx);
         }));
@@ -306,7 +300,7 @@ impl FlowActor {
 /// Returns the node-local part of the input for a starting flow.
 fn flow_local(context: &NodeContext, input: &FlowInput) -> Local {
     let config = context.config();
-    let creation = Creation::of(&operations::bootstrap::bootstrap(context));
+    let creation = Creation::of(&operations::bootstrap::Mode::of(context).section(context));
     let creation = Creation { dcs: context.first_config().unwrap_or_default(), ..creation };
     let view = context.view();
     let reports = context.reports(&view);

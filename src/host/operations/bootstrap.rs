@@ -1,5 +1,6 @@
 //! Bootstraps a cluster: runs initdb or a custom restore, recovers, and creates the initial roles.
 mod isolation;
+mod mode;
 pub(crate) mod repair;
 pub mod retry;
 mod roles;
@@ -18,8 +19,7 @@ use crate::postgres::postmaster::start::Ready;
 use crate::postgres::process::command::Output;
 use crate::postgres::provision::initdb::script_dsn;
 use crate::postgres::{Connection, Server};
-use surus_pure::config::{self, CreateMethod};
-use surus_pure::config::{Bootstrap, CustomMethod, Postgresql};
+use surus_pure::config::{CustomMethod, Postgresql};
 use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::operation::{Ran, Report, WipePermission};
 use surus_pure::patroni::why::milestones::note_restore;
@@ -29,34 +29,11 @@ use surus_pure::postgres::guc::settings::raised_arguments;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::problem::{Problem, problem};
 
+pub(crate) use mode::Mode;
 pub use roles::{create_roles, create_superuser};
 
 /// Timeout for the postmaster to write its lock file. Recovery may take longer.
 const LOCK_FILE_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Returns the `bootstrap` section. A restore replaces the methods, script and rules.
-pub(crate) fn bootstrap(context: &NodeContext) -> Bootstrap {
-    let config = context.config();
-    let section = config.bootstrap.clone().unwrap_or_default();
-    let Some(method) = context.restore_method() else { return section };
-    // If the method is gone, the first step reports that.
-    let method = method.unwrap_or_else(|_| CustomMethod::default());
-    Bootstrap {
-        methods: vec![CreateMethod::Custom(method)],
-        post_bootstrap: config::section::restore::check(&config).map(str::to_owned),
-        pg_hba: Vec::new(),
-        ..section
-    }
-}
-
-fn custom(context: &NodeContext, name: &str) -> Result<CustomMethod, Problem> {
-    if let Some(method) = context.restore_method() {
-        return method;
-    }
-    let missing =
-        || problem!("bootstrap.{name} is no longer in the configuration file; add it back");
-    bootstrap(context).custom(name).cloned().ok_or_else(missing)
-}
 
 fn ran(program: &str, output: Output) -> Report {
     Report::Ran(Ran { program: program.to_string(), code: output.code, tail: output.tail })
@@ -69,14 +46,18 @@ fn ran(program: &str, output: Output) -> Report {
 /// # Errors
 /// Returns an error if the directory holds foreign data, the port is in use (initdb only), or the
 /// command failed.
-pub async fn create_cluster(context: &Rc<NodeContext>, method: &str) -> Result<Report, Problem> {
+pub(crate) async fn create_cluster(
+    context: &Rc<NodeContext>,
+    mode: &Mode,
+    method: &str,
+) -> Result<Report, Problem> {
     let server = context.server()?;
     let config = context.config();
     context.seen.borrow_mut().creation.recovery = None;
     if method == INITDB {
-        return initdb(context, &server).await;
+        return initdb(context, mode, &server).await;
     }
-    let method = custom(context, method)?;
+    let method = mode.method(context, method)?;
     if let Some(known) = server.data().bootstrap_marker()?.filter(BootstrapMarker::is_worth_keeping)
         && server.data().restore_fits(&known, &method)?
     {
@@ -102,8 +83,12 @@ async fn empty(context: &Rc<NodeContext>, server: &Server) -> Result<(), Problem
     done.map(|_| ())
 }
 
-async fn initdb(context: &Rc<NodeContext>, server: &Server) -> Result<Report, Problem> {
-    let (own, bootstrap) = (context.postgresql()?, bootstrap(context));
+async fn initdb(
+    context: &Rc<NodeContext>,
+    mode: &Mode,
+    server: &Server,
+) -> Result<Report, Problem> {
+    let (own, bootstrap) = (context.postgresql()?, mode.section(context));
     empty(context, server).await?;
     context.seen.borrow_mut().shown.role = Role::Uninitialized;
     let _doing = context.override_state(PgState::Initializing);
@@ -163,9 +148,13 @@ async fn append_hba(context: &Rc<NodeContext>, lines: &[String]) -> Result<(), P
 /// # Errors
 /// Returns an error if there is no cluster, it has a different version, or recovery would end with
 /// a shutdown.
-pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<Report, Problem> {
+pub(crate) async fn verify_restored(
+    context: &Rc<NodeContext>,
+    mode: &Mode,
+    method: &str,
+) -> Result<Report, Problem> {
     let server = context.server()?;
-    let method = custom(context, method)?;
+    let method = mode.method(context, method)?;
     let dir = server.data_dir.display().to_string();
     if !server.files().exists(&server.data_dir.join("PG_VERSION"))? {
         return Err(problem!(
@@ -175,13 +164,15 @@ pub async fn verify_restored(context: &Rc<NodeContext>, method: &str) -> Result<
     }
     // The restore tool may have given the directory the mode that it had in the backup.
     make_data_dir(&server.data_dir, server.run_as.as_ref())?;
-    let cluster =
-        context.restore().and(context.view().cluster.system_identifier().map(String::from));
+    let cluster = match mode {
+        Mode::Member => None,
+        Mode::Restore { .. } => context.view().cluster.system_identifier().map(String::from),
+    };
     server.verify_copy(cluster.as_deref()).await?;
     // the backup contains another copy ID
     context.seen.borrow_mut().local_copy.id = server.assign_copy_id().await?;
     server.complete_restored(triggers(&method)).await?;
-    append_hba(context, &bootstrap(context).pg_hba).await?;
+    append_hba(context, &mode.section(context).pg_hba).await?;
     if restored(&server, &method)?.action == Some("shutdown".into()) {
         return Err(
             "the restored data has recovery_target_action = shutdown; use promote instead".into()
@@ -232,20 +223,22 @@ fn triggers(method: &CustomMethod) -> Vec<String> {
 /// Returns an error if the guard is not armed for `epoch`, the method has changed in the
 /// configuration file, there are no rules for pg_hba.conf, the archive does not work, or PostgreSQL
 /// exited for another reason.
-pub async fn start_restored(
+pub(crate) async fn start_restored(
     context: &Rc<NodeContext>,
+    mode: &Mode,
     epoch: u64,
     method: &str,
 ) -> Result<Report, Problem> {
     let server = context.server()?;
-    // No client can reach the server of a restore, so it needs no guard.
-    let may_start =
-        || context.restore().map_or_else(|| guard::must_be_armed(context, epoch), |_| Ok(()));
+    let may_start = || match mode {
+        Mode::Member => guard::must_be_armed(context, epoch),
+        Mode::Restore { .. } => Ok(()),
+    };
     may_start()?;
     let _doing = context.override_state(PgState::StartingAfterBootstrap);
     if server.postmaster_handle().await?.is_none() {
-        let method = custom(context, method)?;
-        let (files, record) = prepare_recovery(context, &server, &method).await?;
+        let method = mode.method(context, method)?;
+        let (files, record) = prepare_recovery(context, mode, &server, &method).await?;
         if let Some(mut record) = record
             && let Some(why) =
                 launch::check_before_start(&server, &files.arguments, &mut record).await?
@@ -272,6 +265,7 @@ pub async fn start_restored(
 /// earlier version of Surus began the recovery.
 async fn prepare_recovery(
     context: &NodeContext,
+    mode: &Mode,
     server: &Server,
     method: &CustomMethod,
 ) -> Result<(ConfFiles, Option<RestoreRecord>), Problem> {
@@ -303,9 +297,9 @@ async fn prepare_recovery(
     }
     // The messages of this server decide whether the restore is kept.
     files.arguments.push("--lc_messages=C".into());
-    if let Some((job, reserved)) = context.restore() {
+    if let Mode::Restore { job, reserved_timeline } = mode {
         files.arguments.extend(isolation::arguments(server).await?);
-        server.wal().reserve_timeline(job.timeline, reserved)?;
+        server.wal().reserve_timeline(job.timeline, *reserved_timeline)?;
     }
     if phase >= Phase::Recovering && !server.data().is_unreplayed_backup()? {
         // PostgreSQL removes the signal file when recovery ends. Writing it again would restart
@@ -334,9 +328,12 @@ pub async fn seal_cluster(context: &Rc<NodeContext>) -> Result<Report, Problem> 
 /// # Errors
 /// Returns an error if the script fails. If it may have changed restored data, the failure is
 /// reported as [`Report::Rejected`] instead, because a second run could apply a change twice.
-pub async fn post_bootstrap(context: &Rc<NodeContext>) -> Result<Report, Problem> {
+pub(crate) async fn post_bootstrap(
+    context: &Rc<NodeContext>,
+    mode: &Mode,
+) -> Result<Report, Problem> {
     let config = context.config();
-    let script = bootstrap(context).post_bootstrap;
+    let script = mode.section(context).post_bootstrap;
     let (Some(script), Some(own)) = (script, &config.postgresql) else { return Ok(Report::Done) };
     let server = context.server()?;
     let passfile = |to: &Connection| {

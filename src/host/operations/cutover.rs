@@ -8,31 +8,38 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 use surus_pure::cluster::cutover::{Change, Job, Step};
 use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::node::cutover_part::Assignment;
 use surus_pure::operation::{CutoverWork as Work, Report};
 use surus_pure::problem::{Problem, problem};
 
-use super::propose::propose;
+use super::bootstrap::Mode;
+use super::propose::propose_entry;
 use crate::node::state::context::NodeContext;
 use crate::postgres::recovery::timelines;
 
 /// Runs one step, like [`super::execute`].
-pub(crate) async fn execute(
-    context: Rc<NodeContext>,
-    (work, part): (Work, Assignment),
+pub(super) async fn execute(
+    node: &Rc<NodeContext>,
+    mode: &Mode,
+    work: Work,
+    part: &Assignment,
 ) -> Result<Report, Problem> {
-    let (node, part) = (&context, &part);
     let step: LocalBoxFuture<'_, _> = match (work, &part.job) {
         (Work::Release, _) => Box::pin(release(node, part)),
         (Work::CheckRestore, Job::Restore(job)) => Box::pin(restore::check(node, job)),
         (Work::SetAside, Job::Restore(job)) => Box::pin(restore::set_aside(node, part, job)),
         (Work::Announce, Job::Restore(_)) => Box::pin(restore::announce(node, part)),
-        (Work::StartIsolated, Job::Restore(_)) => Box::pin(restore::start_isolated(node)),
+        (Work::StartIsolated, Job::Restore(_)) => Box::pin(restore::start_isolated(node, mode)),
         (Work::MoveBack, Job::Restore(_)) => Box::pin(restore::move_back(node, part)),
         (Work::Convert, Job::Upgrade(job)) => Box::pin(upgrade::convert(node, part, job)),
         (Work::Install, Job::Upgrade(_)) => Box::pin(upgrade::install(node, part)),
         (Work::MoveBack, Job::Upgrade(_)) => Box::pin(upgrade::revert(node, part)),
-        _ => return Err(problem!("{work:?} is not a step of this operation")),
+        (Work::Convert | Work::Install, Job::Restore(_))
+        | (
+            Work::CheckRestore | Work::SetAside | Work::Announce | Work::StartIsolated,
+            Job::Upgrade(_),
+        ) => return Err(problem!("{work:?} is not a step of this operation")),
     };
     step.await
 }
@@ -42,7 +49,7 @@ async fn record(
     part: &Assignment,
     step: Step,
 ) -> Result<Report, Problem> {
-    propose(context, Change::new(part.version, step).into()).await
+    propose_entry(context, LogEntry::Cutover(Change::new(part.version, step))).await
 }
 
 async fn release(context: &Rc<NodeContext>, part: &Assignment) -> Result<Report, Problem> {

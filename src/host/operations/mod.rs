@@ -26,43 +26,68 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 
 use bootstrap::repair::await_repair;
-use bootstrap::{create_roles, create_superuser, post_bootstrap};
+use bootstrap::{Mode, create_roles, create_superuser, post_bootstrap};
 use recovery_target::{await_recovery, check_target};
 use start_stop::start;
 
 use crate::node::NodeContext;
 use crate::operations::bootstrap::retry::{Needs, with_retry};
-use surus_pure::operation::{Operation as Op, Report, StartAs};
+use surus_pure::operation::{Operation as Op, Report, StartAs, WorkUnit};
 use surus_pure::problem::Problem;
+
+type Running<'a> = LocalBoxFuture<'a, Result<Report, Problem>>;
 
 /// Runs one operation. Dropping the future kills its processes, except PostgreSQL and the guard.
 ///
 /// # Errors
 /// Returns a message for operators that describes the failure and, if there is one, the remedy.
 pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, Problem> {
-    begin(&context, operation).await
+    run(context, WorkUnit::Operation(operation)).await
 }
 
-/// Creates the operation's future on the heap. Awaiting all operations in one function would give
+/// Like [`execute`], for any unit of work.
+pub(crate) async fn run(context: Rc<NodeContext>, work: WorkUnit) -> Result<Report, Problem> {
+    begin(&context, &Mode::of(&context), work).await
+}
+
+/// Creates the future of the work on the heap. Awaiting all operations in one function would give
 /// it a stack frame of several hundred kilobytes in an unoptimized build.
-fn begin(node: &Rc<NodeContext>, operation: Op) -> LocalBoxFuture<'_, Result<Report, Problem>> {
-    match operation {
-        // A restore runs the bootstrap flow on an isolated server, and completes the data later.
-        Op::StartPostgres { start_as: StartAs::Primary { .. } } if node.restore().is_some() => {
-            Box::pin(cutover::restore::start_isolated(node))
+fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, work: WorkUnit) -> Running<'a> {
+    match work {
+        WorkUnit::Operation(operation) => match mode {
+            Mode::Member => begin_operation(node, mode, operation),
+            Mode::Restore { .. } => begin_in_restore(node, mode, operation),
+        },
+        WorkUnit::Propose(entry) => Box::pin(propose::propose_entry(node, entry)),
+        WorkUnit::Cutover(step, part) => {
+            Box::pin(async move { cutover::execute(node, mode, step, &part).await })
         }
-        Op::SealCluster if node.restore().is_some() => Box::pin(async { Ok(Report::Done) }),
-        Op::AwaitRepair { obstacle, .. } if node.restore().is_some() => {
-            Box::pin(async { Err(obstacle.into()) })
-        }
-        operation => begin_for_member(node, operation),
+        WorkUnit::Fail(problem) => Box::pin(async { Err(problem) }),
     }
 }
 
-fn begin_for_member(
-    node: &Rc<NodeContext>,
-    operation: Op,
-) -> LocalBoxFuture<'_, Result<Report, Problem>> {
+/// A restore runs the bootstrap flow on an isolated server, and completes the data later. That
+/// server has no guard, so no step is retried.
+fn begin_in_restore<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Running<'a> {
+    match operation {
+        Op::StartPostgres { start_as: StartAs::Primary { .. } } => {
+            Box::pin(cutover::restore::start_isolated(node, mode))
+        }
+        Op::StartPostgres { start_as: StartAs::Restored { epoch, method } } => {
+            Box::pin(async move { bootstrap::start_restored(node, mode, epoch, &method).await })
+        }
+        Op::AwaitRecovery => Box::pin(await_recovery(node)),
+        Op::CheckTarget => Box::pin(check_target(node)),
+        Op::CreateSuperuser => Box::pin(create_superuser(node)),
+        Op::CreateRoles => Box::pin(create_roles(node)),
+        Op::RunPostBootstrap => Box::pin(post_bootstrap(node, mode)),
+        Op::SealCluster => Box::pin(async { Ok(Report::Done) }),
+        Op::AwaitRepair { obstacle, .. } => Box::pin(async { Err(obstacle.into()) }),
+        operation => begin_operation(node, mode, operation),
+    }
+}
+
+fn begin_operation<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Running<'a> {
     match operation {
         Op::InspectNode => Box::pin(inspect::inspect(node)),
         Op::ClearDataDirectory { permission } => Box::pin(data_directory::clear(node, permission)),
@@ -74,10 +99,10 @@ fn begin_for_member(
         }
 
         Op::CreateCluster { method } => {
-            Box::pin(async move { bootstrap::create_cluster(node, &method).await })
+            Box::pin(async move { bootstrap::create_cluster(node, mode, &method).await })
         }
         Op::VerifyRestored { method } => {
-            Box::pin(async move { bootstrap::verify_restored(node, &method).await })
+            Box::pin(async move { bootstrap::verify_restored(node, mode, &method).await })
         }
         Op::AwaitRecovery => {
             Box::pin(with_retry(node, Needs::Restored, move || await_recovery(node)))
@@ -91,7 +116,7 @@ fn begin_for_member(
         }
         Op::CreateRoles => Box::pin(with_retry(node, Needs::Primary, move || create_roles(node))),
         Op::RunPostBootstrap => {
-            Box::pin(with_retry(node, Needs::Primary, move || post_bootstrap(node)))
+            Box::pin(with_retry(node, Needs::Primary, move || post_bootstrap(node, mode)))
         }
         Op::SealCluster => Box::pin(bootstrap::seal_cluster(node)),
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::consensus::{GiveUpVote, Propose};
+use crate::consensus::{GiveUpVote, ProposeEntry};
 use crate::node::NodeContext;
 use crate::node::api::release;
 use crate::os::clock;
@@ -14,6 +14,7 @@ use surus_pure::cluster::cutover::Change;
 use surus_pure::cluster::failover::readiness::{CandidateWait, Readiness};
 use surus_pure::cluster::failover::wal_received;
 use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::consensus::io::{Input, PROPOSE_MS_MAX};
 use surus_pure::operation::Report;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -30,13 +31,18 @@ const EARLY_ASK_INTERVAL: Duration = Duration::from_millis(20);
 /// # Errors
 /// Returns the reason for the rejection.
 pub async fn propose(context: &Rc<NodeContext>, command: Command) -> Result<Report, Problem> {
-    let mut command = release::with_cause(context, with_wall_clock(command)).await;
-    if let Command::AddHistory { way, .. } = &mut command {
-        *way = context.view().cluster.timelines.expand(std::mem::take(way));
-    }
+    propose_entry(context, command.into()).await
+}
+
+/// Like [`propose`], for any entry.
+pub(crate) async fn propose_entry(
+    context: &Rc<NodeContext>,
+    entry: LogEntry,
+) -> Result<Report, Problem> {
+    let entry = completed(context, entry).await;
     loop {
         let (reply, answer) = oneshot::channel();
-        context.consensus.do_send(Propose(command.clone(), reply));
+        context.consensus.do_send(ProposeEntry(entry.clone(), reply));
         match tokio::time::timeout(PROPOSE_MAX, answer).await {
             Ok(Ok(Ok(Outcome::Done))) => return Ok(Report::Applied),
             Ok(Ok(Ok(Outcome::Refused(why)))) => return Err(why),
@@ -47,11 +53,22 @@ pub async fn propose(context: &Rc<NodeContext>, command: Command) -> Result<Repo
     }
 }
 
+/// Fills in the parts of an entry that only the host knows.
+async fn completed(context: &NodeContext, entry: LogEntry) -> LogEntry {
+    match entry {
+        LogEntry::Command(command) => {
+            let mut command = release::with_cause(context, with_wall_clock(command)).await;
+            if let Command::AddHistory { way, .. } = &mut command {
+                *way = context.view().cluster.timelines.expand(std::mem::take(way));
+            }
+            LogEntry::Command(command)
+        }
+        LogEntry::Cutover(change) => LogEntry::Cutover(Change { at: clock::epoch_s(), ..change }),
+    }
+}
+
 /// Fills in the command's wall-clock timestamps for operators, because pure code has no clock.
 fn with_wall_clock(command: Command) -> Command {
-    if let Some(change) = Change::of(&command) {
-        return Change { at: clock::epoch_s(), ..change }.into();
-    }
     match command {
         Command::AddHistory { mut row, timeline, way } => {
             row.timestamp = clock::wall();

@@ -44,7 +44,7 @@ const CHILD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// a different cluster, PostgreSQL exits, or, during a build, required WAL is missing.
 pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Report, Problem> {
     if let StartAs::Restored { epoch, method } = &start_as {
-        return bootstrap::start_restored(context, *epoch, method).await;
+        return bootstrap::start_restored(context, &bootstrap::Mode::Member, *epoch, method).await;
     }
     let _doing = context.override_state(PgState::Starting);
     rewind::remember_crashed_primary(context, &start_as).await;

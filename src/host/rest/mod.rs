@@ -3,6 +3,7 @@
 //! Reads are served from the node's latest published view and never wait for Raft. Changes go
 //! through [`Handle::requests`], and a slow request blocks only the connection that it arrived on.
 pub(crate) mod auth;
+pub(crate) mod backend;
 mod body;
 #[cfg(feature = "testing")]
 pub(super) mod fuzz;
@@ -21,6 +22,7 @@ use actix_web::dev::Server;
 use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse, web};
 
+use self::backend::Backend;
 use self::body::Body;
 use self::health_check_clients::Balancers;
 use self::reply::{Reply, render};
@@ -46,11 +48,11 @@ const BACKLOG: i32 = 1024;
 pub async fn serve(handle: Handle) -> io::Result<Server> {
     let config = current(&handle);
     let tls = Tls::of(&config).map_err(io::Error::other)?;
-    serve_at(handle, &config.restapi.listen, tls)
+    serve_at(handle.into(), &config.restapi.listen, tls)
 }
 
 /// Like [`serve`], but listens on `listen`.
-fn serve_at(handle: Handle, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Server> {
+fn serve_at(backend: Backend, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Server> {
     let with_context = |error: io::Error| {
         let text = format!(
             "could not listen on {listen} (restapi.listen): {error}; free the port or change the \
@@ -63,8 +65,8 @@ fn serve_at(handle: Handle, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Serv
         rustix::net::listen(listener, BACKLOG)?;
     }
     // Open the Unix socket last, so that a daemon that cannot listen leaves a running one's alone.
-    let local = server::unix_socket::open(&current(&handle));
-    server::listener::serve((opened, local), tls, handle).map_err(with_context)
+    let local = server::unix_socket::open(&current(&backend.handle));
+    server::listener::serve((opened, local), tls, backend).map_err(with_context)
 }
 
 fn current(handle: &Handle) -> Arc<surus_pure::config::Config> {
@@ -149,7 +151,7 @@ async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &st
         "dump" => {
             let trusted = auth::access::is_trusted(request, handle).await;
             let is_admin = trusted && auth::access::is_admin(request, handle).await;
-            routes::read::dump(handle, trusted, is_admin).await
+            routes::read::dump(Backend::of(request), trusted, is_admin).await
         }
         "why" => {
             let trusted = auth::access::is_trusted(request, handle).await;
@@ -213,7 +215,7 @@ async fn dispatch_change(
         ("POST", "reload") => body.none(routes::admin::reload(handle)).await,
         ("POST", "restart") => routes::admin::restart(handle, body).await,
         ("DELETE", "restart") => body.none(routes::admin::delete_restart(handle)).await,
-        ("POST", "cutover") => routes::cutover::post(handle, body).await,
+        ("POST", "cutover") => routes::cutover::post(Backend::of(request), body).await,
         ("POST", "check-upgrade") => routes::cutover::check_upgrade(handle, body).await,
         ("POST", "rollout") => routes::rollout::post(handle, body).await,
         ("DELETE", "rollout") => body.none(routes::rollout::delete(handle)).await,

@@ -1,5 +1,6 @@
 //! The facts that a node reports about itself. They are soft state that is sent by gossip and never
 //! stored in the Raft log.
+mod additions;
 mod data_directory;
 pub mod poll_sequence;
 pub(super) mod pooler;
@@ -19,9 +20,11 @@ use crate::problem::Problem;
 use pooler::PoolerFacts;
 use sql::{SqlFacts, SqlFailure};
 
+pub use additions::FactAdditions;
 pub use data_directory::DataDirectory;
 
-/// A node's latest report about itself. The receiver records its arrival time.
+/// A node's latest report about itself. The receiver records its arrival time. A new field belongs
+/// in [`FactAdditions`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Facts {
     /// The sender's Raft ID.
@@ -56,6 +59,7 @@ pub struct Facts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pooler: Option<Box<PoolerFacts>>,
     /// The effective tags (`nofailover`, `failover_priority`, `clonefrom`, …).
+    #[serde(flatten, with = "tags_and_additions")]
     pub tags: Tags,
     /// Settings that are pending a restart, by name, with their old and new values.
     pub pending_restart: Map<String, Value>,
@@ -144,6 +148,41 @@ pub struct Facts {
     pub version: String,
 }
 
+impl FactAdditions {
+    pub fn of(facts: &Facts) -> &FactAdditions {
+        &facts.tags.fact_additions
+    }
+
+    /// Returns the fields for writing. Assigning to `facts.tags` resets them.
+    pub fn of_mut(facts: &mut Facts) -> &mut FactAdditions {
+        &mut facts.tags.fact_additions
+    }
+}
+
+/// Encodes [`FactAdditions`] as top-level keys of a report, and not as tags.
+mod tags_and_additions {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::{FactAdditions, Tags};
+
+    #[derive(Serialize, Deserialize)]
+    struct Encoded<T, A> {
+        tags: T,
+        #[serde(flatten)]
+        additions: A,
+    }
+
+    pub(super) fn serialize<S: Serializer>(tags: &Tags, serializer: S) -> Result<S::Ok, S::Error> {
+        Encoded { tags, additions: &tags.fact_additions }.serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Tags, D::Error> {
+        let Encoded::<Tags, FactAdditions> { mut tags, additions } = Encoded::deserialize(from)?;
+        tags.fact_additions = additions;
+        Ok(tags)
+    }
+}
+
 impl Facts {
     /// Returns true if PostgreSQL is running but serves no clients, or only reads, because its
     /// postmaster or disk hangs.
@@ -172,7 +211,7 @@ impl Facts {
             name: self.name.clone(),
             has_postgres: self.has_postgres,
             copy: self.copy,
-            tags: self.tags.clone(),
+            tags: self.tags.without_additions(),
             ..Facts::default()
         }
     }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::RaftId;
+use super::cutover::Cutover;
 use super::failover::data_loss::Loss;
 use super::failover::phases::LeaderChange;
 use super::failover::timelines::Timelines;
@@ -13,19 +14,21 @@ use super::membership::tokens::IssuedToken;
 use super::standby::handover::Token;
 use crate::postgres::wal::lsn::Lsn;
 use crate::shared::Shared;
+use additions::StateAdditions;
 use events::Event;
 use rollout::RollingRestart;
 
+pub mod additions;
 pub mod apply;
 pub mod command;
 pub mod config_patch;
 pub(crate) mod digest;
 pub mod event_log;
 pub mod events;
-mod extension;
 pub(crate) mod feature_level;
 mod leadership;
 pub(crate) mod legacy;
+pub mod log_entry;
 mod member;
 pub mod nesting;
 pub(crate) mod rollout;
@@ -34,7 +37,8 @@ pub(crate) mod size_limits;
 pub use leadership::{CopyId, Decision, FailoverRequest, Failsafe, Lease, Purpose, Sync, Verdict};
 pub use member::{Member, RejectedRemoval};
 
-/// Everything the nodes have agreed on. Changed only by [`command::Command`]s.
+/// Everything the nodes have agreed on. Changed only by a [`log_entry::LogEntry`]. A new field
+/// belongs in [`StateAdditions`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterState {
@@ -230,7 +234,22 @@ pub struct InitializeFailure {
     pub at: String,
 }
 
+impl StateAdditions {
+    pub fn of(cluster: &ClusterState) -> &StateAdditions {
+        &cluster.timelines.state_additions
+    }
+
+    pub(crate) fn of_mut(cluster: &mut ClusterState) -> &mut StateAdditions {
+        &mut cluster.timelines.state_additions
+    }
+}
+
 impl ClusterState {
+    /// Returns the current or last restore or major upgrade.
+    pub fn cutover(&self) -> Option<&Cutover> {
+        StateAdditions::of(self).cutover.as_deref()
+    }
+
     pub fn member_named(&self, name: &str) -> Option<(RaftId, &Member)> {
         self.members.iter().find(|(_, m)| m.name == name).map(|(id, m)| (*id, m))
     }

@@ -3,6 +3,7 @@
 //! The stored text is never modified. An invalid value falls back to its default and causes a
 //! warning. [`Dynamic::unusable`] lists such values, so that they can be refused before they are
 //! stored.
+pub(crate) mod additions;
 pub(crate) mod command_settings;
 pub mod default_ttl;
 pub mod effective;
@@ -26,7 +27,7 @@ use super::parse::tree::{self, Node};
 use super::parse::unknown_keys;
 use super::section::postgresql_parse;
 use super::value::scalar::setting_text;
-use super::{CrossSite, Dynamic, HISTORY_MAX, StandbyCluster, SynchronousMode};
+use super::{CrossSite, Dynamic, DynamicAdditions, HISTORY_MAX, StandbyCluster, SynchronousMode};
 use crate::postgres::slot::slot_name;
 use unusable::{DEFAULT_IS_USED, Findings, Unusable};
 
@@ -74,7 +75,7 @@ fn parse(node: &Node, path: &str) -> (Dynamic, Vec<Fault>, Vec<Unusable>) {
     let top = Section::at(node, path, &report);
     let mut dynamic = read(&top, &findings);
     parameters::check(&top.child("postgresql"), &findings);
-    read_peer(&top.child("peer_cluster"));
+    DynamicAdditions::read(&top, &findings);
     fit_timings_to_ttl(&top, &mut dynamic);
     warn_unknown_top_level_keys(&top);
     let (mut problems, warnings) = report.finish();
@@ -225,12 +226,6 @@ fn standby_cluster(top: &Section) -> Option<StandbyCluster> {
         archive_cleanup_command: text("archive_cleanup_command"),
         recovery_min_apply_delay: apply_delay(&section),
     })
-}
-
-/// Returns the address in the `peer_cluster` section of a dynamic configuration.
-pub(crate) fn peer_cluster(config: &Value) -> Option<StandbyCluster> {
-    let node = Node::from_value(config.get("peer_cluster")?, &Arc::from("dynamic configuration"));
-    read_peer(&Section::at(&node, "peer_cluster", &Report::default()))
 }
 
 fn read_peer(section: &Section) -> Option<StandbyCluster> {

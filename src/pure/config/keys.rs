@@ -2,7 +2,10 @@
 //!
 //! The check for unknown keys, the reload comparison, the validation of `PATCH /config` and the
 //! units in `patroni.dynamic.json` derive from these tables. A test compares them with the manual.
-use super::{Config, Ctl, Log, PostgresSettings, Postgresql, Raft, RestApi, Watchdog};
+use super::{
+    Config, Ctl, DynamicAdditions, Log, NodeConfig, PostgresSettings, Postgresql, Raft, RestApi,
+    Watchdog,
+};
 use Kind::*;
 
 /// The type of a value in the dynamic configuration.
@@ -59,11 +62,18 @@ macro_rules! first {
     };
 }
 
-/// Declares the top-level keys of the dynamic configuration, as `names => kind;`.
+/// Declares the top-level keys of the dynamic configuration, as `names => kind;`. A row after
+/// `added:` starts with its field of [`DynamicAdditions`]. A row without a field, or a field
+/// without a row, is a compile error.
 macro_rules! dynamic {
-    ($($($name:literal)|+ => $kind:expr;)*) => {
-        pub(crate) const DYNAMIC_NAMES: &[&str] = &[$($($name,)+)*];
-        const DYNAMIC: &[Key] = &[$(Key { names: &[$($name),+], kind: $kind },)*];
+    (
+        $($($name:literal)|+ => $kind:expr;)*
+        added: $($field:ident: $($added:literal)|+ => $added_kind:expr;)*
+    ) => {
+        pub(crate) const DYNAMIC_NAMES: &[&str] = &[$($($name,)+)* $($($added,)+)*];
+        const RELEASED_DYNAMIC: &[Key] = &[$(Key { names: &[$($name),+], kind: $kind },)*];
+        pub(super) const ADDED_DYNAMIC: &[Key] = &[$(Key { names: &[$($added),+], kind: $added_kind },)*];
+        const _: fn(DynamicAdditions) = |DynamicAdditions { $($field: _,)* }| ();
     };
 }
 
@@ -126,8 +136,19 @@ dynamic! {
     "slots_copy" => SlotsCopy;
     "ignore_slots" => IgnoreSlots;
     "standby_cluster" => Object;
-    "peer_cluster" => Object;
     "postgresql" => Object;
+    added:
+    peer_cluster: "peer_cluster" => Object;
+}
+
+const _: () = assert!(RELEASED_DYNAMIC.len() == 28, "declare a new dynamic key after `added:`");
+
+// The keys of the file that `Config` cannot hold. Each name is a complete path.
+section! { ADDED, compare_added(NodeConfig except released), "";
+    restore_method: Now "restore.method";
+    restore_args: Now "restore.args";
+    restore_check: Now "restore.check";
+    on_cutover: Now "postgresql.callbacks.on_cutover";
 }
 
 section! { TOP, compare_top(Config except path warnings), "";
@@ -139,7 +160,7 @@ section! { TOP, compare_top(Config except path warnings), "";
     ctl: Separately "ctl";
     raft: Separately "raft";
     bootstrap: AtCreation "bootstrap";
-    postgresql: Separately "postgresql" | "restore";
+    postgresql: Separately "postgresql";
     pgbouncer: Now "pgbouncer";
     tags: Now "tags" | "site";
     watchdog: Separately "watchdog";
@@ -256,7 +277,7 @@ const SECTIONS: [(&str, &[Key]); 8] = [
 ];
 
 /// The keys that are read as part of another key's value, by the path of their section.
-const NESTED: [(&str, &str); 13] = [
+const NESTED: [(&str, &str); 12] = [
     (
         "bootstrap",
         "dcs initdb method methods pg_hba post_bootstrap post_init users method_timeout \
@@ -271,10 +292,9 @@ const NESTED: [(&str, &str); 13] = [
         "postgresql.bin_name",
         "pg_ctl initdb pg_controldata pg_basebackup postgres pg_isready pg_rewind",
     ),
-    ("postgresql.callbacks", "on_start on_stop on_restart on_reload on_role_change on_cutover"),
+    ("postgresql.callbacks", "on_start on_stop on_restart on_reload on_role_change"),
     ("raft.tls", "certfile keyfile keyfile_password cafile"),
     ("restapi.authentication", "username password"),
-    ("restore", "method args check"),
     ("security", "remote_commands"),
     (
         "standby_cluster",
@@ -289,14 +309,20 @@ pub(crate) fn names_in(path: &str) -> impl Iterator<Item = &'static str> {
     let nested = NESTED.iter().filter(move |(at, _)| *at == path);
     let is_account = path.starts_with("postgresql.authentication.");
     let account = ["username", "password"].into_iter().chain(super::LIBPQ_KEYWORDS);
+    let added = ADDED.iter().flat_map(|key| key.names).filter_map(move |&name| {
+        let below =
+            if path.is_empty() { name } else { name.strip_prefix(path)?.strip_prefix('.')? };
+        below.split('.').next()
+    });
     keys.flat_map(|key| key.names.iter().copied())
+        .chain(added)
         .chain(nested.flat_map(|(_, names)| names.split_whitespace()))
         .chain(account.filter(move |_| is_account))
 }
 
 /// Returns the top-level key of the dynamic configuration that has this name or alias.
 pub(crate) fn dynamic(name: &str) -> Option<&'static Key> {
-    DYNAMIC.iter().find(|key| key.names.contains(&name))
+    RELEASED_DYNAMIC.iter().chain(ADDED_DYNAMIC).find(|key| key.names.contains(&name))
 }
 
 /// Returns this key of `postgresql`, if it is valid in the dynamic configuration.
@@ -320,6 +346,8 @@ mod tests {
         let paths =
             SECTIONS.iter().map(|(path, _)| path).chain(NESTED.iter().map(|(path, _)| path));
         let names = paths.flat_map(|path| names_in(path)).chain(DYNAMIC_NAMES.iter().copied());
+        let added = ADDED.iter().flat_map(|key| key.names).flat_map(|&name| name.split('.'));
+        let names = names.chain(added);
         let missing: Vec<&str> = names.filter(|it| !words.contains(&without_role(it))).collect();
         assert_eq!(missing, [""; 0], "add these keys to docs/reference/configuration.md");
     }

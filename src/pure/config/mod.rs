@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 pub mod dynamic;
 pub mod hba_check;
 pub(crate) mod keys;
+mod node;
 pub mod parse;
 pub mod public;
 pub mod redact;
@@ -18,6 +19,7 @@ pub mod reload_diff;
 pub mod section;
 pub mod value;
 
+pub use dynamic::additions::DynamicAdditions;
 pub use dynamic::effective::effective;
 pub use dynamic::ignore_slots::IgnoredSlot;
 pub use dynamic::model::{
@@ -25,9 +27,11 @@ pub use dynamic::model::{
     SynchronousMode,
 };
 pub use dynamic::overridden::overridden;
+pub use node::NodeConfig;
 pub use parse::diagnostics::Fault;
 pub use parse::load::{
-    Reading, find_place, load, named_password_files, read_for_client, read_parts, whole,
+    NodeReading, Reading, find_place, load, named_password_files, read_for_client, read_node,
+    read_parts, whole,
 };
 pub use parse::yaml::value as yaml_value;
 pub use section::bootstrap::{Bootstrap, CreateMethod, CustomMethod};
@@ -67,6 +71,7 @@ pub const LIBPQ_KEYWORDS: [&str; 10] = [
 ];
 
 /// A node's local configuration, with environment overrides applied. Secrets cannot be printed.
+/// A new key belongs in [`NodeConfig`].
 #[derive(Clone, Debug, Serialize)]
 pub struct Config {
     /// Path of the configuration file, for messages.

@@ -8,9 +8,10 @@
 //! The effect of each key is declared in `keys.rs`.
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::keys::{self, Reload};
-use super::{Config, PostgresSettings, Postgresql, Raft};
+use super::{Config, NodeConfig, PostgresSettings, Postgresql, Raft};
 use crate::postgres::guc::recovery::ignored_target;
 
 /// The effect of a changed key.
@@ -98,6 +99,14 @@ impl fmt::Display for Change {
 type Keys = Vec<(&'static str, Effect)>;
 
 /// Returns the configuration in effect after reloading `new` over `old`, and the changed keys.
+pub fn change_node(old: &NodeConfig, mut new: NodeConfig) -> (NodeConfig, Change) {
+    let (released, Change(mut keys)) = change(old, Config::clone(&new));
+    new.released = Arc::new(released);
+    add(&mut keys, keys::compare_added(old, &mut new));
+    (new, Change(keys))
+}
+
+/// Like [`change_node`], for the released keys.
 pub fn change(old: &Config, mut new: Config) -> (Config, Change) {
     let mut keys = Keys::new();
     if old.tags.site() != new.tags.site() {

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use raft::eraftpb::{ConfChangeType, Entry};
 
 use super::election::ending::Ending;
-use super::event::ConsensusEvent;
-use super::io::{Outbox, Output, Proposal};
+use super::event::{ConsensusEvent, DecidedEntry};
+use super::io::{Outbox, Output};
 use super::peers::gossip::Gossip;
 use super::raft::Raft;
-use super::raft::encoding::{Decoded, decode, too_deep};
+use super::raft::encoding::{Decoded, StoredProposal, decode, too_deep};
 use super::raft::entry::{Admission, change_of, payload};
 use super::raft::log::MemoryLog;
 use super::raft::unknown_entry::Unknown;
@@ -19,6 +19,7 @@ use crate::cluster::RaftId;
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::state::legacy::Applier;
+use crate::cluster::state::log_entry::LogEntry;
 use crate::config::Dynamic;
 
 /// The replicated state and the effective dynamic configuration derived from it.
@@ -149,30 +150,25 @@ impl AppliedState {
         let decoded = decode(bytes).map_err(|error| {
             Unknown::new(format!("entry {} of the Raft log", entry.index), error)
         })?;
-        let Proposal { origin, ticket, command } = match decoded {
+        let StoredProposal { origin, ticket, entry: change } = match decoded {
             Decoded::Whole(proposal) => proposal,
-            Decoded::TooDeep(Proposal { command, .. }) => {
-                self.emit_outcome(
-                    out,
-                    entry.index,
-                    Box::new(command),
-                    &Outcome::Refused(too_deep()),
-                );
+            Decoded::TooDeep(proposal) => {
+                self.emit_outcome(out, entry.index, proposal.entry, &Outcome::Refused(too_deep()));
                 return Ok(Consequence::default());
             }
         };
-        let creation_failed = matches!(command, Command::InitialiseFailed { .. });
-        let creates = matches!(command, Command::Initialised { .. });
-        let grants = origin == own && matches!(command, Command::Grant { .. });
-        let logged_command = Box::new(command.clone());
+        let command = change.command();
+        let creation_failed = matches!(command, Some(Command::InitialiseFailed { .. }));
+        let creates = matches!(command, Some(Command::Initialised { .. }));
+        let grants = origin == own && matches!(command, Some(Command::Grant { .. }));
+        let logged = change.clone();
         let loss = self.cluster.losses.last().cloned();
-        let ending = Ending::of(&self.cluster, &command);
-        let outcome =
-            self.applier.command(&mut self.cluster, (origin, entry.index), command, bytes);
+        let ending = Ending::of(&self.cluster, &change);
+        let outcome = self.applier.entry(&mut self.cluster, (origin, entry.index), change, bytes);
         if ending.is_some() && outcome == Outcome::Done {
             self.ending = ending;
         }
-        self.emit_outcome(out, entry.index, logged_command, &outcome);
+        self.emit_outcome(out, entry.index, logged, &outcome);
         let latest = self.cluster.losses.last().filter(|latest| Some(*latest) != loss.as_ref());
         if let Some(loss) = latest.filter(|_| entry.index > self.replayed_to) {
             out.emit_event(ConsensusEvent::LossKnown { loss: loss.clone() });
@@ -187,14 +183,18 @@ impl AppliedState {
         Ok(Consequence { creation_failed, created, grant_refused })
     }
 
-    fn emit_outcome(&self, out: &mut Outbox, index: u64, command: Box<Command>, outcome: &Outcome) {
-        match outcome {
+    fn emit_outcome(&self, out: &mut Outbox, index: u64, entry: LogEntry, outcome: &Outcome) {
+        match (entry, outcome) {
             _ if index < self.replayed_to => {}
             _ if index == self.replayed_to => out.emit_event(ConsensusEvent::Replayed { index }),
-            Outcome::Refused(why) => {
-                out.emit_event(ConsensusEvent::Refused { index, command, why: why.clone() });
+            (LogEntry::Command(command), Outcome::Refused(why)) => {
+                let (command, why) = (Box::new(command), why.clone());
+                out.emit_event(ConsensusEvent::Refused { index, command, why });
             }
-            _ => out.emit_event(ConsensusEvent::Applied { index, command }),
+            (LogEntry::Command(command), Outcome::Done) => {
+                out.emit_event(ConsensusEvent::Applied { index, command: Box::new(command) });
+            }
+            (entry, _) => out.emit_decided(DecidedEntry { index, entry, outcome: outcome.clone() }),
         }
     }
 

@@ -5,12 +5,12 @@
 //! without silently disabling a check.
 use std::fmt;
 
-use crate::cluster::cutover;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::state::Order;
-use crate::cluster::state::command::Command;
+use crate::cluster::state::command::{Command, Outcome};
+use crate::cluster::state::log_entry::LogEntry;
 use crate::cluster::state::{FailoverRequest, Sync};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
@@ -132,6 +132,29 @@ impl fmt::Display for ConsensusEvent {
     }
 }
 
+/// An entry that was applied for the first time, and that [`ConsensusEvent`] cannot hold because it
+/// is not a released command.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DecidedEntry {
+    pub index: u64,
+    pub entry: LogEntry,
+    pub outcome: Outcome,
+}
+
+impl fmt::Display for DecidedEntry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let summary = match &self.entry {
+            LogEntry::Command(command) => Summary(command).to_string(),
+            LogEntry::Cutover(change) => format!("cutover: {change}"),
+        };
+        let index = self.index;
+        match &self.outcome {
+            Outcome::Done => write!(f, "entry {index} applied: {summary}"),
+            Outcome::Refused(why) => write!(f, "entry {index} ({summary}) was rejected: {why}"),
+        }
+    }
+}
+
 /// Returns true for the steps of a change of primary, which operators read without Raft's details.
 fn changes_primary(command: &Command) -> bool {
     use Command::*;
@@ -175,10 +198,7 @@ impl fmt::Display for Summary<'_> {
                 write!(f, "{node} failed to create the cluster: {reason}")
             }
             SetConfig { .. } => f.write_str("configuration replaced"),
-            PatchConfig { .. } => match cutover::Change::of(self.0) {
-                Some(change) => write!(f, "cutover: {change}"),
-                None => f.write_str("configuration patched"),
-            },
+            PatchConfig { .. } => f.write_str("configuration patched"),
             SetFailover { request }
             | SwitchToSite { request, .. }
             | SetDrainedSwitchover { request, .. } => failover(f, request),

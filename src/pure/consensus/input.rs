@@ -3,29 +3,44 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::context::Context;
 use super::event::ConsensusEvent;
-use super::io::{Input, Output, Proposal, Step};
+use super::io::{Input, Output, Step};
 use super::lease::{Ack, Renewal};
 use super::membership::admission::handle_join_request;
 use super::membership::self_requests::must_ask_to_leave;
 use super::message::{Greeting, PeerMessage};
-use super::raft::encoding::encode;
+use super::raft::encoding::{StoredProposal, encode};
 use super::raft::entry::Admission;
 use super::raft::unknown_entry::Unknown;
 use super::{Consensus, context_of};
 use crate::cluster::facts::Facts;
 use crate::cluster::state::Member;
-use crate::cluster::state::command::{Command, Outcome};
+use crate::cluster::state::command::Outcome;
+use crate::cluster::state::log_entry::LogEntry;
 use crate::cluster::{Millis, RaftId};
 use crate::problem::{Problem, problem};
 use crate::shared::Shared;
 
+/// Proposes any entry, as [`Input::Propose`] proposes a released command.
+pub fn propose_entry(core: &mut Consensus, now: Millis, ticket: u64, entry: LogEntry) -> Step {
+    core.step(now, |core| core.propose(ticket, entry))
+}
+
 impl Consensus {
     /// Handles one input. The resulting outputs are returned in order by [`Step::persist`].
     pub fn handle(&mut self, now: Millis, input: Input) -> Step {
+        self.step(now, |core| core.dispatch(input))
+    }
+
+    fn step(&mut self, now: Millis, handle: impl FnOnce(&mut Consensus)) -> Step {
         self.clock.now = self.clock.now.max(now);
-        if self.out.is_halted() {
-            return self.out.take();
+        if !self.out.is_halted() {
+            handle(self);
+            self.settle();
         }
+        self.out.take()
+    }
+
+    fn dispatch(&mut self, input: Input) {
         match input {
             Input::Tick => self.tick(),
             Input::Greeted(greeting) => self.greeting_received(greeting),
@@ -37,7 +52,7 @@ impl Consensus {
             Input::Peer { from, message } => self.peer_message(from, message),
             Input::Persisted { number } => self.persisted(number),
             Input::Local(facts) => self.local(*facts),
-            Input::Propose { ticket, command } => self.propose(ticket, command),
+            Input::Propose { ticket, command } => self.propose(ticket, command.into()),
             Input::AskMember { id } => self.send(id, PeerMessage::Ask { round: self.clock.now }),
             Input::GiveUpVote { ticket } => self.give_up_vote(ticket),
             Input::MoveArbiter { to } => self.move_arbiter(to),
@@ -46,8 +61,6 @@ impl Consensus {
                 self.targets.record_move(self.agreed.cluster(), id, addr);
             }
         }
-        self.settle();
-        self.out.take()
     }
 
     fn tick(&mut self) {
@@ -109,21 +122,21 @@ impl Consensus {
         self.send_all(messages);
     }
 
-    fn propose(&mut self, ticket: u64, command: Command) {
-        if let Some(epoch) = self.holder.relinquish(&command) {
+    fn propose(&mut self, ticket: u64, entry: LogEntry) {
+        if let Some(epoch) = entry.command().and_then(|command| self.holder.relinquish(command)) {
             self.joining.relinquished(&mut self.out, epoch);
         }
-        if let Err(why) = self.agreed.cluster().check_size(&command) {
+        if let Err(why) = entry.check_size(self.agreed.cluster()) {
             let outcome = Ok(Outcome::Refused(why));
             return self.out.push(Output::Receipt { ticket, outcome });
         }
-        if let Err(why) = self.agreed.cluster().check_command_supported(&command) {
+        if let Err(why) = entry.check_supported(self.agreed.cluster()) {
             // A node without the log does not know the members yet, so the proposal is retried.
             let is_final = self.agreed.cluster().members.contains_key(&self.own.id);
             let outcome = if is_final { Ok(Outcome::Refused(why)) } else { Err(why) };
             return self.out.push(Output::Receipt { ticket, outcome });
         }
-        let entry = match encode(&Proposal { origin: self.own.id, ticket, command }) {
+        let entry = match encode(&StoredProposal { origin: self.own.id, ticket, entry }) {
             Ok(entry) => entry,
             Err(why) => {
                 let outcome = Ok(Outcome::Refused(why));

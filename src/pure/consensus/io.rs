@@ -2,13 +2,13 @@
 //! withholds outputs until the writes they depend on are durable.
 //!
 //! Invariant: a founding record is durable before any output of its step is released. Outputs are
-//! private to the step and can be obtained only through [`Step::persist`]. The Raft log is written
+//! private to the step and can be obtained only by persisting it. The Raft log is written
 //! asynchronously: [`Output::Write`] is acknowledged by [`Input::Persisted`], and `group` holds
 //! back the messages that depend on the write.
 use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
 
-use super::event::ConsensusEvent;
+use super::event::{ConsensusEvent, DecidedEntry};
 use super::membership::founding_record::FoundingRecord;
 use super::message::{FoundingStatus, Greeting, PeerMessage};
 use super::raft::entry::LogWrite;
@@ -130,7 +130,8 @@ pub enum Output {
     Halt(String),
 }
 
-/// A proposal as stored in a Raft log entry.
+/// A released command as stored in a Raft log entry. Surus itself decodes a
+/// [`StoredProposal`](super::raft::encoding::StoredProposal), which can hold any entry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Proposal {
@@ -147,11 +148,33 @@ pub struct Proposal {
 pub struct Step {
     record: Option<Box<FoundingRecord>>,
     outputs: Vec<Output>,
+    decided: Vec<DecidedEntry>,
+}
+
+/// The results of a step whose founding record is durable.
+pub struct Persisted {
+    pub outputs: Vec<Output>,
+    /// The outcomes of the entries that are not released commands, for the daemon's log.
+    pub decided: Vec<DecidedEntry>,
+}
+
+impl Persisted {
+    /// Persists the founding record with `write` if it changed, then returns the step's results.
+    /// This is the only way to obtain them.
+    ///
+    /// # Errors
+    /// Returns the error of `write`, in which case the results are discarded.
+    pub fn persist<E>(
+        step: Step,
+        write: impl FnOnce(FoundingRecord) -> Result<(), E>,
+    ) -> Result<Persisted, E> {
+        step.record.map_or(Ok(()), |record| write(*record))?;
+        Ok(Persisted { outputs: step.outputs, decided: step.decided })
+    }
 }
 
 impl Step {
-    /// Persists the founding record with `write` if it changed, then returns the outputs. This is
-    /// the only way to obtain them.
+    /// Like [`Persisted::persist`], but returns only the outputs.
     ///
     /// # Errors
     /// Returns the error of `write`, in which case the outputs are discarded.
@@ -159,8 +182,7 @@ impl Step {
         self,
         write: impl FnOnce(FoundingRecord) -> Result<(), E>,
     ) -> Result<Vec<Output>, E> {
-        self.record.map_or(Ok(()), |record| write(*record))?;
-        Ok(self.outputs)
+        Persisted::persist(self, write).map(|persisted| persisted.outputs)
     }
 }
 
@@ -171,6 +193,7 @@ pub struct Outbox {
     /// A record to persist asynchronously.
     deferred_record: Option<Box<FoundingRecord>>,
     outputs: Vec<Output>,
+    decided: Vec<DecidedEntry>,
     /// The last event passed to the deduplicating method, used to suppress repeats.
     last_repeatable: Option<ConsensusEvent>,
     /// Whether processing has stopped, for example at an entry or snapshot unknown to this version.
@@ -204,6 +227,10 @@ impl Outbox {
         self.push(Output::Event(event));
     }
 
+    pub(super) fn emit_decided(&mut self, entry: DecidedEntry) {
+        self.decided.push(entry);
+    }
+
     /// Emits `event` unless it repeats the previous event passed to this method.
     pub fn emit_event_once(&mut self, event: ConsensusEvent) {
         if self.last_repeatable.as_ref() != Some(&event) {
@@ -226,7 +253,7 @@ impl Outbox {
         if let Some(later) = later {
             outputs.insert(0, later);
         }
-        Step { record, outputs }
+        Step { record, outputs, decided: std::mem::take(&mut self.decided) }
     }
 }
 

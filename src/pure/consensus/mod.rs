@@ -23,6 +23,8 @@ pub mod recovery;
 pub mod tick_schedule;
 mod view;
 
+pub use input::propose_entry;
+
 use std::collections::BTreeMap;
 
 use apply::AppliedState;

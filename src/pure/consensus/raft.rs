@@ -1,5 +1,5 @@
 //! Runs this node's Raft instance, which exists once the node has formed or joined a cluster.
-pub(crate) mod encoding;
+pub mod encoding;
 pub(crate) mod entry;
 pub mod group;
 pub mod log;
@@ -10,11 +10,10 @@ pub(crate) mod unpersisted;
 use raft::eraftpb::{ConfChangeType, Message, MessageType};
 
 use super::context::{Context, Role, TICKS_PER_WAKEUP};
-use super::io::Proposal;
 use crate::cluster::state::command::Command;
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
-use encoding::{Encoded, encode};
+use encoding::{Encoded, StoredProposal, encode};
 use group::{Group, LogWrite, Round};
 
 /// The raft-rs node, if it exists yet, and the last observations of its leader.
@@ -156,7 +155,7 @@ impl Raft {
 
     /// Proposes in the name of the member `origin`, without waiting for a receipt.
     pub fn put_for(&mut self, origin: RaftId, command: Command) {
-        if let Ok(entry) = encode(&Proposal { origin, ticket: 0, command }) {
+        if let Ok(entry) = encode(&StoredProposal { origin, ticket: 0, entry: command.into() }) {
             self.propose(entry).ok();
         }
     }
@@ -212,7 +211,7 @@ mod tests {
     fn oversized_entry_is_not_proposed() {
         let proposal = |bytes: usize| {
             let command = Command::PatchConfig { patch: "x".repeat(bytes).into() };
-            Proposal { origin: 1, ticket: 1, command }
+            StoredProposal { origin: 1, ticket: 1, entry: command.into() }
         };
         let rest = ENTRY_BYTES_MAX - serde_json::to_vec(&proposal(0)).expect("plain data").len();
         assert!(encode(&proposal(rest + 1)).is_err_and(|why| why.says("too large")));

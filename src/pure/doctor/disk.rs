@@ -2,7 +2,7 @@
 use std::path::PathBuf;
 
 use super::{Disk, Finding, critical, warning};
-use crate::cluster::facts::Facts;
+use crate::cluster::facts::{FactAdditions, Facts};
 use crate::config::Config;
 
 /// The names in [`Disk::holds`].
@@ -20,6 +20,7 @@ const MINUTES_TO_FULL_MIN: u64 = 60;
 /// Marks the entry of [`Facts::remarks`] that reports a full disk. Members of other versions
 /// recognize the entry by this tag, so it must not change.
 const FULL_TAG: &str = "disk full: ";
+/// Starts the notice of an exit. Version 0.5.0 sends and reads the reason only in this form.
 const EXIT_TAG: &str = "the daemon exits because it ";
 
 const REMEDY: &str = "enlarge the file system (`df -h DIRECTORY` names it) or free space on it, but \
@@ -69,7 +70,7 @@ pub fn full_notice(config: &Config, disks: &[Disk]) -> Option<String> {
 
 /// Returns the finding for an unresponsive member whose last report named a full disk.
 pub(super) fn last_reported(facts: &Facts) -> Option<Finding> {
-    if let Some(reason) = facts.remarks.iter().find_map(|remark| remark.strip_prefix(EXIT_TAG)) {
+    if let Some(reason) = exit_reason(facts) {
         let remedy = "free or repair the disk of raft.data_dir; then start the member's daemon";
         return Some(critical(
             "raft_disk",
@@ -82,9 +83,15 @@ pub(super) fn last_reported(facts: &Facts) -> Option<Finding> {
     Some(critical("disk_space", text, format!("{REMEDY}; then start the member's daemon")))
 }
 
-/// Returns the last notice of a daemon that exits because it could not use its Raft disk.
-pub fn exit_notice(reason: &str) -> String {
-    format!("{EXIT_TAG}{reason}")
+/// Adds to the last report of a daemon that it exits because it could not use its Raft disk.
+pub fn report_exit(facts: &mut Facts, reason: String) {
+    facts.remarks.push(format!("{EXIT_TAG}{reason}"));
+    FactAdditions::of_mut(facts).exit_reason = Some(reason);
+}
+
+fn exit_reason(facts: &Facts) -> Option<&str> {
+    let from_notice = || facts.remarks.iter().find_map(|remark| remark.strip_prefix(EXIT_TAG));
+    FactAdditions::of(facts).exit_reason.as_deref().or_else(from_notice)
 }
 
 pub(super) fn findings(config: &Config, disks: &[Disk]) -> Vec<Finding> {
@@ -115,4 +122,25 @@ fn fill_rate(disks: &[Disk]) -> Option<Finding> {
     let remedy = "find out what is growing (`du`, log files, or a slot or failing archive that \
                   retains WAL) and enlarge the disk; never delete files in pg_wal";
     (!messages.is_empty()).then(|| warning("disk_fills", text, remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn exit_reason_is_read_from_report_of_either_version() {
+        let mut facts = Facts::default();
+        report_exit(&mut facts, "could not write".into());
+        let mut sent = json!(facts);
+        assert_eq!((&sent["exit_reason"], &sent["tags"]), (&json!("could not write"), &json!({})));
+        assert_eq!(serde_json::from_value::<Facts>(sent.clone()).expect("readable"), facts);
+        assert_eq!(FactAdditions::of(&facts.expired()), &FactAdditions::default());
+        sent.as_object_mut().expect("an object").shift_remove("exit_reason");
+        sent["of_a_later_version"] = json!([1]);
+        let older: Facts = serde_json::from_value(sent).expect("readable");
+        assert_eq!(exit_reason(&older), Some("could not write"));
+    }
 }

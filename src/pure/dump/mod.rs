@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 pub mod text;
 
 use super::config::redact::redacted;
-use super::config::{Config, Dynamic};
+use super::config::{Config, Dynamic, NodeConfig};
 use super::patroni::snapshot::Snapshot;
 use super::patroni::{members, standby};
 use super::view::{LocalView, View};
@@ -48,6 +48,14 @@ pub fn assemble(
         "postgresql": postgres,
         "config": node,
     }))
+}
+
+/// Adds the keys of [`NodeConfig`] that are set to the configuration in a dump.
+pub fn add_keys(dump: &mut Value, config: &NodeConfig) {
+    if let (Some(shown), Value::Object(added)) = (dump["config"].as_object_mut(), redacted(config))
+    {
+        shown.extend(added.into_iter().filter(|(_, value)| !value.is_null()));
+    }
 }
 
 fn to_value(value: &impl serde::Serialize) -> Value {

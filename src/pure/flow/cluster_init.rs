@@ -86,6 +86,8 @@ impl Flow for ClusterInit {
     type Event = Event;
     const ID: &'static str = "cluster_init";
 
+    added_handlers!();
+
     fn name(event: &Event) -> EventName {
         match *event {}
     }

@@ -12,12 +12,13 @@ use crate::cluster::facts::DataDirectory;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::pooler::Drain;
 use crate::cluster::state::Status;
+use crate::cluster::state::log_entry::LogEntry;
 use crate::machine::any::Occurrence;
 use crate::machine::{Flow, FollowsSituation, Input, describe_timeout};
 use crate::node::cutover_part::{Assignment, Cue, Part};
 use crate::operation::{
     CutoverWork, FlowInput, Operation, REINITIALIZE, ReinitOptions, Release, Report, Source,
-    StartAs, StopMode, WipePermission,
+    StartAs, StopMode, WipePermission, WorkUnit,
 };
 
 include!(concat!(env!("OUT_DIR"), "/cutover.rs"));
@@ -145,6 +146,24 @@ impl Cutover {
         Step::Failed { problem }
     }
 
+    fn added_work(&self, activity: AddedActivity) -> WorkUnit {
+        let step = |work| self.cue.assignment.clone().map(|part| WorkUnit::Cutover(work, part));
+        let work = match activity {
+            AddedActivity::RecordChange => {
+                self.change.clone().map(|change| WorkUnit::Propose(LogEntry::Cutover(change)))
+            }
+            AddedActivity::CheckRestore => step(CutoverWork::CheckRestore),
+            AddedActivity::SetAside => step(CutoverWork::SetAside),
+            AddedActivity::Announce => step(CutoverWork::Announce),
+            AddedActivity::StartIsolated => step(CutoverWork::StartIsolated),
+            AddedActivity::Release => step(CutoverWork::Release),
+            AddedActivity::Convert => step(CutoverWork::Convert),
+            AddedActivity::Install => step(CutoverWork::Install),
+            AddedActivity::MoveBack => step(CutoverWork::MoveBack),
+        };
+        work.unwrap_or_else(|| WorkUnit::Fail("this member has no part in a cutover".into()))
+    }
+
     fn build(&self) -> FlowInput {
         FlowInput::ReplicaBuild {
             // The operator has confirmed a plan that says that this member's data is replaced.
@@ -198,6 +217,8 @@ impl Flow for Cutover {
     type Event = Event;
     const ID: &'static str = "cutover";
 
+    added_handlers!();
+
     fn name(event: &Event) -> EventName {
         match event {
             Event::SituationChanged(_) => EventName::SituationChanged,
@@ -209,11 +230,6 @@ impl Flow for Cutover {
         let source = self.upstream().cloned().unwrap_or_default();
         let stop = |mode, release| Operation::Run(FlowInput::Demote { mode, release });
         match activity {
-            Activity::RecordChange => {
-                // No record has version 0, so this fallback is refused.
-                let change = self.change.clone().unwrap_or_else(|| Change::new(0, Step::Cancel));
-                Operation::Propose { command: change.into() }
-            }
             Activity::RunStopFlow if self.part() == Some(Part::Return) => {
                 stop(StopMode::Immediate, None)
             }
@@ -244,16 +260,7 @@ impl Flow for Cutover {
             }
             Activity::WatchReplay => Operation::WatchReplay,
             Activity::GiveUpVote => Operation::GiveUpVote,
-            // For all but the first of these, the drivers run `work` instead.
-            Activity::InspectNode
-            | Activity::CheckRestore
-            | Activity::SetAside
-            | Activity::Announce
-            | Activity::StartIsolated
-            | Activity::Release
-            | Activity::Convert
-            | Activity::Install
-            | Activity::MoveBack => Operation::InspectNode,
+            Activity::InspectNode => Operation::InspectNode,
         }
     }
 
@@ -274,19 +281,4 @@ impl FollowsSituation for Cutover {
     fn event_of(&self, what: Occurrence<'_>) -> Option<Event> {
         matches!(what, Occurrence::PostgresDied).then_some(Event::PostgresDied)
     }
-}
-
-/// Returns the work that replaces the operation of this activity, if any.
-pub(crate) fn work(activity: Activity) -> Option<CutoverWork> {
-    Some(match activity {
-        Activity::CheckRestore => CutoverWork::CheckRestore,
-        Activity::SetAside => CutoverWork::SetAside,
-        Activity::Announce => CutoverWork::Announce,
-        Activity::StartIsolated => CutoverWork::StartIsolated,
-        Activity::Release => CutoverWork::Release,
-        Activity::Convert => CutoverWork::Convert,
-        Activity::Install => CutoverWork::Install,
-        Activity::MoveBack => CutoverWork::MoveBack,
-        _ => return None,
-    })
 }

@@ -71,6 +71,8 @@ impl Flow for Demote {
     type Event = Event;
     const ID: &'static str = "demote";
 
+    added_handlers!();
+
     fn name(event: &Event) -> EventName {
         match *event {}
     }

@@ -174,6 +174,8 @@ impl Flow for Node {
     type Event = Event;
     const ID: &'static str = "node";
 
+    added_handlers!();
+
     fn name(event: &Event) -> EventName {
         match event {
             Event::SituationChanged(_) => EventName::SituationChanged,

@@ -83,6 +83,8 @@ impl Flow for Promote {
     type Event = Event;
     const ID: &'static str = "promote";
 
+    added_handlers!();
+
     fn name(event: &Event) -> EventName {
         match *event {}
     }

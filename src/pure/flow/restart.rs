@@ -89,6 +89,8 @@ impl Flow for Restart {
     type Event = Event;
     const ID: &'static str = "restart";
 
+    added_handlers!();
+
     fn name(event: &Event) -> EventName {
         match event {
             Event::SituationChanged { .. } => EventName::SituationChanged,

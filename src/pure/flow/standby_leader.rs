@@ -98,6 +98,8 @@ impl Flow for StandbyLeader {
     type Event = Event;
     const ID: &'static str = "standby_leader";
 
+    added_handlers!();
+
     fn name(event: &Event) -> EventName {
         match event {
             Event::SituationChanged(_) => EventName::SituationChanged,

@@ -209,7 +209,7 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
     }
 
     fn state(&self) -> &'static str {
-        Machine::state(self).text()
+        self.state_name()
     }
 
     fn visit(&self) -> u64 {
@@ -225,7 +225,7 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
     }
 
     fn has_failed(&self) -> bool {
-        F::Names::CHART.states[Machine::state(self).index()].is_failure
+        self.row().is_failure
     }
 
     fn waiting_for(&self) -> String {
@@ -249,7 +249,8 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
     }
 
     fn delay_name(&self, index: usize) -> Option<&'static str> {
-        super::Delay::<F>::ALL.get(index).map(|(_, text)| *text)
+        let (delay, _) = super::Delay::<F>::ALL.get(index)?;
+        Some(&F::Names::CHART.delays[self.delay_index(*delay)])
     }
 
     fn answer(&mut self, answer: Answer, journal: &mut dyn AnyJournal) -> Written {

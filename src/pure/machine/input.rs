@@ -1,8 +1,8 @@
 //! The inputs of a flow: external events, and the results of its operations and delays.
 use serde::{Deserialize, Serialize};
 
-use super::{Activity, Delay, Flow};
-use crate::chart::{Name, Trigger};
+use super::{Delay, Flow};
+use crate::chart::Name;
 use crate::operation::Report;
 use crate::problem::Problem;
 
@@ -27,17 +27,16 @@ pub enum Input<F: Flow> {
 
 impl<F: Flow> Input<F> {
     /// Returns a short description of the cause, such as `leader_lost`, `done run_method` or `after
-    /// copy_timeout`.
-    pub(super) fn cause(&self, activity: Option<Activity<F>>) -> String {
-        let activity_name = activity.map_or("", Name::text);
+    /// copy_timeout`. `name` is that of the activity or the delay.
+    pub(super) fn cause(&self, name: &str) -> String {
         match self {
             Input::Start => "start".to_owned(),
             Input::Event(event) => F::name(event).text().to_owned(),
-            Input::Done { .. } => format!("done {activity_name}"),
+            Input::Done { .. } => format!("done {name}"),
             Input::Failed { problem, .. } => {
-                format!("failed {activity_name}: {}", recorded_error(problem))
+                format!("failed {name}: {}", recorded_error(problem))
             }
-            Input::Elapsed { delay, .. } => format!("after {delay}"),
+            Input::Elapsed { .. } => format!("after {name}"),
         }
     }
 
@@ -58,17 +57,6 @@ impl<F: Flow> Input<F> {
             Input::Failed { problem, .. } => Input::Failed { visit: to, problem },
             Input::Elapsed { delay, .. } => Input::Elapsed { visit: to, delay },
             other => other,
-        }
-    }
-
-    /// Returns the trigger in the chart's table, or `None` for the start, which has no transition.
-    pub(super) fn trigger(&self) -> Option<Trigger> {
-        match self {
-            Input::Start => None,
-            Input::Event(event) => Some(Trigger::Event(F::name(event).index())),
-            Input::Done { .. } => Some(Trigger::Done),
-            Input::Failed { .. } => Some(Trigger::Error),
-            Input::Elapsed { delay, .. } => Some(Trigger::After(delay.index())),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The stack of flows on one node: the node flow at the bottom, above it the child flow that its
 //! state runs, and so on. All supervision rules are defined here. The drivers (one actor per flow
-//! in the daemon, or the simulator) only execute the orders of a [`Frame`].
+//! in the daemon, or the simulator) only execute the [`directives`] of a [`Frame`].
 //!
 //! 1. A record is written before its orders are released ([`any`]).
 //! 2. A child belongs to one state entry of one run of its parent: `Run::child`. It resumes from
@@ -13,6 +13,7 @@
 //! 5. A frame that leaves its state cancels the operation, the delays and the child of that state.
 //! 6. An occurrence is delivered to the parent first, and then to the child that the parent has at
 //!    that point.
+mod directive;
 mod root;
 
 use std::io;
@@ -29,6 +30,8 @@ use crate::flow::any as flows;
 use crate::flow::any::Local;
 use crate::operation::{FlowInput, Operation, Report};
 use crate::problem::{Problem, error_in, problem};
+
+pub use directive::{Directive, directives};
 
 /// Identifies the run of a machine to which a record belongs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +66,7 @@ impl ChildOf {
     }
 }
 
-/// An instruction from a frame to its driver. Orders are executed in sequence.
+/// The released form of a [`Directive`]. There is no order for the work of an added activity.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Order {
     /// Cancels the operation, the delays and the child of the state that was left.
@@ -100,6 +103,8 @@ pub struct Frame {
     run: Run,
     /// The machine's visit when its last record was written, or when it was resumed.
     visit: u64,
+    /// The last visit for which [`directives`] was called, or 0.
+    directed: u64,
     resumed: bool,
     cause: String,
     /// The failure that caused the last transition, if any.
@@ -198,8 +203,16 @@ impl Frame {
         let mut journal =
             RunJournal { run: &mut run, visit: &mut visit, cause: &mut cause, journal };
         let (machine, effects) = start(&mut journal)?;
-        let frame =
-            Frame { machine, run, visit, resumed: false, cause, failure: None, parked: None };
+        let frame = Frame {
+            machine,
+            run,
+            visit,
+            directed: 0,
+            resumed: false,
+            cause,
+            failure: None,
+            parked: None,
+        };
         let orders = frame.orders(effects);
         Ok((frame, orders))
     }
@@ -211,7 +224,8 @@ impl Frame {
         let (machine, effects) = flows::resume(flow, last)?;
         let visit = machine.visit();
         let failure = error_in(&cause).map(|error| Failure::Error(error.to_owned()));
-        let frame = Frame { machine, run, visit, resumed: true, cause, failure, parked: None };
+        let frame =
+            Frame { machine, run, visit, directed: 0, resumed: true, cause, failure, parked: None };
         let orders = frame.orders(effects);
         Some((frame, orders))
     }

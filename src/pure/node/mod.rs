@@ -9,6 +9,7 @@ pub mod outdated_state;
 pub mod paused_replay;
 pub mod promotion_restarts;
 pub mod recovery_timeline;
+pub mod release_cause;
 pub mod repair;
 pub mod requests;
 pub mod running_flows;

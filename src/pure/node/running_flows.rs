@@ -18,6 +18,8 @@ type Known<F> = Option<(State<F>, F)>;
 #[derive(Clone, Debug, Default)]
 pub struct Flows {
     node: Known<Node>,
+    /// The state that the `node` flow left last, or `None` if it has not moved in this daemon run.
+    node_came_from: Option<node::State>,
     build: Known<ReplicaBuild>,
     standby_leader: Known<StandbyLeader>,
     restart: Known<Restart>,
@@ -27,7 +29,12 @@ pub struct Flows {
 impl Flows {
     /// Records the state and knowledge of `machine`.
     pub fn update(&mut self, machine: &dyn AnyMachine) {
+        let state = |known: &Known<Node>| known.as_ref().map(|(state, _)| *state);
+        let before = state(&self.node);
         update_if_matching(&mut self.node, machine);
+        if state(&self.node) != before {
+            self.node_came_from = before;
+        }
         update_if_matching(&mut self.build, machine);
         update_if_matching(&mut self.standby_leader, machine);
         update_if_matching(&mut self.restart, machine);
@@ -37,7 +44,7 @@ impl Flows {
     /// Records that the flow with this ID is no longer running.
     pub fn forget(&mut self, flow: &str) {
         match flow {
-            Node::ID => self.node = None,
+            Node::ID => (self.node, self.node_came_from) = (None, None),
             ReplicaBuild::ID => self.build = None,
             StandbyLeader::ID => self.standby_leader = None,
             Restart::ID => self.restart = None,
@@ -49,6 +56,11 @@ impl Flows {
     pub fn node_state(&self) -> Option<node::State> {
         let replaced = self.cutover.as_ref().map(|(state, flow)| acts_as(*state, flow));
         replaced.or(self.node.as_ref().map(|(state, _)| *state))
+    }
+
+    /// Returns the previous state of the `node` flow, if it is known.
+    pub(super) fn node_came_from(&self) -> Option<node::State> {
+        self.node_came_from
     }
 
     /// Returns the state and the knowledge of the `cutover` flow while it replaces the `node` flow.

@@ -1,5 +1,4 @@
-//! The operations that only the `cutover` flow runs. They are not variants of
-//! [`Operation`](super::Operation), because that released type cannot grow.
+//! The operations that only the `cutover` flow runs.
 use serde::{Deserialize, Serialize};
 
 /// An action on the node's environment. It must be idempotent, and takes its arguments from the

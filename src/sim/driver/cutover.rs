@@ -1,12 +1,11 @@
 //! Gives a node its part in a cutover, and does the leader's work for it.
 use crate::model::cutover::UPGRADED;
 use surus_pure::cluster::cutover::{Change, Stage, Step};
-use surus_pure::consensus::io::Input;
+use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::node::cutover_part::Cue;
 use surus_pure::node::situation::Situation;
 
 use crate::engine::context::Context;
-use crate::engine::event::DaemonEvent;
 use crate::model::host::Host;
 
 pub(super) fn cue(host: &Host, situation: &Situation, ctx: &Context) -> Option<Cue> {
@@ -16,7 +15,7 @@ pub(super) fn cue(host: &Host, situation: &Situation, ctx: &Context) -> Option<C
 }
 
 /// Reports the leader's work as done, because the simulation has no archive and no callbacks.
-pub(super) fn do_duties(host: &Host, ctx: &mut Context) {
+pub(super) fn do_duties(host: &mut Host) {
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
     let record = core.and_then(|core| core.cluster().cutover());
     let Some(record) = record.filter(|_| host.postgres.accepts_writes()) else { return };
@@ -31,6 +30,7 @@ pub(super) fn do_duties(host: &Host, ctx: &mut Context) {
         }
         _ => return,
     };
-    let input = Box::new(Input::Propose { ticket: 0, command: change.into() });
-    ctx.for_daemon(host.at, 0, DaemonEvent::Input(input));
+    if let Some(daemon) = &mut host.daemon {
+        daemon.proposals.push((0, LogEntry::Cutover(change)));
+    }
 }

@@ -27,10 +27,10 @@ use surus_pure::flow::restart::Restart;
 use surus_pure::flow::rollout::Rollout;
 use surus_pure::machine::Flow;
 use surus_pure::machine::any::{Answer, Occurrence};
-use surus_pure::machine::stack::{ChildOf, Frame, Moved, Order, Outcome};
+use surus_pure::machine::stack::{ChildOf, Directive, Frame, Moved, Order, Outcome, directives};
 use surus_pure::node::requests;
 use surus_pure::node::situation::Situation;
-use surus_pure::operation::{FlowInput, Operation, Report};
+use surus_pure::operation::{FlowInput, Report, WorkUnit};
 use surus_pure::problem::Problem;
 
 /// One in this many canceled operations still reports a result.
@@ -92,7 +92,7 @@ impl FlowDriver<'_> {
         if let Some(daemon) = &mut self.host.daemon {
             daemon.notify_is_due = false;
         }
-        cutover::do_duties(self.host, self.ctx);
+        cutover::do_duties(self.host);
         let Some(basis) = situation::basis(self.host, self.ctx) else { return true };
         let Some(daemon) = &self.host.daemon else { return true };
         let (steps, rest) = (daemon.steps, daemon.idle_situation());
@@ -231,41 +231,43 @@ impl FlowDriver<'_> {
 
     /// Executes the commands of a persisted step.
     fn execute(&mut self, serial: u64, orders: Vec<Order>, resumed: bool) {
-        for order in orders {
+        let Some(flow) = self.host.flow(serial) else { return };
+        for directive in directives(&mut flow.frame, orders) {
             if self.host.flow(serial).is_none() {
                 return;
             }
-            match order {
-                Order::Cancel => self.cancel(serial),
-                Order::RunFlow { visit, input, child_of } => {
+            match directive {
+                Directive::Cancel => self.cancel(serial),
+                Directive::RunFlow { visit, input, child_of } => {
                     self.record_work(serial, visit, None);
                     self.run_child(input, child_of);
                 }
-                Order::Begin { visit, operation } => {
-                    pause::operation_begins(self.checks, self.host, &operation);
-                    let now = self.ctx.now;
-                    no_spurious_stop::operation_begins(self.checks, self.host, &operation, now);
-                    no_needless_harm::operation_begins(self.checks, self.host, &operation);
-                    let token = self.record_work(serial, visit, Some(operation));
+                Directive::Begin { visit, work } => {
+                    if let Some(operation) = work.operation() {
+                        pause::operation_begins(self.checks, self.host, operation);
+                        let now = self.ctx.now;
+                        no_spurious_stop::operation_begins(self.checks, self.host, operation, now);
+                        no_needless_harm::operation_begins(self.checks, self.host, operation);
+                    }
+                    let token = self.record_work(serial, visit, Some(work));
                     let (checks, host) = (&mut *self.checks, &*self.host);
                     write_ahead::operation_is_recorded(checks, host, serial, visit, resumed);
                     self.begin_operation(serial, token);
                 }
-                Order::Wake { visit, delay, after } => {
+                Directive::Wake { visit, delay, after } => {
                     let wait = self.ctx.until_local(self.host.clock, after);
                     let event = DaemonEvent::Wake { serial, visit, delay };
                     self.ctx.for_daemon(self.host.at, wait, event);
                 }
-                Order::End(result) => self.end(serial, result),
+                Directive::End(result) => self.end(serial, result),
             }
         }
     }
 
-    fn record_work(&mut self, serial: u64, visit: u64, operation: Option<Operation>) -> u64 {
+    fn record_work(&mut self, serial: u64, visit: u64, unit: Option<WorkUnit>) -> u64 {
         let token = self.ctx.next_serial();
         if let Some(flow) = self.host.flow(serial) {
-            let cutover = flow.frame.cutover_work();
-            flow.work = Some(Work { cutover, ..Work::new(token, visit, operation) });
+            flow.work = Some(Work::of(token, visit, unit));
         }
         token
     }

@@ -41,7 +41,10 @@ impl World {
     fn handle_event(&mut self, event: Event) -> bool {
         let moves_only_wal = event.moves_only_wal();
         match event {
-            Event::Daemon { node, what, .. } => return handle_daemon_event(self, node, what),
+            Event::Daemon { node, what, .. } => {
+                let is_idle = handle_daemon_event(self, node, what);
+                return !consensus::feed_proposals(self, node) && is_idle;
+            }
             Event::Host { node, what } => handle_host_event(self, node, what),
             Event::Connections => {
                 self.ctx.after(CONNECTIONS_MS, Event::Connections);
@@ -198,7 +201,7 @@ mod tests {
         let heard = hears.into_iter().flat_map(|core| core.received_facts().values());
         let heard: Vec<u64> = heard.map(|heard| heard.facts.serial).collect();
         let flows = host.daemon.iter().flat_map(|daemon| &daemon.flows).map(|flow| {
-            let work = flow.work.as_ref().map(|work| (work.visit, work.operation.is_some()));
+            let work = flow.work.as_ref().map(|work| (work.visit, work.unit.is_some()));
             (flow.serial, flow.frame.machine().state(), flow.frame.machine().visit(), work)
         });
         let flows: Vec<_> = flows.collect();

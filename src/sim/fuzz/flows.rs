@@ -19,6 +19,7 @@ use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::flow::restart::Restart;
 use surus_pure::flow::standby_leader::StandbyLeader;
 use surus_pure::flow::switchover::Switchover;
+use surus_pure::machine::added;
 use surus_pure::machine::any::Occurrence;
 use surus_pure::machine::{Effect, Flow, FollowsSituation, Input, Machine, Record};
 
@@ -149,6 +150,10 @@ fn feed_inputs<F: FollowsSituation>(run: &mut Run<F>, b: &mut Bytes) {
     }
 }
 
+fn state_name<F: Flow>(machine: &Machine<F>) -> &'static str {
+    &F::Names::CHART.states[added::state_index(machine)].name
+}
+
 /// Returns an input for this visit: a report, a failure or one of the chart's delays.
 fn answer<F: Flow>(visit: u64, b: &mut Bytes) -> Option<Input<F>> {
     let delays = F::Names::CHART.delays.len();
@@ -190,9 +195,9 @@ impl<F: Flow> Run<F> {
                 *visit == here && self.machine.is_working()
             }
             Input::Elapsed { visit, delay } => {
-                let state_index = self.machine.state().index();
+                let state_index = added::state_index(&self.machine);
                 *visit == here
-                    && F::Names::CHART.delays_of(state_index).any(|at| at == delay.index())
+                    && F::Names::CHART.delays_of(state_index).any(|at| *delay == Name::at(at))
             }
             Input::Start | Input::Event(_) => false,
         }
@@ -216,8 +221,8 @@ impl<F: Flow> Run<F> {
     /// Checks that the record describes the step and that the effects match the new state.
     fn check_step(&mut self, before: &Machine<F>, record: &Record<F>, effects: Vec<Effect<F>>) {
         assert_eq!(record.seq, before.seq() + 1, "sequence numbers are consecutive");
-        assert_eq!(record.from.as_deref(), Some(before.state().text()));
-        assert_eq!(record.to, self.machine.state().text());
+        assert_eq!(record.from.as_deref(), Some(state_name(before)));
+        assert_eq!(record.to, state_name(&self.machine));
         assert_eq!(&record.knowledge, self.machine.knowledge());
         assert_eq!(record.visit, self.machine.visit());
         if record.visit == before.visit() {
@@ -231,7 +236,7 @@ impl<F: Flow> Run<F> {
             assert_eq!(record.visit, before.visit() + 1, "visit numbers are consecutive");
             let cancels = effects.iter().filter(|e| matches!(e, Effect::Cancel)).count();
             let busy = before.is_working()
-                || F::Names::CHART.delays_of(before.state().index()).next().is_some();
+                || F::Names::CHART.delays_of(added::state_index(before)).next().is_some();
             assert_eq!(
                 cancels,
                 usize::from(busy),
@@ -244,7 +249,7 @@ impl<F: Flow> Run<F> {
 
     /// Checks that the state is a leaf and that exactly its operation and delays were requested.
     fn check_effects(&self) {
-        let (chart, state_index) = (F::Names::CHART, self.machine.state().index());
+        let (chart, state_index) = (F::Names::CHART, added::state_index(&self.machine));
         assert!(chart.states[state_index].initial.is_none(), "the current state is a leaf state");
         let (mut begun, mut woken, mut ended) = (0, 0, 0);
         for effect in &self.requested {
@@ -272,7 +277,12 @@ impl<F: Flow> Run<F> {
                 }
             }
         }
-        assert_eq!(begun, usize::from(self.machine.is_working()), "{}", self.machine.state());
+        assert_eq!(
+            begun,
+            usize::from(self.machine.activity().is_some()),
+            "{}",
+            self.machine.state()
+        );
         assert_eq!(ended, usize::from(self.machine.is_ended()), "{}", self.machine.state());
         let delays = if self.machine.is_ended() { 0 } else { chart.delays_of(state_index).count() };
         assert_eq!(woken, delays, "{}", self.machine.state());
@@ -302,7 +312,7 @@ impl<F: Flow> Run<F> {
             seq: self.machine.seq(),
             visit: self.machine.visit(),
             from: None,
-            to: self.machine.state().text().to_owned(),
+            to: state_name(&self.machine).to_owned(),
             cause: "resumed".to_owned(),
             knowledge: self.machine.knowledge().clone(),
             chart: String::new(),

@@ -34,7 +34,11 @@ fn resume<F: FollowsSituation>(json: &[u8], then: &mut Bytes) {
     let Ok(record) = serde_json::from_slice::<Record<F>>(json) else { return };
     drop(record.describe());
     if let Some(state) = record.state() {
-        assert_eq!(state.text(), record.to, "the flow resumes in the recorded state");
+        assert_eq!(
+            Name::from_text(&record.to),
+            Some(state),
+            "the flow resumes in the recorded state"
+        );
         assert!(F::Names::CHART.states[state.index()].initial.is_none());
     }
     resumed(record, then);

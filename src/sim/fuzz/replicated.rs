@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::bytes::Bytes;
-use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::cluster::state::command::Outcome;
+use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::cluster::state::{ClusterState, DECISIONS_MAX};
-use surus_pure::consensus::io::Proposal;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::{Genesis, PeerMessage};
+use surus_pure::consensus::raft::encoding::StoredProposal;
 
 /// The input is length-prefixed pieces: a snapshot's JSON, then one command or proposal per piece.
 pub fn state(bytes: &[u8]) {
@@ -17,16 +18,16 @@ pub fn state(bytes: &[u8]) {
     let mut index = state.applied.min(1 << 40);
     while !pieces.is_empty() {
         let piece = pieces.piece();
-        let proposal = serde_json::from_slice::<Proposal>(piece).map(|p| p.command);
-        let command = proposal.or_else(|_| serde_json::from_slice::<Command>(piece));
-        let Ok(command) = command else {
+        let proposal = serde_json::from_slice::<StoredProposal>(piece).map(|p| p.entry);
+        let entry = proposal.or_else(|_| serde_json::from_slice::<LogEntry>(piece));
+        let Ok(entry) = entry else {
             parse_other_formats(piece);
             continue;
         };
         index += 1;
         let before = state.epoch;
-        let outcome = state.apply(index, command.clone());
-        assert_eq!(twin.apply(index, command), outcome, "every node returns the same outcome");
+        let outcome = entry.clone().apply(&mut state, index);
+        assert_eq!(entry.apply(&mut twin, index), outcome, "every node returns the same outcome");
         assert_eq!(state, twin, "every node has the same state");
         assert!(state.epoch >= before, "the epoch never decreases");
         if let Outcome::Refused(why) = outcome {

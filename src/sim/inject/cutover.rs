@@ -1,8 +1,9 @@
 //! The simulated operator's requests for a restore or a major upgrade. They are not faults of a
 //! plan, because the released type [`Fault`](crate::fault::Fault) cannot get a variant.
 use surus_pure::cluster::cutover::{Change, Job, Restore, Step, Target, TargetKind, Upgrade};
+use surus_pure::cluster::state::log_entry::LogEntry;
 
-use crate::driver::consensus::propose;
+use crate::driver::consensus;
 use crate::engine::world::World;
 use crate::postgres::wal::lsn_of;
 
@@ -32,5 +33,5 @@ pub fn request(world: &mut World, step: Step) {
     let Some(at) = world.arbiter() else { return };
     let cluster = world.hosts[at].daemon.as_ref().map(|daemon| daemon.core.cluster());
     let version = cluster.and_then(|it| it.cutover()).map_or(0, |record| record.version);
-    propose(world, at, Change::new(version, step).into());
+    consensus::request(world, at, LogEntry::Cutover(Change::new(version, step)));
 }

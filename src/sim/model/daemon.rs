@@ -11,6 +11,7 @@ use surus_pure::cluster::pooler::PoolerFacts;
 use surus_pure::cluster::pooler::driver::Driver;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::restarts::Restarts;
+use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::consensus::Consensus;
 use surus_pure::flow::node::{Node, State};
@@ -18,13 +19,11 @@ use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::stack::Frame;
 use surus_pure::machine::{Flow, Machine};
 use surus_pure::node::archive_bypass::ArchiveBypass;
-use surus_pure::node::cutover_part::Assignment;
 use surus_pure::node::cutover_role::acts_as;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
 use surus_pure::node::repair::Repairs;
 use surus_pure::node::situation::OperatorRequests;
-use surus_pure::operation::CutoverWork;
-use surus_pure::operation::{Operation, Report};
+use surus_pure::operation::{Operation, Report, WorkUnit};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 use surus_pure::shared::Shared;
@@ -36,7 +35,7 @@ pub struct Work {
     pub token: u64,
     /// The visit of the state that started the operation.
     pub visit: u64,
-    /// The operation, or `None` while a child flow runs.
+    /// The released operation in `unit`, if it is one.
     pub operation: Option<Operation>,
     /// The number of polls so far.
     pub polls: u32,
@@ -54,13 +53,18 @@ pub struct Work {
     pub(crate) restarts: Option<PromotionRestarts>,
     /// Whether the promotion must be requested again once the restarted standby is ready.
     pub(crate) promotes_again: bool,
-    /// The work of the `cutover` flow that runs instead of `operation`.
-    pub(crate) cutover: Option<(CutoverWork, Assignment)>,
+    /// What is being run, or `None` while a child flow runs.
+    pub(crate) unit: Option<WorkUnit>,
 }
 
 impl Work {
     pub fn new(token: u64, visit: u64, operation: Option<Operation>) -> Work {
-        Work { token, visit, operation, ..Work::default() }
+        Work::of(token, visit, operation.map(WorkUnit::Operation))
+    }
+
+    pub(crate) fn of(token: u64, visit: u64, unit: Option<WorkUnit>) -> Work {
+        let operation = unit.as_ref().and_then(WorkUnit::operation).cloned();
+        Work { token, visit, operation, unit, ..Work::default() }
     }
 }
 
@@ -131,6 +135,9 @@ pub struct Daemon {
     pub(crate) pooler: Driver,
     pub(crate) pooler_facts: PoolerFacts,
     pub(crate) confirmations: Confirmations,
+    /// Entries to propose after the current event, with their tickets. A `DaemonEvent` can hold
+    /// only a released command.
+    pub(crate) proposals: Vec<(u64, LogEntry)>,
 }
 
 impl Daemon {
@@ -159,6 +166,7 @@ impl Daemon {
             pooler: Driver::default(),
             pooler_facts: PoolerFacts::default(),
             confirmations: Confirmations::default(),
+            proposals: Vec::new(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Simulates the work of the `cutover` flow, and the `bootstrap` flow within a restore.
 use surus_pure::cluster::cutover::{Change, Job, Restore, Restored, Step};
+use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::node::cutover_part::Assignment;
 use surus_pure::node::cutover_role::is_isolated;
 use surus_pure::operation::{CutoverWork, Operation, REINITIALIZE, Report, WipePermission};
@@ -18,15 +19,17 @@ fn runs_isolated(host: &Host) -> bool {
     host.cutover.isolated_in == Some(host.boot)
 }
 
-/// Polls an operation that a cutover replaces or affects. Returns `None` for any other.
-pub(super) fn poll(world: &mut World, at: usize, work: &mut Work) -> Option<Progress> {
-    if let Some((step, part)) = work.cutover.clone() {
-        return Some(perform(world, at, work, step, &part));
-    }
+/// Polls an operation that a cutover affects. Returns `None` if its usual code must run.
+pub(super) fn intercept(
+    world: &mut World,
+    at: usize,
+    work: &Work,
+    operation: &Operation,
+) -> Option<Progress> {
     let root = world.hosts[at].daemon.as_ref()?.flows.first()?.frame.cutover();
     let part =
         root.filter(|(state, flow)| is_isolated(*state, flow)).and_then(|it| it.1.assignment());
-    let (part, operation) = (part.cloned(), work.operation.clone()?);
+    let part = part.cloned();
     let host = &mut world.hosts[at];
     match (operation, part.as_ref().map(|part| (part, &part.job))) {
         (Operation::StopPostgres { .. }, _) => {
@@ -34,7 +37,7 @@ pub(super) fn poll(world: &mut World, at: usize, work: &mut Work) -> Option<Prog
             None
         }
         (operation, Some((part, Job::Restore(job)))) => {
-            bootstrap(world, at, work, operation, (part, job))
+            bootstrap(world, at, work, operation.clone(), (part, job))
         }
         (Operation::StartPostgres { .. }, _)
             if runs_isolated(host) || host.cutover.upgraded.is_some() =>
@@ -119,7 +122,7 @@ fn start_isolated(host: &mut Host) -> Progress {
     Done(Report::Done)
 }
 
-fn perform(
+pub(super) fn perform(
     world: &mut World,
     at: usize,
     work: &mut Work,
@@ -160,7 +163,12 @@ fn perform(
         }
     };
     match result {
-        Some(step) => propose::propose(world, at, work, Change::new(part.version, step).into()),
+        Some(step) => propose::propose_entry(
+            world,
+            at,
+            work,
+            LogEntry::Cutover(Change::new(part.version, step)),
+        ),
         None => Progress::failed("the data directory does not contain the expected cluster"),
     }
 }

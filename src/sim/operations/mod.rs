@@ -28,7 +28,7 @@ use super::model::daemon::Work;
 use super::model::host::Host;
 use super::postgres::postmaster;
 use surus_pure::machine::any::Answer;
-use surus_pure::operation::{Operation, Report};
+use surus_pure::operation::{Operation, Report, WorkUnit};
 use surus_pure::problem::Problem;
 
 /// The poll interval of a hanging operation, in ms.
@@ -115,15 +115,21 @@ fn fails_immediately(host: &mut Host, work: &Work) -> bool {
 }
 
 fn is_proposal(work: &Work) -> bool {
-    matches!(work.operation, Some(Operation::Propose { .. }))
+    matches!(work.unit, Some(WorkUnit::Operation(Operation::Propose { .. }) | WorkUnit::Propose(_)))
 }
 
 fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
-    cutover::poll(world, at, work).unwrap_or_else(|| poll_operation(world, at, work))
+    let Some(unit) = work.unit.clone() else { return Again(1000) };
+    match unit {
+        WorkUnit::Operation(operation) => cutover::intercept(world, at, work, &operation)
+            .unwrap_or_else(|| poll_operation(world, at, work, operation)),
+        WorkUnit::Propose(entry) => propose::propose_entry(world, at, work, entry),
+        WorkUnit::Cutover(step, part) => cutover::perform(world, at, work, step, &part),
+        WorkUnit::Fail(problem) => Failed(problem),
+    }
 }
 
-fn poll_operation(world: &mut World, at: usize, work: &mut Work) -> Progress {
-    let Some(operation) = work.operation.clone() else { return Again(1000) };
+fn poll_operation(world: &mut World, at: usize, work: &mut Work, operation: Operation) -> Progress {
     let finding = switchover::polled(world, at, (&operation, work.polls));
     world.checks.record("I-SW", finding);
     if matches!(operation, Operation::Promote { .. } | Operation::StartPostgres { .. }) {

@@ -9,7 +9,7 @@ use crate::node::{NodeContext, config_files, watchdog};
 use crate::os::procfs::blocking;
 use crate::peer::Access;
 use crate::postgres::{Connection, Server};
-use surus_pure::config::reload_diff::{Change, change};
+use surus_pure::config::reload_diff::{Change, change_node};
 use surus_pure::config::{Config, Fault, Raft};
 use surus_pure::problem::Problem;
 
@@ -20,8 +20,8 @@ use surus_pure::problem::Problem;
 /// Returns all validation errors of the file. Nothing is changed in that case.
 pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
     let _lock = context.asked.reloading.lock().await;
-    let old = context.config();
-    let reading = config::examine(&old.path);
+    let old = context.node_config();
+    let reading = config::examine_node(&old.path);
     let Some(new) = reading.config else {
         let faults: Vec<String> = reading.faults.iter().map(Fault::to_string).collect();
         return Err(faults.join("; ").into());
@@ -31,13 +31,13 @@ pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
         let path = old.path.display();
         return Err(format!("{path} no longer exists; restore it and reload again").into());
     }
-    let (mut new, mut changed) = change(&old, new);
-    redact::register(&new);
+    let (mut new, mut changed) = change_node(&old, new);
+    redact::register_node(&new);
     apply_rejectable_changes(context, &old, &mut new, &mut changed);
     for warning in &new.warnings {
         tracing::warn!("configuration: {warning}");
     }
-    store_config(context, new);
+    context.rest.backend.set_config(new);
     propagate_changes(context, &old, &mut changed).await;
     tracing::info!("the configuration was reloaded: {changed}");
     for (key, effect) in &changed.0 {
@@ -130,6 +130,7 @@ async fn new_access(context: &NodeContext) -> Result<Access, Problem> {
     blocking(move || Access::of(&config, is_member)).await?
 }
 
+/// Replaces the values of the released keys.
 fn store_config(context: &NodeContext, config: Config) {
     let mut current = context.config.write().unwrap_or_else(|poisoned| poisoned.into_inner());
     *current = Arc::new(config);

@@ -8,7 +8,7 @@ use crate::node::ha_loop::situation;
 use crate::node::testing::{FakeNode, within};
 use surus_pure::cluster::state::Sync;
 use surus_pure::flow::node::State;
-use surus_pure::operation::StartAs;
+use surus_pure::operation::{Operation, StartAs};
 
 /// Starts an operation that never finishes (true), or leaves its state (false).
 #[derive(Message)]
@@ -19,7 +19,7 @@ impl Handler<SetWorking> for FlowActor {
     type Result = ();
     fn handle(&mut self, SetWorking(works): SetWorking, ctx: &mut Self::Context) {
         match works {
-            true => self.begin(0, Operation::LeaveSynchronousSet, ctx),
+            true => self.begin(0, WorkUnit::Operation(Operation::LeaveSynchronousSet), ctx),
             false => self.cancel(ctx),
         }
     }

@@ -5,12 +5,13 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use surus_pure::cluster::cutover::{Change, Cutover, Job, Restore, Stage, Step, Upgrade};
+use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 use crate::config::bin_dir::bin_dir_of;
 use crate::node::state::context::NodeContext;
 use crate::node::task::{Schedule, Task};
-use crate::operations::propose::propose;
+use crate::operations::propose::propose_entry;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
@@ -55,7 +56,7 @@ impl Task for CutoverDuties {
             _ => return Ok(()),
         };
         // If the record has changed, the next round acts on the new version.
-        propose(context, change.into()).await.ok();
+        propose_entry(context, LogEntry::Cutover(change)).await.ok();
         Ok(())
     }
 }

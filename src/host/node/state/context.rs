@@ -28,7 +28,7 @@ use crate::storage::journal::Journal;
 use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::cluster::state::Member;
 use surus_pure::cluster::{Millis, RaftId};
-use surus_pure::config::{Config, Dynamic, PostgresSettings, Postgresql, effective};
+use surus_pure::config::{Config, Dynamic, NodeConfig, PostgresSettings, Postgresql, effective};
 use surus_pure::consensus::io::Input;
 use surus_pure::node::running_flows::Flows;
 use surus_pure::postgres::state::PgState;
@@ -141,6 +141,11 @@ pub struct Wake {
 impl NodeContext {
     pub fn config(&self) -> Arc<Config> {
         self.config.read().unwrap_or_else(|poisoned| poisoned.into_inner()).clone()
+    }
+
+    /// Like [`NodeContext::config`], with the keys that `Config` cannot hold.
+    pub(crate) fn node_config(&self) -> NodeConfig {
+        self.rest.backend.config()
     }
 
     pub fn dynamic(&self) -> Arc<Dynamic> {

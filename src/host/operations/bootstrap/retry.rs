@@ -46,9 +46,6 @@ pub async fn with_retry<F>(
 where
     F: Future<Output = Result<Report, Problem>>,
 {
-    if context.restore().is_some() {
-        return step().await;
-    }
     loop {
         let fences = fences(context);
         let done = match ensure_server(context, needs).await {
@@ -89,7 +86,7 @@ async fn ensure_server(context: &Rc<NodeContext>, needs: Needs) -> Result<Report
             .bootstrap_marker()?
             .ok_or("no cluster has been restored on this node")?
             .method;
-        bootstrap::start_restored(context, epoch, &method).await
+        bootstrap::start_restored(context, &bootstrap::Mode::Member, epoch, &method).await
     };
     match needs {
         Needs::Nothing => Ok(Report::Done),

@@ -26,7 +26,7 @@ async fn only_complete_restore_of_same_section_is_reused() {
     node.install("restore", &format!("touch {}", ran.display()));
     let server = node.context.server().expect("the node has a server");
     let own = BootstrapMarker::of_method(
-        &custom(&node.context, "pitr").expect("the method is configured"),
+        &Mode::Member.method(&node.context, "pitr").expect("the method is configured"),
     );
     let other = CustomMethod { name: "pitr".into(), ..CustomMethod::default() };
     let other = BootstrapMarker::of_method(&other);
@@ -37,7 +37,7 @@ async fn only_complete_restore_of_same_section_is_reused() {
     ] {
         std::fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
         server.mark_unfinished(&found.text()).expect("marked");
-        create_cluster(&node.context, "pitr").await.expect("the restore succeeds");
+        create_cluster(&node.context, &Mode::Member, "pitr").await.expect("the restore succeeds");
         assert_eq!(std::fs::remove_file(&ran).is_ok(), runs, "{}", found.text());
     }
 }
@@ -52,7 +52,7 @@ async fn successful_method_without_data_is_run_again() {
     let data = node.dir.path().join("data");
     std::fs::remove_dir_all(&data).and_then(|()| std::fs::create_dir(&data)).expect("emptied");
     for _ in 0..2 {
-        create_cluster(&node.context, "pitr").await.expect("the method succeeds");
+        create_cluster(&node.context, &Mode::Member, "pitr").await.expect("the method succeeds");
     }
     assert_eq!(std::fs::read_to_string(&ran).expect("the method ran").lines().count(), 2);
 }
@@ -75,7 +75,7 @@ async fn restored_server_is_not_started_after_guard_exits() {
         *node.context.guarding.process.borrow_mut() = None;
         std::fs::write(&gone, "").expect("written");
     };
-    let (started, ()) = tokio::join!(start_restored(&node.context, 3, "pitr"), ends);
+    let (started, ()) = tokio::join!(start_restored(&node.context, &Mode::Member, 3, "pitr"), ends);
     let refused = started.expect_err("there is no guard");
     assert!(refused.says("the guard is not armed"), "{refused}");
 }
@@ -89,12 +89,14 @@ async fn recovery_is_marked_started_only_after_files_are_written() {
     *node.context.guarding.process.borrow_mut() = Some(guard);
     let server = node.context.server().expect("the node has a server");
     let own = BootstrapMarker::of_method(
-        &custom(&node.context, "pitr").expect("the method is configured"),
+        &Mode::Member.method(&node.context, "pitr").expect("the method is configured"),
     );
     server.mark_unfinished(&own.at(Phase::Restored).text()).expect("marked");
     std::fs::create_dir(server.data_dir.join("recovery.signal"))
         .expect("a directory blocks the signal file");
-    start_restored(&node.context, 3, "pitr").await.expect_err("the signal file cannot be written");
+    start_restored(&node.context, &Mode::Member, 3, "pitr")
+        .await
+        .expect_err("the signal file cannot be written");
     assert_eq!(server.bootstrap_marker(), Ok(Some(own.at(Phase::Restored))));
 }
 
@@ -241,7 +243,7 @@ async fn initdb_receives_configured_options() {
     config.postgresql.as_mut().expect("the node has a postgresql section").listen_addresses =
         "192.0.2.1".into();
     *node.context.config.write().expect("the lock is not poisoned") = Arc::new(config);
-    create_cluster(&node.context, INITDB).await.expect("initdb succeeds");
+    create_cluster(&node.context, &Mode::Member, INITDB).await.expect("initdb succeeds");
     let given = std::fs::read_to_string(given).expect("initdb ran");
     assert!(given.contains("--data-checksums"), "{given}");
 }
@@ -261,10 +263,10 @@ async fn interrupted_post_bootstrap_is_run_again() {
     let node = FakeNode::new(&more);
     let server = node.context.server().expect("the node has a server");
     server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
-    post_bootstrap(&node.context).await.expect_err("the script fails");
+    post_bootstrap(&node.context, &Mode::Member).await.expect_err("the script fails");
     std::fs::write(node.dir.path().join("mended"), "").expect("written");
     for _ in 0..2 {
-        post_bootstrap(&node.context).await.expect("the script succeeds");
+        post_bootstrap(&node.context, &Mode::Member).await.expect("the script succeeds");
     }
     let ran = std::fs::read_to_string(node.dir.path().join("ran")).expect("the script ran");
     assert_eq!(ran.lines().count(), 2, "the script is not run again after it has succeeded");
@@ -275,6 +277,7 @@ async fn interrupted_post_bootstrap_is_run_again() {
 async fn recovery_does_not_start_without_hba_rules() {
     let node = FakeNode::new("");
     let server = node.context.server().expect("the node has a server");
-    let prepared = prepare_recovery(&node.context, &server, &CustomMethod::default()).await;
+    let prepared =
+        prepare_recovery(&node.context, &Mode::Member, &server, &CustomMethod::default()).await;
     assert!(prepared.is_err_and(|problem| problem.says("without a pg_hba.conf")));
 }

@@ -13,12 +13,13 @@ use surus_pure::problem::{Problem, problem};
 use super::record;
 use crate::node::provision::preflight::{self, PlannedCopy};
 use crate::node::state::context::NodeContext;
+use crate::operations::bootstrap::Mode;
 use crate::operations::{bootstrap, data_directory, inspect, recovery_target};
 
 pub(super) async fn check(context: &Rc<NodeContext>, job: &Restore) -> Result<Report, Problem> {
-    let (config, server) = (context.config(), context.server()?);
+    let (config, server) = (context.node_config(), context.server()?);
     let method = restore::method(&config, &context.settings(), job)?;
-    for command in [method.command.as_str()].into_iter().chain(restore::check(&config)) {
+    for command in [method.command.as_str()].into_iter().chain(config.restore_check.as_deref()) {
         if let Some(shown) = server.script(command)?.missing() {
             return Err(problem!(
                 "`{shown}` does not exist or is not executable on {}",
@@ -61,8 +62,11 @@ pub(super) async fn set_aside(
     inspect::inspect_and_record(context).await.map(|_| Report::Done)
 }
 
-pub(crate) async fn start_isolated(context: &Rc<NodeContext>) -> Result<Report, Problem> {
-    let started = match bootstrap::start_restored(context, 0, "").await? {
+pub(crate) async fn start_isolated(
+    context: &Rc<NodeContext>,
+    mode: &Mode,
+) -> Result<Report, Problem> {
+    let started = match bootstrap::start_restored(context, mode, 0, "").await? {
         Report::Done => recovery_target::await_recovery(context).await?,
         other => other,
     };

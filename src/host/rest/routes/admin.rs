@@ -11,12 +11,14 @@ use super::read::parameters;
 use super::time_zone;
 use crate::os::clock;
 use crate::rest::auth::audit::RequestedChange;
+use crate::rest::backend::Backend;
 use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request, propose_wait_ms};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::config_patch::difference;
+use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::config::RestRole;
 use surus_pure::config::dynamic::default_ttl;
 use surus_pure::config::public;
@@ -48,8 +50,24 @@ pub async fn send_request<T>(
 
 /// Proposes a command to the Raft log and waits until a majority has committed it.
 pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Problem> {
+    await_outcome(handle, send_request(handle, |reply| Request::Propose { command, reply })).await
+}
+
+/// Like [`propose`], for any entry.
+pub(super) async fn propose_entry(backend: &Backend, entry: LogEntry) -> Result<Outcome, Problem> {
+    let requested = async {
+        let (reply, answer) = oneshot::channel();
+        backend.proposals.send((entry, reply)).await.map_err(|_| STOPPING)?;
+        answer.await.map_err(|_| STOPPING)?
+    };
+    await_outcome(&backend.handle, requested).await
+}
+
+async fn await_outcome(
+    handle: &Handle,
+    requested: impl Future<Output = Result<Outcome, Problem>>,
+) -> Result<Outcome, Problem> {
     let wait_ms = propose_wait_ms(&handle.dynamic.borrow());
-    let requested = send_request(handle, |reply| Request::Propose { command, reply });
     match timeout(Duration::from_millis(wait_ms), requested).await {
         Ok(answer) => answer,
         Err(_) => Err(problem!(

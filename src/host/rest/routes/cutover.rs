@@ -3,36 +3,39 @@ use jiff::Timestamp;
 use serde_json::json;
 use surus_pure::cluster::cutover::Change;
 use surus_pure::cluster::state::command::Outcome;
+use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::patroni::admin::{cutover, fields};
 
-use super::admin::propose;
+use super::admin::propose_entry;
 use super::time_zone;
 use crate::config::bin_dir::bin_dir_of;
 use crate::config::local_member::server_of;
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::upgrade::{self, Findings};
+use crate::rest::backend::Backend;
 use crate::rest::body::Body;
 use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::{current, snapshot};
 
 /// Starts or controls an operation, and responds with the plan.
-pub(crate) async fn post(handle: &Handle, body: Body<'_>) -> Reply {
+pub(crate) async fn post(backend: &Backend, body: Body<'_>) -> Reply {
     let mut body = match body.optional().await {
         Ok(body) => body,
         Err(reply) => return reply,
     };
     time_zone::resolve(&mut body, "to_time");
     let request = cutover::parse(&body, Timestamp::now());
+    let (handle, config) = (&backend.handle, backend.config());
     let accepted =
-        request.and_then(|it| snapshot(handle, |snapshot| cutover::accept(snapshot, it)));
+        request.and_then(|it| snapshot(handle, |snapshot| cutover::accept(snapshot, &config, it)));
     let (plan, change) = match accepted {
         Err(answer) => return answer.into(),
         Ok((plan, None)) => return Reply::json(200, &json!(plan)),
         Ok((plan, Some(change))) => (plan, Change { at: clock::epoch_s(), ..change }),
     };
-    match propose(handle, change.into()).await {
+    match propose_entry(backend, LogEntry::Cutover(change)).await {
         Ok(Outcome::Done) => Reply::json(202, &json!(plan)),
         Ok(Outcome::Refused(why)) => Reply::text(409, why),
         Err(why) => Reply::text(503, why),

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use crate::guard::suspension;
 use crate::os::clock;
 use crate::rest::auth::lockout;
+use crate::rest::backend::Backend;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
@@ -165,8 +166,9 @@ pub async fn saved(handle: &Handle) -> Reply {
 
 /// Handles `GET /dump`. Only a `trusted` client sees external commands' output and audit events.
 /// Only an admin sees the private values of the configuration.
-pub async fn dump(handle: &Handle, trusted: bool, is_admin: bool) -> Reply {
-    let mut value = collect_dump(handle).await;
+pub(crate) async fn dump(backend: &Backend, trusted: bool, is_admin: bool) -> Reply {
+    let mut value = collect_dump(&backend.handle).await;
+    dump::add_keys(&mut value, &backend.config());
     if !is_admin {
         public::hide_in_dump(&mut value);
     }

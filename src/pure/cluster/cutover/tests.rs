@@ -6,6 +6,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::command::{Command, Outcome};
+use crate::cluster::state::log_entry::LogEntry;
 use crate::cluster::state::{ClusterState, Initialize, Lease, Member, Pause, Purpose, Sync};
 
 /// Returns a cluster of the members n1, n2 and n3, which n1 leads on timeline 1.
@@ -25,8 +26,9 @@ pub(crate) fn three(config: Value) -> ClusterState {
     }
 }
 
-fn propose(state: &mut ClusterState, command: Command) -> String {
-    match state.apply(state.applied + 1, command) {
+fn propose(state: &mut ClusterState, entry: LogEntry) -> String {
+    let index = state.applied + 1;
+    match entry.apply(state, index) {
         Outcome::Done => String::new(),
         Outcome::Refused(why) => why.into(),
     }
@@ -35,7 +37,7 @@ fn propose(state: &mut ClusterState, command: Command) -> String {
 /// Proposes a step under the current version, and returns the reason for its refusal.
 fn attempt(state: &mut ClusterState, step: Step) -> String {
     let version = state.cutover().map_or(0, |it| it.version);
-    propose(state, Change::new(version, step).into())
+    propose(state, LogEntry::Cutover(Change::new(version, step)))
 }
 
 #[track_caller]
@@ -72,7 +74,7 @@ fn cutover_excludes_pause_standby_cluster_and_another_cutover() {
         ClusterState { pause: Some(Pause::default()), ..three(json!({"pause": true})) };
     assert!(attempt(&mut paused, start()).contains("paused"));
     assert!(attempt(&mut after(1), start()).contains("a restore is in the state preparing"));
-    let patch = |count, patch| propose(&mut after(count), Command::PatchConfig { patch });
+    let patch = |count, patch| propose(&mut after(count), Command::PatchConfig { patch }.into());
     assert_eq!(patch(4, json!({"pause": true})), "");
     assert!(patch(5, json!({"pause": true})).contains("cannot be paused"));
     assert!(patch(4, json!({"standby_cluster": {"host": "a"}})).contains("standby cluster"));
@@ -127,7 +129,7 @@ fn only_new_data_and_its_replicas_are_candidates() {
 fn members_of_earlier_version_block_request() {
     let mut state = three(json!({}));
     state.members.get_mut(&3).expect("a member").version = "0.4.0".into();
-    let refusal = state.check_command_supported(&Change::new(0, start()).into());
+    let refusal = LogEntry::Cutover(Change::new(0, start())).check_supported(&state);
     assert!(refusal.is_err_and(|why| why.to_string().contains("n3")));
     assert_eq!(after(1).feature_level(), "0.5.0");
 }
@@ -135,11 +137,22 @@ fn members_of_earlier_version_block_request() {
 #[test]
 fn entry_and_record_keep_their_stored_form() {
     let text = r#"{"Cutover":{"version":4,"at":0,"step":{"released":{"copy":9}}}}"#;
-    let command = Command::from(Change::new(4, Step::Released { copy: 9 }));
-    assert_eq!(serde_json::to_string(&command).expect("serializable"), text);
-    assert_eq!(serde_json::from_str::<Command>(text).expect("readable"), command);
+    let entry = LogEntry::Cutover(Change::new(4, Step::Released { copy: 9 }));
+    assert_eq!(serde_json::to_string(&entry).expect("serializable"), text);
+    assert_eq!(serde_json::from_str::<LogEntry>(text).expect("readable"), entry);
+    let released: Command = serde_json::from_str(text).expect("readable as in 0.5.0");
+    assert_eq!(serde_json::to_string(&released).expect("serializable"), text);
+    assert_eq!(LogEntry::from(released), entry);
     let state = after(7);
     let stored = serde_json::to_value(&state).expect("serializable");
     assert_eq!(stored["timelines"]["cutover"]["stage"], "switched");
     assert_eq!(serde_json::from_value::<ClusterState>(stored).expect("readable"), state);
+}
+
+#[test]
+fn state_with_field_of_later_version_is_rejected() {
+    let mut stored = serde_json::to_value(after(7)).expect("serializable");
+    stored["timelines"]["later"] = json!({});
+    let error = serde_json::from_value::<ClusterState>(stored).expect_err("the field is unknown");
+    assert!(error.to_string().contains("`later`"), "{error}");
 }

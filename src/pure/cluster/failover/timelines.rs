@@ -6,14 +6,12 @@
 use std::collections::BTreeMap;
 
 use serde::de::Error as _;
-use serde::ser::SerializeMap as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Map;
 
-use crate::cluster::cutover::Cutover;
+use crate::cluster::state::additions::StateAdditions;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
-use crate::shared::Shared;
 
 const TIMELINES_MAX: usize = 10_000;
 /// Number of switch points in an abbreviated timeline history.
@@ -24,35 +22,45 @@ const ABBREVIATED_SWITCHES: usize = 16;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Timelines {
     began: BTreeMap<u32, Switch>,
-    /// See [`ClusterState::cutover`](crate::cluster::state::ClusterState::cutover).
-    pub(crate) cutover: Option<Shared<Cutover>>,
+    /// Kept here because no other field of `ClusterState` has a type with private fields. Use
+    /// [`StateAdditions::of`].
+    pub(crate) state_additions: StateAdditions,
 }
 
-/// The key of the cutover record among the timeline IDs. Earlier versions reject it.
-const CUTOVER: &str = "cutover";
-
+/// One JSON object has the timeline IDs, followed by the fields of [`StateAdditions`].
 impl Serialize for Timelines {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        self.began.iter().try_for_each(|(id, switch)| map.serialize_entry(id, switch))?;
-        self.cutover.iter().try_for_each(|record| map.serialize_entry(CUTOVER, record))?;
-        map.end()
+        #[derive(Serialize)]
+        struct Stored<'a> {
+            #[serde(flatten)]
+            began: &'a BTreeMap<u32, Switch>,
+            #[serde(flatten)]
+            additions: &'a StateAdditions,
+        }
+        Stored { began: &self.began, additions: &self.state_additions }.serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Timelines {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Timelines, D::Error> {
-        let mut map = Map::deserialize(deserializer)?;
-        let cutover = map.shift_remove(CUTOVER).map(serde_json::from_value).transpose();
-        let began = serde_json::from_value(map.into());
-        let timelines = began.and_then(|began| Ok(Timelines { began, cutover: cutover? }));
-        timelines.map_err(D::Error::custom)
+        let entries = Map::deserialize(deserializer)?.into_iter();
+        let (began, additions): (Map<_, _>, Map<_, _>) =
+            entries.partition(|(key, _)| key.starts_with(|c: char| c.is_ascii_digit()));
+        Ok(Timelines {
+            began: serde_json::from_value(began.into()).map_err(D::Error::custom)?,
+            state_additions: serde_json::from_value(additions.into()).map_err(D::Error::custom)?,
+        })
     }
 }
 
 impl Timelines {
     pub fn is_empty(&self) -> bool {
         self.began.is_empty()
+    }
+
+    /// Forgets all timelines.
+    pub(crate) fn clear(&mut self) {
+        self.began.clear();
     }
 
     /// Returns the newest timeline that is known to have started, or `None` if none is recorded.

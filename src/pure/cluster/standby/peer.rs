@@ -6,8 +6,7 @@
 use super::remote::RemoteRelation;
 use crate::cluster::facts::{Facts, RemoteFacts};
 use crate::cluster::state::{ClusterState, Decision};
-use crate::config::StandbyCluster;
-use crate::config::dynamic::peer_cluster;
+use crate::config::{DynamicAdditions, StandbyCluster};
 use crate::patroni::format::units::size;
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
@@ -19,7 +18,7 @@ impl ClusterState {
     /// Returns the address of `peer_cluster`, or `None` if it is not set or this is a standby
     /// cluster.
     pub fn peer(&self) -> Option<StandbyCluster> {
-        peer_cluster(self.config.as_ref()?).filter(|_| self.standby.is_none())
+        DynamicAdditions::of(self.config.as_ref()).peer_cluster.filter(|_| self.standby.is_none())
     }
 
     /// Returns the last poll of `peer_cluster` by the member that reports `facts`.

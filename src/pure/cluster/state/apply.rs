@@ -1,16 +1,16 @@
-//! Applies commands to the replicated state. Application is total and deterministic, and each
-//! command checks its preconditions.
+//! Applies log entries to the replicated state. Application is total and deterministic, and each
+//! entry checks its preconditions.
 use serde_json::Value;
 
 use super::command::{Command, Outcome};
 use super::config_patch::merge;
+use super::log_entry::LogEntry;
 use super::{
     ClusterState, DECISIONS_MAX, Decision, HistoryRow, Initialize, InitializeFailure, Lease,
     Purpose, Status,
 };
 use crate::cluster::RaftId;
-use crate::cluster::cutover::{self, Step};
-use crate::cluster::failover::timelines::Timelines;
+use crate::cluster::cutover::Step;
 use crate::cluster::state::rollout::Change;
 use crate::config::HISTORY_MAX;
 use crate::postgres::slot::names_collide;
@@ -23,17 +23,39 @@ const OUTDATED_GRANT: &str = "the configuration has changed since the candidates
 const OBSOLETE_EXPIRY: &str =
     "the cluster is paused, or has been paused since the lease was found to be expired";
 
-impl ClusterState {
-    /// Applies one command that was committed at `index`.
-    pub fn apply(&mut self, index: u64, command: Command) -> Outcome {
-        self.applied = index;
-        match cutover::Change::of(&command) {
-            Some(change) => self.change_cutover(index, change),
-            None => self.apply_variant(index, command),
+impl LogEntry {
+    /// Applies this entry, which was committed at `index`.
+    pub fn apply(self, cluster: &mut ClusterState, index: u64) -> Outcome {
+        cluster.applied = index;
+        match self {
+            LogEntry::Command(command) => cluster.apply_command(index, command),
+            LogEntry::Cutover(change) => cluster.change_cutover(index, change),
         }
     }
 
-    fn apply_variant(&mut self, index: u64, command: Command) -> Outcome {
+    /// Applies this entry if the member `origin` may propose it. Facts that only the lease holder
+    /// knows are accepted only from the holder, and a member's description only from that member
+    /// (SEC-9).
+    pub fn apply_of(self, cluster: &mut ClusterState, origin: RaftId, index: u64) -> Outcome {
+        let is_authorized = match &self {
+            LogEntry::Command(command) => cluster.may_propose(origin, command),
+            LogEntry::Cutover(change) => cluster.may_propose_cutover(origin, &change.step),
+        };
+        if is_authorized {
+            return self.apply(cluster, index);
+        }
+        cluster.applied = index;
+        Outcome::refused(format!("{origin:016x} is not authorized to propose this command"))
+    }
+}
+
+impl ClusterState {
+    /// Applies one command that was committed at `index`.
+    pub fn apply(&mut self, index: u64, command: Command) -> Outcome {
+        LogEntry::from(command).apply(self, index)
+    }
+
+    fn apply_command(&mut self, index: u64, command: Command) -> Outcome {
         match command {
             Command::SetMember { id, member } => self.set_member(id, member),
             Command::RemoveMember { id, even_if_alive } => self.remove_member(id, even_if_alive),
@@ -104,24 +126,22 @@ impl ClusterState {
         }
     }
 
-    /// Applies a command that member `origin` proposed. Facts that only the lease holder knows are
-    /// accepted only from the holder, and a member's description only from that member (SEC-9).
+    /// Applies a command that member `origin` proposed, if that member may propose it.
     pub fn apply_of(&mut self, origin: RaftId, index: u64, command: Command) -> Outcome {
-        if self.may_propose(origin, &command) {
-            return self.apply(index, command);
+        LogEntry::from(command).apply_of(self, origin, index)
+    }
+
+    fn may_propose_cutover(&self, origin: RaftId, step: &Step) -> bool {
+        match step {
+            Step::Switch { epoch: Some(_), .. } => {
+                self.lease.as_ref().is_none_or(|lease| lease.holder == origin)
+            }
+            Step::Refreshed { member } => self.name_of(origin) == Some(member),
+            _ => true,
         }
-        self.applied = index;
-        Outcome::refused(format!("{origin:016x} is not authorized to propose this command"))
     }
 
     fn may_propose(&self, origin: RaftId, command: &Command) -> bool {
-        match cutover::Change::of(command).map(|change| change.step) {
-            Some(Step::Switch { epoch: Some(_), .. }) => {
-                return self.lease.as_ref().is_none_or(|lease| lease.holder == origin);
-            }
-            Some(Step::Refreshed { member }) => return self.name_of(origin) == Some(&member),
-            _ => {}
-        }
         match command {
             Command::SetMember { id, .. } => *id == origin,
             Command::NoteEvent { event } => {
@@ -224,7 +244,8 @@ impl ClusterState {
             s.initialize = Initialize::Done { system_identifier: sysid };
             s.initialize_failure = None;
             // An earlier bootstrap's WAL is not part of this cluster, whatever its timeline.
-            (s.timelines, s.status) = (Timelines::default(), Status::default());
+            s.timelines.clear();
+            s.status = Status::default();
             if let Some(lease) = &mut s.lease {
                 lease.purpose = Purpose::Lead;
             }

@@ -1,5 +1,5 @@
-//! The commands that change the replicated state. There is no other way to change it, and `apply`
-//! is total and deterministic.
+//! The released commands that change the replicated state. [`Command`] cannot get a variant or a
+//! field, so a new kind of change is a variant of [`LogEntry`](super::log_entry::LogEntry).
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use crate::problem::Problem;
 
 /// A proposal. It carries its expectations about the state, so repeating it is harmless.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-// The traits are implemented in `extension.rs`.
+// The traits are implemented in `src/compat/command_serde.rs`.
 #[serde(deny_unknown_fields, remote = "Self")]
 pub enum Command {
     /// Updates a member's durable description (address, tags, version).

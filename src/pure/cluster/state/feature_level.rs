@@ -1,9 +1,10 @@
 //! Records the Surus version that introduced each command. A member stops at an entry that it does
 //! not understand, so no command is proposed until every member supports it (CON-21, CON-22).
+use super::additions::StateAdditions;
 use super::command::Command;
+use super::log_entry::LogEntry;
 use super::{ClusterState, Member};
 use crate::cluster::RaftId;
-use crate::cluster::cutover::Change;
 use crate::problem::{Problem, problem};
 
 /// Major, minor and patch version. Any suffix is ignored.
@@ -34,13 +35,33 @@ const ROLLOUTS: Version = [0, 4, 0];
 /// The first version that reads restores and major upgrades.
 const CUTOVERS: Version = [0, 5, 0];
 
+impl LogEntry {
+    /// Checks that every member can read this entry. An entry that gets a new field needs that
+    /// field's version while the field is set.
+    ///
+    /// # Errors
+    /// Returns an error that names a member that would stop at the entry.
+    pub fn check_supported(&self, cluster: &ClusterState) -> Result<(), Problem> {
+        match self {
+            LogEntry::Command(command) => cluster.check_command_supported(command),
+            LogEntry::Cutover(_) => cluster.check_feature_enabled(CUTOVERS),
+        }
+    }
+}
+
+impl StateAdditions {
+    /// Returns the first version that can read the fields that are set, or `None` if none is set.
+    fn since(&self) -> Option<Version> {
+        let StateAdditions { cutover } = self;
+        [cutover.as_ref().map(|_| CUTOVERS)].into_iter().max().flatten()
+    }
+}
+
 impl Command {
-    /// Returns the first version that can read this command, or `None` if all can. A new command
-    /// must declare its version here, and so must an existing command when a new field is set.
+    /// Returns the first version that can read this command, or `None` if all can.
     fn since(&self) -> Option<Version> {
         match self {
             Command::SetMember { member, .. } => member.key.map(|_| KEYS),
-            _ if Change::of(self).is_some() => Some(CUTOVERS),
             Command::SwitchToSite { .. } => Some(SITES),
             Command::NotePhases { .. } => Some(PHASES),
             Command::SetDrainedSwitchover { .. } => Some(POOLERS),
@@ -175,8 +196,7 @@ impl ClusterState {
         ))
     }
 
-    /// Returns the first version that can read this state, or `None` if all can. A field unknown to
-    /// some versions must be serialized only when it is set, and must declare its version here.
+    /// Returns the first version that can read this state, or `None` if all can.
     fn since(&self) -> Option<Version> {
         let phases = (!self.leader_changes.is_empty()).then_some(PHASES);
         let events = [self.events.is_empty(), self.losses.is_empty(), self.member_since.is_empty()];
@@ -191,7 +211,7 @@ impl ClusterState {
         let keys = keys.max(self.failover_site.as_ref().map(|_| SITES));
         let drains = self.only_if_drained.then_some(POOLERS);
         let keys = keys.max(self.rollout.as_ref().map(|_| ROLLOUTS));
-        let keys = keys.max(self.cutover().map(|_| CUTOVERS));
+        let keys = keys.max(StateAdditions::of(self).since());
         keys.max(drains).max(phases).max(events).max(joins).max(replaces).max(removes)
     }
 

@@ -13,6 +13,7 @@
 mod rules;
 
 use super::command::{Command, Outcome};
+use super::log_entry::LogEntry;
 use super::{ClusterState, HistoryRow, Member};
 use crate::cluster::RaftId;
 use crate::cluster::membership::node_key::NodeKey;
@@ -35,21 +36,23 @@ pub(crate) struct Applier {
 }
 
 impl Applier {
-    /// Applies `command`, which was decoded from the JSON in `entry`.
-    pub(crate) fn command(
+    /// Applies `entry`, which was decoded from `json`.
+    pub(crate) fn entry(
         &mut self,
         cluster: &mut ClusterState,
         (origin, index): (RaftId, u64),
-        command: Command,
-        entry: &[u8],
+        entry: LogEntry,
+        json: &[u8],
     ) -> Outcome {
         let Some(other) = self.other_state(cluster) else {
-            return apply_current(cluster, (origin, index), command);
+            return apply_current(cluster, (origin, index), entry);
         };
-        other.apply_of(origin, index, command.clone());
-        let outcome = match rules::is_legacy(&command, entry) {
-            true => rules::apply(cluster, (origin, index), command),
-            false => apply_current(cluster, (origin, index), command),
+        entry.clone().apply_of(other, origin, index);
+        let outcome = match entry {
+            LogEntry::Command(command) if rules::is_legacy(&command, json) => {
+                rules::apply(cluster, (origin, index), command)
+            }
+            entry => apply_current(cluster, (origin, index), entry),
         };
         self.choose_state(cluster);
         outcome
@@ -115,7 +118,7 @@ fn has_member_of_0_2(cluster: &ClusterState) -> bool {
     cluster.members.values().any(|member| member.version.starts_with("0.2."))
 }
 
-/// Applies a command by the current rules, but preserves the history rows of 0.1.0.
+/// Applies an entry by the current rules, but preserves the history rows of 0.1.0.
 ///
 /// Those rows hold the flush position after the promotion instead of the switch point, so
 /// `AddHistory` would discard them as rows of abandoned timelines. It still does while a member
@@ -123,15 +126,15 @@ fn has_member_of_0_2(cluster: &ClusterState) -> bool {
 fn apply_current(
     cluster: &mut ClusterState,
     (origin, index): (RaftId, u64),
-    command: Command,
+    entry: LogEntry,
 ) -> Outcome {
-    let mut rows = match &command {
-        Command::AddHistory { row, .. } if !has_member_of_0_2(cluster) => {
+    let mut rows = match entry.command() {
+        Some(Command::AddHistory { row, .. }) if !has_member_of_0_2(cluster) => {
             legacy_rows(cluster, row.timeline)
         }
         _ => Vec::new(),
     };
-    let outcome = cluster.apply_of(origin, index, command);
+    let outcome = entry.apply_of(cluster, origin, index);
     rows.retain(|row| cluster.history.iter().all(|kept| kept.timeline != row.timeline));
     if !rows.is_empty() {
         cluster.history.splice(..0, rows);

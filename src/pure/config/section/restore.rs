@@ -1,59 +1,41 @@
 //! Reads the `restore` section and `on_cutover`, and builds the method of a restore from them.
-//!
-//! [`Config`] and [`Postgresql`] cannot get a field without breaking programs that match them
-//! exhaustively. Each of these values is therefore an entry of `spare_methods`, under a name that
-//! is not a key of the `postgresql` section. It is reloaded and redacted like a method's command.
 use serde_json::{Map, Value};
 
 use crate::cluster::cutover::Restore;
 use crate::config::parse::reader::Section;
 use crate::config::value::shell_words::quote;
 use crate::config::{
-    Config, CreateMethod, CustomMethod, PostgresSettings, Postgresql, ReplicaMethod, command_words,
+    Config, CreateMethod, CustomMethod, NodeConfig, PostgresSettings, Postgresql, ReplicaMethod,
+    command_words,
 };
 use crate::problem::{Problem, problem};
-
-const METHOD: &str = "restore: method";
-const ARGS: &str = "restore: args";
-const CHECK: &str = "restore: check";
-const ON_CUTOVER: &str = "callbacks: on_cutover";
 
 const PLACEHOLDERS: [&str; 4] = ["type", "target", "timeline", "backup"];
 
 /// The methods that copy a running server or create an empty one.
 pub(crate) const BUILT_IN: [&str; 3] = ["basebackup", "delta", "initdb"];
 
-/// Returns the entries for `spare_methods`.
-pub(crate) fn read(top: &Section) -> Vec<ReplicaMethod> {
-    let section = top.child("restore");
-    let [method, args, check] = ["method", "args", "check"].map(|key| section.filled_text(key));
-    if let Some(name) = method.as_deref().filter(|name| BUILT_IN.contains(name)) {
+pub(crate) fn read_method(section: &Section) -> Option<String> {
+    let name = section.filled_text("method")?;
+    if BUILT_IN.contains(&name.as_str()) {
         section.fault("method", format!("`{name}` restores no backup; name a custom method"));
     }
-    if let Some(Err(why)) = args.as_deref().map(|args| arguments(args, |_| Some(String::new()))) {
+    Some(name)
+}
+
+pub(crate) fn read_args(section: &Section) -> Option<String> {
+    let args = section.filled_text("args")?;
+    if let Err(why) = arguments(&args, |_| Some(String::new())) {
         section.fault("args", why.to_string());
     }
-    let callback = top.child("postgresql").child("callbacks").filled_text("on_cutover");
-    let values = [(METHOD, method), (ARGS, args), (CHECK, check), (ON_CUTOVER, callback)];
-    let entry =
-        |name: &str, command| ReplicaMethod { name: name.into(), command, ..Default::default() };
-    values.into_iter().filter_map(|(name, value)| Some(entry(name, value?))).collect()
-}
-
-fn value<'a>(own: &'a Postgresql, name: &str) -> Option<&'a str> {
-    own.spare_methods.iter().find(|it| it.name == name).map(|it| it.command.as_str())
-}
-
-/// Returns `restore.check`.
-pub fn check(config: &Config) -> Option<&str> {
-    value(config.postgresql.as_ref()?, CHECK)
+    Some(args)
 }
 
 /// Returns `on_cutover` from the node's file, or else from the dynamic configuration.
-pub fn on_cutover<'a>(config: &'a Config, dynamic: Option<&'a Value>) -> Option<&'a str> {
+pub fn on_cutover<'a>(config: &'a NodeConfig, dynamic: Option<&'a Value>) -> Option<&'a str> {
     let shared = dynamic.and_then(|it| it["postgresql"]["callbacks"]["on_cutover"].as_str());
     let shared = shared.filter(|command| !config.refuses_commands && !command.is_empty());
-    value(config.postgresql.as_ref()?, ON_CUTOVER).or(shared)
+    config.on_cutover.as_deref().or(shared)
 }
 
 /// Returns the bootstrap method that performs `restore` on this node.
@@ -61,13 +43,14 @@ pub fn on_cutover<'a>(config: &'a Config, dynamic: Option<&'a Value>) -> Option<
 /// # Errors
 /// Returns an error if the node has no such method.
 pub fn method(
-    config: &Config,
+    config: &NodeConfig,
     settings: &PostgresSettings,
     restore: &Restore,
 ) -> Result<CustomMethod, Problem> {
     let own = config.postgresql.as_ref().ok_or("a witness does not run PostgreSQL")?;
-    let mut method = find(config, own, restore.method.as_deref().or(value(own, METHOD)))?;
-    let args = value(own, ARGS).unwrap_or_default();
+    let mut method =
+        find(config, own, restore.method.as_deref().or(config.restore_method.as_deref()))?;
+    let args = config.restore_args.as_deref().unwrap_or_default();
     if restore.backup.is_some() && !args.contains("{backup}") {
         return Err(problem!("--backup needs the placeholder {{backup}} in restore.args"));
     }
@@ -96,7 +79,7 @@ pub fn method(
 /// Returns the named method, or else the first custom replica method, or else the first custom
 /// bootstrap method.
 fn find(config: &Config, own: &Postgresql, name: Option<&str>) -> Result<CustomMethod, Problem> {
-    let spare = own.spare_methods.iter().filter(|it| name.is_some() && !it.name.contains(": "));
+    let spare = own.spare_methods.iter().filter(|_| name.is_some());
     let replica = own.create_replica_methods.iter().chain(spare);
     let replica = replica.filter(|it| it.name != "basebackup" && !it.is_delta()).map(as_bootstrap);
     let bootstrap = config.bootstrap.iter().flat_map(|section| &section.methods);
@@ -159,15 +142,16 @@ mod tests {
     use super::*;
     use crate::cluster::cutover::{Target, TargetKind};
 
-    fn load(more: &str) -> Result<Config, String> {
+    fn load(more: &str) -> Result<NodeConfig, String> {
         let text = format!(
             "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\n\
              raft: {{data_dir: /r, self_addr: '127.0.0.1:2'}}\n\
              postgresql:\n  listen: '127.0.0.1:3'\n  data_dir: /d\n  \
              authentication: {{replication: {{username: r}}}}\n{more}"
         );
-        crate::config::load("f".as_ref(), &text, &Default::default())
-            .map_err(|faults| faults.iter().map(ToString::to_string).collect())
+        let read =
+            crate::config::read_node("f".as_ref(), &[("f".into(), text)], &Default::default());
+        read.config.ok_or_else(|| read.faults.iter().map(ToString::to_string).collect())
     }
 
     fn chosen(more: &str, restore: &Restore) -> Result<CustomMethod, Problem> {
@@ -214,6 +198,18 @@ mod tests {
         assert!(refused(TOOL, named).says("no method named other"));
         let labeled = Restore { backup: Some("full".into()), ..Restore::default() };
         assert!(refused(TOOL, labeled).says("{backup}"));
+    }
+
+    #[test]
+    fn restore_keys_are_reloaded_by_name_and_are_not_replica_methods() {
+        let old = load("").expect("the file is valid");
+        let new = load("  callbacks: {on_cutover: x}\nrestore: {check: y}\n").expect("valid");
+        assert_eq!(new.warnings, old.warnings);
+        let methods = |it: &NodeConfig| it.postgresql.clone().map(|own| own.spare_methods);
+        assert_eq!(methods(&new), methods(&old));
+        let (new, changed) = crate::config::reload_diff::change_node(&old, new);
+        assert_eq!(changed.to_string(), "applied: restore.check, postgresql.callbacks.on_cutover");
+        assert_eq!((new.restore_check.as_deref(), on_cutover(&new, None)), (Some("y"), Some("x")));
     }
 
     #[test]

@@ -11,6 +11,7 @@ use std::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::cluster::facts::FactAdditions;
 use crate::config::parse::reader::Section;
 use crate::config::value::scalar::{parse_bool, parse_int, setting_text};
 
@@ -24,22 +25,32 @@ const SITE: &str = "surus.site";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Tags(Map<String, Value>);
+pub struct Tags {
+    written: Map<String, Value>,
+    /// Kept here because no other field of every report has a type with private fields. Use
+    /// [`FactAdditions::of`].
+    #[serde(skip)]
+    pub(crate) fact_additions: FactAdditions,
+}
 
 impl From<Map<String, Value>> for Tags {
     fn from(written: Map<String, Value>) -> Tags {
-        Tags(written)
+        Tags { written, fact_additions: FactAdditions::default() }
     }
 }
 
 impl From<&Value> for Tags {
     /// Reads the tags from a member's published JSON. Anything but an object yields no tags.
     fn from(shown: &Value) -> Tags {
-        Tags(shown.as_object().cloned().unwrap_or_default())
+        Tags::from(shown.as_object().cloned().unwrap_or_default())
     }
 }
 
 impl Tags {
+    pub(crate) fn without_additions(&self) -> Tags {
+        Tags::from(self.written.clone())
+    }
+
     /// Returns true if the node must never be promoted: `nofailover` if set, otherwise a
     /// `failover_priority` of zero or less.
     pub fn nofailover(&self) -> bool {
@@ -90,8 +101,8 @@ impl Tags {
     /// Sets or removes the node's site.
     pub fn set_site(&mut self, site: Option<&str>) {
         match site {
-            Some(site) => self.0.insert(SITE.to_owned(), site.into()),
-            None => self.0.remove(SITE),
+            Some(site) => self.written.insert(SITE.to_owned(), site.into()),
+            None => self.written.remove(SITE),
         };
     }
 
@@ -116,25 +127,25 @@ impl Tags {
 
     /// Adds a tag or replaces its value.
     pub fn insert(&mut self, name: String, value: Value) {
-        self.0.insert(name, value);
+        self.written.insert(name, value);
     }
 
     /// Returns the effective tags as written. Boolean tags that are false are omitted, unless they
     /// override a priority tag.
     pub fn shown(&self) -> Map<String, Value> {
-        let effective = self.0.iter().filter(|(name, _)| !self.has_no_effect(name));
+        let effective = self.written.iter().filter(|(name, _)| !self.has_no_effect(name));
         effective.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
     fn has_no_effect(&self, name: &str) -> bool {
         let priority = PAIRS.iter().find(|(flag, _)| *flag == name).map(|(_, number)| *number);
-        let overrides = priority.is_some_and(|number| self.0.contains_key(number));
+        let overrides = priority.is_some_and(|number| self.written.contains_key(number));
         name == SITE || (FLAGS.contains(&name) && self.flag(name) != Some(true) && !overrides)
     }
 
     /// Returns the value of a tag. Null is treated as absent.
     fn get(&self, name: &str) -> Option<&Value> {
-        self.0.get(name).filter(|value| !value.is_null())
+        self.written.get(name).filter(|value| !value.is_null())
     }
 
     fn flag(&self, name: &str) -> Option<bool> {
@@ -160,7 +171,7 @@ pub(crate) fn read(section: &Section) -> Tags {
     }
     section.text("replicatefrom");
     let written = section.entries().iter().map(|(key, node)| (key.clone(), node.value()));
-    let tags = Tags(written.collect());
+    let tags = Tags::from(written.collect::<Map<_, _>>());
     for (flag, number) in PAIRS {
         warn_conflict(section, &tags, flag, number);
     }

@@ -8,6 +8,7 @@ use crate::cluster::cutover::{Change, Step};
 use crate::cluster::failover::cause::{Cause, error_in};
 use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::command::Command;
+use crate::cluster::state::log_entry::LogEntry;
 use crate::cluster::state::{ClusterState, Decision, FailoverRequest, Purpose};
 use crate::config::SynchronousMode;
 use crate::consensus::context::Context;
@@ -22,13 +23,20 @@ pub struct Ending {
 }
 
 impl Ending {
-    /// Returns the end of a lease that `command` causes if it is applied to `cluster`.
-    pub fn of(cluster: &ClusterState, command: &Command) -> Option<Ending> {
-        if let Some(Step::Switch { .. }) = Change::of(command).map(|change| change.step) {
-            let name = last_winner(cluster)?.to_owned();
-            let previous = Previous { name, cause: Cause::Switchover, ..Previous::default() };
-            return Some(Ending { epoch: cluster.epoch, previous, selected: None });
+    /// Returns the end of a lease that `entry` causes if it is applied to `cluster`.
+    pub fn of(cluster: &ClusterState, entry: &LogEntry) -> Option<Ending> {
+        match entry {
+            LogEntry::Command(command) => Ending::of_command(cluster, command),
+            LogEntry::Cutover(Change { step: Step::Switch { .. }, .. }) => {
+                let name = last_winner(cluster)?.to_owned();
+                let previous = Previous { name, cause: Cause::Switchover, ..Previous::default() };
+                Some(Ending { epoch: cluster.epoch, previous, selected: None })
+            }
+            LogEntry::Cutover(_) => None,
         }
+    }
+
+    fn of_command(cluster: &ClusterState, command: &Command) -> Option<Ending> {
         let lease = cluster.lease.as_ref()?;
         let (reason, shutdown, is_handover) = match command {
             Command::LeaseOver { reason, .. } => (reason, None, false),
@@ -255,7 +263,7 @@ mod tests {
         let (shutdown, hand_over_to) = (None, None);
         let release =
             Command::Release { epoch: 4, reason, shutdown, hand_over_to, carried_out: false };
-        let ending = Ending::of(&cluster, &release);
+        let ending = Ending::of_command(&cluster, &release);
         cluster.apply(1, release);
         assert_eq!(previous(&cluster, None).map(|it| it.cause), Some(Cause::Unknown));
         let mut nobody = Command::NobodyEligible { decision: decision(None) };

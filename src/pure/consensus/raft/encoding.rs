@@ -6,9 +6,12 @@
 //! The nesting limit leaves more than 50 levels for the documents that contain the replicated
 //! state. Checking the entry is sufficient, because applying it adds no depth: a merged patch is
 //! at most as deep as the deeper of the patch and the configuration.
+use serde::{Deserialize, Serialize};
+
 use super::entry::ENTRY_BYTES_MAX;
+use crate::cluster::RaftId;
+use crate::cluster::state::log_entry::LogEntry;
 use crate::cluster::state::nesting::{self, NESTING_MAX};
-use crate::consensus::io::Proposal;
 use crate::problem::{Problem, ResultExt, problem};
 
 /// Deepest entry that is proposed. An entry wraps a value in at most four levels (a member's tags).
@@ -17,6 +20,18 @@ const PROPOSED_DEPTH_MAX: usize = NESTING_MAX + 4;
 /// Deepest entry that is applied, which is the deepest that version 0.2.0 can decode. Changing it
 /// would make members of different versions compute different states from one log.
 const APPLIED_DEPTH_MAX: usize = 127;
+
+/// A proposal as stored in a Raft log entry.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StoredProposal {
+    /// The member that made the proposal.
+    pub origin: RaftId,
+    /// The ticket of the receipt on the origin node, or 0 if no receipt is expected.
+    pub ticket: u64,
+    #[serde(rename = "command")]
+    pub entry: LogEntry,
+}
 
 /// The data of a log entry that has passed [`check`].
 pub struct Encoded(Vec<u8>);
@@ -29,17 +44,17 @@ impl Encoded {
 
 /// The content of a committed entry.
 pub enum Decoded {
-    Whole(Proposal),
+    Whole(StoredProposal),
     /// Version 0.2.0 could commit an entry that is too deep to decode. No member has ever applied
     /// one, so all members refuse it. The proposal is truncated, and serves only for reporting.
-    TooDeep(Proposal),
+    TooDeep(StoredProposal),
 }
 
 /// Encodes a proposal for the log.
 ///
 /// # Errors
 /// The entry would be too large or too deep, or could not be decoded.
-pub fn encode(proposal: &Proposal) -> Result<Encoded, Problem> {
+pub fn encode(proposal: &StoredProposal) -> Result<Encoded, Problem> {
     let data = serde_json::to_vec(proposal).context("could not encode the change")?;
     check(&data)?;
     Ok(Encoded(data))
@@ -49,7 +64,7 @@ pub fn encode(proposal: &Proposal) -> Result<Encoded, Problem> {
 ///
 /// # Errors
 /// As for [`encode`].
-pub fn check(data: &[u8]) -> Result<Proposal, Problem> {
+pub fn check(data: &[u8]) -> Result<StoredProposal, Problem> {
     if data.len() > ENTRY_BYTES_MAX {
         return Err("the change is too large for one Raft log entry; split it".into());
     }
@@ -112,7 +127,8 @@ pub(crate) mod tests {
     fn every_command_is_encoded_only_within_nesting_limit() {
         for (levels, is_accepted) in [(NESTING_MAX, true), (66, false), (126, false)] {
             for command in commands(levels) {
-                let encoded = encode(&Proposal { origin: 2, ticket: 1, command });
+                let encoded =
+                    encode(&StoredProposal { origin: 2, ticket: 1, entry: command.into() });
                 assert_eq!(encoded.is_ok(), is_accepted, "{levels} levels");
             }
         }

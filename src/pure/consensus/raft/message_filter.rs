@@ -13,6 +13,7 @@ use super::entry::{ENTRY_BYTES_MAX, payload};
 use super::log::MemoryLog;
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::Command;
+use crate::cluster::state::log_entry::LogEntry;
 
 /// An upper bound for indexes and terms, which raft-rs increments. Reaching it would take eight
 /// years at one million increments per second.
@@ -101,23 +102,28 @@ fn is_too_deep(message: &Message) -> Option<String> {
     Some(format!("proposes an entry in which {why}"))
 }
 
+/// Returns true for an entry that only the arbiter proposes.
+fn is_arbiter_only(entry: &LogEntry) -> bool {
+    use Command::{DateEvents, Grant, KeepMember, LeaseOver, NobodyEligible, NoteDeadVoter};
+    match entry {
+        LogEntry::Command(command) => {
+            // Otherwise a member that is being removed could cancel its removal.
+            let is_membership_command =
+                matches!(command, KeepMember { .. } | NoteDeadVoter { .. } | DateEvents { .. });
+            is_membership_command
+                || matches!(command, Grant { .. } | LeaseOver { .. } | NobodyEligible { .. })
+        }
+        LogEntry::Cutover(_) => false,
+    }
+}
+
 /// Rejects a proposal that impersonates a member, changes the membership, or is arbiter-only.
 fn unauthorized_proposal(message: &Message) -> Option<String> {
     let from = message.from;
     let wrong = |entry: &Entry| {
         let plain = entry.get_entry_type() == EntryType::EntryNormal;
         let proposal = payload(entry).and_then(|data| encoding::check(data).ok());
-        let is_arbiter_only = |command: &Command| {
-            use Command::{
-                DateEvents, Grant, KeepMember, LeaseOver, NobodyEligible, NoteDeadVoter,
-            };
-            // Otherwise a member that is being removed could cancel its removal.
-            let is_membership_command =
-                matches!(command, KeepMember { .. } | NoteDeadVoter { .. } | DateEvents { .. });
-            is_membership_command
-                || matches!(command, Grant { .. } | LeaseOver { .. } | NobodyEligible { .. })
-        };
-        !plain || proposal.is_none_or(|p| p.origin != from || is_arbiter_only(&p.command))
+        !plain || proposal.is_none_or(|p| p.origin != from || is_arbiter_only(&p.entry))
     };
     message
         .entries

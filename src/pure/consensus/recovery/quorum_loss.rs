@@ -223,7 +223,7 @@ impl Replay {
             && let Decoded::Whole(proposal) = decode(bytes).map_err(|e| unknown(&e))?
         {
             let source = (proposal.origin, entry.index);
-            self.applier.command(&mut self.cluster, source, proposal.command, bytes);
+            self.applier.entry(&mut self.cluster, source, proposal.entry, bytes);
         }
         self.cluster.applied = entry.index;
         Ok(())

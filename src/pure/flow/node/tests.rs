@@ -292,7 +292,8 @@ fn running_primary_is_left_alone_until_cluster_exists() {
 fn leaving_build_state_resets_upstream() {
     let building = CHART.states.iter().position(|state| state.name == "building").expect("a state");
     for edge in CHART.edges_of(building).filter(|edge| edge.target.is_some()) {
-        let actions: Vec<Action> = edge.actions.iter().map(|at| Action::ALL[*at].0).collect();
+        let actions: Vec<Action> =
+            edge.actions.iter().filter_map(|at| Action::from_text(&CHART.actions[*at])).collect();
         let known = actions.contains(&Action::ForgetUpstream);
         assert!(known || actions.contains(&Action::TakeReinit), "{edge:?}");
     }

@@ -13,7 +13,7 @@ use crate::flow::node::Node;
 use crate::machine::any::{self, AnyJournal};
 use crate::machine::{FollowsSituation, Machine};
 use crate::node::cutover_part::{Assignment, Cue};
-use crate::operation::CutoverWork;
+use crate::operation::{CutoverWork, WorkUnit};
 
 /// The knowledge of both flows while the other one runs.
 #[derive(Default)]
@@ -55,10 +55,11 @@ impl Frame {
         Some((machine.state(), machine.knowledge()))
     }
 
-    /// Returns the work that the driver must run instead of the operation of [`Order::Begin`].
+    /// Returns the step of a cutover that the current state runs, if any.
     pub fn cutover_work(&self) -> Option<(CutoverWork, Assignment)> {
         let machine = self.machine.as_any().downcast_ref::<Machine<Cutover>>()?;
-        Some((cutover::work(machine.activity()?)?, machine.knowledge().assignment()?.clone()))
+        let WorkUnit::Cutover(work, assignment) = machine.added_work()? else { return None };
+        Some((work, *assignment))
     }
 
     /// Handles this node's part in a cutover. The driver calls this before it delivers each

@@ -10,6 +10,8 @@ use crate::cluster::cutover::{Change, Cutover, Job, Restore, Stage, Step, Upgrad
 use crate::cluster::failover::eligibility::is_promotable;
 use crate::cluster::rollout::readiness::is_strict;
 use crate::cluster::rollout::survey::Survey;
+use crate::cluster::state::log_entry::LogEntry;
+use crate::config::NodeConfig;
 use crate::config::effective;
 use crate::config::section::restore;
 use crate::patroni::Answer;
@@ -22,7 +24,11 @@ use crate::postgres::version::Version;
 ///
 /// # Errors
 /// Returns the response if the request is refused.
-pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Plan, Option<Change>), Answer> {
+pub fn accept(
+    snapshot: &Snapshot,
+    config: &NodeConfig,
+    request: Request,
+) -> Result<(Plan, Option<Change>), Answer> {
     let cluster = &snapshot.view.cluster;
     let known = cluster.cutover();
     let version = known.map_or(0, |it| it.version);
@@ -38,7 +44,7 @@ pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Plan, Option<Cha
     let step = match (&request.action, known) {
         (Action::Restore(wanted), _) => {
             cluster.check_no_cutover().map_err(conflict)?;
-            start_restore(snapshot, wanted).map_err(refusal)?
+            start_restore(snapshot, config, wanted).map_err(refusal)?
         }
         (Action::Upgrade(wanted), _) => {
             cluster.check_no_cutover().map_err(conflict)?;
@@ -54,8 +60,8 @@ pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Plan, Option<Cha
         }
     };
     let change = Change::new(version, step.clone());
-    cluster
-        .check_command_supported(&change.clone().into())
+    LogEntry::Cutover(change.clone())
+        .check_supported(cluster)
         .map_err(|why| refusal(why.to_string()))?;
     if plan::switches(&step) && is_strict(snapshot.dynamic) && !request.allow_waiting_commits {
         return Err(refusal(String::from(
@@ -93,7 +99,11 @@ fn promotable(survey: &Survey) -> Vec<RaftId> {
     found.into_iter().map(|(_, _, id)| id).collect()
 }
 
-fn start_restore(snapshot: &Snapshot, wanted: &RestoreRequest) -> Result<Step, String> {
+fn start_restore(
+    snapshot: &Snapshot,
+    config: &NodeConfig,
+    wanted: &RestoreRequest,
+) -> Result<Step, String> {
     let (survey, cluster) = (survey(snapshot), &snapshot.view.cluster);
     let leader = survey.facts.get(&survey.leader).and_then(|facts| facts.sql.as_ref());
     let recorded = cluster.timelines.newest().unwrap_or(1).max(cluster.status.timeline);
@@ -127,7 +137,7 @@ fn start_restore(snapshot: &Snapshot, wanted: &RestoreRequest) -> Result<Step, S
     }
     if let Some(own) = snapshot.config.postgresql.as_ref().filter(|_| id == snapshot.view.own_id) {
         let settings = effective(own, snapshot.dynamic);
-        restore::method(snapshot.config, &settings, &restore).map_err(|why| why.to_string())?;
+        restore::method(config, &settings, &restore).map_err(|why| why.to_string())?;
     }
     Ok(Step::Start { job, member })
 }

@@ -3,12 +3,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use surus_pure::cluster::cutover::{Change, Cutover, Step};
+use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::config::section::restore::on_cutover;
 use surus_pure::problem::{Problem, ResultExt};
 
 use crate::node::state::context::NodeContext;
 use crate::node::task::{Schedule, Task};
-use crate::operations::propose::propose;
+use crate::operations::propose::propose_entry;
 use crate::postgres::Server;
 use crate::postgres::provision::initdb::script_dsn;
 
@@ -30,14 +31,15 @@ impl Task for FollowUp {
         let problem = follow_up(context, record).await;
         problem.iter().for_each(|problem| tracing::warn!("after the cutover: {problem}"));
         // The entry is refused only if a later switch or operation has replaced this one.
-        propose(context, Change::new(origin.index, Step::FollowedUp { problem }).into()).await.ok();
+        let change = Change::new(origin.index, Step::FollowedUp { problem });
+        propose_entry(context, LogEntry::Cutover(change)).await.ok();
         Ok(())
     }
 }
 
 /// Runs `on_cutover`, and collects the statistics that pg_upgrade has not kept. Returns the errors.
 async fn follow_up(context: &NodeContext, record: &Cutover) -> Option<String> {
-    let (config, view) = (context.config(), context.view());
+    let (config, view) = (context.node_config(), context.view());
     let callback = async {
         let Some(command) = on_cutover(&config, view.cluster.config.as_ref()) else {
             return Ok(());

@@ -1,11 +1,8 @@
 //! This node's part in a restore or major upgrade, as the rest of the daemon sees it.
 use surus_pure::cluster::cutover::{Job, Restore};
-use surus_pure::config::CustomMethod;
-use surus_pure::config::section::restore;
 use surus_pure::node::cutover_part::Cue;
 use surus_pure::node::cutover_role::is_isolated;
 use surus_pure::node::situation::Situation;
-use surus_pure::problem::Problem;
 
 use super::NodeContext;
 use crate::postgres::{Connection, Server};
@@ -37,12 +34,6 @@ impl NodeContext {
         let assignment = flows.cutover()?.1.assignment().filter(|_| self.is_isolated())?;
         let Job::Restore(restore) = &assignment.job else { return None };
         Some((restore.clone(), assignment.timeline))
-    }
-
-    /// Returns the method of that restore.
-    pub(crate) fn restore_method(&self) -> Option<Result<CustomMethod, Problem>> {
-        let (job, _) = self.restore()?;
-        Some(restore::method(&self.config(), &self.settings(), &job))
     }
 
     /// Returns `server` with the connection of a restore, if one has the data directory.

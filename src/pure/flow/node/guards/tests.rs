@@ -18,7 +18,7 @@ fn deciding_has_one_transition_per_assessment() {
     let chart = &CHART;
     let deciding = chart.states.iter().position(|state| state.name == "deciding").expect("a state");
     let rows = chart.edges_of(deciding).filter_map(|edge| edge.guard);
-    let guards = rows.map(|guard| Guard::ALL[guard].0);
+    let guards = rows.filter_map(|guard| Guard::from_text(&chart.guards[guard]));
     let mut assessments: Vec<Assessment> = guards
         .map(|guard| assessed_by(guard).expect("the guard corresponds to an assessment"))
         .collect();

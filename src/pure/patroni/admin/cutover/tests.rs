@@ -45,11 +45,12 @@ fn request(cluster: &ClusterState, body: Value) -> Result<(Plan, Option<Change>)
     let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
                 restapi: {listen: 127.0.0.1:8008, connect_address: 127.0.0.1:8008}\n";
     let config = load("surus.yml".as_ref(), text, &Default::default()).expect("a valid file");
+    let config = NodeConfig::with_defaults(config.into());
     let (local, dynamic) = (LocalView::default(), cluster.dynamic());
     let snapshot =
         Snapshot { view: &view, local: &local, dynamic: &dynamic, config: &config, now: 200 };
     let now = "2030-01-01T12:00:00Z".parse().expect("a time");
-    accept(&snapshot, parse(body.as_object().expect("an object"), now)?)
+    accept(&snapshot, &config, parse(body.as_object().expect("an object"), now)?)
 }
 
 fn restore(mut body: Value) -> Value {

@@ -1,0 +1,62 @@
+//! Defines [`Backend`], the complete connection between the REST API and the daemon.
+use std::sync::{Arc, PoisonError, RwLock};
+
+use actix_web::HttpRequest;
+use actix_web::web::Data;
+use tokio::sync::{mpsc, oneshot};
+
+use super::handle::Handle;
+use surus_pure::cluster::state::command::Outcome;
+use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::config::NodeConfig;
+use surus_pure::problem::Problem;
+
+/// Maximum number of proposals that wait for the node's thread.
+const PROPOSALS_MAX: usize = 64;
+
+/// An entry to propose, and the channel for its outcome.
+pub(crate) type Proposal = (LogEntry, oneshot::Sender<Result<Outcome, Problem>>);
+
+/// The released [`Handle`], and what it cannot get as fields.
+#[derive(Clone)]
+pub(crate) struct Backend {
+    pub(super) handle: Handle,
+    /// Only the added keys are read from here. `Handle::config` has the others.
+    config: Arc<RwLock<NodeConfig>>,
+    pub(super) proposals: mpsc::Sender<Proposal>,
+}
+
+impl Backend {
+    pub(crate) fn new(handle: Handle, config: NodeConfig) -> (Backend, mpsc::Receiver<Proposal>) {
+        let (proposals, receiver) = mpsc::channel(PROPOSALS_MAX);
+        (Backend { handle, config: Arc::new(RwLock::new(config)), proposals }, receiver)
+    }
+
+    /// Returns the backend of the server that received `request`.
+    pub(super) fn of(request: &HttpRequest) -> &Backend {
+        request.app_data::<Data<Backend>>().expect("every listener has a backend")
+    }
+
+    /// Returns the configuration that is in effect.
+    pub(crate) fn config(&self) -> NodeConfig {
+        let added = self.config.read().unwrap_or_else(PoisonError::into_inner);
+        let released = self.handle.config.read().unwrap_or_else(PoisonError::into_inner).clone();
+        NodeConfig { released, ..added.clone() }
+    }
+
+    pub(crate) fn set_config(&self, config: NodeConfig) {
+        let mut added = self.config.write().unwrap_or_else(PoisonError::into_inner);
+        *self.handle.config.write().unwrap_or_else(PoisonError::into_inner) =
+            config.released.clone();
+        *added = config;
+    }
+}
+
+/// Serves the released functions that take a `Handle`. The added keys have their defaults, and only
+/// released commands can be proposed.
+impl From<Handle> for Backend {
+    fn from(handle: Handle) -> Backend {
+        let released = handle.config.read().unwrap_or_else(PoisonError::into_inner).clone();
+        Backend::new(handle, NodeConfig::with_defaults(released)).0
+    }
+}

@@ -1,0 +1,14 @@
+//! The facts that the released `Facts` cannot get as fields.
+use serde::{Deserialize, Serialize};
+
+/// The newer part of a member's report. [`FactAdditions::of`] returns it.
+///
+/// The fields are transmitted next to those of `Facts`. An earlier version ignores them and does
+/// not send them, so each default must mean "unknown".
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FactAdditions {
+    /// Why the daemon could not use its Raft disk, in the last report before it exits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exit_reason: Option<String>,
+}

@@ -1,0 +1,17 @@
+//! The fields of the replicated state that the released `ClusterState` cannot get.
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::cutover::Cutover;
+use crate::shared::Shared;
+
+/// The newer part of the replicated state. [`StateAdditions::of`] returns it.
+///
+/// A snapshot stores these fields in the object `timelines`, where an earlier version rejects them.
+/// Each must therefore be serialized only when it is set.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct StateAdditions {
+    /// The current or last restore or major upgrade.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cutover: Option<Shared<Cutover>>,
+}

@@ -1,0 +1,70 @@
+//! Defines [`NodeConfig`], the complete configuration of a node.
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::Config;
+use super::parse::diagnostics::Report;
+use super::parse::reader::Section;
+use super::parse::tree::Node;
+use super::section::restore;
+
+/// A node's file: the released [`Config`], to which it dereferences, and the keys that `Config`
+/// cannot get as fields. Each field needs a row in `keys.rs`.
+///
+/// Only the added keys are serialized. A dump shows them, so a password must be a `Secret`.
+#[derive(Clone, Debug, Serialize)]
+pub struct NodeConfig {
+    #[serde(skip)]
+    pub released: Arc<Config>,
+    /// `restore.method`: the name of the method that restores a backup.
+    pub restore_method: Option<String>,
+    /// `restore.args`: additional arguments of that method, with placeholders.
+    pub restore_args: Option<String>,
+    /// `restore.check`: the command that checks the restored server.
+    pub restore_check: Option<String>,
+    /// `postgresql.callbacks.on_cutover` of this file. See [`restore::on_cutover`].
+    pub on_cutover: Option<String>,
+}
+
+impl NodeConfig {
+    /// Reads the added keys from the top level of a file.
+    pub(super) fn read(released: Arc<Config>, top: &Section) -> NodeConfig {
+        // A witness ignores the section.
+        let restore = released.postgresql.as_ref().map(|_| top.child("restore"));
+        let restore = restore.as_ref();
+        NodeConfig {
+            restore_method: restore.and_then(restore::read_method),
+            restore_args: restore.and_then(restore::read_args),
+            restore_check: restore.and_then(|section| section.filled_text("check")),
+            on_cutover: top.child("postgresql").child("callbacks").filled_text("on_cutover"),
+            released,
+        }
+    }
+
+    /// Returns `released` with the defaults of all added keys.
+    pub fn with_defaults(released: Arc<Config>) -> NodeConfig {
+        let empty = Node::from_value(&Value::Null, &Arc::from("defaults"));
+        NodeConfig::read(released, &Section::top(&empty, &Report::default()))
+    }
+
+    pub fn into_released(self) -> Config {
+        Arc::unwrap_or_clone(self.released)
+    }
+}
+
+impl Deref for NodeConfig {
+    type Target = Config;
+
+    fn deref(&self) -> &Config {
+        &self.released
+    }
+}
+
+impl DerefMut for NodeConfig {
+    fn deref_mut(&mut self) -> &mut Config {
+        Arc::make_mut(&mut self.released)
+    }
+}
