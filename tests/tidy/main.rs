@@ -19,6 +19,7 @@ mod prerequisite;
 mod public_api;
 mod routes;
 mod service;
+mod shared_state;
 mod source;
 mod tiers;
 

@@ -14,7 +14,7 @@ pub type Modules = BTreeMap<String, Source>;
 pub struct Source {
     /// The modules and items that the file refers to, as paths relative to `src`.
     pub imports: BTreeSet<String>,
-    /// Every identifier, and every `Type::function` pair.
+    /// Every identifier, and every `Type::function` or `field.method` pair.
     pub names: BTreeSet<String>,
     pub public_fields: Vec<String>,
     /// Submodules that have their own file.
@@ -144,6 +144,15 @@ impl Visit<'_> for Source {
     fn visit_macro(&mut self, call: &syn::Macro) {
         self.add_tokens(call.tokens.clone());
         visit::visit_macro(self, call);
+    }
+
+    fn visit_expr_method_call(&mut self, call: &syn::ExprMethodCall) {
+        if let syn::Expr::Field(syn::ExprField { member: syn::Member::Named(field), .. }) =
+            &*call.receiver
+        {
+            self.names.insert(format!("{field}.{}", call.method));
+        }
+        visit::visit_expr_method_call(self, call);
     }
 
     fn visit_field(&mut self, field: &syn::Field) {
