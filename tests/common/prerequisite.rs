@@ -50,3 +50,11 @@ pub fn has(name: &str, is_present: bool, problem: &str) -> bool {
 pub fn has_root() -> bool {
     has("root", rustix::process::geteuid().is_root(), "the test does not run as root")
 }
+
+/// Like [`has`], for the prerequisite `ptrace`: a process may attach to any other of its OS user.
+#[track_caller]
+pub fn has_ptrace() -> bool {
+    let scope = std::fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope");
+    let is_allowed = !scope.is_ok_and(|scope| scope.trim() != "0");
+    has("ptrace", is_allowed, "kernel.yama.ptrace_scope is not 0")
+}
