@@ -20,13 +20,14 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::state::legacy::Applier;
 use crate::cluster::state::log_entry::LogEntry;
-use crate::config::Dynamic;
+use crate::config::{Dynamic, DynamicAdditions};
 
 /// The replicated state and the effective dynamic configuration derived from it.
 pub struct AppliedState {
     cluster: ClusterState,
     applier: Applier,
     dynamic: Dynamic,
+    additions: DynamicAdditions,
     /// The configuration version from which `dynamic` was parsed, if there is one yet.
     dynamic_version: Option<u64>,
     /// Entries up to this index were committed in an earlier daemon run. Replaying them emits no
@@ -55,6 +56,7 @@ impl Default for AppliedState {
             cluster: ClusterState::default(),
             applier: Applier::default(),
             dynamic: Dynamic::from_value(None),
+            additions: DynamicAdditions::of(None),
             dynamic_version: None,
             replayed_to: 0,
             proposed: BTreeMap::new(),
@@ -70,6 +72,10 @@ impl AppliedState {
 
     pub fn dynamic(&self) -> &Dynamic {
         &self.dynamic
+    }
+
+    pub(super) fn additions(&self) -> &DynamicAdditions {
+        &self.additions
     }
 
     pub fn ending(&self) -> Option<&Ending> {
@@ -256,7 +262,7 @@ impl AppliedState {
         if self.applier.take_snapshot_request() {
             log.request_snapshot();
             // The chosen state may have a different configuration with the same version.
-            self.dynamic = self.cluster.dynamic();
+            self.parse_config();
         }
     }
 
@@ -264,8 +270,13 @@ impl AppliedState {
         let version = self.cluster.config.as_ref().map(|_| self.cluster.config_version);
         if version != self.dynamic_version {
             self.dynamic_version = version;
-            self.dynamic = self.cluster.dynamic();
+            self.parse_config();
         }
+    }
+
+    fn parse_config(&mut self) {
+        self.dynamic = self.cluster.dynamic();
+        self.additions = DynamicAdditions::of(self.cluster.config.as_ref());
     }
 }
 

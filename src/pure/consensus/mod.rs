@@ -49,7 +49,7 @@ use crate::cluster::membership::known_keys::KnownKeys;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
-use crate::config::Dynamic;
+use crate::config::{Dynamic, DynamicAdditions};
 use crate::view::{ReceivedFacts, Reports, View};
 
 pub struct Consensus {
@@ -205,6 +205,10 @@ impl Consensus {
 
     pub fn dynamic(&self) -> &Dynamic {
         self.agreed.dynamic()
+    }
+
+    pub(crate) fn dynamic_additions(&self) -> &DynamicAdditions {
+        self.agreed.additions()
     }
 
     pub fn group(&self) -> Option<&Group> {

@@ -12,8 +12,6 @@ use crate::cluster::facts::Phase;
 use crate::consensus::Consensus;
 use crate::guard::Grant;
 
-/// The longest suspension, in ms.
-pub const LIMIT_MS: Millis = 120_000;
 /// The time in ms for which a suspended server waits for an exited daemon to be restarted.
 pub const DAEMON_WAIT_MS: Millis = 5_000;
 
@@ -109,10 +107,12 @@ pub fn order(core: &Consensus, epoch: u64) -> Option<Order> {
         return Some(Order::Stop(StopReason::GaveWay));
     }
     let own = core.received_facts().get(&core.id())?;
-    (own.facts.phase == Phase::Leading).then_some(match LIMIT_MS {
-        0 => Order::Stop(StopReason::Disabled),
-        limit_ms => Order::Suspend { limit_ms },
-    })
+    (own.facts.phase == Phase::Leading).then_some(
+        match core.dynamic_additions().primary_suspend_timeout_ms {
+            0 => Order::Stop(StopReason::Disabled),
+            limit_ms => Order::Suspend { limit_ms },
+        },
+    )
 }
 
 /// A suspension in progress.

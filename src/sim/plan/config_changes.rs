@@ -137,7 +137,7 @@ mod tests {
     use surus_pure::config::Dynamic;
 
     /// The dynamic configuration keys that are not changed here, each with the reason.
-    const EXCLUDED: [(&str, &str); 17] = [
+    const EXCLUDED: [(&str, &str); 18] = [
         ("peer_cluster", "the simulated members do not poll a peer"),
         ("pause", "has a separate fault"),
         ("standby_cluster", "has separate faults: `sites_change` and `section_slips`"),
@@ -154,6 +154,7 @@ mod tests {
         ("primary_race_backoff", "has no effect"),
         ("synchronous_cross_site", "a plan with sites chooses the value"),
         ("pooler_drain_timeout", "simulated transactions end both before and after the default"),
+        ("primary_suspend_timeout", "the scenario `stall_of_all_links` reaches the default"),
         ("pooler_hold_max", "simulated outages end both before and after the default"),
     ];
 

@@ -116,18 +116,17 @@ fn failed_start_is_one_error_that_begins_with_its_cause() {
 
 #[test]
 fn lost_quorum_and_fencing_are_warnings() {
-    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let file = json!({"bootstrap": {"dcs": {"primary_suspend_timeout": 0}}});
+    let Some(mut cluster) = Cluster::start_all(Spec { file, ..Spec::default() }) else { return };
     let leader = cluster.leader();
     let log = Tail::of(&cluster.nodes[leader]);
     cluster.others(leader).into_iter().for_each(|k| cluster.nodes[k].kill());
-    // The guard suspends or stops PostgreSQL while the daemon can neither act nor log.
+    // The guard stops PostgreSQL while the daemon can neither act nor log.
     cluster.nodes[leader].signal(Signal::STOP);
     let postmaster = cluster.nodes[leader].postmaster().expect("the primary is running");
     wait_until("the guard to act", 30, || !super::moved_data_dir::is_running(postmaster));
     cluster.nodes[leader].signal(Signal::CONT);
-    log.wait_for("WARNING: the guard ");
-    let report = log.starting_with("WARNING: the guard ").join("\n");
-    assert!(report.contains("because the daemon stalled and did not renew the lease"), "{report}");
+    log.wait_for("WARNING: the guard stopped PostgreSQL because the daemon stalled");
     log.wait_for("WARNING: lost quorum");
     assert_eq!(log.starting_with("WARNING: regained quorum"), [""; 0]);
     cluster.others(leader).into_iter().for_each(|k| cluster.start(k));

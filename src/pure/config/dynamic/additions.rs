@@ -3,8 +3,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::read_peer;
 use super::unusable::Findings;
+use super::{read_peer, seconds};
 use crate::config::StandbyCluster;
 use crate::config::keys::ADDED_DYNAMIC;
 use crate::config::parse::diagnostics::Report;
@@ -16,6 +16,8 @@ use crate::config::parse::tree::Node;
 pub struct DynamicAdditions {
     /// The address in the section `peer_cluster`.
     pub peer_cluster: Option<StandbyCluster>,
+    /// The longest time for which the guard suspends the primary. 0 means that it never does.
+    pub primary_suspend_timeout_ms: u64,
 }
 
 impl DynamicAdditions {
@@ -30,7 +32,10 @@ impl DynamicAdditions {
     }
 
     /// Reads the keys. The validation of the dynamic configuration reports its findings.
-    pub(super) fn read(top: &Section, _findings: &Findings) -> DynamicAdditions {
-        DynamicAdditions { peer_cluster: read_peer(&top.child("peer_cluster")) }
+    pub(super) fn read(top: &Section, findings: &Findings) -> DynamicAdditions {
+        DynamicAdditions {
+            peer_cluster: read_peer(&top.child("peer_cluster")),
+            primary_suspend_timeout_ms: seconds(top, findings, "primary_suspend_timeout"),
+        }
     }
 }
