@@ -9,7 +9,7 @@ story:
   - {at_ms: 15000, fault: {isolate: {target: n0, ms: 4000}}}
   - {at_ms: 15000, fault: {power_cut: {target: n1, ms: 10000}}}
   # n0 holds the lease again but is not promoted yet.
-  - {at_ms: 20100, fault: {isolate: {target: n0, ms: 20000}}}
-  - {at_ms: 21200, expect: {leader: n0, timeline: 2}}
+  - {at_ms: 20900, fault: {isolate: {target: n0, ms: 20000}}}
+  - {at_ms: 22000, expect: {leader: n0, timeline: 2}}
   - {at_ms: 39000, expect: {leader: none}}
   - {at_ms: 75000, expect: {leader: some, lost: 0}}

@@ -85,7 +85,7 @@ async fn guard_of_other_version_is_replaced() {
     first.arm(5, clock::now() + 60_000).expect("the guard is armed");
     let old = first.pid();
     let page = fs::File::options().write(true).open(format!("/proc/{old}/fd/3"));
-    page.and_then(|page| page.write_at(&3_u32.to_ne_bytes(), 8))
+    page.and_then(|page| page.write_at(&u32::MAX.to_ne_bytes(), 8))
         .expect("the layout version is overwritten");
     let (data, fails) = (home.path().join("data"), Path::new("/bin/false"));
     let replaced = Guard::ensure(&data, home.path(), Some(fails));
