@@ -19,6 +19,16 @@ use surus_pure::suspension::{Order, StopReason, order};
 const ACTION_MAX: Duration = Duration::from_millis(400);
 
 static TOTALS: LazyLock<Mutex<Totals>> = LazyLock::new(Mutex::default);
+/// The episodes that were read from a guard and are not reported yet.
+static UNREPORTED: Mutex<Vec<Episode>> = Mutex::new(Vec::new());
+
+/// Returns the episodes that have finished since the last call, including those of replaced guards,
+/// and the current suspension.
+pub(crate) fn take_episodes(guard: Option<&Guard>) -> (Vec<Episode>, Option<Episode>) {
+    guard.into_iter().for_each(Guard::save_episodes);
+    let finished = std::mem::take(&mut *UNREPORTED.lock().unwrap_or_else(PoisonError::into_inner));
+    (finished, guard.and_then(|guard| guard.page.suspension.current(clock::now())))
+}
 
 /// Returns the episodes that this daemon has reported, for the REST API.
 pub(crate) fn totals() -> MutexGuard<'static, Totals> {
@@ -94,13 +104,13 @@ impl Guard {
         self.page.suspension.give(Order::Stop(StopReason::Requested));
     }
 
-    /// Returns the episodes that have finished since the last call, and the current suspension.
-    pub(crate) fn take_episodes(&self) -> (Vec<Episode>, Option<Episode>) {
+    /// Keeps the finished episodes for [`take_episodes`]. Call this before the guard is dropped.
+    pub(crate) fn save_episodes(&self) {
         let (record, has_exited) = (&self.page.suspension, self.is_exited());
         if let Some(episode) = record.current(clock::now()).filter(|_| has_exited) {
             record.set_state(State::Stopping);
             record.finish(&Episode { stop: Some(StopReason::GuardExited), ..episode });
         }
-        (record.take_finished(), record.current(clock::now()))
+        UNREPORTED.lock().unwrap_or_else(PoisonError::into_inner).extend(record.take_finished());
     }
 }

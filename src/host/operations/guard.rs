@@ -77,6 +77,10 @@ fn guard_state_dir(server: &Server) -> &Path {
     server.held.state_dir().unwrap_or(&server.state_dir)
 }
 
+fn set_guard(context: &NodeContext, guard: Option<Rc<Guard>>) {
+    context.guarding.process.replace(guard).iter().for_each(|old| old.save_episodes());
+}
+
 async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
     // Guards started concurrently would not know about each other. The lock is owned because a
     // caller may be cancelled in the meantime.
@@ -98,7 +102,7 @@ async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
     if guard.armed().is_some() {
         follow_deadline(context, &guard);
     }
-    *context.guarding.process.borrow_mut() = Some(guard.clone());
+    set_guard(context, Some(guard.clone()));
     context.guarding.changed.notify_one();
     Ok(guard)
 }
@@ -234,7 +238,7 @@ pub async fn replace_dead_guard(context: &Rc<NodeContext>) {
     }
     tracing::warn!("PostgreSQL is accepting writes without a guard; starting a new guard");
     if dead {
-        *context.guarding.process.borrow_mut() = None;
+        set_guard(context, None);
     }
     let epoch = lock(&context.guarding.deadline).epoch;
     context.guarding.disarmed.set(false);

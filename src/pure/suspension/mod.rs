@@ -13,7 +13,7 @@ use crate::consensus::Consensus;
 use crate::guard::Grant;
 
 /// The time in ms for which a suspended server waits for an exited daemon to be restarted.
-pub const DAEMON_WAIT_MS: Millis = 5_000;
+pub const DAEMON_WAIT_MS: Millis = 10_000;
 
 /// The reason why the guard stops PostgreSQL instead of suspending it, or ends a suspension.
 ///

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::guard::suspension::{totals, wall_time};
+use crate::guard::suspension::{take_episodes, totals, wall_time};
 use crate::node::NodeContext;
 use crate::node::task::{Schedule, Task};
 use crate::operations::propose::propose;
@@ -33,8 +33,7 @@ impl Task for GuardReport {
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
-        let Some(guard) = context.guarding.process.borrow().clone() else { return Ok(()) };
-        let (finished, current) = guard.take_episodes();
+        let (finished, current) = take_episodes(context.guarding.process.borrow().as_deref());
         for episode in finished {
             tracing::warn!("the guard {}", episode.text());
             totals().add(&episode);
