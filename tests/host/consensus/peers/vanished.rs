@@ -22,7 +22,9 @@ fn sockets(port: u16) -> Vec<BorrowedFd<'static>> {
         let peer = port_of(getpeername(socket).ok().flatten());
         peer.is_some() && [peer, port_of(getsockname(socket).ok())].contains(&Some(port))
     };
-    all.filter(is_connection).collect()
+    // A socket can have two descriptors.
+    let by_port = all.filter(is_connection).map(|it| (port_of(getsockname(it).ok()), it));
+    by_port.collect::<std::collections::BTreeMap<_, _>>().into_values().collect()
 }
 
 /// Otherwise the kernel retransmits data sent before a partition with a backoff of up to two
