@@ -36,7 +36,7 @@ const PURE: Rows = &[
     ("postgres", "config keepalive"),
     ("config", "postgres"),
     ("config/section/restore", "cluster/cutover/Restore"),
-    ("config/section/tags", "postgres cluster/facts/FactAdditions"),
+    ("config/section/tags", "postgres shared cluster/facts/FactAdditions"),
     ("cluster", "postgres config shared"),
     ("cluster/standby/peer", "postgres config patroni/format/units"),
     ("operation", "chart machine postgres cluster"),

@@ -178,7 +178,7 @@ mod tags_and_additions {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Tags, D::Error> {
         let Encoded::<Tags, FactAdditions> { mut tags, additions } = Encoded::deserialize(from)?;
-        tags.fact_additions = additions;
+        tags.fact_additions = additions.into();
         Ok(tags)
     }
 }

@@ -14,6 +14,7 @@ use serde_json::{Map, Value};
 use crate::cluster::facts::FactAdditions;
 use crate::config::parse::reader::Section;
 use crate::config::value::scalar::{parse_bool, parse_int, setting_text};
+use crate::shared::Shared;
 
 /// Each boolean tag with the numeric priority tag that refines it.
 const PAIRS: [(&str, &str); 2] = [("nofailover", "failover_priority"), ("nosync", "sync_priority")];
@@ -26,16 +27,16 @@ const SITE: &str = "surus.site";
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Tags {
-    written: Map<String, Value>,
+    written: Shared<Map<String, Value>>,
     /// Kept here because no other field of every report has a type with private fields. Use
     /// [`FactAdditions::of`].
     #[serde(skip)]
-    pub(crate) fact_additions: FactAdditions,
+    pub(crate) fact_additions: Shared<FactAdditions>,
 }
 
 impl From<Map<String, Value>> for Tags {
     fn from(written: Map<String, Value>) -> Tags {
-        Tags { written, fact_additions: FactAdditions::default() }
+        Tags { written: written.into(), fact_additions: Shared::default() }
     }
 }
 
@@ -48,7 +49,7 @@ impl From<&Value> for Tags {
 
 impl Tags {
     pub(crate) fn without_additions(&self) -> Tags {
-        Tags::from(self.written.clone())
+        Tags { written: self.written.clone(), fact_additions: Shared::default() }
     }
 
     /// Returns true if the node must never be promoted: `nofailover` if set, otherwise a
