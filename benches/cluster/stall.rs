@@ -33,7 +33,8 @@ const STALLS: [Stall; 4] = [
 /// Prints the table of docs/benchmarks.md. `peer_dir` contains the programs `patroni` and `etcd`.
 pub fn run(arguments: &Arguments, peer_dir: &Path) {
     let programs = compare::programs(arguments, peer_dir);
-    let columns = Vec::from_iter(programs.into_iter().map(|program| column(arguments, program)));
+    let network = Network::make(3).expect("network namespaces are available");
+    let columns = Vec::from_iter(programs.into_iter().map(|it| column(arguments, &network, it)));
     let baseline = if arguments.baseline.is_some() { " Baseline |" } else { "" };
     println!("| Longest tolerated stall | Surus |{baseline} Patroni |");
     println!("{}|", "|---".repeat(columns.len() + 1));
@@ -43,11 +44,10 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
     }
 }
 
-fn column(arguments: &Arguments, program: Program) -> Vec<String> {
-    let network = Network::make(3).expect("network namespaces are available");
-    let cluster = latency::plan_in(&network, arguments).expect("PostgreSQL is installed");
+fn column(arguments: &Arguments, network: &Network, program: Program) -> Vec<String> {
+    let cluster = latency::plan_in(network, arguments).expect("PostgreSQL is installed");
     let (side, _) = compare::start_planned(cluster, program);
-    STALLS.iter().map(|stall| longest(&side, &network, *stall)).collect()
+    STALLS.iter().map(|stall| longest(&side, network, *stall)).collect()
 }
 
 /// Returns a table cell with the longest stall that was survived, and the first one that was not.
