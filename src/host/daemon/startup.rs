@@ -9,8 +9,8 @@ use actix::Addr;
 use tokio::sync::{mpsc, watch};
 
 use super::outdated_state;
-use crate::config::directories;
 use crate::config::local_member::server_of;
+use crate::config::{directories, examine_node};
 use crate::consensus::{AskOverRest, Consensus, NodeRequest};
 use crate::consensus::{start, state_dir_advice};
 use crate::guard::deadline::{Deadline, SharedDeadline};
@@ -45,12 +45,18 @@ pub struct Built {
     pub requests: mpsc::Receiver<Request>,
 }
 
-/// Builds a node as the daemon does, with the defaults of the keys that `Config` cannot hold.
+/// Builds a node as the daemon does. Reads the keys that `Config` cannot hold from
+/// `config.path`. They have their defaults if that is not a valid configuration.
 ///
 /// # Errors
 /// Returns an error if a directory, a store, an address or the PostgreSQL binaries are unusable.
 pub async fn build(config: Config) -> Result<Built, Problem> {
-    build_node(NodeConfig::with_defaults(Arc::new(config))).await
+    let released = Arc::new(config);
+    let node_config = match examine_node(&released.path).config {
+        Some(from_file) => NodeConfig { released, ..from_file },
+        None => NodeConfig::with_defaults(released),
+    };
+    build_node(node_config).await
 }
 
 /// Opens the stores, starts consensus and opens the REST listener.

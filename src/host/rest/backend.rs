@@ -52,8 +52,8 @@ impl Backend {
     }
 }
 
-/// Serves the released functions that take a `Handle`. The added keys have their defaults, and only
-/// released commands can be proposed.
+/// Serves the released functions that take a `Handle`. The added keys have their defaults, and
+/// proposals go through `Handle::requests`.
 impl From<Handle> for Backend {
     fn from(handle: Handle) -> Backend {
         let released = handle.config.read().unwrap_or_else(PoisonError::into_inner).clone();

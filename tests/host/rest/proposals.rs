@@ -46,6 +46,16 @@ fn command_rejected_by_raft_is_reported_as_rejected() {
     }
 }
 
+/// The server of these tests is started with the released `Handle`, which has no other channel.
+#[test]
+fn cutover_is_proposed_through_released_handle() {
+    let mut node = leader_of(&[1, 2, 3]);
+    node.view.cluster.members.values_mut().for_each(|member| member.version = "0.5.0".into());
+    let live = Live::refusing(node, "another order came first");
+    let (code, response) = live.send("POST", "/cutover", "", r#"{"action": "upgrade", "to": 18}"#);
+    assert!(code == 409 && response.contains("came first"), "{code} {response}");
+}
+
 /// An operator whose edit is based on an outdated version must reread the configuration. For other
 /// clients the request has simply failed.
 #[test]

@@ -55,6 +55,11 @@ pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Probl
 
 /// Like [`propose`], for any entry.
 pub(super) async fn propose_entry(backend: &Backend, entry: LogEntry) -> Result<Outcome, Problem> {
+    if backend.proposals.is_closed() {
+        // A program that has started the server with a `Handle` receives only released commands.
+        let command = serde_json::to_value(&entry).and_then(serde_json::from_value);
+        return propose(&backend.handle, command.map_err(|error| error.to_string())?).await;
+    }
     let requested = async {
         let (reply, answer) = oneshot::channel();
         backend.proposals.send((entry, reply)).await.map_err(|_| STOPPING)?;
