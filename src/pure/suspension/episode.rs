@@ -124,7 +124,7 @@ fn end_text(reason: StopReason) -> &'static str {
 }
 
 fn seconds(ms: Millis) -> String {
-    format!("{}.{} s", ms / 1000, ms % 1000 / 100)
+    format!("{}.{:02} s", ms / 1000, ms % 1000 / 10)
 }
 
 /// The episodes that a daemon has reported since it started.
@@ -176,7 +176,7 @@ mod tests {
         let resumed = Episode { began: 1, cause, stall_ms: 30_000, suspended_ms, stop: None };
         assert_eq!(
             resumed.text(),
-            "suspended PostgreSQL for 1.2 s because the host stalled for 30.0 s, and resumed it \
+            "suspended PostgreSQL for 1.25 s because the host stalled for 30.00 s, and resumed it \
              when the lease was renewed"
         );
         let (cause, stop) = (Cause::NoMajority, Some(StopReason::Unsupported));
