@@ -51,6 +51,8 @@ fn command_rejected_by_raft_is_reported_as_rejected() {
 fn cutover_is_proposed_through_released_handle() {
     let mut node = leader_of(&[1, 2, 3]);
     node.view.cluster.members.values_mut().for_each(|member| member.version = "0.5.0".into());
+    node.view.raft.peers =
+        [2, 3].map(|id| PeerView { id, connected: true, ..PeerView::default() }).into();
     let live = Live::refusing(node, "another order came first");
     let (code, response) = live.send("POST", "/cutover", "", r#"{"action": "upgrade", "to": 18}"#);
     assert!(code == 409 && response.contains("came first"), "{code} {response}");
