@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 pub use self::dsn::dsn;
 use crate::ctl::Outcome;
-use crate::ctl::args::{DcsGet, History, Version};
+use crate::ctl::args::{DcsGet, Format, History, Version};
 use crate::ctl::client::{Client, decode, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::units;
@@ -42,7 +42,11 @@ pub fn history(client: &Client, task: &History) -> Outcome {
         columns.extend(PHASES.map(|(column, _)| column.formatted(units::milliseconds)));
         rows = with_phases(rows, changes.as_array().map_or(&[], Vec::as_slice));
     }
-    line(&table::render(task.format, None, &columns, &rows));
+    let mut text = table::render(task.format, None, &columns, &rows);
+    if task.format == Format::Pretty {
+        text += &super::why::guard_actions(client);
+    }
+    line(&text);
     Ok(())
 }
 

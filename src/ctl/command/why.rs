@@ -47,6 +47,13 @@ pub fn why(client: &Client, task: &Why) -> Outcome {
     if member.promotable { Ok(()) } else { Err(Stop::Code(1)) }
 }
 
+/// Formats the latest suspensions and stops by a guard, to follow another text. The result is empty
+/// if the member does not report them, as an older version does not.
+pub(super) fn guard_actions(client: &Client) -> String {
+    let body: Outcome<Body> = fetch(client, "/why", "history");
+    body.map(|body| text::guard(&body.guard)).unwrap_or_default()
+}
+
 /// Reads a path below `/why` for the command `what`. A daemon without that route treats the request
 /// as a health check and responds with its status.
 pub(super) fn fetch<T: DeserializeOwned>(client: &Client, path: &str, what: &str) -> Outcome<T> {

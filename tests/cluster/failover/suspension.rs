@@ -125,7 +125,10 @@ fn sessions_survive_stall(cluster: &mut Cluster, leader: usize, device: &mut Dev
     let other = cluster.others(leader)[0];
     let cause = "because no majority confirmed the lease in time, and resumed it";
     wait_until("the event", 30, || history(cluster, other).contains(cause));
-    assert!(cluster.ctl(other, &["why"]).1.contains("suspended PostgreSQL for"));
+    for command in ["why", "history"] {
+        let text = cluster.ctl(other, &[command]).1;
+        assert!(text.contains("suspended PostgreSQL for"), "{text}");
+    }
     let metrics = http::get(&cluster.nodes[leader].rest(), "/metrics").expect("the metrics").1;
     let is_counted = |line: &str| {
         line.starts_with("surus_guard_suspensions_total") && line.ends_with("\"no_majority\"} 1")
