@@ -71,7 +71,8 @@ fn running_primary_is_adopted_without_restart() {
          unnest(ARRAY['listed', 'barman', 'stale']) AS name"
             .into(),
     ] {
-        node.sql(&statement);
+        // PostgreSQL 13 stores MD5 hashes by default, which the rules above reject.
+        node.sql(&format!("SET password_encryption = 'scram-sha-256'; {statement}"));
     }
     let (pid, identity) = (node.postmaster(), cluster.system_identifier(0));
     assert!(pid.is_some() && identity.is_some());
