@@ -21,7 +21,7 @@ pub struct Added<'a> {
     /// The name of the enum, such as `Guard`.
     pub kind: &'static str,
     pub name: &'a str,
-    /// For a state or delay, the released name that stands for it in the released enum.
+    /// The variant of the released enum to which an added state or delay is mapped.
     pub released: Option<&'a str>,
 }
 

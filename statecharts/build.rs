@@ -122,8 +122,8 @@ fn code(chart: &Chart, added: &[&Added]) -> String {
 
 /// Generates one enum, with a variant for each name that is not added.
 ///
-/// `ALL` lists an added state or delay with the variant that stands for it, so that its order is
-/// that of the table. It omits the other added names, and `at` and `text` then skip them.
+/// `ALL` has the same order as the table. An added state or delay appears there as the released
+/// variant to which it is mapped. `ALL`, `at` and `text` omit the other added names.
 fn names(code: &mut String, chart: &Chart, kind: &str, added: &[&Added]) {
     let _ = write!(
         code,

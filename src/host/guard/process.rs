@@ -2,8 +2,8 @@
 //!
 //! The guard depends on as little as possible. It uses no network or disk, does not allocate once
 //! it is running, locks its memory, runs in its own session and ignores termination signals where
-//! it can. Its only input is one shared page, and [`surus_pure::suspension`] chooses its action. It
-//! exits when it is disarmed and its daemon has either exited or told it to exit.
+//! it can. Its only input is one shared page, and [`surus_pure::suspension`] chooses its action. A
+//! disarmed guard exits when the daemon exits or requests it.
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::BorrowedFd;

@@ -22,8 +22,8 @@ static TOTALS: LazyLock<Mutex<Totals>> = LazyLock::new(Mutex::default);
 /// The episodes that were read from a guard and are not reported yet.
 static UNREPORTED: Mutex<Vec<Episode>> = Mutex::new(Vec::new());
 
-/// Returns the episodes that have finished since the last call, including those of replaced guards,
-/// and the current suspension.
+/// Returns the episodes that have finished since the last call, and the current suspension. The
+/// finished episodes may come from a guard that has been replaced.
 pub(crate) fn take_episodes(guard: Option<&Guard>) -> (Vec<Episode>, Option<Episode>) {
     guard.into_iter().for_each(Guard::save_episodes);
     let finished = std::mem::take(&mut *UNREPORTED.lock().unwrap_or_else(PoisonError::into_inner));

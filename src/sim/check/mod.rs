@@ -1,4 +1,4 @@
-//! Checks the promises P1 to P8 after every event. Each check has its own module.
+//! Checks the promises P1 to P8 after every event. Each check is a separate module.
 //!
 //! The promises are: at most one writer (P1), no loss of acknowledged commits (P2), at most one
 //! initialization (P3), no removal of needed data (P4), every flow ends or reports what it waits

@@ -20,7 +20,7 @@ const RELAXED_INTERVAL: u32 = 2;
 #[derive(Default)]
 pub(crate) struct TablespaceProbe {
     detector: Detector,
-    /// A writer of its own, so that a hung tablespace does not delay the probe of the other disks.
+    /// A separate writer, so that a hung tablespace does not delay the probe of the other disks.
     writer: Option<Writer>,
 }
 

@@ -157,7 +157,7 @@ struct RunningTime {
 
 impl RunningTime {
     /// Returns the time since the last call. Returns 0 if the daemon was frozen in between, or if
-    /// the guard may have suspended PostgreSQL. Neither says anything about the server or its disks.
+    /// the guard may have suspended PostgreSQL. Such time is no evidence of a fault.
     fn elapsed_ms(&mut self, now: Millis, guard_deadline: Option<Millis>) -> Millis {
         let may_run = guard_deadline.is_none_or(|deadline| now < deadline);
         let before = std::mem::replace(&mut self.last_at, may_run.then_some(now));

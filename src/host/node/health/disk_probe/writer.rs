@@ -66,8 +66,8 @@ impl Writer {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Returns a function that tells whether a missing response is due to the disk. That is not the
-    /// case if the writer is waiting for a CPU, or if it was stopped, in which case it is resumed.
+    /// Returns a function that checks whether the writer is blocked on the disk. A writer that is
+    /// waiting for a CPU is not blocked. A stopped writer is not blocked either, and is resumed.
     /// The function must not outlive the writer, whose PID could then be reused.
     pub(in crate::node::health) fn blocked_check(&self) -> impl Fn() -> bool + use<> {
         let pid = self.child.id().and_then(|pid| Pid::from_raw(pid as i32));
