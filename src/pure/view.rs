@@ -212,11 +212,11 @@ pub struct LocalView {
 pub struct GuardView {
     /// The guard's PID, or `None` if it is not running.
     pub pid: Option<u32>,
-    /// Whether the guard will stop PostgreSQL at its deadline.
+    /// Whether the guard will suspend or stop PostgreSQL at its deadline.
     pub armed: bool,
     /// The epoch of the lease for which the guard was last armed, or 0 if there is none.
     pub epoch: u64,
-    /// The time on the local clock at which the guard stops PostgreSQL; `None` unless it is armed.
+    /// The guard's deadline on the local clock; `None` unless the guard is armed.
     pub deadline: Option<Millis>,
     /// The number of times that the guard had to stop PostgreSQL.
     pub fenced_count: u64,
