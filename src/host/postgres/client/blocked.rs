@@ -1,4 +1,4 @@
-//! Suspends the daemon's logins while they would only wait for a lock.
+//! Skips the daemon's logins while they would only wait for a lock.
 use std::cell::RefCell;
 
 use super::error::Refusal;
