@@ -52,11 +52,11 @@ pub(crate) fn is_suspended(cluster: &Cluster, k: usize) -> bool {
     metrics.lines().any(|line| line.starts_with("surus_guard_suspended{") && line.ends_with(" 1"))
 }
 
-fn signal_others(cluster: &Cluster, leader: usize, signal: Signal) {
+pub(crate) fn signal_others(cluster: &Cluster, leader: usize, signal: Signal) {
     cluster.others(leader).into_iter().for_each(|k| cluster.nodes[k].signal(signal));
 }
 
-fn session(cluster: &Cluster, k: usize) -> Sql {
+pub(crate) fn session(cluster: &Cluster, k: usize) -> Sql {
     let at = cluster.address(k);
     Sql::connect(&at.host, at.postgresql, Duration::from_secs(120)).expect("a session")
 }

@@ -5,11 +5,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::Release;
+use crate::failover::suspension::{is_suspended, session, signal_others};
 use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
 use crate::harness::http;
+use crate::prerequisite::{has_ptrace, has_root};
 use crate::release::{run, run_on, start_with_program, switch_to};
 
 const WITNESS: usize = 3;
@@ -277,16 +280,24 @@ fn interrupted_replica_build_is_finished() {
     wait_until("the rows", 60, || cluster.nodes[2].sql(COUNT).as_deref() == Some("1000"));
 }
 
+/// The primary is upgraded first, under the guard of the release. Its new guard then suspends it
+/// while the members of the release are frozen.
 #[test]
 fn guard_of_the_release_is_adopted_or_replaced() {
     let Some(release) = Release::from_environment() else { return };
-    let Some(mut cluster) = Cluster::plan(spec(1, json!({}))) else { return };
-    start_with_program(&mut cluster, &release.program, &[0]);
-    cluster.wait_settled(120);
+    let cluster = (has_root() && has_ptrace()).then(|| Cluster::plan(spec(3, json!({}))));
+    let Some(mut cluster) = cluster.flatten() else { return };
+    start_with_program(&mut cluster, &release.program, &[0, 1, 2]);
+    let leader = cluster.wait_settled(120);
     cluster.make_table();
-    cluster.nodes[0].kill_daemon();
+    let session = session(&cluster, leader);
+    cluster.nodes[leader].kill_daemon();
     let last_deadline = Instant::now() + Duration::from_secs(10);
-    start_with_program(&mut cluster, &Node::program(), &[0]);
+    start_with_program(&mut cluster, &Node::program(), &[leader]);
     let writers = cluster.writers();
     wait_until("writes after the old deadline", 60, || writers.acked_since(last_deadline) > 50);
+    signal_others(&cluster, leader, Signal::STOP);
+    wait_until("the suspension", 30, || is_suspended(&cluster, leader));
+    signal_others(&cluster, leader, Signal::CONT);
+    session.value("SELECT txid_current()").expect("the session survives");
 }
