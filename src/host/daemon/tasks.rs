@@ -14,7 +14,7 @@ use crate::node::health::{
 };
 use crate::node::maintenance::cutover;
 use crate::node::maintenance::{daily_snapshot, log_size};
-use crate::node::slots::logical;
+use crate::node::slots::{logical, physical};
 use crate::node::standby::{foreign_history, stalled_replay, streaming_check, torn_record};
 use crate::node::task::{Task, repeat};
 use crate::operations::guard;
@@ -42,6 +42,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<login_probe::LoginProbe>(context);
     start::<peer_monitor::PeerMonitor>(context);
     start::<pending_wal::RetainedWal>(context);
+    start::<physical::WalRelease>(context);
     start::<postmaster_probe::PostmasterProbe>(context);
     start::<rejoin_note::RejoinNote>(context);
     start::<restored_data::SuppliedData>(context);

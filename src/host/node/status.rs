@@ -13,9 +13,10 @@ use crate::node::state::local::LocalState;
 use crate::os::clock;
 use bootstrap_facts::BootstrapFacts;
 use surus_pure::chart::Name;
-use surus_pure::cluster::facts::{DataDirectory, Facts, Phase};
+use surus_pure::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
 use surus_pure::cluster::failover::last_leader::LastLeader;
 use surus_pure::cluster::failover::promotion_progress::has_declined;
+use surus_pure::cluster::slots::retention::retains_old_wal;
 use surus_pure::cluster::state::Purpose;
 use surus_pure::cluster::{Millis, NEVER};
 use surus_pure::flow::cutover::Cutover;
@@ -57,7 +58,7 @@ impl NodeContext {
         let mut remarks = seen.remarks.current(clock::now(), self.view().cluster.is_paused());
         remarks.extend(seen.adoption.obstacle());
         remarks.extend(seen.server.outages.values().cloned());
-        Facts {
+        let mut facts = Facts {
             raft_id: self.id,
             name: config.name.clone(),
             serial: seen.serial,
@@ -107,7 +108,11 @@ impl NodeContext {
             remarks,
             lacks_quorum: false,
             version: env!("CARGO_PKG_VERSION").to_string(),
+        };
+        if facts.sql.as_ref().is_some_and(retains_old_wal) {
+            FactAdditions::of_mut(&mut facts).wal_space = seen.wal_space;
         }
+        facts
     }
 
     /// Returns the state of the `node` flow, or `cutover` while that flow replaces it.

@@ -5,6 +5,7 @@ pub mod cascade;
 pub mod logical;
 pub mod replica;
 pub mod restarts;
+pub mod retention;
 pub mod synchronization;
 pub mod synchronized;
 pub mod unusable;

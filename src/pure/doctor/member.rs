@@ -1,16 +1,20 @@
 //! Findings about individual members, derived from the facts that they report.
 use super::{Finding, critical, disk, service, warning};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
-use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::health;
+use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
 use crate::cluster::state::Member;
+use crate::patroni::format::units;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
+use crate::postgres::slot::slot_name;
 use crate::postgres::state::PgState;
-use crate::postgres::wal::lsn::Lsn;
 
 /// The amount of WAL that an inactive slot may retain before it is reported (1 GB).
 const RETAINED_WAL_MAX: u64 = 1 << 30;
+/// Any slot is reported once it retains more than this percentage of the free space.
+const RETAINED_PERCENT_MAX: u64 = 25;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let (mut found, record) = (Vec::new(), snapshot.view.cluster.cutover());
@@ -65,7 +69,9 @@ fn of_facts(snapshot: &Snapshot, facts: &Facts) -> Vec<Finding> {
     .collect();
     if let Some(sql) = valid_sql_facts(facts) {
         found.extend(replay(sql));
-        found.extend(slots(sql));
+        let space = FactAdditions::of(facts).wal_space;
+        let at_risk = |slot| lost_slot(slot).or_else(|| retaining_slot(snapshot, slot, sql, space));
+        found.extend(sql.slots.iter().filter_map(at_risk));
     }
     found
 }
@@ -127,29 +133,56 @@ fn replay(sql: &SqlFacts) -> Option<Finding> {
     (sql.in_recovery && sql.replay_paused).then(|| warning("replay_paused", text, remedy))
 }
 
-fn slots(sql: &SqlFacts) -> Vec<Finding> {
-    let end = sql.flush_lsn.max(sql.receive_lsn);
-    sql.slots.iter().filter_map(|slot| slot_at_risk(slot, end)).collect()
+fn lost_slot(slot: &Slot) -> Option<Finding> {
+    let name = &slot.name;
+    let text =
+        format!("the replication slot {name} is lost: its client needs a new copy of the data");
+    let remedy = format!(
+        "run SELECT pg_drop_replication_slot('{name}') on this member, then set up the client again"
+    );
+    slot.lost.then(|| warning("slot_lost", text, remedy))
 }
 
-fn slot_at_risk(slot: &Slot, end: Lsn) -> Option<Finding> {
-    let name = &slot.name;
-    if slot.lost {
-        let text =
-            format!("the replication slot {name} is lost: its client needs a new copy of the data");
+/// Reports a slot that retains much WAL. The finding is critical if the slot is about to fill the
+/// disk, and Surus will not drop it.
+fn retaining_slot(
+    snapshot: &Snapshot,
+    slot: &Slot,
+    sql: &SqlFacts,
+    space: Option<Space>,
+) -> Option<Finding> {
+    let (name, alone) = (&slot.name, retained_alone(slot, sql));
+    let held = slot.retained_bytes(sql.position());
+    let space = space.filter(|space| alone > space.free / 100 * RETAINED_PERCENT_MAX);
+    let text = match space {
+        Some(space) => format!(
+            "the replication slot {name} retains {} of WAL, and {} are free for pg_wal",
+            units::size(held),
+            units::size(space.free)
+        ),
+        None if slot.active || held <= RETAINED_WAL_MAX => return None,
+        None => {
+            format!("the replication slot {name} is inactive and retains {} GB of WAL", held >> 30)
+        }
+    };
+    let cluster = &snapshot.view.cluster;
+    let member = cluster.members.values().find(|member| slot_name(&member.name) == *name);
+    let is_declared = is_declared(slot, &cluster.dynamic());
+    if let Some(member) = member.filter(|_| !is_declared) {
         let remedy = format!(
-            "run SELECT pg_drop_replication_slot('{name}') on this member, then set up the client \
-             again"
+            "let {} catch up; otherwise Surus drops the slot before the disk is full, and that \
+             member needs the archive or a new copy",
+            member.name
         );
-        return Some(warning("slot_lost", text, remedy));
+        return Some(warning("slot_holds_wal", text, remedy));
     }
-    let held = slot.retained_bytes(end);
-    let idle = !slot.active && held > RETAINED_WAL_MAX;
-    let text =
-        format!("the replication slot {name} is inactive and retains {} GB of WAL", held >> 30);
     let remedy = format!(
-        "start the slot's client, or drop the slot before the disk fills up by running SELECT \
-         pg_drop_replication_slot('{name}') on this member"
+        "let the slot's client catch up, enlarge the disk, or give up the slot: remove it from \
+         `slots` if it is listed there, and run SELECT pg_drop_replication_slot('{name}') on this \
+         member"
     );
-    idle.then(|| warning("slot_holds_wal", text, remedy))
+    Some(match space.is_some_and(|space| space.is_endangered_by(alone)) {
+        true => critical("slot_holds_wal", text, remedy),
+        false => warning("slot_holds_wal", text, remedy),
+    })
 }

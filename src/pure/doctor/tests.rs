@@ -3,7 +3,8 @@ use serde_json::json;
 
 use super::*;
 use crate::cluster::facts::sql::{Slot, SqlFacts, SqlFailure, Walsender};
-use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use crate::cluster::slots::retention::Space;
 use crate::cluster::state::{Initialize, Lease, Member, Pause, Purpose};
 use crate::config::{Config, Credentials, Dynamic, Secret, load};
 use crate::postgres::state::PgState;
@@ -340,6 +341,18 @@ fn inactive_slot_retaining_wal_is_reported() {
     );
     made.sql(2).slots = vec![slot("idle", 2, false)];
     assert_eq!(found(&made).len(), 2, "an inactive slot also fills the disk of a standby");
+    made.sql(2).slots.clear();
+    made.sql(1).redo_lsn = Lsn(9 << 30);
+    let mut severity = |name: &str, free_gb: u64| {
+        made.sql(1).slots = vec![slot(name, 2, true)];
+        let space = Space { free: free_gb << 30, size: 100 << 30 };
+        FactAdditions::of_mut(made.facts(1)).wal_space = Some(space);
+        found(&made).first().map(|finding| finding.severity)
+    };
+    assert_eq!(severity("read", 29), None);
+    assert_eq!(severity("read", 27), Some(Severity::Warning));
+    assert_eq!(severity("read", 6), Some(Severity::Critical));
+    assert_eq!(severity("n2", 6), Some(Severity::Warning), "Surus drops this slot");
 }
 
 #[test]

@@ -1,16 +1,20 @@
-//! Tests a member whose replication slot is dropped or invalidated.
+//! Tests the replication slot of an absent member.
 use serde_json::json;
 
+use crate::disk::run;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
+use crate::harness::state_disks::node_disks;
 
 /// A dropped slot is recreated, and so is a slot that PostgreSQL invalidated. In the latter case
-/// the member runs without streaming until the operator reinitializes it.
+/// the member runs without streaming until the operator reinitializes it. The slot of a stopped
+/// member holds no `xmin`.
 /// Spec: EX-74.
 #[test]
 fn dropped_or_invalidated_member_slot_is_recreated() {
     let small_wal_limits = json!({"max_slot_wal_keep_size": "1MB", "wal_keep_size": 0,
-        "min_wal_size": "32MB", "max_wal_size": "32MB"});
+        "min_wal_size": "32MB", "max_wal_size": "32MB", "hot_standby_feedback": "on",
+        "wal_receiver_status_interval": 1});
     let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": small_wal_limits}}}});
     let spec = Spec { nodes: 2, file, ..Spec::steady() };
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
@@ -23,7 +27,11 @@ fn dropped_or_invalidated_member_slot_is_recreated() {
         cluster_body["surus"]["members"][&name]["node_state"] == "following"
     };
     wait_until("the replica to follow", 20, follows);
+    let xmin =
+        format!("SELECT xmin IS NOT NULL FROM pg_replication_slots WHERE slot_name = '{name}'");
+    wait_until("feedback", 20, || cluster.nodes[leader].sql(&xmin).as_deref() == Some("t"));
     assert_eq!(cluster.nodes[replica].stop(30), Some(0));
+    wait_until("no xmin", 20, || cluster.nodes[leader].sql(&xmin).as_deref() == Some("f"));
 
     let primary = &cluster.nodes[leader];
     let slot = |what: &str| {
@@ -62,4 +70,35 @@ fn dropped_or_invalidated_member_slot_is_recreated() {
     let (code, output) = cluster.ctl(leader, &["reinit", "e2e", &name, "--force", "--wait"]);
     assert_eq!(code, 0, "{output}");
     assert_eq!(cluster.wait_settled(30), leader);
+}
+
+/// The replica's WAL receiver is frozen, so its slot stays active and retains all WAL.
+#[test]
+fn slot_of_stalled_member_is_dropped_before_disk_is_full() {
+    let parameters = json!({"wal_keep_size": "16MB", "min_wal_size": "32MB",
+        "max_wal_size": "64MB", "wal_sender_timeout": 0});
+    let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": parameters}}}});
+    // The disks are declared first, so that they are detached after the nodes have stopped.
+    let _disks;
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, file, ..Spec::steady() }) else {
+        return;
+    };
+    let Some(attached) = node_disks(&cluster) else { return };
+    _disks = attached;
+    cluster.numbers().into_iter().for_each(|k| cluster.start(k));
+    let leader = cluster.wait_settled(120);
+    let (primary, replica) = (&cluster.nodes[leader], &cluster.nodes[cluster.others(leader)[0]]);
+    let receiver = replica.sql("SELECT pid FROM pg_stat_wal_receiver").expect("it streams");
+    run("kill", &["-STOP", &receiver]).expect("the WAL receiver is running");
+    let started = primary.postmaster();
+    // The disk has 600 MB, and each round uses a segment of 16 MB.
+    for round in 0..45 {
+        assert!(round > 10 || primary.log_count("gave up") == 0, "the disk has enough space");
+        primary.sql("SELECT txid_current(), pg_switch_wal()").expect("the primary accepts writes");
+        std::thread::sleep(std::time::Duration::from_millis(400));
+    }
+    assert_eq!(primary.postmaster(), started);
+    let notice = format!("gave up the replication slot {}", replica.name);
+    let (_, list) = cluster.ctl(leader, &["list"]);
+    assert!(primary.log_count(&notice) > 0 && list.contains(&notice), "{list}");
 }

@@ -13,6 +13,7 @@ use crate::node::task::{Schedule, Task};
 use crate::os::fs::Files;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use surus_pure::cluster::slots::retention::Space;
 use surus_pure::config::Config;
 use surus_pure::doctor::disk::{DATA, RAFT, WAL, full_notice};
 use surus_pure::doctor::{Disk, Trend};
@@ -52,9 +53,12 @@ async fn publish_full_disks(context: &NodeContext) -> Duration {
     let (config, server) = (context.config(), context.server().ok());
     let check = move || {
         let found = Vec::from_iter(disks(&config, server.as_ref()).into_values());
-        (full_notice(&config, &found), check_interval(&found))
+        let wal = found.iter().find(|disk| disk.holds.contains(&WAL));
+        let space = wal.map(|disk| Space { free: disk.free, size: disk.size });
+        (full_notice(&config, &found), check_interval(&found), space)
     };
-    let Ok((notice, interval)) = blocking(check).await else { return CHECK_INTERVAL };
+    let Ok((notice, interval, space)) = blocking(check).await else { return CHECK_INTERVAL };
+    context.seen.borrow_mut().wal_space = space;
     let remarks = &mut context.seen.borrow_mut().remarks;
     if remarks.full_disk.is_some() != notice.is_some() {
         context.wake.poll.notify_one();

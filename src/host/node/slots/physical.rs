@@ -1,22 +1,30 @@
 //! Maintains a node's physical replication slots.
 use std::rc::Rc;
+use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::health::monitor;
 use crate::node::slots::logical;
+use crate::node::task::{Schedule, Task};
 use crate::os::clock;
-use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::node::slots::{Node, Slots};
+use surus_pure::cluster::facts::sql::{Slot, SqlFacts};
+use surus_pure::cluster::slots::retention::{Space, retained_alone, retains_old_wal};
+use surus_pure::node::slots::{Node, Slots, release};
+use surus_pure::patroni::format::units;
+use surus_pure::problem::{Problem, ResultExt};
 
-/// Creates, advances and drops this node's slots. Called by housekeeping.
-pub async fn maintain_slots(context: &Rc<NodeContext>) {
+/// The interval of [`WalRelease`] while a slot retains old WAL. `loop_wait` may be much longer.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Calls `decide` with this node's last poll. Returns `None` if there is no poll, or if the
+/// operator manages the slots.
+fn with_node<T>(context: &NodeContext, decide: impl FnOnce(Node<'_>) -> Option<T>) -> Option<T> {
     if context.settings().use_slots == Some(false) {
-        return;
+        return None;
     }
-    let Some(sql) = context.seen.borrow().server.sql.clone() else { return };
-    let Ok(server) = context.server() else { return };
+    let sql = context.seen.borrow().server.sql.clone()?;
     let (view, dynamic) = (context.view(), context.dynamic());
-    let node = Node {
+    decide(Node {
         own: context.id,
         cluster: &view.cluster,
         heard: &view.facts.iter().map(|(id, heard)| (*id, &*heard.facts)).collect(),
@@ -25,8 +33,17 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
         sql: &sql,
         holds_lease: view.lease.held,
         never_leads: context.never_leads(),
+    })
+}
+
+/// Creates, advances and drops this node's slots. Called by housekeeping.
+pub async fn maintain_slots(context: &Rc<NodeContext>) {
+    let Ok(server) = context.server() else { return };
+    let decide = |node: Node<'_>| {
+        Some((node.slots()?, release::holding_back_vacuum(node), node.sql.clone()))
     };
-    let Some(slots) = node.slots() else { return };
+    let Some((mut slots, with_needless_xmin, sql)) = with_node(context, decide) else { return };
+    slots.steps.retain(|(name, _)| !context.seen.borrow().released_slots.contains(name));
     for slot in
         slots.kept.iter().filter(|name| sql.slots.iter().any(|s| s.lost && s.name == **name))
     {
@@ -54,6 +71,73 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
             context.warn_once(&format!("could not update the replication slots: {problem}"))
         }
     }
+    for name in with_needless_xmin {
+        if let Err(problem) = server.clear_xmin(&name).await {
+            context.warn_once(&format!(
+                "could not clear the xmin of the unused replication slot {name}, which holds back \
+                 VACUUM: {problem}"
+            ));
+        }
+    }
+}
+
+/// Drops the slots whose WAL is about to fill the disk, and warns about those that must stay.
+#[derive(Default)]
+pub(crate) struct WalRelease;
+
+impl Task for WalRelease {
+    fn schedule(&self, context: &NodeContext) -> Schedule {
+        match has_old_wal(context) {
+            true => Schedule::Every(RELEASE_INTERVAL),
+            false => Schedule::every_loop_wait(context),
+        }
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let space = context.seen.borrow().wal_space;
+        let Some(space) = space.filter(|it| it.is_low() && has_old_wal(context)) else {
+            return Ok(());
+        };
+        monitor::poll(context, 0).await;
+        let due = with_node(context, |node| Some(announce_release(context, node, space)));
+        let Some(due) = due.filter(|due| !due.is_empty()) else { return Ok(()) };
+        let server = context.server()?;
+        context.seen.borrow_mut().released_slots = due.clone();
+        let released = server.release_wal(&due).await;
+        context.seen.borrow_mut().released_slots.clear();
+        monitor::poll(context, 0).await;
+        released.context("could not free the WAL of a replication slot")
+    }
+}
+
+fn has_old_wal(context: &NodeContext) -> bool {
+    context.seen.borrow().server.sql.as_ref().is_some_and(retains_old_wal)
+}
+
+/// Reports the slots that endanger the disk, and returns the names of those to drop.
+fn announce_release(context: &NodeContext, node: Node<'_>, space: Space) -> Vec<String> {
+    let due = release::filling_disk(node, space);
+    for slot in &due {
+        let text = format!(
+            "gave up the replication slot {} because it retained {} of WAL and only {} were free; \
+             its client may need the archive or a new copy",
+            slot.name,
+            units::size(slot.retained_bytes(node.sql.position())),
+            units::size(space.free)
+        );
+        tracing::warn!("{text}");
+        context.seen.borrow_mut().remarks.dropped_slot = Some((text, clock::now()));
+    }
+    let endangers = |slot: &&Slot| space.is_endangered_by(retained_alone(slot, node.sql));
+    let oldest = node.sql.slots.iter().filter(endangers).min_by_key(|slot| slot.restart_lsn);
+    if let Some(slot) = oldest.filter(|_| due.is_empty()) {
+        context.warn_once(&format!(
+            "the WAL of the replication slot {} is about to fill the disk; let the slot's client \
+             catch up, enlarge the disk or drop the slot",
+            slot.name
+        ));
+    }
+    due.into_iter().map(|slot| slot.name.clone()).collect()
 }
 
 /// Returns the slots to drop: idle slots, and slots that have been unclaimed for
@@ -104,7 +188,6 @@ mod tests {
     use crate::node::testing::FakeNode;
     use crate::postgres::testing::server_with_facts;
     use surus_pure::cluster::facts::Facts;
-    use surus_pure::cluster::facts::sql::Slot;
     use surus_pure::cluster::slots::Orphans;
     use surus_pure::cluster::state::Pause;
     use surus_pure::postgres::wal::lsn::Lsn;

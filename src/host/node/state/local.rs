@@ -25,6 +25,7 @@ use surus_pure::cluster::failover::reception::Reception;
 use surus_pure::cluster::pooler::PoolerFacts;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
+use surus_pure::cluster::slots::retention::Space;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::cluster::sync::waits_for_nobody;
@@ -71,6 +72,10 @@ pub struct LocalState {
     pub remarks: Notices,
     /// Recent history of the free space on each disk.
     pub room: FreeSpaceHistory,
+    /// The file system of pg_wal at the last check.
+    pub(crate) wal_space: Option<Space>,
+    /// The dropped slots that must not be created again before a checkpoint has removed their WAL.
+    pub(crate) released_slots: Vec<String>,
     /// Timeout of the requested restart in ms; `None` for the default.
     pub restart_timeout_ms: Option<u64>,
     /// The time of the last `pre_promote` failure, and the wall-clock time for display.

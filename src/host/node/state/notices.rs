@@ -1,8 +1,9 @@
 //! Notices that a node publishes next to its state in the member list: a scheduled action that it
-//! dropped, an upstream that it cannot follow until the pause ends, and a full disk.
+//! dropped, an upstream that it cannot follow until the pause ends, a full disk, and a slot that it
+//! dropped to free disk space.
 use surus_pure::cluster::Millis;
 
-/// How long a dropped scheduled action is reported, in ms.
+/// How long a dropped scheduled action or slot is reported, in ms.
 const DROPPED_NOTICE_MS: Millis = 3_600_000;
 
 /// Notices about this node. They are informational; no decision depends on them.
@@ -10,6 +11,8 @@ const DROPPED_NOTICE_MS: Millis = 3_600_000;
 pub struct Notices {
     /// The last dropped scheduled action, if any, and its time (CLOCK_BOOTTIME, ms).
     dropped: Option<(String, Millis)>,
+    /// The last slot that was dropped to free disk space, and the time (CLOCK_BOOTTIME, ms).
+    pub(crate) dropped_slot: Option<(String, Millis)>,
     /// The upstream that this standby can follow only after a rewind, and why; `None` otherwise.
     upstream: Option<String>,
     /// The reason why the current switchover is waiting for its candidate.
@@ -38,10 +41,12 @@ impl Notices {
     /// Returns the current notices. The upstream notice ends with the pause, because the upstream
     /// may not respond at first and then no comparison would clear it.
     pub fn current(&self, now: Millis, is_paused: bool) -> Vec<String> {
-        let dropped = self.dropped.as_ref().filter(|(_, at)| now < at + DROPPED_NOTICE_MS);
+        let [dropped, slot] = [&self.dropped, &self.dropped_slot].map(|notice| {
+            let recent = notice.as_ref().filter(|(_, at)| now < at + DROPPED_NOTICE_MS);
+            recent.map(|(text, _)| text.clone())
+        });
         let upstream = self.upstream.clone().filter(|_| is_paused);
-        let dropped = dropped.map(|(text, _)| text.clone());
-        let all = [dropped, upstream, self.full_disk.clone(), self.restored_backup.clone()];
+        let all = [dropped, slot, upstream, self.full_disk.clone(), self.restored_backup.clone()];
         all.into_iter().flatten().collect()
     }
 }

@@ -1,10 +1,18 @@
 //! Manages physical replication slots: creates them before a member needs them, advances them with
 //! the leader's slots, and drops them when they are no longer needed.
+use std::time::Duration;
+
 use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
 use surus_pure::cluster::slots::Step;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::problem::Problem;
+use surus_pure::problem::{Problem, problem};
+
+/// The temporary slot that retains the WAL of a slot while that slot is replaced.
+const STAND_IN: &str = "'surus_stand_in_' || pg_catalog.pg_backend_pid()";
+/// A terminated WAL sender releases its slot within milliseconds, but its client may reconnect.
+const DROP_ATTEMPTS: u32 = 40;
+const DROP_INTERVAL: Duration = Duration::from_millis(25);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SlotChanges {
@@ -45,6 +53,51 @@ impl Server {
         }
         Ok(changes)
     }
+
+    /// Drops the slots, even if they are in use, and removes their WAL with a checkpoint.
+    pub(crate) async fn release_wal(&self, names: &[String]) -> Result<(), Problem> {
+        let session = self.session("Surus slots").await?;
+        let mut outcome = Ok(());
+        for name in names {
+            outcome = outcome.and(disconnect_and_drop(&session, name).await);
+        }
+        self.checkpoint().await.and(outcome)
+    }
+
+    /// Replaces an inactive slot by one without `xmin` and `catalog_xmin`, which SQL cannot reset.
+    /// A new slot starts at the latest checkpoint, so nothing is done while the slot retains
+    /// earlier WAL.
+    pub(crate) async fn clear_xmin(&self, name: &str) -> Result<(), Problem> {
+        let (session, slot) = (self.session("Surus slots").await?, literal(name));
+        // One request, so that the server completes it even if the daemon dies.
+        let statements = format!(
+            "SELECT pg_catalog.pg_create_physical_replication_slot({STAND_IN}, true, true); \
+             {} AND restart_lsn >= (SELECT restart_lsn FROM pg_catalog.pg_replication_slots \
+               WHERE slot_name = {STAND_IN}); \
+             SELECT pg_catalog.pg_copy_physical_replication_slot({STAND_IN}, {slot}, false) \
+               WHERE NOT EXISTS \
+               (SELECT 1 FROM pg_catalog.pg_replication_slots WHERE slot_name = {slot}); \
+             SELECT pg_catalog.pg_drop_replication_slot({STAND_IN})",
+            drop_statement(name)
+        );
+        session.run(&statements).await
+    }
+}
+
+async fn disconnect_and_drop(session: &Session, name: &str) -> Result<(), Problem> {
+    let terminate = format!(
+        "SELECT pg_catalog.pg_terminate_backend(active_pid) \
+         FROM pg_catalog.pg_replication_slots WHERE slot_name = {}",
+        literal(name)
+    );
+    for _ in 0..DROP_ATTEMPTS {
+        // A temporary slot disappears with its session.
+        if change(session, &drop_statement(name)).await? || !change(session, &terminate).await? {
+            return Ok(());
+        }
+        tokio::time::sleep(DROP_INTERVAL).await;
+    }
+    Err(problem!("slot `{name}` is still in use"))
 }
 
 async fn apply_step(session: &Session, name: &str, step: Step) -> Result<bool, Problem> {

@@ -1,6 +1,8 @@
 //! The facts that the released `Facts` cannot get as fields.
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::slots::retention::Space;
+
 /// The newer part of a member's report. [`FactAdditions::of`] returns it.
 ///
 /// The fields are transmitted next to those of `Facts`. An earlier version ignores them and does
@@ -11,4 +13,7 @@ pub struct FactAdditions {
     /// Why the daemon could not use its Raft disk, in the last report before it exits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exit_reason: Option<String>,
+    /// The file system of pg_wal, while a slot retains WAL from before the last checkpoint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wal_space: Option<Space>,
 }

@@ -1,0 +1,157 @@
+//! Decides which slots must release the WAL or the dead rows that they retain.
+use super::{Node, find_slot};
+use crate::cluster::facts::sql::{Slot, SqlFacts};
+use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
+use crate::cluster::state::Member;
+use crate::postgres::slot::slot_name;
+
+/// Starts the name of the temporary slot that a delta copy holds on its source.
+const DELTA_PREFIX: &str = "surus_delta_";
+
+/// Returns the slots to drop because their WAL is about to fill the disk. A slot that the operator
+/// declared is never returned. Neither is a slot whose WAL such a slot would retain anyway.
+pub fn filling_disk<'a>(node: Node<'a>, space: Space) -> Vec<&'a Slot> {
+    let (expendable, protected): (Vec<&Slot>, Vec<&Slot>) =
+        node.sql.slots.iter().partition(|slot| is_expendable(node, slot));
+    let frees = |slot: &Slot| {
+        let others = protected.iter().map(|other| retained_alone(other, node.sql));
+        retained_alone(slot, node.sql).saturating_sub(others.max().unwrap_or(0))
+    };
+    expendable.into_iter().filter(|slot| space.is_endangered_by(frees(slot))).collect()
+}
+
+/// Returns true for a slot that Surus keeps for a member, and for a slot that would be dropped
+/// after `member_slots_ttl` anyway. The first kind is included during a pause.
+fn is_expendable(node: Node<'_>, slot: &Slot) -> bool {
+    let is_for_member = slot.name.starts_with(DELTA_PREFIX)
+        || node.cluster.members.values().any(|member| slot_name(&member.name) == slot.name);
+    let is_unclaimed = !slot.active && !node.cluster.is_paused();
+    slot.physical && !is_declared(slot, node.dynamic) && (is_for_member || is_unclaimed)
+}
+
+/// Returns the inactive member slots whose `xmin` protects no query, and only holds back VACUUM.
+/// A member that has merely lost its connection may still run queries, so its slot is not returned.
+pub fn holding_back_vacuum(node: Node<'_>) -> Vec<String> {
+    if node.cluster.is_paused() {
+        return Vec::new();
+    }
+    let members = node.cluster.members.iter().filter_map(|(id, member)| {
+        let slot = find_slot(&node.sql.slots, &slot_name(&member.name))?;
+        let facts = node.heard.get(id)?;
+        let is_needless = match facts.postmaster_alive {
+            true => streams_elsewhere(node, member, facts.sql.as_ref()?),
+            // The member's copies of logical slots need their catalog rows after its restart.
+            false => slot.catalog_xmin == 0,
+        };
+        let is_idle = slot.physical && !slot.active && (slot.xmin, slot.catalog_xmin) != (0, 0);
+        let is_ignored = slot.is_ignored(&node.dynamic.ignored_slots);
+        // The slot is replaced by a new one, which cannot retain earlier WAL.
+        let is_replaceable = retained_alone(slot, node.sql) == 0 && !is_ignored;
+        (is_idle && is_needless && is_replaceable).then(|| slot.name.clone())
+    });
+    members.collect()
+}
+
+/// Returns true if the member streams, and its configured source is not this node. The member's
+/// feedback then reaches the primary through the slot on that source.
+fn streams_elsewhere(node: Node<'_>, member: &Member, sql: &SqlFacts) -> bool {
+    let named = member.tags.replicatefrom().filter(|name| *name != member.name);
+    let named = named.and_then(|name| node.cluster.member_named(&name)).map(|(id, _)| id);
+    let source = named.or(node.cluster.lease.as_ref().map(|lease| lease.holder));
+    sql.streams_on(node.sql.timeline) && source.is_some_and(|source| source != node.own)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::facts::Facts;
+    use crate::cluster::state::{ClusterState, Lease, Pause, Purpose};
+    use crate::config::{Dynamic, Tags};
+    use crate::postgres::wal::lsn::Lsn;
+
+    const GB: u64 = 1 << 30;
+
+    /// Calls `decide` for the leader n1, whose last checkpoint is at 100 GB. n2 streams from the
+    /// leader, n3 streams from n2, and PostgreSQL is stopped on n4.
+    fn on_leader<T>(slots: &[Slot], is_paused: bool, decide: impl Fn(Node<'_>) -> T) -> T {
+        let mut cluster = ClusterState {
+            lease: Some(Lease::new(1, 1, 30_000, Purpose::Lead)),
+            pause: is_paused.then(Pause::default),
+            ..ClusterState::default()
+        };
+        let mut facts = BTreeMap::new();
+        for id in 1..=4 {
+            let tags = Tags::from(&json!({"replicatefrom": (id == 3).then_some("n2")}));
+            let member = Member { name: format!("n{id}"), tags, ..Member::default() };
+            cluster.members.insert(id, member);
+            let replication_state = Some("streaming".into());
+            let sql = SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() };
+            let sql = (id != 4).then_some(sql);
+            facts.insert(id, Facts { postmaster_alive: id != 4, sql, ..Facts::default() });
+        }
+        let declared = json!({"slots": {"tool": 0}, "ignore_slots": [{"name": "other"}]});
+        let sql = SqlFacts { redo_lsn: Lsn(100 * GB), slots: slots.into(), ..SqlFacts::default() };
+        decide(Node {
+            own: 1,
+            cluster: &cluster,
+            heard: &facts.iter().map(|(id, facts)| (*id, facts)).collect(),
+            silent: &BTreeSet::new(),
+            holds_lease: true,
+            dynamic: &Dynamic::from_value(Some(&declared)),
+            sql: &sql,
+            never_leads: false,
+        })
+    }
+
+    fn behind(name: &str, gigabytes: u64) -> Slot {
+        let restart_lsn = Lsn((100 - gigabytes) * GB);
+        Slot { name: name.into(), physical: true, restart_lsn, ..Slot::default() }
+    }
+
+    fn dropped(slots: &[Slot], free_gb: u64, is_paused: bool) -> Vec<String> {
+        let space = Space { free: free_gb * GB, size: 100 * GB };
+        on_leader(slots, is_paused, |node| {
+            filling_disk(node, space).iter().map(|slot| slot.name.clone()).collect()
+        })
+    }
+
+    #[test]
+    fn member_slot_is_dropped_only_if_it_fills_the_disk() {
+        let slots = [behind("n2", 60), behind("n3", 2)];
+        assert_eq!(dropped(&slots, 9, false), ["n2"], "n3 is not the cause");
+        assert_eq!(dropped(&slots, 9, true), ["n2"], "a pause must not stop the cluster");
+        assert_eq!(dropped(&slots, 11, false), [""; 0], "the disk has enough space");
+        let slow = ["n2", "surus_delta_7"].map(|name| Slot { active: true, ..behind(name, 60) });
+        assert_eq!(dropped(&slow, 9, false), ["n2", "surus_delta_7"]);
+    }
+
+    #[test]
+    fn slots_of_the_operator_are_kept() {
+        let logical = Slot { physical: false, ..behind("cdc", 60) };
+        let in_use = Slot { active: true, ..behind("undeclared", 60) };
+        for slot in [behind("tool", 60), behind("other", 60), logical, in_use] {
+            let slots = [slot, behind("n2", 61)];
+            assert_eq!(dropped(&slots, 2, false), [""; 0], "dropping n2 would free only 1 GB");
+        }
+        assert_eq!(dropped(&[behind("removed", 60)], 9, false), ["removed"]);
+        assert_eq!(dropped(&[behind("removed", 60)], 9, true), [""; 0]);
+    }
+
+    #[test]
+    fn xmin_is_cleared_unless_a_query_or_slot_copy_may_need_it() {
+        let cleared = |active, catalog_xmin, is_paused| {
+            let slot = |name| Slot { xmin: 700, catalog_xmin, active, ..behind(name, 0) };
+            on_leader(&["n2", "n3", "n4", "tool"].map(slot), is_paused, holding_back_vacuum)
+        };
+        assert_eq!(cleared(false, 0, false), ["n3", "n4"], "n2 has only lost its connection");
+        assert_eq!(cleared(false, 600, false), ["n3"]);
+        assert_eq!([cleared(true, 0, false), cleared(false, 0, true)], [[""; 0]; 2]);
+        assert_eq!(on_leader(&[behind("n3", 0)], false, holding_back_vacuum), [""; 0]);
+        let lagging = Slot { xmin: 700, ..behind("n4", 1) };
+        assert_eq!(on_leader(&[lagging], false, holding_back_vacuum), [""; 0], "it needs the WAL");
+    }
+}
