@@ -2,9 +2,10 @@ scenario: >-
   Breaks P1 under the mutation `late_release_ends_next_lease`.
 source: scripts/mutations and tests/faults/lease.toml
 cluster:
-  seed: 1
+  seed: 80
   nodes: 3
   config:
+    primary_suspend_timeout: 0
     ttl: 3
     loop_wait: 1
     retry_timeout: 1
@@ -23,8 +24,10 @@ cluster:
   pre_promote: false
   has_tool: false
   watchdog: false
+  poolers: false
   has_consumer: false
   one_disk: false
+  silent_power_cuts: false
   witnesses: 0
   voters_max: 5
   adopts: nothing
@@ -48,7 +51,7 @@ cluster:
   copy_ms_max: 1500
   stream_ms_max: 15
   write_ms_max: 30
-  heal_at: 31177
+  heal_at: 23529
 story:
 - at_ms: 12275
   fault:

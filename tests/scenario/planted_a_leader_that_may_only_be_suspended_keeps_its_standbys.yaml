@@ -5,6 +5,7 @@ cluster:
   seed: 16
   nodes: 3
   config:
+    primary_suspend_timeout: 0
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

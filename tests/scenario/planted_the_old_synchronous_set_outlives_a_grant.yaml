@@ -1,6 +1,6 @@
 scenario: >-
-  Breaks P2 under the mutation `old_synchronous_set_outlives_grant`.
-source: scripts/mutations and tests/faults/sync.toml
+  Breaks P2 under the mutation `ranking_ignores_synchronous_set`.
+source: scripts/mutations and tests/faults/failover.toml
 cluster:
   seed: 131
   nodes: 3

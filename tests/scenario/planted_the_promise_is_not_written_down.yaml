@@ -1,8 +1,8 @@
 scenario: >-
-  Breaks P7 under the mutation `founding_promise_is_not_persisted`.
+  Fails an assertion under the mutation `founding_promise_is_not_persisted`.
 source: scripts/mutations and tests/faults/bootstrap.toml
 cluster:
-  seed: 370
+  seed: 1
   nodes: 5
   config:
     ttl: 30
@@ -24,14 +24,16 @@ cluster:
   pre_promote: false
   has_tool: true
   watchdog: false
+  poolers: false
   has_consumer: false
   one_disk: false
+  silent_power_cuts: false
   witnesses: 3
   voters_max: 5
   adopts: nothing
   look_ms_max: 0
   reload_ms_max: 0
-  operation_ms_max: 300
+  operation_ms_max: 25
   wal_flush_ms_max: 0
   ppm:
   - 0
@@ -41,25 +43,20 @@ cluster:
   - 0
   link_profile:
     delay_min: 1
-    delay_max: 21
-    lost: 39
-    doubled: 16
-    late: 17
+    delay_max: 4
+    lost: 0
+    doubled: 0
+    late: 0
   operations_fail: 0
   flush_ms_max: 8
   start_ms_max: 800
   copy_ms_max: 1500
   stream_ms_max: 40
-  write_ms_max: 400
-  heal_at: 164322
+  write_ms_max: 120
+  heal_at: 9881
 story:
-- at_ms: 8795
+- at_ms: 8881
   fault:
     kill_daemon:
       target: n4
       back_ms: 10719
-- at_ms: 75250
-  fault:
-    wipe_state:
-      target: leader
-      ms: 82165

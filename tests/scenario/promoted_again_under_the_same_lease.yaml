@@ -10,7 +10,7 @@ cluster:
   seed: 7
   nodes: 3
   adopts: running_with_standby
-  config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true}
+  config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true, primary_suspend_timeout: 0}
   heal_at: 60000
 story:
   - {at_ms: 14900, expect: {leader: n0}}
