@@ -33,6 +33,18 @@ pub(crate) const TRIED_METHODS: &str = "tried-methods.json";
 /// Patroni's history, which the operator saves here for a migration.
 pub(crate) const PATRONI_HISTORY: &str = surus_pure::adoption::history::SAVED;
 
+/// The files above that are read only if no other OS user has access to them.
+pub(crate) const PRIVATE: [&str; 8] = [
+    REST_CERTIFICATE,
+    KEY_SINCE,
+    GUARD,
+    POSTMASTER,
+    PROMOTED,
+    POOLER,
+    SCHEDULED_RESTART,
+    TRIED_METHODS,
+];
+
 /// The directory with the files below. PostgreSQL's OS user owns it.
 pub(crate) const SERVER: &str = "postgresql";
 /// PostgreSQL's output.

@@ -72,6 +72,17 @@ pub fn refuse_overlap(data_dir: &Path, state_dir: &Path) -> Result<(), Problem> 
     }
 }
 
+/// Removes group access from the files in `raft.data_dir` that would otherwise be ignored. The
+/// daemon would then forget a scheduled restart and replace the certificate that clients trust.
+pub(crate) fn restrict_state_files(state_dir: &Path) {
+    for name in crate::state_files::PRIVATE {
+        if let Err(error) = crate::os::private_file::remove_group_access(state_dir, name) {
+            let path = state_dir.join(name);
+            tracing::warn!(%error, "could not remove group access from {}", path.display());
+        }
+    }
+}
+
 /// Creates the directory for Surus's state files about PostgreSQL. It is owned by the daemon's OS
 /// user if other users cannot change the path to it. A directory that an older version gave to
 /// PostgreSQL's OS user is reclaimed, and links and subdirectories in it are removed.

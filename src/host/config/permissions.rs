@@ -2,6 +2,10 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+/// Keys whose names contain `password` but whose values are not secret.
+const KEYS_WITHOUT_SECRET: [&str; 3] =
+    ["password_file", "password_previous_file", "password_encryption"];
+
 /// Returns a warning if `file` is world-writable, or is world-readable and contains a password.
 /// Returns `None` otherwise, or if the file cannot be examined.
 pub fn exposure(file: &Path) -> Option<String> {
@@ -13,7 +17,8 @@ pub fn exposure(file: &Path) -> Option<String> {
              commands: chmod o-w"
         ));
     }
-    let text = std::fs::read_to_string(file).ok()?.replace("password_file", "");
+    let text = std::fs::read_to_string(file).ok()?;
+    let text = KEYS_WITHOUT_SECRET.iter().fold(text, |text, key| text.replace(key, ""));
     let has_auth = text.lines().any(|line| line.trim_start().starts_with("auth:"));
     (mode & 0o004 != 0 && (has_auth || text.contains("password")))
         .then(|| format!("every OS user on this host can read the passwords in {name}: chmod o-r"))
@@ -55,6 +60,7 @@ mod tests {
         assert!(
             exposed_secret(&file, "key").is_some_and(|warning| warning.ends_with("chmod o-rw"))
         );
+        assert_eq!(warning_for("password_previous_file: x\npassword_encryption: md5", 0o644), "");
         assert!(warning_for("password: x", 0o644).ends_with("chmod o-r"));
         assert!(warning_for("ttl: 3", 0o666).ends_with("chmod o-w"));
         for (mode, access) in [(0o602, "can modify the"), (0o606, "can read and modify the")] {

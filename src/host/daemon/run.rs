@@ -89,6 +89,7 @@ fn initialize(path: &Path) -> Result<NodeConfig, Problem> {
     );
     let warnings = config.warnings.iter().cloned().chain(config::exposures(path, Some(&config)));
     warnings.for_each(|warning| tracing::warn!("configuration: {warning}"));
+    config::directories::restrict_state_files(&config.raft.data_dir);
     crate::os::rlimit::raise_limit();
     crate::log::redact::register_node(&config);
     watchdog_device::warn_if_reset(&config.watchdog);

@@ -171,6 +171,13 @@ impl<'a> Files<'a> {
         self.write_private_bytes(path, text.as_bytes())
     }
 
+    /// Returns true if the PostgreSQL OS user owns the file and no other user has access to it.
+    pub(crate) fn is_private(self, path: &Path) -> bool {
+        let uid = self.0.map_or_else(|| rustix::process::geteuid().as_raw(), |it| it.uid);
+        let meta = self.at(path, || fs::metadata(path));
+        meta.is_ok_and(|meta| meta.uid() == uid && meta.mode() & 0o077 == 0)
+    }
+
     /// Like [`Files::write_private`], for arbitrary bytes.
     pub fn write_private_bytes(self, path: &Path, content: &[u8]) -> Result<(), Problem> {
         self.write_atomically(path, content, Readers::Owner, true)

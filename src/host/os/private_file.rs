@@ -1,9 +1,9 @@
 //! Reads and writes small trusted files, making sure that only this OS user can have written them.
 //!
 //! The directory may belong to another OS user, who can replace such a file with anything.
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions, Permissions};
 use std::io::{self, Read};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use super::fs::{Durability, replace};
@@ -32,19 +32,7 @@ pub fn write_durably(path: &Path, text: &str) -> io::Result<()> {
 /// # Errors
 /// Returns an error if the file cannot be read.
 pub fn read(path: &Path) -> io::Result<Option<String>> {
-    let mut options = OpenOptions::new();
-    options.read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
-    let file = match options.open(path) {
-        Ok(file) => file,
-        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENOTDIR)) => {
-            return Ok(None);
-        }
-        // The path is a symlink, which Surus never creates here, or a socket.
-        Err(error) if matches!(error.raw_os_error(), Some(libc::ELOOP | libc::ENXIO)) => {
-            return Ok(None);
-        }
-        Err(error) => return Err(error),
-    };
+    let Some(file) = open(path)? else { return Ok(None) };
     let meta = file.metadata()?;
     let is_ours = meta.is_file()
         && meta.uid() == rustix::process::geteuid().as_raw()
@@ -56,6 +44,37 @@ pub fn read(path: &Path) -> io::Result<Option<String>> {
     let mut text = Vec::new();
     file.take(BYTES_MAX).read_to_end(&mut text)?;
     Ok(String::from_utf8(text).ok())
+}
+
+/// Removes the group's access to a file of this OS user in a directory of this OS user, so that
+/// [`read`] trusts the file again. With `fsGroup`, Kubernetes grants that access at every start of a
+/// pod. A file that all users can access, or that has a second name, is not changed.
+///
+/// # Errors
+/// Returns any file system error.
+pub(crate) fn remove_group_access(dir: &Path, name: &str) -> io::Result<()> {
+    let Some(file) = open(&dir.join(name))? else { return Ok(()) };
+    let (meta, own) = (file.metadata()?, rustix::process::geteuid().as_raw());
+    let is_ours = meta.is_file() && meta.nlink() == 1 && meta.uid() == own;
+    let is_shared_with_group = meta.mode() & 0o070 != 0 && meta.mode() & 0o007 == 0;
+    if is_ours && is_shared_with_group && dir.metadata()?.uid() == own {
+        file.set_permissions(Permissions::from_mode(0o600))?;
+    }
+    Ok(())
+}
+
+fn open(path: &Path) -> io::Result<Option<File>> {
+    let mut options = OpenOptions::new();
+    options.read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
+    match options.open(path) {
+        Ok(file) => Ok(Some(file)),
+        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENOTDIR)) => {
+            Ok(None)
+        }
+        // The path is a symlink, which Surus never creates here, or a socket.
+        Err(error) if matches!(error.raw_os_error(), Some(libc::ELOOP | libc::ENXIO)) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 #[cfg(test)]
@@ -89,6 +108,23 @@ mod tests {
             fs::set_permissions(&file, fs::Permissions::from_mode(mode)).expect("opened");
             assert_eq!(read(&file).expect("looked"), None, "{mode:o}");
         }
+    }
+
+    #[test]
+    fn only_group_access_to_own_file_is_removed() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("rest.pem");
+        remove_group_access(dir.path(), "rest.pem").expect("a missing file is no error");
+        write(&file, "key").expect("written");
+        let is_trusted_after = |mode| {
+            fs::set_permissions(&file, fs::Permissions::from_mode(mode)).expect("chmod");
+            remove_group_access(dir.path(), "rest.pem").expect("examined");
+            read(&file).expect("looked").is_some()
+        };
+        assert!(is_trusted_after(0o660));
+        assert!(!is_trusted_after(0o666));
+        fs::hard_link(&file, dir.path().join("other")).expect("linked");
+        assert!(!is_trusted_after(0o660));
     }
 
     /// This test needs root.

@@ -111,12 +111,13 @@ fn add(files: Files<'_>, path: &Path, lines: &str) -> Result<(), Problem> {
     change(files, path, |present| merge(present, lines))
 }
 
-/// Updates the password file under the lock. The file is removed if it becomes empty.
+/// Updates the password file under the lock. The file is removed if it becomes empty. A file that
+/// libpq would ignore is replaced even if its contents are right.
 fn change(files: Files<'_>, path: &Path, by: impl FnOnce(&str) -> String) -> Result<(), Problem> {
     let _lock = PassfileLock::take(files, path);
     let present = files.read(path)?.unwrap_or_default();
     let changed = by(&present);
-    if changed == present {
+    if changed == present && (present.is_empty() || files.is_private(path)) {
         return Ok(());
     }
     if changed.is_empty() { files.remove(path) } else { files.write_private(path, &changed) }
@@ -269,8 +270,16 @@ mod tests {
         std::fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o750)).expect("chmod");
         let server = Server { pgpass: dir.path().join("pgpass"), ..Server::example(dir.path()) };
         server.write_passfile("a:1:*:u:one\n").await.expect("written");
-        let written = std::fs::metadata(&server.pgpass).expect("there");
-        assert_eq!(written.permissions().mode() & 0o777, 0o600);
+        let mode =
+            || std::fs::metadata(&server.pgpass).expect("there").permissions().mode() & 0o777;
+        assert_eq!(mode(), 0o600);
+        // Kubernetes gives the group access to a volume with `fsGroup` at every start of the pod.
+        for (before, after) in [(0o660, 0o600), (0o604, 0o600), (0o400, 0o400)] {
+            let before = PermissionsExt::from_mode(before);
+            std::fs::set_permissions(&server.pgpass, before).expect("chmod");
+            server.write_passfile("a:1:*:u:one\n").await.expect("written");
+            assert_eq!(mode(), after);
+        }
     }
 
     /// Another daemon may hang while writing, so the lock is skipped after one second.
