@@ -9,6 +9,7 @@ use super::args::ClientOptions;
 use super::config_file::{Search, variable};
 use super::{Outcome, Stop};
 use surus_host::config;
+use surus_host::rest_client::is_local_host;
 pub use surus_host::rest_client::{
     ACTION_WAIT, Client, Response, base, configured_endpoints, is_listening, local_endpoints, parse,
 };
@@ -80,18 +81,39 @@ fn address(url: &str) -> Outcome<(String, Option<String>)> {
 
 /// Loads the configuration from the first source that applies.
 ///
-/// The system file is not read for an explicit target, which may belong to another cluster and must
-/// not receive this cluster's credentials.
+/// As for the daemon, the variables complete the system file. That file is not used for an explicit
+/// target or for variables that address another daemon. Either may belong to another cluster and
+/// must not receive this cluster's credentials.
 fn load(search: &Search, option: Option<&Path>, has_target: bool) -> Outcome<Option<Config>> {
     if let Some(path) = search.patronictl_file(option) {
         return load_named(&path).map(Some);
     }
-    let environment = config::load_environment().transpose().map_err(error_message)?;
-    let has_address = environment.as_ref().is_some_and(|it| !configured_endpoints(it).is_empty());
-    if has_target || has_address {
-        return Ok(environment);
+    let environment = config::load_environment().transpose().map_err(error_message);
+    if has_target {
+        return environment;
     }
-    search.client_default()?.map_or(Ok(environment), |path| load_named(&path).map(Some))
+    let variables = environment.as_ref().ok().and_then(Option::as_ref);
+    let with_address = variables.filter(|it| !configured_endpoints(it).is_empty());
+    let path = match search.client_default() {
+        Ok(Some(path)) => path,
+        Err(error) if with_address.is_none() => return Err(error),
+        // Variables with an address suffice for an OS user who cannot read the file.
+        _ => return environment,
+    };
+    let combined = load_named(&path)?;
+    match with_address {
+        Some(variables) if addresses_another_daemon(variables, &combined) => environment,
+        _ => Ok(Some(combined)),
+    }
+}
+
+/// Returns true if the variables name no member, and give an address at which the daemon of the
+/// `combined` configuration does not listen.
+fn addresses_another_daemon(variables: &Config, combined: &Config) -> bool {
+    let address = &combined.restapi.connect_address;
+    let is_own =
+        || address.port == combined.restapi.listen.port && is_local_host(&address.to_string());
+    variables.name.is_empty() && variables.restapi.connect_address.port > 0 && !is_own()
 }
 
 /// Loads the settings that a client needs, either from a node's configuration file or from a file
@@ -164,6 +186,25 @@ mod tests {
         assert!(has_credentials(None, false));
         assert!(!has_credentials(None, true));
         assert!(has_credentials(Some(file.as_path()), true));
+    }
+
+    #[test]
+    fn variables_complete_system_file_unless_they_address_another_daemon() {
+        let file = [("surus.yml".to_owned(), "restapi: {listen: '127.0.0.1:8008'}".to_owned())];
+        for (name, address, is_other) in [
+            ("", "127.0.0.1:8008", false),
+            ("", "127.0.0.1:8009", true),
+            // A container can publish its port under another number.
+            ("pg1", "127.0.0.1:8011", false),
+        ] {
+            let variables = [("PATRONI_NAME", name), ("PATRONI_RESTAPI_CONNECT_ADDRESS", address)];
+            let variables = variables.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+            let read = |parts: &[(String, String)]| {
+                let reading = surus_pure::config::read_for_client(Path::new(""), parts, &variables);
+                reading.config.expect("the configuration is valid")
+            };
+            assert_eq!(addresses_another_daemon(&read(&[]), &read(&file)), is_other, "{address}");
+        }
     }
 
     /// Spec: SEC-28.

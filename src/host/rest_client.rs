@@ -26,7 +26,6 @@ use ureq::http::Request;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectProxyConnector, Connector};
 
-use self::endpoints::is_local_host;
 use self::local_socket::Local;
 use self::pinning::Pins;
 use self::tcp::Tcp;
@@ -37,7 +36,7 @@ use surus_pure::patroni::auth::{basic, roles};
 use surus_pure::patroni::format::python_json;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-pub use self::endpoints::{base, configured_endpoints, local_endpoints};
+pub use self::endpoints::{base, configured_endpoints, is_local_host, local_endpoints};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(5);

@@ -42,7 +42,7 @@ pub fn base(url: &str) -> String {
 }
 
 /// Returns true if `host:port` is on this host, so that a request does not cross the network.
-pub(super) fn is_local_host(at: &str) -> bool {
+pub fn is_local_host(at: &str) -> bool {
     let resolved: Vec<SocketAddr> = at.to_socket_addrs().into_iter().flatten().collect();
     !resolved.is_empty() && resolved.iter().all(is_local_address)
 }
