@@ -20,6 +20,11 @@ const RESTART_DELAY_MIN: Duration = Duration::from_secs(1);
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Uptime after which a daemon's restart delay is reset to the minimum.
 const STABLE_UPTIME: Duration = Duration::from_secs(30);
+/// Maximum time for which the leader's daemon stays down. A daemon that returns within `ttl` keeps
+/// the lease, so an earlier restart would prevent the failover that the user wants to see.
+const FAILOVER_WAIT_MAX: Duration = Duration::from_secs(60);
+/// The smallest cluster that has a majority without its leader.
+pub(super) const FAILOVER_NODES_MIN: usize = 3;
 /// A log file larger than this at startup is rotated to `surus.log.1`.
 const LOG_BYTES_MAX: u64 = 16 << 20;
 
@@ -32,6 +37,8 @@ struct Daemon {
     /// Time of the next start. Used only while no child process is running.
     due: Instant,
     consecutive_exits: u32,
+    /// Whether this node is the most recent leader of a cluster that can fail over.
+    is_leader: bool,
 }
 
 /// The state of a daemon as shown in the table.
@@ -57,6 +64,7 @@ impl Fleet {
             started: now,
             due: now,
             consecutive_exits: 0,
+            is_leader: false,
             node,
         };
         Fleet { program, daemons: plan.names().into_iter().map(daemon).collect() }
@@ -77,6 +85,17 @@ impl Fleet {
     pub fn crash_looping_node(&self, starts: u32) -> Option<&str> {
         let found = self.daemons.iter().find(|daemon| daemon.consecutive_exits >= starts);
         found.map(|daemon| daemon.node.as_str())
+    }
+
+    /// Records the current leader. If the former leader's daemon is down, it becomes due.
+    pub(super) fn set_leader(&mut self, leader: &str, now: Instant) {
+        let can_fail_over = self.daemons.len() >= FAILOVER_NODES_MIN;
+        for daemon in &mut self.daemons {
+            if daemon.is_leader && daemon.node != leader {
+                daemon.due = now;
+            }
+            daemon.is_leader = can_fail_over && daemon.node == leader;
+        }
     }
 
     /// Reaps exited daemons and starts those that are due. Returns the messages to report.
@@ -136,10 +155,13 @@ impl Daemon {
     fn schedule_restart(&mut self, status: ExitStatus, now: Instant) -> String {
         let was_stable = now.duration_since(self.started) >= STABLE_UPTIME;
         self.consecutive_exits = if was_stable { 1 } else { self.consecutive_exits + 1 };
-        let restart_delay = self.restart_delay();
+        let (restart_delay, when) = match self.is_leader {
+            true => (FAILOVER_WAIT_MAX, "after the failover, at the latest in"),
+            false => (self.restart_delay(), "in"),
+        };
         self.due = now + restart_delay;
         format!(
-            "The daemon of {} {}; restarting it in {} s.",
+            "The daemon of {} {}; restarting it {when} {} s.",
             self.node,
             describe_exit(status, &self.log),
             restart_delay.as_secs()
@@ -231,20 +253,47 @@ fn last_line(log: &Path) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// Otherwise a daemon that is killed occasionally would be restarted later each time and would
-    /// eventually terminate the demo.
-    #[test]
-    fn long_uptime_resets_restart_delay() {
-        let (now, nowhere) = (Instant::now(), PathBuf::from("/nowhere"));
-        let mut daemon = Daemon {
-            node: "n1".into(),
-            config: nowhere.clone(),
-            log: nowhere,
+    fn daemon(node: &str, now: Instant) -> Daemon {
+        Daemon {
+            node: node.into(),
+            config: "/nowhere".into(),
+            log: "/nowhere".into(),
             child: None,
             started: now,
             due: now,
             consecutive_exits: 0,
+            is_leader: false,
+        }
+    }
+
+    #[test]
+    fn killed_leader_stays_down_until_another_node_leads() {
+        let now = Instant::now();
+        let killed = |nodes: &[&str]| {
+            let daemons = nodes.iter().map(|node| daemon(node, now)).collect();
+            let mut fleet = Fleet { program: PathBuf::new(), daemons };
+            fleet.set_leader("n1", now);
+            for daemon in &mut fleet.daemons {
+                daemon.schedule_restart(ExitStatus::from_raw(9), now);
+            }
+            fleet
         };
+        let delays = |fleet: &Fleet| [0, 1].map(|index| fleet.daemons[index].due - now);
+        assert_eq!(delays(&killed(&["n1", "n2"])), [RESTART_DELAY_MIN; 2]);
+        let mut fleet = killed(&["n1", "n2", "n3"]);
+        // The last response of the killed daemon may still arrive.
+        fleet.set_leader("n1", now);
+        assert_eq!(delays(&fleet), [FAILOVER_WAIT_MAX, RESTART_DELAY_MIN]);
+        fleet.set_leader("n3", now);
+        assert_eq!(delays(&fleet), [Duration::ZERO, RESTART_DELAY_MIN]);
+    }
+
+    /// Otherwise a daemon that is killed occasionally would be restarted later each time and would
+    /// eventually terminate the demo.
+    #[test]
+    fn long_uptime_resets_restart_delay() {
+        let now = Instant::now();
+        let mut daemon = daemon("n1", now);
         let mut killed_at = |now: Instant| {
             daemon.schedule_restart(ExitStatus::from_raw(9), now);
             (daemon.consecutive_exits, daemon.due - now)

@@ -20,8 +20,8 @@ pub mod screen;
 pub mod signals;
 pub mod watch;
 
-use cluster_view::Picture;
-use daemons::Fleet;
+use cluster_view::{Picture, Row};
+use daemons::{DaemonView, FAILOVER_NODES_MIN, Fleet};
 use directory::DemoDir;
 use plan::Plan;
 use screen::Screen;
@@ -102,6 +102,8 @@ struct Demo {
     started: Instant,
     writable_reported: bool,
     complete_reported: bool,
+    /// The most recently printed instruction for causing a failover.
+    failover_hint: String,
 }
 
 impl Demo {
@@ -121,6 +123,7 @@ impl Demo {
             started: Instant::now(),
             writable_reported: false,
             complete_reported: false,
+            failover_hint: String::new(),
         })
     }
 
@@ -149,6 +152,9 @@ impl Demo {
                 self.screen.print_message(&line);
             }
         }
+        if let Some(leader) = self.picture.leader() {
+            self.fleet.set_leader(leader, Instant::now());
+        }
         let rows = self.picture.rows(&self.fleet.daemons(Instant::now()));
         if !self.writable_reported && self.picture.leader().is_some() {
             self.writable_reported = true;
@@ -163,6 +169,11 @@ impl Demo {
             self.screen
                 .print_message(&format!("All {} nodes are up after {seconds:.1} s.", rows.len()));
             self.screen.print_message(&self.place.plan.suggested_commands());
+        }
+        let hint = self.picture.leader().and_then(|leader| failover_hint(&rows, leader));
+        if let Some(hint) = hint.filter(|hint| *hint != self.failover_hint) {
+            self.screen.print_message(&hint);
+            self.failover_hint = hint;
         }
         self.screen.show(&rows, self.complete_reported);
     }
@@ -198,6 +209,22 @@ fn introduction(plan: &Plan) -> String {
     )
 }
 
+/// Returns the instruction for causing a failover, or `None` until all replicas are streaming.
+fn failover_hint(rows: &[Row], leader: &str) -> Option<String> {
+    if !rows.iter().all(|row| row.name == leader || row.state == "streaming") {
+        return None;
+    }
+    if rows.len() < FAILOVER_NODES_MIN {
+        return Some(format!("A failover needs at least {FAILOVER_NODES_MIN} nodes; see --nodes."));
+    }
+    match rows.iter().find(|row| row.name == leader)?.daemon {
+        DaemonView::Runs { pid } => {
+            Some(format!("To cause a failover, kill the daemon of {leader}: kill -KILL {pid}"))
+        }
+        DaemonView::StartsIn { .. } => None,
+    }
+}
+
 fn exit_message(dir_argument: &str) -> String {
     format!("Stopped. Run `{} demo{dir_argument}` to resume this cluster.", plan::program())
 }
@@ -208,6 +235,27 @@ pub use crate::compat::current::demo::*;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failover_hint_names_leaders_daemon_once_replicas_stream() {
+        let row = |(name, state, pid): (&str, &str, u32)| Row {
+            name: name.into(),
+            port: 0,
+            daemon: DaemonView::Runs { pid },
+            role: String::new(),
+            state: state.into(),
+            timeline: None,
+            lag_bytes: None,
+            sentence: String::new(),
+            build: None,
+        };
+        let mut rows =
+            [("n1", "streaming", 11), ("n2", "running", 12), ("n3", "starting", 13)].map(row);
+        assert_eq!(failover_hint(&rows, "n2"), None);
+        assert!(failover_hint(&rows[..2], "n2").is_some_and(|hint| hint.contains("--nodes")));
+        rows[2].state = "streaming".into();
+        assert!(failover_hint(&rows, "n2").is_some_and(|hint| hint.ends_with("kill -KILL 12")));
+    }
 
     /// When the demo is started by `scripts/demo`, `surus` is not on the shell's PATH.
     #[test]
