@@ -1,10 +1,35 @@
 # Prometheus alert rules for Surus. Add this file to `rule_files`; docs/monitoring.md has the
 # matching scrape configuration, whose job is named `surus`.
+#
+# A series can disappear with the failure that it describes, and a comparison with a missing series
+# has no result. The rules therefore exclude the healthy state with `unless`.
 groups:
   - name: surus
     rules:
+      - alert: SurusClusterDown
+        # A cluster is remembered for a week while it has a target, and otherwise for an hour.
+        expr: >
+          group by (scope) (
+            last_over_time(surus_writable[1h])
+            or (last_over_time(surus_writable[7d]) and on (job, instance) up == 0)
+          ) unless on (scope) surus_writable
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: No member of cluster {{ $labels.scope }} is responding.
+          action: Check the hosts and the network, then `systemctl status surus`.
+
+      - alert: SurusNoMetrics
+        # This covers a cluster that Prometheus has never reached or no longer remembers.
+        expr: absent(surus_writable) unless on () ALERTS{alertname="SurusClusterDown"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus has no metrics of any Surus member.
+          action: Check the targets in Prometheus, then `systemctl status surus` on the hosts.
+
       - alert: SurusNoPrimary
-        expr: max by (scope) (surus_writable + patroni_standby_leader) == 0
+        expr: max by (scope) (surus_writable) == 0 unless on (scope) patroni_standby_leader == 1
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -34,12 +59,23 @@ groups:
           summary: The Surus daemon at {{ $labels.instance }} is not responding.
           action: Check the host, then `systemctl status surus`.
 
+      - alert: SurusMemberMissing
+        # Service discovery removes the target of a deleted machine or pod, and with it `up`.
+        expr: >
+          group by (scope, name) (last_over_time(surus_writable[1h]) unless on (job, instance) up)
+          unless on (scope, name) surus_writable
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Member {{ $labels.name }} of {{ $labels.scope }} is no longer a scrape target.
+          action: Run `surus ctl list`. If the member was removed on purpose, the alert ends within an hour.
+
       - alert: SurusPostgresDown
         # The average also detects a server that runs briefly between crashes. A witness has no
         # PostgreSQL.
         expr: >
-          avg_over_time(patroni_postgres_running[2m]) < 0.5
-          and surus_witness == 0 and surus_replica_build == 0
+          avg_over_time(patroni_postgres_running[2m]) < 0.5 and patroni_postgres_running
+          unless surus_witness == 1 unless surus_replica_build == 1
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -47,8 +83,9 @@ groups:
           action: Run `surus doctor`, which shows PostgreSQL's error.
 
       - alert: SurusReplicaNotStreaming
-        # Exclude members with the tag `nostream` by name.
-        expr: patroni_replica == 1 and patroni_postgres_streaming == 0
+        # A replica that accepts no connections has no streaming metric. Exclude members with the
+        # tag `nostream` by name.
+        expr: patroni_replica == 1 unless patroni_postgres_streaming == 1 unless surus_replica_build == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -62,6 +99,14 @@ groups:
         annotations:
           summary: Replica {{ $labels.name }} is {{ $value | humanize1024 }}B behind the primary.
           action: Run `surus ctl why {{ $labels.name }}` to see whether it can be promoted.
+
+      - alert: SurusRemoteProblem
+        expr: max by (scope) (surus_remote_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Standby cluster {{ $labels.scope }} has a problem with the cluster that it follows.
+          action: Run `surus doctor`.
 
       - alert: SurusReplicaBuildFailing
         expr: surus_replica_build_attempt > 1
@@ -108,6 +153,13 @@ groups:
         annotations:
           summary: PostgreSQL on {{ $labels.name }} needs a restart to apply changed parameters.
           action: See docs/maintenance.md.
+
+      - alert: SurusRestoreDrillFailed
+        expr: max by (scope) (surus_restore_drill_failed) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: The last restore drill of {{ $labels.scope }} failed.
+          action: Run `surus doctor`, and see docs/backup.md.
 
       - alert: SurusCertificateExpiring
         expr: surus_certificate_not_after - time() < 14 * 86400
