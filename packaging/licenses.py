@@ -15,6 +15,12 @@ def cargo(*arguments: str) -> str:
     return subprocess.run(["cargo", *arguments, "--locked"], check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
+def host() -> str:
+    """Returns the platform for which Cargo builds. Only Cargo 1.91 and later accept `host-tuple` in its place."""
+    version = subprocess.run(["cargo", "-vV"], check=True, stdout=subprocess.PIPE, text=True).stdout
+    return version.partition("\nhost: ")[2].split()[0]
+
+
 def texts(directory: Path) -> list[str]:
     """Returns a library's license texts, including those of the code that it bundles."""
     files = [path for path in sorted(directory.rglob("*")) if LICENSE_FILE.match(path.name) and path.is_file()]
@@ -25,7 +31,7 @@ def main() -> None:
     tree = cargo("tree", "--package=surus", "--edges=normal,no-proc-macro", "--prefix=none")
     linked = {tuple(line.split()[:2]) for line in tree.splitlines()}
     users: dict[str, list[str]] = defaultdict(list, {APACHE: ["The Rust standard library (MIT OR Apache-2.0)"]})
-    for package in json.loads(cargo("metadata", "--format-version=1", "--filter-platform=host-tuple"))["packages"]:
+    for package in json.loads(cargo("metadata", "--format-version=1", f"--filter-platform={host()}"))["packages"]:
         # The packages of this workspace have no source.
         if not package["source"] or (package["name"], f"v{package['version']}") not in linked:
             continue

@@ -75,8 +75,10 @@ check_builds() {
     # libFuzzer is C++. The fuzz targets start with the versions that the workspace has locked.
     command -v c++ >/dev/null || scripts/install-postgresql g++
     cp Cargo.lock fuzz/Cargo.lock
-    check "${cargo[@]}" check --locked --bin surus
+    # The README names this version for scripts/test, scripts/demo and scripts/package.
+    check "${cargo[@]}" check --locked "${ALL_TESTS[@]}"
     check "${cargo[@]}" check --locked --bin surus --no-default-features
+    check env "PATH=$tools/rust-$version/bin:$PATH" sh -c 'packaging/licenses.py >/dev/null'
     check "${cargo[@]}" check --manifest-path fuzz/Cargo.toml --config profile.dev.opt-level=0
     check "$tools/actionlint/bin/actionlint"
 }

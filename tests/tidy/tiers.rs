@@ -18,6 +18,7 @@ impl Checkout {
         let stubs = "bin/cargo bin/shellcheck scripts/build-release scripts/check-test-filters \
                      scripts/install-conda scripts/install-patroni scripts/install-postgresql \
                      scripts/install-test-programs scripts/mutations tests/package/run.py \
+                     packaging/licenses.py \
                      target/conda/actionlint/bin/actionlint target/conda/rust-1.0/bin/cargo \
                      target/lint/bin/mypy target/lint/bin/ruff target/patroni/bin/python \
                      target/lint-js/node_modules/.bin/eslint target/lint-js/node_modules/.bin/tsc";
