@@ -74,7 +74,7 @@ lint() {
     wait "$installer" || { cat "$target/install.log" >&2; exit 1; }
     check shellcheck .ci/run .github/run-in-debian scripts/{benchmark,build-release,package,test,unpack-package} \
         scripts/install-{conda,patroni,test-programs} scripts/test-runner scripts/tiers/*.sh \
-        packaging/deb/{pre,post}{inst,rm}
+        packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh
     check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/patroni/migration benches/{copy,pooler}
     check "${mypy[@]}" "${python[@]}"
     check "${mypy[@]}" benches/copy

@@ -1,37 +1,25 @@
-"""Tests docs/recipes/container without a container engine.
+"""Tests the image of docs/recipes/container, as the Compose file runs it and as a restricted Kubernetes pod does."""
 
-systemd-nspawn runs the Dockerfile's commands on Debian with its PostgreSQL package, which stands in for the official
-image. It then runs the entry point as PID 1, with the settings that `docker-compose config` prints for each service.
-"""
-
+import contextlib
 import json
 import os
 import re
 import secrets
-import shutil
 import signal
 import subprocess
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from debian import ROOT, TARGET, output
-from lab import DATABASE_HOSTS, Host, Lab, wait_until
+import engine
+import image
+from debian import ROOT, TARGET, install_tools, output
+from engine import Container, Settings
+from image import RECIPE
+from lab import DATABASE_HOSTS, Lab, wait_until
 
-RECIPE = ROOT / "docs/recipes/container"
-# Leaves what the official image has: the server without a cluster, and a home directory that any user can write to.
-BASE_IMAGE = """
-mkdir -p /etc/postgresql-common/createcluster.d
-echo 'create_main_cluster = false' >/etc/postgresql-common/createcluster.d/image.conf
-DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-install-recommends postgresql
-chmod 1777 /var/lib/postgresql
-"""
-
-
-def dockerfile() -> dict[str, str]:
-    """Returns the argument of each instruction."""
-    lines = re.findall(r"^([A-Z]+) (.*)$", (RECIPE / "Dockerfile").read_text().replace("\\\n", ""), re.MULTILINE)
-    assert [name for name, _ in lines] == ["ARG", "FROM", "RUN", "USER", "STOPSIGNAL", "ENTRYPOINT", "CMD"], lines
-    return dict(lines)
+VOLUME = "/var/lib/postgresql"
+FS_GROUP = 2000
 
 
 def compose_services() -> Any:
@@ -45,77 +33,76 @@ def compose_services() -> Any:
     return json.loads(output("env", *passwords, *command))["services"]
 
 
-class Container(Host):
-    """A service of the Compose file. Only its volume outlives it."""
+def make_directory(path: Path, uid: int, gid: int, mode: int) -> Path:
+    path.mkdir(parents=True)
+    os.chown(path, uid, gid)
+    path.chmod(mode)
+    return path
 
-    def __init__(self, name: str, lab: Lab, service: Any) -> None:
-        super().__init__(name, lab.directory, lab.switch)
-        self.service = service
-        self.environment = [f"{key}={value}" for key, value in service["environment"].items()]
-        self.environment.append("PGDATA=/var/lib/postgresql/18/docker")
-        (volume,) = service["volumes"]
-        self.volume = f"{lab.directory / 'shared' / volume['source']}:{volume['target']}"
-        output("cp", "-aT", f"{lab.directory}/app/files{volume['target']}", self.volume.partition(":")[0])
 
-    def up(self) -> None:
-        self.power_off()
-        shutil.rmtree(self.directory, ignore_errors=True)
-        self.create(None)
-        image = dockerfile()
-        options = [f"--user={image['USER']}", f"--bind={self.volume}"]
-        # The image has this directory, but systemd-nspawn mounts an empty /run.
-        options.append("--tmpfs=/run/postgresql:mode=3777")
-        # This file stands in for the engine's name server.
-        options.append(f"--bind-ro={self.directory.parent / 'hosts'}:/etc/hosts")
-        options += [f"--setenv={variable}" for variable in self.environment]
-        command = json.loads(image["ENTRYPOINT"]) + json.loads(image["CMD"])
-        self.process = self.start([*options, *command], layers="../app/files:../tree")
-        wait_until(f"{self.name} has started", lambda: self.init_pid() and self.daemon())
+def compose_settings(name: str, service: Any, directory: Path) -> Settings:
+    """pg1 runs as the image's user, pg2 with `user: 1000`, and pg3 as root."""
+    assert "ulimits" not in service, "an engine that cannot raise limits would not start the container"
+    assert [volume["target"] for volume in service["volumes"]] == [VOLUME]
+    # A new volume has the owner and the mode of the image's directory. pg3 has a bind mount that the engine created.
+    volume = make_directory(directory / "volume", *((0, 0, 0o755) if name == "pg3" else (999, 999, 0o1777)))
+    return Settings(service["environment"], {VOLUME: volume}, user={"pg2": (1000, 0), "pg3": (0, 0)}.get(name))
 
-    def login(self, command: str | None) -> list[str]:
-        """Runs the command as `docker compose exec` would."""
-        user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups"]
-        environment = ["env", "--ignore-environment", "PATH=/usr/bin", *self.environment]
-        return ["nsenter", "--all", f"--target={self.init_pid()}", *user, *environment, "sh", "-c", command or "sh"]
 
-    def daemon(self) -> str:
-        found = self.attempt("pgrep --parent 1 --full '^surus run'")
-        return found.stdout.strip() if found.returncode == 0 else ""
+def pod_settings(name: str, service: Any, directory: Path) -> Settings:
+    """The root file system is read-only, and the passwords are files of a Secret. UID 65534 has another name."""
+    secret = make_directory(directory / "secret/..data", 0, FS_GROUP, 0o2755).parent
+    environment: dict[str, str] = {}
+    for variable, value in service["environment"].items():
+        if not variable.endswith("_PASSWORD"):
+            environment[variable] = value
+            continue
+        key = variable.split("_")[1].lower()
+        (secret / "..data" / key).write_text(value)
+        (secret / "..data" / key).chmod(0o440)
+        (secret / key).symlink_to(f"..data/{key}")
+    text = (RECIPE / "surus.yml").read_text()
+    text = re.sub(r"(\w+): (\{username: \w+)", r"\1: \2, password_file: /run/secrets/\1", text)
+    text = text.replace("username: admin", "username: admin\n    password_file: /run/secrets/restapi")
+    text = text.replace("\nraft:\n", "\nraft:\n  password_file: /run/secrets/raft\n")
+    config_map = make_directory(directory / "config", 0, FS_GROUP, 0o2755)
+    (config_map / "surus.yml").write_text(text)
+    mounts = {
+        VOLUME: make_directory(directory / "volume", 0, FS_GROUP, 0o2775),
+        "/run/postgresql": make_directory(directory / "sockets", 0, FS_GROUP, 0o2777),
+        "/run/secrets": secret,
+        "/etc/surus": config_map,
+    }
+    uid = 65534 if name == "pg3" else 1000680000
+    return Settings(environment, mounts, user=(uid, 0), groups=[FS_GROUP], is_read_only=True)
 
-    def signal(self, number: int) -> None:
-        os.kill(int(self.init_pid() or ""), number)
 
-    def is_primary(self) -> bool:
-        # A suspended server accepts a connection but does not answer.
-        return self.attempt("psql -Atc 'SELECT pg_is_in_recovery()' connect_timeout=5").stdout == "f\n"
+def psql(container: Container, sql: str) -> subprocess.CompletedProcess[str]:
+    # Peer authentication refuses root. A suspended server accepts a connection but does not answer.
+    user = "" if container.uid else "setpriv --reuid=postgres "
+    return container.attempt(f"{user}psql -qAtc '{sql}' connect_timeout=5")
 
-    def log(self) -> str:
-        return (self.directory / "console.log").read_text(errors="replace")
+
+def is_primary(container: Container) -> bool:
+    return psql(container, "SELECT pg_is_in_recovery()").stdout == "f\n"
 
 
 class Project:
-    """The three services."""
+    """The three containers."""
 
-    def __init__(self, lab: Lab, package: Path) -> None:
-        self.lab = lab
-        self.build_image(package)
+    def __init__(self, lab: Lab, settings: Callable[[str, Any, Path], Settings]) -> None:
         services = compose_services()
-        self.containers = [Container(name, lab, services[name]) for name in DATABASE_HOSTS]
-
-    def build_image(self, package: Path) -> None:
-        context = shutil.copytree(RECIPE, self.lab.directory / "context")
-        shutil.copy(package, context)
-        mount, _, command = dockerfile()["RUN"].partition(" ")
-        builder = self.lab.hosts["app"]
-        builder.create(None)
-        options = [f"--bind-ro={context}:{mount.removeprefix('--mount=type=bind,target=')}"]
-        status = builder.start([*options, "sh", "-ec", BASE_IMAGE + command]).wait()
-        builder.power_off()
-        assert status == 0, (builder.directory / "console.log").read_text()
+        # This file stands in for the engine's name server.
+        self.hosts_file = lab.directory / "hosts"
+        self.containers = [
+            Container(name, lab, settings(name, services[name], lab.directory / name)) for name in DATABASE_HOSTS
+        ]
+        for container in self.containers:
+            container.settings.mounts["/etc/hosts"] = self.hosts_file
 
     def up(self, containers: list[Container]) -> None:
         lines = [f"{container.address} {container.name}\n" for container in self.containers]
-        (self.lab.directory / "hosts").write_text("127.0.0.1 localhost\n" + "".join(lines))
+        self.hosts_file.write_text("127.0.0.1 localhost\n" + "".join(lines))
         for container in containers:
             container.up()
         self.wait_until_healthy()
@@ -126,17 +113,36 @@ class Project:
 
     def primary(self, excluding: Container | None = None) -> Container:
         candidates = [container for container in self.containers if container is not excluding]
-        wait_until("there is a primary", lambda: any(map(Container.is_primary, candidates)))
-        return next(filter(Container.is_primary, candidates))
+        wait_until("there is a primary", lambda: any(map(is_primary, candidates)))
+        return next(filter(is_primary, candidates))
+
+
+def stop(container: Container) -> None:
+    container.signal(signal.Signals[container.image["StopSignal"]])
+    assert container.process.wait(120) == 0
+
+
+def test_commands(project: Project) -> None:
+    """`surus ctl` can make changes in every container. A switchover also needs the other members' REST password."""
+    for number, container in enumerate(project.containers):
+        container.run("surus doctor --check")
+        container.run(f"surus ctl edit-config -p work_mem={number + 5}MB --force --strict")
+        assert f"work_mem: {number + 5}MB" in container.run("surus ctl show-config")
+    old = project.primary()
+    new = next(container for container in project.containers if container is not old)
+    new.run(f"surus ctl switchover --candidate {new.name} --force --strict")
+    assert project.primary(excluding=old) is new
+    project.wait_until_healthy()
 
 
 def test_reaping(project: Project) -> None:
     """The backends of a killed postmaster become children of PID 1."""
     primary = project.primary()
-    postmaster = primary.run("head -n 1 /var/lib/postgresql/main/postmaster.pid")
-    backends = primary.run(f"pgrep --delimiter , --parent {postmaster}")
+    postmaster = primary.run(f"head -n 1 {VOLUME}/main/postmaster.pid")
+    backends = primary.run(f"grep -ls '^PPid:.{postmaster}$' /proc/[0-9]*/status; true").split()
+    assert backends
     primary.run(f"kill -KILL {postmaster}")
-    wait_until("the backends are reaped", lambda: primary.attempt(f"ps --pid {backends}").returncode == 1)
+    wait_until("the backends are reaped", lambda: not primary.attempt(f"ls {' '.join(backends)} 2>/dev/null").stdout)
     project.primary()
     project.wait_until_healthy()
 
@@ -145,10 +151,11 @@ def test_guard(project: Project) -> None:
     """The guard suspends the primary of a frozen daemon. The container then ends with its daemon."""
     old = project.primary()
     daemon = old.daemon()
-    old.run(f"kill -STOP {daemon}")
+    assert daemon
+    os.kill(daemon, signal.SIGSTOP)
     project.primary(excluding=old)
-    assert not old.is_primary(), "two containers accept writes"
-    old.attempt(f"kill -KILL {daemon}")
+    assert not is_primary(old), "two containers accept writes"
+    os.kill(daemon, signal.SIGKILL)
     assert old.process.wait(60) == 128 + signal.SIGKILL
     project.up([old])
 
@@ -158,9 +165,8 @@ def test_signals_and_new_address(project: Project) -> None:
     reloads = old.log().count("reload")
     old.signal(signal.SIGHUP)
     wait_until("the configuration is reloaded", lambda: old.log().count("reload") > reloads)
-    old.run("psql -c 'CREATE TABLE kept AS SELECT 1'")
-    old.signal(signal.Signals[dockerfile()["STOPSIGNAL"]])
-    assert old.process.wait(120) == 0
+    psql(old, "CREATE TABLE kept AS SELECT 1").check_returncode()
+    stop(old)
     project.primary(excluding=old)
     old.address = "10.0.0.21"
     project.up([old])
@@ -174,24 +180,53 @@ def test_all_addresses_change(project: Project) -> None:
     for container, address in zip(project.containers, addresses[1:] + addresses[:1], strict=True):
         container.address = address
     project.up(project.containers)
-    assert project.primary().run("psql -Atc 'TABLE kept'") == "1"
+    assert psql(project.primary(), "TABLE kept").stdout == "1\n"
 
 
-def test(package: Path) -> None:
+def test_rolling_update(project: Project) -> None:
+    """Before each start of a pod, Kubernetes gives `fsGroup` read and write access to everything in the volume."""
+    for container in sorted(project.containers, key=is_primary):
+        volume = container.settings.mounts[VOLUME]
+        certificate = (volume / "surus/rest.pem").read_text()
+        stop(container)
+        output("chgrp", "-R", str(FS_GROUP), volume)
+        output("chmod", "-R", "g+rwX", volume)
+        output("find", volume, "-type", "d", "-exec", "chmod", "g+s", "{}", "+")
+        project.up([container])
+        assert (volume / "surus/rest.pem").read_text() == certificate, "the REST certificate was replaced"
+
+
+@contextlib.contextmanager
+def network() -> Iterator[Lab]:
     lab = Lab(TARGET / "container-test")
-    lab.down()  # An earlier run may have been killed.
+
+    def down() -> None:
+        for host in lab.hosts.values():
+            engine.remove(host)
+        lab.down()
+
+    down()  # An earlier run may have been killed.
     try:
         lab.create()
-        project = Project(lab, package)
-        project.up(project.containers)
-        for container in project.containers:
-            container.run("surus doctor --check")
-        for case in [test_reaping, test_guard, test_signals_and_new_address, test_all_addresses_change]:
-            print(case.__name__, flush=True)
-            case(project)
+        yield lab
     except Exception:
         for log in lab.directory.glob("pg*/console.log"):
             print(f"\n== {log}", *log.read_text(errors="replace").splitlines()[-40:], sep="\n")
         raise
     finally:
-        lab.down()
+        down()
+
+
+def test(package: Path) -> None:
+    install_tools({"runc": "runc", "pgrep": "procps"})
+    image.build(package)
+    for settings, cases in [
+        (compose_settings, [test_commands, test_reaping, test_signals_and_new_address, test_all_addresses_change]),
+        (pod_settings, [test_commands, test_rolling_update, test_guard]),
+    ]:
+        with network() as lab:
+            project = Project(lab, settings)
+            project.up(project.containers)
+            for case in cases:
+                print(f"{settings.__name__}: {case.__name__}", flush=True)
+                case(project)

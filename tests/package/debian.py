@@ -55,25 +55,30 @@ def install_tools(tools: dict[str, str]) -> None:
         output("env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "--no-install-recommends", *missing)
 
 
+def suite() -> str:
+    """Returns this machine's Debian release. A debug build is linked against its C library."""
+    return platform.freedesktop_os_release()["VERSION_CODENAME"]
+
+
 def bare_tree() -> Path:
     """Returns the tree, which is built once for each Debian release and each version of the recipe."""
     install_tools(TOOLS)
-    # A debug build is linked against this machine's C library, so the hosts run the same release.
-    suite = platform.freedesktop_os_release()["VERSION_CODENAME"]
     recipe = hashlib.sha256((INSTALLED + CUSTOMIZE).encode()).hexdigest()[:8]
-    tree = TARGET / "debian-trees" / f"{suite}-{recipe}"
+    tree = TARGET / "debian-trees" / f"{suite()}-{recipe}"
     if not tree.exists():
         print(f"Building a bare Debian tree in {tree}", flush=True)
         partial = tree.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
         partial.mkdir(parents=True)
-        bootstrap(suite, partial)
+        bootstrap(partial, f"--include={INSTALLED}", f"--customize-hook={CUSTOMIZE}")
+        (partial / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/mirror ./\n")
+        output("chroot", partial, "apt-get", "update")
         partial.rename(tree)
     return tree
 
 
-def bootstrap(suite: str, tree: Path) -> None:
-    """Downloads the packages with this machine's apt settings, then points apt at the tree's own mirror."""
+def bootstrap(tree: Path, *arguments: str) -> None:
+    """Runs mmdebstrap with this machine's apt settings and further `arguments`. The tree keeps none of the settings."""
     output("apt-get", "update")
     line = "deb $(REPO_URI) $(RELEASE) $(COMPONENT)"
     sources = output("apt-get", "indextargets", "--format", line, "Origin: Debian", "Identifier: Packages")
@@ -83,11 +88,9 @@ def bootstrap(suite: str, tree: Path) -> None:
     options = [f"--aptopt={setting}" for setting in settings if "Proxy" in setting or "::Check-" in setting]
     # In a mount namespace, an interrupted build cannot leave /dev or /proc mounted in the tree.
     output(
-        *["unshare", "--mount", "mmdebstrap", "--quiet", "--mode=root", "--variant=minbase"],
-        *[f"--include={INSTALLED}", f"--customize-hook={CUSTOMIZE}", *options],
-        *[suite, str(tree), *sorted(set(sources.splitlines()))],
+        *["unshare", "--mount", "mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", *arguments, *options],
+        *[suite(), str(tree), *sorted(set(sources.splitlines()))],
     )
     (tree / "etc/apt/apt.conf.d/99mmdebstrap").unlink(missing_ok=True)
-    (tree / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/mirror ./\n")
+    (tree / "etc/apt/sources.list").write_text("")
     (tree / "etc/resolv.conf").write_text("")
-    output("chroot", tree, "apt-get", "update")

@@ -26,6 +26,7 @@ def test_tarball(host: Host, tarball: Path, commands: list[str]) -> None:
     host.upload(tarball)
     for command in commands:
         host.run(command)
+    assert host.run("apt-mark showauto '^postgresql'") == "", "apt autoremove could remove PostgreSQL"
     assert host.run("man --where surusctl").startswith("/usr/local/")
     start_node(host, "/var/lib/postgresql/main")
     host.run("sudo systemctl disable --now surus")

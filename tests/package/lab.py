@@ -25,16 +25,16 @@ DATABASE_HOSTS = ["pg1", "pg2", "pg3"]
 # Runs in the host's directory and in a new mount namespace, so the mounts disappear with the host.
 BOOT = """
 set -e
-cgroup=$1 name=$2 network=$3 layers=$4
-shift 4
+cgroup=$1 name=$2 network=$3
+shift 3
 echo $$ >"$cgroup/cgroup.procs"
 # The host gets only the cgroup v2 hierarchy, even if this machine also has v1 controllers.
 mount --bind "$cgroup/.." /sys/fs/cgroup
-mount -t overlay -o lowerdir=$layers,upperdir=files,workdir=overlay overlay mount
+mount -t overlay -o lowerdir=../tree,upperdir=files,workdir=overlay overlay mount
 if [ -e disk.img ]; then mount -o loop,X-mount.mkdir disk.img mount/var/lib/postgresql; fi
 mkdir -p /run/systemd/nspawn
 mount -t tmpfs tmpfs /run/systemd/nspawn
-exec systemd-nspawn --directory=mount --machine="$name" --network-namespace-path="/run/netns/$network" \
+exec systemd-nspawn --boot --directory=mount --machine="$name" --network-namespace-path="/run/netns/$network" \
     --register=no --keep-unit --settings=no --link-journal=no --resolv-conf=off --timezone=off --console=read-only "$@"
 """
 
@@ -94,8 +94,8 @@ class Host:
                 return next(filter(is_init, (self.cgroup / directory / "cgroup.procs").read_text().split()))
         return None
 
-    def start(self, arguments: list[str], layers: str = "../tree") -> subprocess.Popen[bytes]:
-        """Connects the host and runs systemd-nspawn with further `arguments`, on the read-only `layers`."""
+    def connect(self) -> None:
+        """Creates the host's network namespace."""
         output("ip", "netns", "add", self.network)
         output("ip", "-n", self.switch, "link", "add", self.name, "type", "veth", "peer", "eth0", "netns", self.network)
         output("ip", "-n", self.switch, "link", "set", self.name, "master", "bridge0", "up")
@@ -104,11 +104,13 @@ class Host:
         output("ip", "-n", self.network, "link", "set", "eth0", "address", mac, "up")
         output("ip", "-n", self.network, "address", "add", f"{self.address}/24", "dev", "eth0")
         output("ip", "-n", self.network, "link", "set", "lo", "up")
-        self.cgroup.mkdir()
-        command = ["unshare", "--mount", "sh", "-c", BOOT, "boot", str(self.cgroup), self.name, self.network, layers]
+
+    def start(self, command: list[str]) -> subprocess.Popen[bytes]:
+        """Connects the host and starts the `command` that runs it."""
+        self.connect()
         with (self.directory / "console.log").open("a") as log:
             return subprocess.Popen(
-                command + arguments,
+                command,
                 cwd=self.directory,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -120,12 +122,19 @@ class Host:
         if self.init_pid():
             return
         self.power_off()  # A host that shut itself down leaves its namespace and cgroup behind.
-        self.start(["--boot", f"--bind={self.directory.parent / 'shared'}:/srv/shared"])
+        self.cgroup.mkdir()
+        shared = f"--bind={self.directory.parent / 'shared'}:/srv/shared"
+        self.start(["unshare", "--mount", "sh", "-c", BOOT, "boot", str(self.cgroup), self.name, self.network, shared])
         try:
             wait_until(f"{self.name} has booted", self.has_booted)
         except TimeoutError:
             print((self.directory / "console.log").read_text(errors="replace"), file=sys.stderr)
             raise
+
+    def shut_down(self, command: str = "sudo poweroff") -> None:
+        # The command dies with its host, so it has no meaningful exit status.
+        self.attempt(command)
+        wait_until(f"{self.name} is off", lambda: not self.init_pid())
 
     def has_booted(self) -> bool:
         return bool(self.init_pid()) and self.attempt("systemctl is-active multi-user.target").returncode == 0

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Tests the packages on bare hosts (see lab.py). Needs root and Debian, and installs the tools that it needs.
 
-Runs docs/first-cluster.md and docs/recipes/haproxy.cfg as they are written, then upgrades, removes and purges the
-.deb. Also installs the tarball and the .rpm, and runs the container recipe.
+Runs docs/first-cluster.md and docs/recipes/haproxy.cfg as they are written, then updates and reboots the hosts,
+and removes and purges the .deb. Also installs the tarball and the .rpm, and runs the container recipe.
 """
 
 import argparse
@@ -22,6 +22,7 @@ from pathlib import Path
 import container
 import formats
 import page
+import routines
 from debian import ROOT, TARGET, install_tools, output
 from lab import DATABASE_HOSTS, Host, Lab, wait_until
 
@@ -64,6 +65,11 @@ class Cluster:
     def wait_for_both_replicas(self) -> None:
         self.primary().run("sudo surus ctl wait streaming=2 --timeout 120")
 
+    def pids(self) -> list[str]:
+        """Returns the PIDs of each member's postmaster and daemon."""
+        command = f"sudo head -n 1 {DATA_DIR}/postmaster.pid && systemctl show --value --property=MainPID surus"
+        return [host.run(command) for host in self.members]
+
     def haproxy_servers(self, proxy: str) -> list[str]:
         """Returns the servers to which HAProxy sends new connections."""
         rows = csv.DictReader(self.app.attempt("curl --silent 'http://127.0.0.1:7000/;csv'").stdout.splitlines())
@@ -102,9 +108,7 @@ def run_command(cluster: Cluster, command: page.Command) -> None:
             hosts = [cluster.lab.hosts[name]]
     print(f"{command.where}$ {command.text}", flush=True)
     if "poweroff" in command.text:
-        # The command dies with its host, so it has no meaningful exit status.
-        hosts[0].attempt(command.text)
-        wait_until(f"{hosts[0].name} is off", lambda: not hosts[0].init_pid())
+        hosts[0].shut_down(command.text)
         hosts[0].power_off()
         return
     if "-p 5000" in command.text:
@@ -175,13 +179,12 @@ def test_contents(host: Host) -> None:
 
 def test_upgrade(cluster: Cluster, package: Path) -> None:
     step("Upgrade")
-    pids = f"sudo head -n 1 {DATA_DIR}/postmaster.pid && systemctl show --value --property=MainPID surus"
-    before = [host.run(pids) for host in cluster.members]
+    before = cluster.pids()
     for host in cluster.members:
         host.upload(package)
         host.run(f"sudo apt install -y ./{package.name}")
         assert host.run("dpkg-query --show surus").endswith("-2")
-    assert [host.run(pids) for host in cluster.members] == before, "the upgrade restarted PostgreSQL or the daemon"
+    assert cluster.pids() == before, "the upgrade restarted PostgreSQL or the daemon"
 
 
 def test_power_failure(cluster: Cluster) -> None:
@@ -194,10 +197,57 @@ def test_power_failure(cluster: Cluster) -> None:
     cluster.wait_for_both_replicas()
 
 
+def test_updates(cluster: Cluster) -> None:
+    step("apt autoremove, and a minor update of PostgreSQL")
+    before = cluster.pids()
+    for host in cluster.members:
+        routines.autoremove(host)
+    routines.update_minor_version(cluster.members)
+    assert cluster.pids() == before, "an update restarted PostgreSQL or the daemon"
+    cluster.primary().run("sudo surus ctl restart --rolling --force --strict")
+    cluster.wait_for_both_replicas()
+
+
+def test_reboot(cluster: Cluster) -> None:
+    """One host has a cluster of Debian's own on Surus's port, and one has such a cluster on another port."""
+    step("Reboot of every host")
+    conflicting, harmless, _ = cluster.members
+    routines.create_debian_cluster(conflicting, "main", 5432)
+    routines.create_debian_cluster(harmless, "other", 5433)
+    rows = cluster.query(5000, "SELECT count(*) FROM writes")
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(Host.shut_down, cluster.members))
+    for host in cluster.members:
+        host.power_on()
+    cluster.wait_for_both_replicas()
+    assert [routines.running_debian_clusters(host) for host in cluster.members] == [[], ["other"], []]
+    cluster.wait_for_haproxy()
+    assert cluster.query(5000, "SELECT count(*) FROM writes") == rows
+    routines.drop_debian_cluster(harmless, "other")
+
+    # Without Surus, the same cluster starts.
+    conflicting.run("sudo systemctl disable --now surus")
+    conflicting.run("sudo pg_ctlcluster $(ls /usr/lib/postgresql) main start")
+    assert routines.running_debian_clusters(conflicting) == ["main"]
+    routines.drop_debian_cluster(conflicting, "main")
+    conflicting.run("sudo systemctl enable --now surus")
+    cluster.wait_for_both_replicas()
+
+
+def test_stop(cluster: Cluster) -> None:
+    """The unit has KillMode=process, so systemd does not end the daemon's helper processes."""
+    step("No process outlives `systemctl stop`")
+    for host in [*cluster.replicas(), cluster.primary()]:
+        left = host.run("sudo systemctl stop surus && ! pgrep --list-full --uid postgres; sudo systemctl start surus")
+        assert left == "", f"processes survived on {host.name}: {left}"
+        cluster.wait_for_both_replicas()
+
+
 def test_purge(cluster: Cluster, package: Path) -> None:
     step("Remove, purge and install again")
     host = cluster.primary()
-    host.run("sudo apt remove -y surus")
+    host.run("sudo systemctl enable --now surus-verify.timer && sudo apt remove -y surus")
+    assert host.run("systemctl list-units --no-legend --state=active,failed 'surus*'") == ""
     assert host.attempt("pgrep --list-full --uid postgres").stdout == "", "processes survived the removal"
     control = host.run(f"sudo /usr/lib/postgresql/*/bin/pg_controldata {DATA_DIR}")
     assert re.search(r"cluster state: +shut down", control), control
@@ -253,11 +303,39 @@ def print_logs(lab: Lab) -> None:
             print(host.attempt("sudo journalctl --unit=surus --unit=haproxy --lines=40").stdout)
 
 
+def test_hosts(files: dict[str, Path], upgrades: dict[str, Path], keep: bool) -> None:
+    lab = Lab(TARGET / "package-test")
+    lab.down()  # An earlier run may have been killed.
+    cluster = Cluster(lab)
+    try:
+        step("Boot the hosts")
+        lab.up(files[".deb"])
+        test_first_cluster(cluster)
+        test_contents(cluster.members[0])
+        test_upgrade(cluster, upgrades[".deb"])
+        test_power_failure(cluster)
+        test_updates(cluster)
+        test_reboot(cluster)
+        test_stop(cluster)
+        test_purge(cluster, upgrades[".deb"])
+        step("Tarball")
+        formats.test_tarball(cluster.app, files[".gz"], tarball_commands())
+        step("rpm, with PostgreSQL in the directories of the PGDG packages")
+        formats.test_rpm(cluster.app, files[".rpm"], upgrades[".rpm"])
+    except Exception:
+        print_logs(lab)
+        raise
+    finally:
+        if not keep:
+            lab.down()
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     source = parser.add_mutually_exclusive_group()
     source.add_argument("--binary", type=Path, metavar="FILE", help="the program to package (default: a debug build)")
     source.add_argument("--release", action="store_true", help="test target/dist and `cargo install --git` (slow)")
+    parser.add_argument("--only", choices=["hosts", "containers"], help="run only this half of the test")
     parser.add_argument("--keep", action="store_true", help="leave the hosts in target/package-test running")
     arguments = parser.parse_args()
     if os.geteuid() != 0:
@@ -270,34 +348,16 @@ def main() -> None:
     if not arguments.release and not arguments.binary:
         subprocess.run(["cargo", "build", "--locked", "--bin", "surus"], cwd=ROOT, check=True)
     install_tools({"lintian": "lintian"})
-    lab = Lab(TARGET / "package-test")
-    lab.down()  # An earlier run may have been killed.
-    cluster = Cluster(lab)
     with tempfile.TemporaryDirectory() as directory:
         step("Build the packages and run lintian")
         files = build_packages(*([] if arguments.release else ["--binary", str(binary), "--output", directory]))
         upgrades = build_packages("--binary", binary, "--revision", "2", "--output", directory)
         subprocess.run(["lintian", "--allow-root", "--fail-on", "error", files[".deb"]], check=True)
-        try:
-            step("Boot the hosts")
-            lab.up(files[".deb"])
-            test_first_cluster(cluster)
-            test_contents(cluster.members[0])
-            test_upgrade(cluster, upgrades[".deb"])
-            test_power_failure(cluster)
-            test_purge(cluster, upgrades[".deb"])
-            step("Tarball")
-            formats.test_tarball(cluster.app, files[".gz"], tarball_commands())
-            step("rpm, with PostgreSQL in the directories of the PGDG packages")
-            formats.test_rpm(cluster.app, files[".rpm"], upgrades[".rpm"])
-        except Exception:
-            print_logs(lab)
-            raise
-        finally:
-            if not arguments.keep:
-                lab.down()
-        step("Containers")
-        container.test(files[".deb"])
+        if arguments.only != "containers":
+            test_hosts(files, upgrades, arguments.keep)
+        if arguments.only != "hosts":
+            step("Containers")
+            container.test(files[".deb"])
     if arguments.release:
         test_cargo_install()
     step("Passed")

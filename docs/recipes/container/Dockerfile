@@ -2,11 +2,17 @@
 ARG POSTGRES_VERSION=18
 FROM postgres:${POSTGRES_VERSION}
 
+# The configuration contains no secret, and must be readable under any UID.
 RUN --mount=type=bind,target=/context \
-    dpkg --install /context/surus_*.deb && install -m 644 /context/surus.yml /etc/surus/
+    install -D -m 644 /context/surus.yml /etc/surus/surus.yml && \
+    install -m 755 /context/entrypoint.sh /usr/local/bin/surus-entrypoint && \
+    dpkg --install /context/surus_*_"$(dpkg --print-architecture)".deb
 
-USER postgres
+# A UID without an entry in /etc/passwd has no home directory for the password file, and no name for psql to use.
+ENV HOME=/var/lib/postgresql PGUSER=postgres
+# This is `postgres`. Kubernetes accepts only a number with `runAsNonRoot`.
+USER 999:999
 STOPSIGNAL SIGTERM
 # Surus replaces the image's entry point, so POSTGRES_PASSWORD and /docker-entrypoint-initdb.d have no effect.
-ENTRYPOINT ["surus"]
+ENTRYPOINT ["surus-entrypoint"]
 CMD ["run", "/etc/surus/surus.yml"]

@@ -1,7 +1,7 @@
-# The settings that all containers share. Environment variables add the names, addresses and passwords.
+# The settings that all containers share. Environment variables add the names, addresses and secrets.
 restapi:
   listen: "*:8008"
-  plain: reads  # health checks may use plain HTTP; passwords and changes require TLS
+  plain: reads  # health checks may use plain HTTP; logins and changes require TLS
   authentication:
     username: admin
 
