@@ -194,7 +194,10 @@ impl Implementation<Names, Input<Cutover>> for Cutover {
     }
 
     fn apply(&mut self, action: Action, input: &Input<Self>) {
-        let order = |step: Option<Step>| Some(Change::new(self.assignment()?.version, step?));
+        let order = |step: Option<Step>| {
+            let extended = self.cue.lists_switch && matches!(step, Some(Step::Switch { .. }));
+            Some(Change { extended, ..Change::new(self.assignment()?.version, step?) })
+        };
         match (action, input) {
             (Action::TakeCue, Input::Event(Event::SituationChanged(cue))) => {
                 self.cue = Cue { applied: cue.applied.max(self.cue.applied), ..cue.clone() };

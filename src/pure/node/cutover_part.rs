@@ -72,6 +72,9 @@ pub struct Cue {
     /// The server to follow, once another member accepts writes.
     pub upstream: Option<Source>,
     pub assignment: Option<Box<Assignment>>,
+    /// Whether every member reads the entry that adds a switch to the history.
+    #[serde(default)]
+    pub lists_switch: bool,
 }
 
 impl Cue {
@@ -115,7 +118,9 @@ impl Cue {
             let slot = situation.upstream.as_ref().and_then(|source| source.slot.clone());
             Some(Source { member: facts.name.clone(), host: at.host, port: at.port, slot })
         });
-        Cue { name: name.to_owned(), upstream, assignment: Some(Box::new(assignment)), ..cue }
+        let (assignment, lists_switch) =
+            (Some(Box::new(assignment)), cluster.check_extended_cutovers().is_ok());
+        Cue { name: name.to_owned(), upstream, assignment, lists_switch, ..cue }
     }
 }
 

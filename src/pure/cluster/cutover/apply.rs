@@ -1,5 +1,5 @@
 //! Applies the changes of the cutover record, and logs them as events.
-use super::{Change, Cutover, Drill, Job, Origin, Restored, Side, Stage, Step};
+use super::{Change, Cutover, Drill, Job, Origin, PastSwitch, Restored, Side, Stage, Step};
 use crate::cluster::state::additions::StateAdditions;
 use crate::cluster::state::command::Outcome;
 use crate::cluster::state::events::Event;
@@ -122,16 +122,17 @@ impl ClusterState {
                 (record.needs_follow_up, record.problem) = (false, problem.clone());
                 Ok(problem)
             }
-            step if change.version == record.version => {
+            _ if change.version == record.version => {
                 record.version = index;
-                self.take_cutover_step(record, step, change.at)
+                self.take_cutover_step(record, change)
             }
             _ => Err(CHANGED.into()),
         }
     }
 
-    fn take_cutover_step(&mut self, record: &mut Cutover, step: Step, at: u64) -> Applied {
+    fn take_cutover_step(&mut self, record: &mut Cutover, change: Change) -> Applied {
         use Stage::*;
+        let Change { step, at, extended, .. } = change;
         self.check_cutover_request(record, &step)?;
         let (stage, what) = match (step, record.stage) {
             (Step::Accept, _) => (Switching, None),
@@ -158,7 +159,7 @@ impl ClusterState {
                 (Switching, None)
             }
             (Step::Switch { epoch, reserve }, Switching) => {
-                return self.switch(record, epoch, reserve);
+                return self.switch(record, (epoch, reserve), extended.then_some(at));
             }
             (Step::Installed { copy }, Switched | Finished) => {
                 record.origin.iter_mut().for_each(|origin| origin.copy = Some(copy));
@@ -234,12 +235,12 @@ impl ClusterState {
     }
 
     /// Makes the successor the cluster's data. Nothing that earlier leaders wrote limits the next
-    /// election, and no earlier data may win it.
+    /// election, and no earlier data may win it. The history lists the switch if it has a time.
     fn switch(
         &mut self,
         record: &mut Cutover,
-        epoch: Option<u64>,
-        kept: Option<String>,
+        (epoch, kept): (Option<u64>, Option<String>),
+        listed_at: Option<u64>,
     ) -> Applied {
         let successor = record.successor.clone().ok_or(CHANGED)?;
         let is_stopped = successor.copy.is_some() || record.converts() && epoch == record.epoch;
@@ -249,6 +250,18 @@ impl ClusterState {
         let Side { member, system_identifier, copy } = successor;
         let previous = self.system_identifier().unwrap_or_default().to_owned();
         let what = record.describe_switch(&member, kept.as_deref());
+        if let Some(at) = listed_at {
+            self.record_switch(PastSwitch {
+                at,
+                job: record.job.clone(),
+                switches: record.switches + 1,
+                member: member.clone(),
+                left: self.timelines.newest().unwrap_or(1).max(self.status.timeline),
+                left_system_identifier: previous.clone(),
+                restored: record.timeline,
+                first: self.timeline + 1,
+            });
+        }
         if self.lease.take().is_some() {
             self.widen_failsafe();
         }

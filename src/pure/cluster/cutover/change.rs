@@ -18,6 +18,10 @@ pub struct Change {
     /// The proposer's time in seconds since the Unix epoch, filled in by the host.
     pub at: u64,
     pub step: Step,
+    /// Whether the rules of 0.6.0 apply: a switch is added to the history, and an outdated member
+    /// may restore a backup. Without the flag, the change has the effect that it had in 0.5.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub extended: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -80,7 +84,7 @@ impl Change {
             Step::FollowedUp { problem } => Step::FollowedUp { problem: problem.map(bounded) },
             step => step,
         };
-        Change { version, at: 0, step }
+        Change { version, at: 0, step, extended: false }
     }
 }
 

@@ -5,11 +5,13 @@
 //! performs it.
 mod apply;
 mod change;
+mod history;
 mod record;
 mod rules;
 pub(crate) mod text;
 
 pub use change::{Change, Step};
+pub use history::PastSwitch;
 pub use record::{
     Cutover, Drill, Job, Origin, Restore, Restored, Side, Stage, Target, TargetKind, Upgrade,
 };

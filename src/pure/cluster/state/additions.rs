@@ -1,7 +1,7 @@
 //! The fields of the replicated state that the released `ClusterState` cannot get.
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::cutover::Cutover;
+use crate::cluster::cutover::{Cutover, PastSwitch};
 use crate::shared::Shared;
 
 /// The newer part of the replicated state. [`StateAdditions::of`] returns it.
@@ -14,4 +14,7 @@ pub struct StateAdditions {
     /// The current or last restore or major upgrade.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cutover: Option<Shared<Cutover>>,
+    /// The recent switches of all restores and major upgrades, oldest first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cutover_history: Option<Shared<Vec<PastSwitch>>>,
 }

@@ -34,6 +34,8 @@ const POOLERS: Version = [0, 4, 0];
 const ROLLOUTS: Version = [0, 4, 0];
 /// The first version that reads restores and major upgrades.
 const CUTOVERS: Version = [0, 5, 0];
+/// The first version that reads extended changes of a cutover, and the list of switches.
+const EXTENDED_CUTOVERS: Version = [0, 6, 0];
 
 impl LogEntry {
     /// Checks that every member can read this entry. An entry that gets a new field needs that
@@ -44,6 +46,7 @@ impl LogEntry {
     pub fn check_supported(&self, cluster: &ClusterState) -> Result<(), Problem> {
         match self {
             LogEntry::Command(command) => cluster.check_command_supported(command),
+            LogEntry::Cutover(change) if change.extended => cluster.check_extended_cutovers(),
             LogEntry::Cutover(_) => cluster.check_feature_enabled(CUTOVERS),
         }
     }
@@ -52,8 +55,9 @@ impl LogEntry {
 impl StateAdditions {
     /// Returns the first version that can read the fields that are set, or `None` if none is set.
     fn since(&self) -> Option<Version> {
-        let StateAdditions { cutover } = self;
-        [cutover.as_ref().map(|_| CUTOVERS)].into_iter().max().flatten()
+        let StateAdditions { cutover, cutover_history } = self;
+        let history = cutover_history.as_ref().map(|_| EXTENDED_CUTOVERS);
+        [cutover.as_ref().map(|_| CUTOVERS), history].into_iter().max().flatten()
     }
 }
 
@@ -153,6 +157,11 @@ impl ClusterState {
     /// Checks that a switchover may name a site.
     pub(crate) fn check_sites_supported(&self) -> Result<(), Problem> {
         self.check_feature_enabled(SITES)
+    }
+
+    /// Checks that a change of the cutover record may be extended.
+    pub(crate) fn check_extended_cutovers(&self) -> Result<(), Problem> {
+        self.check_feature_enabled(EXTENDED_CUTOVERS)
     }
 
     /// Checks that features of version `since` may be used. New features are enabled only once the
