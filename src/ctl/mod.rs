@@ -7,6 +7,7 @@ mod args;
 pub(crate) mod client;
 pub mod command;
 pub(crate) mod config_file;
+mod failure_output;
 pub(crate) mod input;
 pub(crate) mod prompt;
 pub(crate) mod render;

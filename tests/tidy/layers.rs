@@ -38,6 +38,7 @@ const PURE: Rows = &[
     ("config/section/restore", "cluster/cutover/Restore"),
     ("config/section/tags", "postgres shared cluster/facts/FactAdditions"),
     ("cluster", "postgres config shared"),
+    ("cluster/cutover/change", "postgres config shared patroni/format/strip_output"),
     ("cluster/standby/peer", "postgres config patroni/format/units"),
     ("operation", "chart machine postgres cluster"),
     ("operation/work", "cluster node/cutover_part"),

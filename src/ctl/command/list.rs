@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::ctl::Outcome;
 use crate::ctl::args::{Format, List, Topology, Watch};
 use crate::ctl::client::{Client, listing};
+use crate::ctl::failure_output::for_listing;
 use crate::ctl::render::footer::footers;
 use crate::ctl::render::row::{Layout, row};
 use crate::ctl::render::table::{self, Column, Row, line};
@@ -86,7 +87,7 @@ fn print_repeatedly(
 }
 
 fn print_once(client: &Client, clusters: &[String], site: Option<&str>, layout: Layout) -> Outcome {
-    let mut body = listing(client)?;
+    let mut body = for_listing(client, listing(client)?);
     if let Some(site) = site.filter(|site| !keep_only_site(&mut body, site)) {
         table::record_failure();
         eprintln!("There is no server in site {site:?}; `surus ctl members` shows the sites");

@@ -9,6 +9,7 @@ use super::restart::failed;
 use super::why;
 use crate::ctl::args::Reinit;
 use crate::ctl::client::{ACTION_WAIT, Client, OutageTimer, Response, decode, parse};
+use crate::ctl::failure_output::for_build;
 use crate::ctl::render::progress;
 use crate::ctl::render::table::{self, line};
 use crate::ctl::select::{self, Member};
@@ -148,7 +149,8 @@ fn start(client: &Client, member: &Member, task: &Reinit) -> Outcome<bool> {
 }
 
 fn build_of(client: &Client, member: &Member) -> Result<Value, Problem> {
-    client.get(&member.base, "/replica-build").and_then(parse)
+    let build = client.get(&member.base, "/replica-build").and_then(parse)?;
+    Ok(for_build(client, &member.base, build))
 }
 
 /// The stage of a build, derived from its state machine and from the state of PostgreSQL.

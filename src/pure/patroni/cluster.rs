@@ -25,6 +25,16 @@ use crate::view::ReceivedFacts;
 
 /// Returns the body of `/cluster`. Its last key, `surus`, shows how recent the information is.
 pub fn body(snapshot: &Snapshot) -> Value {
+    let mut body = body_with_output(snapshot);
+    // A row contains no output of a command, and its tags must stay as they are.
+    let silent = body["surus"]["silent_members"].take();
+    body["surus"] = snapshot.redact_output(body["surus"].take());
+    body["surus"]["silent_members"] = silent;
+    body
+}
+
+/// Returns the body of `/why/cluster`, which also has the output of failed commands.
+pub fn body_with_output(snapshot: &Snapshot) -> Value {
     // Clients that count members need to notice when one is down. Without a quorum, it is this node
     // that is cut off, so no member is omitted.
     let (members, silent): (Vec<_>, Vec<_>) = snapshot
@@ -43,8 +53,6 @@ pub fn body(snapshot: &Snapshot) -> Value {
         sites: sites::losses(snapshot).iter().map(|loss| json!(loss)).collect(),
         surus: extension(snapshot),
     });
-    // A row contains no output of a command, and its tags must stay as they are.
-    body["surus"] = snapshot.redact_output(body["surus"].take());
     body["surus"]["silent_members"] = json!(rows(silent));
     body
 }

@@ -216,6 +216,11 @@ fn changes_require_authentication_and_reads_do_not() {
         let body = live.get(path).2;
         assert!(body.contains("exit code 3") && !body.contains("geheim"), "{path}: {body}");
     }
+    for path in ["/why/cluster", "/why/replica-build"] {
+        assert_eq!(live.get(path).0, 403, "{path}");
+        let (_, body) = live.send("GET", path, LOGIN, "");
+        assert!(body.contains("exit code 3: key geheim"), "{path}: {body}");
+    }
     let (code, head, body) = live.raw("POST /reload HTTP/1.0\r\nContent-Length: 0\r\n\r\n");
     assert_eq!((code, body.as_str()), (401, "no auth header received"));
     assert!(head.to_lowercase().contains("www-authenticate: basic realm=\"patroni\""), "{head}");

@@ -6,6 +6,7 @@ use surus_pure::patroni::bodies::cutover::Progress;
 
 use crate::ctl::Outcome;
 use crate::ctl::client::{Client, OutageTimer, listing};
+use crate::ctl::failure_output::for_cutover;
 use crate::ctl::render::table::line;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -25,7 +26,8 @@ pub(super) fn until_done(
         let cluster = outage.tolerate(listing(client))?.unwrap_or_default();
         // A member may not have applied the request yet.
         if let Some(progress) = cluster.surus.cutover.as_ref().filter(|it| it.version > previous) {
-            if let Some(outcome) = outcome((action, switches), progress, &cluster) {
+            let end = |progress: &Progress| outcome((action, switches), progress, &cluster);
+            if let Some(outcome) = end(progress).and_then(|_| end(&for_cutover(client, progress))) {
                 return outcome.map(|lines| lines.iter().for_each(|text| line(text)));
             }
             if printed.is_empty() {

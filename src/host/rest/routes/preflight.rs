@@ -20,6 +20,7 @@ use surus_pure::operation::ReinitOptions;
 use surus_pure::patroni::admin::reinit;
 use surus_pure::patroni::admin::switchover::preflight::{members_to_check, required_candidate};
 use surus_pure::patroni::admin::switchover::{self, Accepted, Action, site};
+use surus_pure::patroni::cluster;
 use surus_pure::patroni::format::strip_output;
 use surus_pure::patroni::{Answer, why};
 
@@ -47,6 +48,11 @@ pub(crate) async fn get(handle: &Handle, path: &str, query: &str, trusted: bool)
         // The check measures the source, which is expensive.
         "why/reinitialize" if !trusted => Err(Answer::new(403, "this check requires a login")),
         "why/reinitialize" => reinit_dry_run(handle, &request).await,
+        "why/cluster" | "why/replica-build" if !trusted => {
+            Err(Answer::new(403, "the output of commands requires a login"))
+        }
+        "why/cluster" => Ok(snapshot(handle, cluster::body_with_output)),
+        "why/replica-build" => Ok(snapshot(handle, super::read::replica_build)),
         _ => return super::read::why(handle, path, trusted),
     };
     match body {

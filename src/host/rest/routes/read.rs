@@ -73,7 +73,9 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
                 }
                 "liveness" => probe(probe::liveness(snapshot)),
                 "readiness" => health_check(probe(probe::readiness(snapshot, &query))),
-                "replica-build" => Reply::json(200, &replica_build(snapshot)),
+                "replica-build" => {
+                    Reply::json(200, &snapshot.redact_output(replica_build(snapshot)))
+                }
                 "rollout" => match rollout::body(snapshot) {
                     Some(restart) => Reply::json(200, &restart),
                     None => Reply::text(404, "there has been no rolling restart"),
@@ -144,7 +146,8 @@ pub(super) fn why(handle: &Handle, path: &str, trusted: bool) -> Reply {
         }
         _ => Reply::error(
             404,
-            "the paths are /why, /why/switchover, /why/promotion and /why/reinitialize",
+            "the paths are /why, /why/switchover, /why/promotion, /why/reinitialize, /why/cluster \
+             and /why/replica-build",
         ),
     })
 }
@@ -214,14 +217,12 @@ fn key(handle: &Handle, path: &str) -> Reply {
 }
 
 /// Returns this node's replica build: its progress, and its state machine with the last attempts.
-fn replica_build(snapshot: &surus_pure::patroni::snapshot::Snapshot) -> Value {
+pub(super) fn replica_build(snapshot: &surus_pure::patroni::snapshot::Snapshot) -> Value {
     let build = snapshot.facts().and_then(|facts| facts.build.as_ref());
     let machine = snapshot.local.machines.iter().find(|machine| machine.flow == ReplicaBuild::ID);
-    snapshot.redact_output(
-        json!({"name": snapshot.config.name, "state": snapshot.state_text(), "build": build,
+    json!({"name": snapshot.config.name, "state": snapshot.state_text(), "build": build,
         "failures": machine.map(|machine| machine.knowledge["failures"].clone()),
-        "sentence": snapshot.local.sentence, "machine": machine}),
-    )
+        "sentence": snapshot.local.sentence, "machine": machine})
 }
 
 /// Returns the node's dump, or a dump built from the published views if the node does not respond

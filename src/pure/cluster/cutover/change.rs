@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Job, Restored};
 use crate::cluster::state::CopyId;
+use crate::patroni::format::strip_output::shorten;
 
 /// The most characters of an error message that are replicated.
 const PROBLEM_CHARS_MAX: usize = 2000;
@@ -78,7 +79,7 @@ pub enum Step {
 
 impl Change {
     pub fn new(version: u64, step: Step) -> Change {
-        let bounded = |text: String| text.chars().take(PROBLEM_CHARS_MAX).collect();
+        let bounded = |text: String| shorten(&text, PROBLEM_CHARS_MAX);
         let step = match step {
             Step::Failed { problem } => Step::Failed { problem: bounded(problem) },
             Step::FollowedUp { problem } => Step::FollowedUp { problem: problem.map(bounded) },

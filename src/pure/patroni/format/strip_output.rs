@@ -32,6 +32,19 @@ pub fn remove(value: &mut Value) {
     }
 }
 
+/// Limits a message to `chars_max` characters. The start of a command's output is dropped first,
+/// because a command prints the cause of its failure last.
+pub(crate) fn shorten(text: &str, chars_max: usize) -> String {
+    const GAP: &str = ": …";
+    let (head, chars) = (without_output(text), text.chars().count());
+    match chars_max.checked_sub(head.chars().count() + GAP.chars().count()) {
+        Some(kept) if chars > chars_max => {
+            head.chars().chain(GAP.chars()).chain(text.chars().skip(chars - kept)).collect()
+        }
+        _ => text.chars().take(chars_max).collect(),
+    }
+}
+
 /// Returns the part of `text` that names the failed step and how it ended.
 fn without_output(text: &str) -> &str {
     let markers = OUTPUT_MARKERS.iter().chain([&cause::OUTPUT]);
@@ -66,6 +79,16 @@ mod tests {
         let problem = without_output(whole);
         let expected = json!({"build": {"last_lines": [], "problem": problem, "eta_s": 1}});
         assert_eq!(build, expected);
+    }
+
+    #[test]
+    fn shortened_failure_keeps_last_output_and_can_be_stripped() {
+        let head = "get ended with exit code 3";
+        let whole = format!("{head}: {} | no backup", "ä".repeat(100));
+        let short = shorten(&whole, 50);
+        assert!(short.chars().count() == 50 && short.ends_with("ä | no backup"), "{short}");
+        assert_eq!(without_output(&short), head);
+        assert_eq!((shorten(&whole, 200), shorten(&whole, 3)), (whole, "get".into()));
     }
 
     /// The dump contains the bootstrap flow's record of initdb, custom methods and post_bootstrap.
