@@ -28,7 +28,7 @@ pub struct Restore {
     /// Stop just before the target
     #[arg(long)]
     pub exclusive: bool,
-    /// Follow this timeline; default: the cluster's
+    /// Follow this timeline; default: the history that was in use at the target
     #[arg(long, value_name = "N")]
     pub timeline: Option<u32>,
     /// Restore on this replica; default: one that can be promoted, preferably asynchronous

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::config_files::{self, recovery_files, restored};
-use crate::operations::recovery_target::launch;
+use crate::operations::recovery_target::{launch, options};
 use crate::operations::{data_directory, guard};
 use crate::postgres::conf::files::{ConfFiles, Signal};
 use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase, RestoreRecord};
@@ -243,13 +243,13 @@ pub(crate) async fn start_restored(
             && let Some(why) =
                 launch::check_before_start(&server, &files.arguments, &mut record).await?
         {
-            return Ok(Report::Rejected(why));
+            return Ok(Report::Rejected(options::with_options(context, why)));
         }
         server.rotate_server_log().await?;
         // Check again, because the restored server becomes a primary and the guard may have exited.
         may_start()?;
         if let Err(exit) = server.start(&files, LOCK_FILE_TIMEOUT, Ready::LeaseStatus).await {
-            return launch::examine_exit(&server, exit).await;
+            return launch::examine_exit(context, &server, exit).await;
         }
     }
     {

@@ -76,6 +76,10 @@ fn begin_in_restore<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op
         Op::StartPostgres { start_as: StartAs::Restored { epoch, method } } => {
             Box::pin(async move { bootstrap::start_restored(node, mode, epoch, &method).await })
         }
+        Op::CreateCluster { method } => Box::pin(async move {
+            let created = bootstrap::create_cluster(node, mode, &method).await;
+            created.map_err(|why| recovery_target::options::explain_failed_method(node, why))
+        }),
         Op::AwaitRecovery => Box::pin(await_recovery(node)),
         Op::CheckTarget => Box::pin(check_target(node)),
         Op::CreateSuperuser => Box::pin(create_superuser(node)),

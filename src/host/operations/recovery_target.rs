@@ -1,6 +1,7 @@
 //! Monitors the recovery of a restored cluster and checks its end against the recovery target.
 mod archive;
 pub(super) mod launch;
+pub(super) mod options;
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -13,6 +14,7 @@ use crate::postgres::client::session::{Session, literal};
 use crate::postgres::datadir::bootstrap_marker::RestoreRecord;
 use crate::postgres::{Connection, Server};
 use archive::Archive;
+use surus_pure::cluster::cutover::Stage;
 use surus_pure::operation::Report;
 use surus_pure::postgres::format::process_title::awaited_file;
 use surus_pure::postgres::guc::recovery_target::{
@@ -89,7 +91,7 @@ pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem
     loop {
         let Some(held) = server.postmaster_handle().await? else {
             let exit = problem!("PostgreSQL exited during recovery{}", server.log_tail());
-            return launch::examine_exit(&server, exit).await;
+            return launch::examine_exit(context, &server, exit).await;
         };
         match poll_recovery(&server).await {
             RecoveryPoll::Ended => return Ok(Report::Done),
@@ -215,7 +217,8 @@ pub async fn check_target(context: &Rc<NodeContext>) -> Result<Report, Problem> 
         rejection = newer_backup(&server).await?;
     }
     if rejection.is_none() {
-        rejection = skipped_commits(&server, &end).await?;
+        let is_restore = context.restore().is_some();
+        rejection = skipped_commits(&server, (record.as_ref(), &end), is_restore).await?;
     }
     if let (None, Some(record)) = (&rejection, record.filter(|record| record.must_reach_end)) {
         rejection = early_end(&server, record, &end).await?;
@@ -265,31 +268,62 @@ async fn early_end(
     server.write_restore_record(&record).await.map(|()| None)
 }
 
-/// Rejects a recovery that lacks commits from before its target. PostgreSQL follows the newest
-/// timeline, which an earlier restore from the same archive may have created. That timeline
-/// contains nothing that was written after the earlier restore's target.
-async fn skipped_commits(server: &Server, end: &RecoveryEnd) -> Result<Option<Problem>, Problem> {
+/// Rejects a recovery that lacks commits from before its target, because it followed the timeline
+/// of an earlier restore. That timeline contains nothing that was written after the earlier
+/// restore's target. A bootstrap is exempt if the operator has chosen the timeline.
+async fn skipped_commits(
+    server: &Server,
+    (record, end): (Option<&RestoreRecord>, &RecoveryEnd),
+    is_restore: bool,
+) -> Result<Option<Problem>, Problem> {
     if !end.asked.starts_with("recovery_target_time = ") {
         return Ok(None);
     }
     let history = server.wal().history_text(end.timeline)?.unwrap_or_default();
-    for (timeline, since) in left_by_restores(&history, end.lsn) {
+    let before_backup = record.map(|it| left_by_restores(&history, it.backup.redo).len());
+    for (index, (timeline, since)) in left_by_restores(&history, end.lsn).into_iter().enumerate() {
+        // Recovery may have passed the fork without replaying any transaction.
+        let is_replayed = before_backup.is_some_and(|count| index >= count);
         let session = session_for_times(server).await?;
         let left_out = format!("{}::pg_catalog.timestamptz", literal(&since));
         let query = format!(
-            "SELECT pg_catalog.current_setting('recovery_target_timeline') = 'latest' \
+            "SELECT ({is_restore} \
+             OR pg_catalog.current_setting('recovery_target_timeline') = 'latest') \
              AND pg_catalog.current_setting('recovery_target_time')::pg_catalog.timestamptz >= {left_out} \
-             AND pg_catalog.pg_last_xact_replay_timestamp() < {left_out}"
+             AND coalesce(pg_catalog.pg_last_xact_replay_timestamp() < {left_out}, {is_replayed})"
         );
         if session.value(&query).await?.as_deref() == Some("t") {
+            let remedy = match is_restore {
+                true => format!("restore with --timeline {timeline}"),
+                false => {
+                    format!(
+                        "add recovery_target_timeline: {timeline} to the method's recovery_conf"
+                    )
+                }
+            };
             return Ok(Some(problem!(
                 "recovery followed the timeline of an earlier restore, which lacks the commits \
-                 from {since} onward; add recovery_target_timeline: {timeline} to the method's \
-                 recovery_conf"
+                 from {since} onward; {remedy}"
             )));
         }
     }
     Ok(None)
+}
+
+/// Commits an empty transaction if a restore or undo is about to abandon this primary's history.
+/// Recovery reaches a time only at a later commit, so the last commit could otherwise never be
+/// restored by time.
+pub(super) async fn mark_end_of_history(context: &NodeContext) -> Result<(), Problem> {
+    let view = context.view();
+    if view
+        .cluster
+        .cutover()
+        .is_none_or(|it| it.stage != Stage::Switching || it.restore().is_none())
+    {
+        return Ok(());
+    }
+    let session = context.server()?.session("Surus restore").await?;
+    session.run("SET synchronous_commit = local; SELECT pg_catalog.txid_current()").await.map(drop)
 }
 
 pub(super) async fn recovery_end(server: &Server) -> Result<RecoveryEnd, Problem> {

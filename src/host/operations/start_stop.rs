@@ -13,7 +13,7 @@ use crate::node::source;
 use crate::node::standby::restore_command;
 use crate::node::{NodeContext, config_files};
 use crate::operations::replica::catch_up::missing_segment;
-use crate::operations::{bootstrap, guard, propose, rewind, sync};
+use crate::operations::{bootstrap, guard, propose, recovery_target, rewind, sync};
 use crate::os::procfs::{blocking, is_pg_ctl_stopping};
 use crate::postgres::Server;
 use crate::postgres::postmaster::start::Ready;
@@ -364,6 +364,7 @@ pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
     if let Ok(Err(problem)) = tokio::time::timeout_at(until.into(), more).await {
         tracing::info!(%problem, "an additional checkpoint failed; the shutdown may take longer");
     }
+    recovery_target::mark_end_of_history(context).await?;
     let control = server.control().await?;
     Ok(Report::At { timeline: control.timeline, lsn: control.checkpoint })
 }

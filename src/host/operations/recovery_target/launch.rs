@@ -1,13 +1,17 @@
 //! Checks a restored backup before its recovery starts, and examines a recovery that has exited.
 use super::archive::{Archive, setting};
+use super::options::with_options;
+use crate::node::NodeContext;
 use crate::postgres::datadir::bootstrap_marker::RestoreRecord;
 use crate::postgres::{Server, TOOL_TIMEOUT};
 use surus_pure::operation::Report;
 use surus_pure::postgres::format::controldata;
 use surus_pure::postgres::guc::recovery_target::{PARAMETERS, Target};
 use surus_pure::postgres::guc::settings::raised_arguments;
+use surus_pure::postgres::restore::ancestry;
 use surus_pure::postgres::restore::backup::Backup;
 use surus_pure::postgres::restore::server_log::{advice, blames_data};
+use surus_pure::postgres::wal::timeline_history;
 use surus_pure::problem::{Problem, problem};
 
 /// Reads the state of a backup on which PostgreSQL has not been started.
@@ -82,7 +86,11 @@ pub(super) async fn has_low_limits(server: &Server) -> Result<bool, Problem> {
 ///
 /// # Errors
 /// Returns an error in all other cases, in which recovery can continue after a repair.
-pub(crate) async fn examine_exit(server: &Server, exit: Problem) -> Result<Report, Problem> {
+pub(crate) async fn examine_exit(
+    context: &NodeContext,
+    server: &Server,
+    exit: Problem,
+) -> Result<Report, Problem> {
     let log = server.log().log_lines();
     if !blames_data(&log) {
         return Err(exit);
@@ -91,13 +99,32 @@ pub(crate) async fn examine_exit(server: &Server, exit: Problem) -> Result<Repor
         return Ok(Report::LimitsTooLow);
     }
     let Some(record) = server.data().restore_record()? else { return Ok(Report::Rejected(exit)) };
+    if let Some(why) = foreign_backup(server, &record.backup).await? {
+        return Ok(Report::Rejected(with_options(context, why)));
+    }
     if let Some(archive) = Archive::of(server, &[]).await?
         && let Some(failure) = archive.failure(&record.backup).await?
     {
         return Err(problem!("PostgreSQL exited during recovery, and {failure}"));
     }
     Ok(Report::Rejected(match advice(&log, &record.backup, record.target.as_ref()) {
-        Some(advice) => problem!("{advice}; {exit}"),
+        Some(advice) => problem!("{}; {exit}", with_options(context, advice.into())),
         None => exit,
     }))
+}
+
+/// Returns a rejection if the backup is not an ancestor of the timeline that recovery has tried to
+/// follow. PostgreSQL keeps the history file of that timeline in pg_wal.
+async fn foreign_backup(server: &Server, backup: &Backup) -> Result<Option<Problem>, Problem> {
+    let wanted = setting(server, &[], "recovery_target_timeline").await?;
+    let followed = match wanted.parse::<u32>() {
+        Ok(1) => return Ok(ancestry::check(backup, 1, &[]).err()),
+        Ok(timeline) => server.wal().history_text(timeline)?.map(|text| (timeline, text)),
+        Err(_) if wanted == "latest" => {
+            server.wal().newest_history()?.filter(|(timeline, _)| *timeline > backup.timeline)
+        }
+        Err(_) => None,
+    };
+    let Some((timeline, text)) = followed else { return Ok(None) };
+    Ok(ancestry::check(backup, timeline, &timeline_history::parse(&text)?).err())
 }

@@ -94,6 +94,12 @@ impl Wal<'_> {
         Ok(())
     }
 
+    /// Returns the ID and the contents of the newest history that is not a placeholder. This call
+    /// blocks.
+    pub(crate) fn newest_history(&self) -> Result<Option<(u32, String)>, Problem> {
+        Ok(self.newest_histories()?.real)
+    }
+
     pub(crate) fn wal_dir(&self) -> PathBuf {
         self.data_dir.join("pg_wal")
     }

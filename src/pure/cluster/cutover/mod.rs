@@ -9,6 +9,7 @@ mod history;
 mod record;
 mod rules;
 pub(crate) mod text;
+pub mod timeline_choice;
 
 pub use change::{Change, Step};
 pub use history::PastSwitch;

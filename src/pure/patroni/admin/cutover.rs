@@ -6,7 +6,9 @@ use request::{Action, RestoreRequest};
 pub use request::{Request, parse};
 
 use crate::cluster::RaftId;
-use crate::cluster::cutover::{Change, Cutover, Job, Restore, Stage, Step, Upgrade};
+use crate::cluster::cutover::{
+    Change, Cutover, Job, Restore, Stage, Step, Upgrade, timeline_choice,
+};
 use crate::cluster::failover::eligibility::is_promotable;
 use crate::cluster::rollout::readiness::is_strict;
 use crate::cluster::rollout::survey::Survey;
@@ -108,7 +110,8 @@ fn start_restore(
     let leader = survey.facts.get(&survey.leader).and_then(|facts| facts.sql.as_ref());
     let recorded = cluster.timelines.newest().unwrap_or(1).max(cluster.status.timeline);
     let current = leader.map_or(recorded, |sql| sql.timeline);
-    let timeline = wanted.timeline.unwrap_or(current);
+    let in_use = || timeline_choice::choose(cluster, current, &wanted.restore.target);
+    let timeline = wanted.timeline.map_or_else(in_use, Ok)?;
     if ![1, current].contains(&timeline) && cluster.timelines.began(timeline).is_none() {
         return Err(format!("timeline {timeline} is unknown; see `surus ctl history`"));
     }

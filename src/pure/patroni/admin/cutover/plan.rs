@@ -1,6 +1,6 @@
 //! Describes what a request would do, so that the operator can confirm it.
 use super::survey;
-use crate::cluster::cutover::{Cutover, Job, Restore, Step, Upgrade};
+use crate::cluster::cutover::{Cutover, Job, Restore, Step, Upgrade, timeline_choice};
 use crate::cluster::rollout::survey::Survey;
 use crate::patroni::bodies::cutover::Plan;
 use crate::patroni::snapshot::Snapshot;
@@ -29,6 +29,9 @@ pub(super) fn of(snapshot: &Snapshot, step: &Step) -> Plan {
     let mut plan = Plan { member: member.clone(), steps, ..Plan::default() };
     if switches(step) {
         plan.warnings = consumers(&survey);
+    }
+    if let Step::Start { job: Job::Restore(restore), .. } = step {
+        plan.warnings.extend(timeline_choice::warnings(survey.cluster, restore));
     }
     if let Step::Start { job: Job::Upgrade(upgrade), .. } = step {
         let lag_max = snapshot.dynamic.maximum_lag_on_failover;

@@ -1,0 +1,209 @@
+//! Chooses the timeline that a restore follows.
+//!
+//! A failover continues the cluster's history, but the switch of a restore abandons it. The archive
+//! then has several histories, which reuse each other's LSNs and transaction IDs. A history is
+//! named by its last timeline, because only that timeline leads to all of its WAL.
+use jiff::Timestamp;
+
+use super::{PastSwitch, Restore, Target, TargetKind};
+use crate::cluster::state::{ClusterState, HistoryRow};
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
+
+/// The most abandoned histories that a message lists.
+const LISTED_MAX: usize = 5;
+
+/// A history that the cluster has abandoned.
+#[derive(Clone, Copy, PartialEq)]
+struct Abandoned {
+    timeline: u32,
+    /// The time of the switch in seconds since the Unix epoch, if it is recorded.
+    at: Option<u64>,
+}
+
+impl Abandoned {
+    fn by(switch: &PastSwitch) -> Abandoned {
+        Abandoned { timeline: switch.left, at: Some(switch.at) }
+    }
+
+    fn option(&self) -> String {
+        let time = self.at.and_then(|at| Timestamp::from_second(at.try_into().ok()?).ok());
+        let until = time.map(|it| format!(" (in use until {}+00)", it.strftime("%F %T")));
+        format!("--timeline {}{}", self.timeline, until.unwrap_or_default())
+    }
+}
+
+/// Returns the timeline that leads to `target`. `current` is the timeline of the cluster.
+///
+/// # Errors
+/// Returns the choices if more than one history may contain the target.
+pub(crate) fn choose(cluster: &ClusterState, current: u32, target: &Target) -> Result<u32, String> {
+    let mut others = abandoned(cluster);
+    let doubt = match target.kind {
+        TargetKind::Time => {
+            let time = target.value.parse().map_err(|_| "the target is not a valid time")?;
+            return in_use_at(cluster, current, time);
+        }
+        TargetKind::Lsn => {
+            let lsn = target.value.parse().unwrap_or(Lsn(u64::MAX));
+            others.retain(|other| fork(cluster, current, other.timeline) <= lsn);
+            format!("LSN {lsn} may exist in more than one history of the cluster")
+        }
+        TargetKind::Xid => {
+            format!(
+                "transaction {} may exist in more than one history of the cluster",
+                target.value
+            )
+        }
+        // Recovery fails if the history lacks the restore point, so it cannot return other data.
+        TargetKind::Name => return Ok(current),
+    };
+    if others.is_empty() { Ok(current) } else { Err(choices(&doubt, Some(current), &others)) }
+}
+
+fn in_use_at(cluster: &ClusterState, current: u32, time: Timestamp) -> Result<u32, String> {
+    if let Some(first) = unlisted_switch(cluster) {
+        let parent = cluster.timelines.first_between(first, u32::MAX).map(|it| it.timeline);
+        let is_since_switch = |row: &&HistoryRow| parent.is_some_and(|it| row.timeline >= it);
+        let mut promotions = cluster.history.iter().filter(is_since_switch).filter_map(time_of);
+        let doubt = "the target precedes a cutover whose timelines Surus 0.5.0 did not record";
+        return match promotions.any(|at| at <= time) {
+            true => Ok(current),
+            false => Err(choices(doubt, Some(current), &abandoned(cluster))),
+        };
+    }
+    let (switches, second) = (cluster.cutover_history(), time.as_second().try_into().unwrap_or(0));
+    // The time of a switch is known only to the second, so the target may be on either side.
+    let earliest = switches.iter().take_while(|it| it.at < second).count();
+    let latest = switches.iter().take_while(|it| it.at <= second).count();
+    let ends: Vec<_> = (earliest..=latest).map(|period| end_of(switches, period)).collect();
+    match ends[..] {
+        [None] => Ok(current),
+        [Some(end)] if is_of_cluster(cluster, end) => Ok(end.left),
+        [Some(_)] => {
+            Err("the cluster ran another major version of PostgreSQL at the target time; \
+                          restore that backup into a new cluster"
+                .into())
+        }
+        _ => {
+            let others: Vec<_> = ends.iter().flatten().map(|end| Abandoned::by(end)).collect();
+            let doubt = "the target is in the same second as a switch";
+            Err(choices(doubt, ends.contains(&None).then_some(current), &others))
+        }
+    }
+}
+
+/// Returns the switch that abandoned the data which served after `period` switches, or `None` if
+/// the cluster still uses that data. An undo returns to the data that the previous switch left.
+fn end_of(switches: &[PastSwitch], mut period: usize) -> Option<&PastSwitch> {
+    while switches.get(period + 1).is_some_and(|next| next.switches > 1) {
+        period += 2;
+    }
+    switches.get(period)
+}
+
+/// Returns false for the data of another major version, which a restore cannot use.
+fn is_of_cluster(cluster: &ClusterState, end: &PastSwitch) -> bool {
+    cluster.system_identifier() == Some(end.left_system_identifier.as_str())
+}
+
+/// Returns the lowest timeline after the last switch, if the list of switches lacks that switch.
+fn unlisted_switch(cluster: &ClusterState) -> Option<u32> {
+    let first = cluster.origin()?.timeline;
+    cluster.cutover_history().last().is_none_or(|last| last.first != first).then_some(first)
+}
+
+/// Returns the abandoned histories, newest first. Before an unlisted switch, any timeline may have
+/// ended one.
+fn abandoned(cluster: &ClusterState) -> Vec<Abandoned> {
+    if let Some(first) = unlisted_switch(cluster) {
+        let known =
+            (1..first).rev().filter(|it| *it == 1 || cluster.timelines.began(*it).is_some());
+        return known.map(|timeline| Abandoned { timeline, at: None }).collect();
+    }
+    let switches = cluster.cutover_history();
+    let is_undone = |index: usize| switches.get(index + 1).is_some_and(|next| next.switches > 1);
+    let ends = switches.iter().enumerate().rev().filter(|(index, _)| !is_undone(*index));
+    ends.filter(|(_, end)| is_of_cluster(cluster, end)).map(|(_, end)| Abandoned::by(end)).collect()
+}
+
+/// Returns the end of each timeline in the history of `timeline`, oldest first.
+fn lineage(cluster: &ClusterState, timeline: u32) -> Vec<Switch> {
+    let parent = |child: &Switch| {
+        cluster.timelines.began(child.timeline).filter(|it| it.timeline < child.timeline)
+    };
+    let last = Switch { timeline, at: Lsn(u64::MAX) };
+    let mut ends: Vec<Switch> = std::iter::successors(Some(last), parent).collect();
+    ends.reverse();
+    ends
+}
+
+/// Returns the LSN from which the histories of two timelines differ.
+fn fork(cluster: &ClusterState, one: u32, other: u32) -> Lsn {
+    let pairs = lineage(cluster, one).into_iter().zip(lineage(cluster, other));
+    let shared = pairs.take_while(|(one, other)| one.timeline == other.timeline);
+    shared.last().map_or(Lsn(0), |(one, other)| one.at.min(other.at))
+}
+
+fn time_of(row: &HistoryRow) -> Option<Timestamp> {
+    row.timestamp.parse().ok()
+}
+
+fn options(histories: &[Abandoned]) -> Vec<String> {
+    histories.iter().take(LISTED_MAX).map(Abandoned::option).collect()
+}
+
+fn choices(doubt: &str, current: Option<u32>, others: &[Abandoned]) -> String {
+    let current = current.map(|timeline| format!("--timeline {timeline} (in use now)"));
+    let all: Vec<String> = current.into_iter().chain(options(others)).collect();
+    format!("{doubt}; add {}", all.join(" or "))
+}
+
+/// Returns the warnings about the history that `restore` follows, for its plan.
+pub(crate) fn warnings(cluster: &ClusterState, restore: &Restore) -> Vec<String> {
+    let own = abandoned(cluster).into_iter().find(|it| it.timeline == restore.timeline);
+    let own = own
+        .filter(|it| it.at.is_some())
+        .map(|it| format!("the restore follows an abandoned history, as with {}", it.option()));
+    [own, other_histories(cluster, restore), lost_commits(cluster, restore)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Lists the other histories that may have the restore point of `restore`.
+pub fn other_histories(cluster: &ClusterState, restore: &Restore) -> Option<String> {
+    let mut others = abandoned(cluster);
+    others.retain(|other| other.timeline != restore.timeline);
+    let applies = restore.target.kind == TargetKind::Name && !restore.creates_target;
+    (applies && !others.is_empty()).then(|| {
+        format!("a restore point of an abandoned history needs {}", options(&others).join(" or "))
+    })
+}
+
+/// Warns if the first failover after the target time lost commits. Their times are not recorded,
+/// and the archive has them only if the former primary has returned.
+fn lost_commits(cluster: &ClusterState, restore: &Restore) -> Option<String> {
+    let target = Some(&restore.target).filter(|it| it.kind == TargetKind::Time)?;
+    let time: Timestamp = target.value.parse().ok()?;
+    let next = cluster.history.iter().find(|row| time_of(row).is_some_and(|at| at > time))?;
+    let left = Switch { timeline: next.timeline, at: next.lsn };
+    let loss = cluster.losses.iter().find(|loss| loss.left == left)?;
+    let has_commits = loss.found.as_ref().is_none_or(|found| found.commits > 0);
+    (has_commits && lineage(cluster, restore.timeline).contains(&left)).then(|| {
+        format!(
+            "the failover at {} lost the end of timeline {timeline}; if the target is in that \
+             part, only --timeline {timeline} restores its commits",
+            next.timestamp,
+            timeline = left.timeline
+        )
+    })
+}
+
+/// Returns true if the repository may have backups that do not belong to the cluster's history.
+pub fn has_abandoned_history(cluster: &ClusterState) -> bool {
+    cluster.origin().is_some()
+}
+
+#[cfg(test)]
+mod tests;
