@@ -3,6 +3,8 @@
 # Requires barman, and an /etc/barman.conf that defines the server `pg` and lets PostgreSQL's OS user read its
 # backups. Barman copies the required WAL to barman_wal in the data directory, writes recovery.signal and the
 # recovery settings, and disables archive_command. The dynamic configuration below enables archiving again.
+#
+# Without --target-tli, Barman copies only the WAL of the backup's timeline, which ends at the next change of primary.
 scope: batman
 name: pg1
 restapi:
@@ -13,7 +15,7 @@ raft:
 bootstrap:
   method: barman
   barman:
-    command: barman -c /etc/barman.conf recover --target-name here pg latest /var/lib/postgresql/15/main
+    command: barman -c /etc/barman.conf recover --target-name here --target-tli latest pg latest /var/lib/postgresql/15/main
     keep_existing_recovery_conf: true
     no_params: true
   dcs:

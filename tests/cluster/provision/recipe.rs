@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::origin::{Origin, as_postgres, is_installed, succeeds_as_postgres};
+use super::origin::{Origin, as_postgres, is_installed, succeeds_as_postgres, tool};
 use crate::admin::single_node::{leads, single_node_spec};
 use crate::harness::cluster::{Cluster, wait_until};
 
@@ -34,13 +34,13 @@ fn plan_from_recipe(recipe: &str, substitutions: &[(&str, String)]) -> Cluster {
 
 /// Starts the cluster and asserts that it is at its target, on a new timeline, and has its roles.
 #[track_caller]
-fn assert_restored(mut cluster: Cluster) {
+fn assert_restored(mut cluster: Cluster, timeline: u32) {
     cluster.start(0);
     wait_until("the node to become leader", 90, || leads(&cluster));
     let node = &cluster.nodes[0];
     let rows = node.sql("SELECT string_agg(x::text, ',' ORDER BY x) FROM t");
     assert_eq!(rows.as_deref(), Some("1,2"));
-    assert_eq!(cluster.timeline(0), 2);
+    assert_eq!(cluster.timeline(0), timeline);
     let roles = node.sql("SELECT count(*)::text FROM pg_roles WHERE rolname = 'replicator'");
     assert_eq!(roles.as_deref(), Some("1"));
     assert_eq!(node.sql("SHOW archive_mode").as_deref(), Some("on"));
@@ -77,7 +77,7 @@ fn cluster_is_bootstrapped_from_pgbackrest_backup() {
     let cluster = plan_from_recipe("bootstrap-pgbackrest.yml", &substitutions);
     let here = format!("pg1-path={}\n", cluster.nodes[0].data().display());
     fs::write(&conf, repository + &here).expect("write pgbackrest.conf");
-    assert_restored(cluster);
+    assert_restored(cluster, 2);
 }
 
 /// Spec: B-10, B-17, B-21, B-22, B-26, P-6, EX-28.
@@ -110,8 +110,14 @@ fn cluster_is_bootstrapped_from_barman_backup() {
             check()
         });
         barman(&["backup", "pg", "--wait"]);
+        // The primary changes between the backup and the target.
+        origin.stop();
+        let data = origin.data().display().to_string();
+        as_postgres("touch", &[&format!("{data}/standby.signal")]);
+        origin.start();
+        tool("pg_ctl", &["-D", &data, "-w", "promote"]);
     });
     barman(&["archive-wal", "pg"]);
     let substitutions = [("/etc/barman.conf", config), ("/var/lib/barman", home)];
-    assert_restored(plan_from_recipe("bootstrap-barman.yml", &substitutions));
+    assert_restored(plan_from_recipe("bootstrap-barman.yml", &substitutions), 3);
 }
