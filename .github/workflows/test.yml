@@ -55,6 +55,7 @@ jobs:
           - upgrade-0.5.0
           - patroni
           - package
+          - backup
           - mutations
           - builds
     steps:

@@ -75,9 +75,10 @@ lint() {
     check shellcheck .ci/run .github/run-in-debian scripts/{benchmark,build-release,package,test,unpack-package} \
         scripts/install-{conda,patroni,test-programs} scripts/test-runner scripts/tiers/*.sh \
         packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh
-    check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/patroni/migration benches/{copy,pooler}
+    check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/{backup,patroni/migration} benches/{copy,pooler}
     check "${mypy[@]}" "${python[@]}"
     check "${mypy[@]}" benches/copy
+    MYPYPATH=tests/package check "${mypy[@]}" tests/backup
     MYPYPATH=tests/patroni/migration check "${mypy[@]}" --follow-imports silent benches/pooler
     NODE_PATH=$node_modules check "$node_modules/.bin/eslint" --config .config/eslint.cjs src/host/rest/ui/assets
     check "$node_modules/.bin/tsc" --project .config/tsconfig.json

@@ -1,0 +1,55 @@
+"""Builds the Debian 13 tree on which the backup test runs. It has PostgreSQL 17 and pgBackRest 2.55."""
+
+import hashlib
+import shutil
+from pathlib import Path
+
+from debian import TARGET, TOOLS, install_tools, output
+
+SUITE = "trixie"
+# The hosts have no route to a Debian mirror, so the tree contains what the manual installs.
+PACKAGES = "systemd-sysv dbus sudo iproute2 procps curl cron postgresql pgbackrest"
+# Both hooks run outside the new tree, whose path is $1.
+PREPARE = """
+mkdir -p "$1/etc/postgresql-common/createcluster.d"
+echo 'create_main_cluster = false' >"$1/etc/postgresql-common/createcluster.d/test.conf"
+"""
+CUSTOMIZE = """
+set -e
+cd "$1"
+chroot . useradd --create-home --shell /bin/bash admin
+echo 'admin ALL=(ALL:ALL) NOPASSWD: ALL' >etc/sudoers.d/admin
+echo force-unsafe-io >etc/dpkg/dpkg.cfg.d/lab
+"""
+
+
+def tree() -> Path:
+    """Returns the tree, which is built once for each version of the recipe."""
+    install_tools(TOOLS)
+    recipe = hashlib.sha256((PACKAGES + PREPARE + CUSTOMIZE).encode()).hexdigest()[:8]
+    path = TARGET / "debian-trees" / f"{SUITE}-backup-{recipe}"
+    if not path.exists():
+        print(f"Building a Debian tree in {path}", flush=True)
+        partial = path.with_suffix(".partial")
+        shutil.rmtree(partial, ignore_errors=True)
+        partial.mkdir(parents=True)
+        bootstrap(partial)
+        partial.rename(path)
+    return path
+
+
+def bootstrap(path: Path) -> None:
+    """Downloads the packages with this machine's apt settings."""
+    mirrors = output("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian", "Identifier: Packages")
+    if not mirrors:
+        raise SystemExit("could not find a Debian mirror in apt's sources; run `apt-get update` on a Debian machine")
+    settings = output("apt-config", "dump", "Acquire").splitlines()
+    options = [f"--aptopt={setting}" for setting in settings if "Proxy" in setting or "::Check-" in setting]
+    # In a mount namespace, an interrupted build cannot leave /dev or /proc mounted in the tree.
+    output(
+        *["unshare", "--mount", "mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", f"--include={PACKAGES}"],
+        *[f"--setup-hook={PREPARE}", f"--customize-hook={CUSTOMIZE}", *options],
+        *[SUITE, str(path), f"deb {mirrors.split()[0]} {SUITE} main"],
+    )
+    (path / "etc/apt/apt.conf.d/99mmdebstrap").unlink(missing_ok=True)
+    (path / "etc/resolv.conf").write_text("")

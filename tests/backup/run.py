@@ -1,0 +1,281 @@
+#!/usr/bin/env python3
+"""Follows docs/backup.md on three Debian 13 hosts (see root.py). Needs root and Debian.
+
+The commands and settings come from the page. A directory that all hosts share stands in for the NFS server.
+"""
+
+import argparse
+import json
+import os
+import re
+import shlex
+import signal
+import subprocess
+import sys
+import tempfile
+import textwrap
+import time
+from pathlib import Path
+from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "package"))
+
+import root
+from debian import ROOT, TARGET, output
+from lab import DATABASE_HOSTS, Host, Lab, wait_until
+
+PAGE = (ROOT / "docs/backup.md").read_text()
+CONFIG = "/etc/surus/surus.yml"
+# With this retention, any expiry removes all backups but the newest.
+SHORT_RETENTION = "PGBACKREST_REPO1_RETENTION_FULL_TYPE=count PGBACKREST_REPO1_RETENTION_FULL=1"
+START = time.monotonic()
+
+
+def step(description: str) -> None:
+    print(f"\n== {description} (at {time.monotonic() - START:.0f} s)", flush=True)
+
+
+def blocks(title: str) -> list[str]:
+    """Returns the code blocks of a section. Of a `console` block, only the commands are returned."""
+    section = PAGE.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+    found = re.findall(r"^ *```(\w+)\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL)
+    texts = [(language, textwrap.dedent(text)) for language, text in found]
+    return [
+        "\n".join(re.findall(r"^\$ (.*)$", text, re.MULTILINE)) if language == "console" else text
+        for language, text in texts
+    ]
+
+
+def follow(host: Host, commands: str, succeeds: bool = True) -> str:
+    """Runs commands of the page, confirms a plan, and prints and returns the output."""
+    result = host.attempt(f"set -e\n{commands}", stdin="y\n")
+    print(f"{host.name}$ {commands.strip()}\n{result.stdout}", flush=True)
+    assert (result.returncode == 0) == succeeds, f"exit status {result.returncode}"
+    return result.stdout
+
+
+def edit_config(host: Host, pattern: str, replacement: str) -> None:
+    text, count = re.subn(pattern, lambda _: replacement, host.run(f"sudo cat {CONFIG}") + "\n", flags=re.MULTILINE)
+    assert count == 1, f"{CONFIG} has {count} matches of {pattern}"
+    host.run(f"sudo tee {CONFIG}", stdin=text)
+
+
+class Cluster(Lab):
+    def __init__(self) -> None:
+        super().__init__(TARGET / "backup-test")
+        self.members = [self.hosts[name] for name in DATABASE_HOSTS]
+
+    def boot(self, package: Path) -> None:
+        """Creates the cluster of docs/first-cluster.md."""
+        tree = root.tree()
+        (self.directory / "shared").mkdir(parents=True)
+        (self.directory / "tree").symlink_to(tree)
+        output("ip", "netns", "add", self.switch)
+        output("ip", "-n", self.switch, "link", "add", "bridge0", "up", "type", "bridge")
+        for host in self.members:
+            host.create(None)
+            host.power_on()
+            host.upload(package)
+            host.run(f"sudo dpkg --install {package.name}")
+        nodes = " ".join(f"{host.name}={host.address}" for host in self.members)
+        self.members[0].run(f"cd /srv/shared && sudo surus init {nodes}")
+        for host in self.members:
+            host.run(f"sudo install -m 640 /srv/shared/main/{host.name}/surus.yml /etc/surus/")
+            host.run("sudo systemctl enable --now surus")
+        self.wait_for_replicas()
+
+    def wait_for_replicas(self) -> None:
+        self.members[0].run("sudo surus ctl wait streaming=2 --timeout 180")
+
+    def primary(self) -> Host:
+        check = "curl --silent --fail localhost:8008/primary"
+        (primary,) = [host for host in self.members if host.attempt(check).returncode == 0]
+        return primary
+
+    def sql(self, statement: str) -> str:
+        return self.primary().run(f"sudo -iu postgres psql -XAtc {shlex.quote(statement)}")
+
+    def now(self) -> str:
+        """Returns the present time, in another second than any backup or switch."""
+        time.sleep(1)
+        now = self.sql("SELECT clock_timestamp()")
+        time.sleep(1)
+        return now
+
+    def cutover(self) -> Any:
+        return json.loads(self.members[0].run("curl --silent localhost:8008/cluster"))["surus"]["cutover"]
+
+    def backups(self) -> set[str]:
+        (stanza,) = json.loads(self.members[0].run("sudo -iu postgres pgbackrest --output=json info"))
+        return {backup["label"] for backup in stanza["backup"]}
+
+    def run_schedule(self) -> None:
+        """Runs every scheduled job on every host, with a retention under which an expiry shows."""
+        jobs = [line.split(maxsplit=6)[6] for line in self.members[0].run("cat /etc/cron.d/pgbackrest").splitlines()]
+        before = self.backups()
+        for job in jobs:
+            for host in self.members:
+                host.attempt(f"cd / && sudo -u postgres env {SHORT_RETENTION} sh -c {shlex.quote(job)}")
+        assert self.backups() - before, "the schedule took no backup"
+
+    def restore(self, target: str, succeeds: bool = True) -> str:
+        command = blocks("Restore to a point in time")[0]
+        return follow(self.members[0], re.sub(r"--to-time '.*'", target, command), succeeds)
+
+    def inspect(self, target_time: str, query: str) -> str:
+        """Restores to a time, and runs a query with the command that the restore prints."""
+        (psql,) = re.findall(r"run: (psql .*)", self.restore(f"--to-time '{target_time}'"))
+        return self.hosts[self.cutover()["member"]].run(f"sudo -iu postgres {psql} -XAtc {shlex.quote(query)}")
+
+    def control(self, option: str) -> None:
+        """Runs a step of the restore, and waits for the replicas and for `on_cutover`."""
+        assert f"`surus ctl restore {option}`" in PAGE
+        follow(self.members[0], f"sudo surus ctl restore {option}")
+        self.settle()
+        assert self.cutover()["problem"] is None, self.cutover()
+
+    def settle(self) -> None:
+        def is_settled() -> bool:
+            cutover = self.cutover()
+            return not cutover["refreshing"] and not cutover["is_following_up"]
+
+        wait_until("the replicas follow and the callback has ended", is_settled, 300)
+
+
+def set_up(cluster: Cluster) -> None:
+    step("Set up pgBackRest")
+    install, _, archive, create, restart, back_up, info, schedule = blocks("Set up pgBackRest")
+    for host in cluster.members:
+        follow(host, install)
+        host.run("sudo install -d -o postgres /srv/shared/repository")
+        host.run("sudo mount --bind /srv/shared/repository /var/lib/pgbackrest")
+    first = cluster.members[0]
+    follow(first, archive)
+    follow(cluster.primary(), create)
+    wait_until("the restart is pending", lambda: first.run("sudo surus ctl list -f tsv").count("archive_mode") == 3)
+    follow(first, restart)
+    follow(cluster.primary(), back_up)
+    for host in cluster.members:
+        assert "full backup:" in follow(host, info)
+        # The test runs the jobs itself.
+        host.run("sudo systemctl stop cron && sudo tee /etc/cron.d/pgbackrest", stdin=schedule)
+
+    step("Let Surus use the repository")
+    postgresql, key, restore = blocks("Let Surus use the repository")[0].partition("\nrestore:")
+    for host in cluster.members:
+        edit_config(host, r"^postgresql:$", f"{key}{restore}{postgresql}")
+    follow(first, "sudo surus ctl reload main --force")
+
+
+def drill(cluster: Cluster) -> None:
+    step("Test the backups")
+    cluster.wait_for_replicas()
+    assert "Success: the backup can be restored" in follow(cluster.members[0], blocks("Test the backups")[0])
+    cluster.settle()
+
+
+def restore_twice(cluster: Cluster) -> None:
+    tables = "SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_tables WHERE schemaname = 'public'"
+    cluster.sql("CREATE TABLE customers ()")
+    too_early = cluster.now()
+    cluster.sql("CREATE TABLE orders AS SELECT generate_series(1, 1000)")
+    right = cluster.now()
+    cluster.sql("DROP TABLE orders")
+    backups = cluster.backups()
+
+    step("Restore to a time that is too early, and undo the switch")
+    assert cluster.inspect(too_early, tables) == "customers"
+    cluster.control("--switch")
+    assert len(cluster.backups() - backups) == 1, "on_cutover took no backup"
+    cluster.run_schedule()
+    cluster.sql("CREATE TABLE between_switch_and_undo ()")
+    between = cluster.now()
+    cluster.control("--undo")
+    cluster.control("--finish")
+    assert backups <= cluster.backups(), "a backup has expired"
+
+    step("Restore to the right time")
+    assert cluster.inspect(right, tables) == "customers orders"
+    cluster.control("--switch")
+    cluster.control("--finish")
+    assert cluster.sql("SELECT count(*) FROM orders") == "1000"
+
+    step("Restore from the abandoned histories")
+    assert cluster.inspect(between, tables) == "between_switch_and_undo customers"
+    cluster.control("--cancel")
+    timeline = re.findall(r"--timeline (\d+)", cluster.restore("--to-xid 800", succeeds=False))[-1]
+    failure = cluster.restore(f"--to-xid 800 --timeline {timeline}", succeeds=False)
+    assert "--backup" in failure and "ERROR: [058]" in failure, "pgBackRest chooses the latest backup"
+    cluster.settle()
+
+
+def restore_without_replica(cluster: Cluster) -> None:
+    step("Restore without a replica")
+    save, remove, bootstrap = blocks("Restore without a replica")
+    target = cluster.now()
+    cluster.sql("DROP TABLE orders")
+    primary = cluster.primary()
+    follow(primary, save)
+    dynamic = textwrap.indent(primary.run("cat dynamic.yml"), "    ")
+    bootstrap = re.sub(r"--target=[^\"]*", f"--target={target}", bootstrap)
+    for host in cluster.members:
+        host.run("sudo systemctl stop surus")
+    for host in cluster.members:
+        follow(host, remove)
+        edit_config(host, r"^bootstrap:\n(?:(?: .*)?\n)*", f"{bootstrap}{dynamic}\n")
+    for host in cluster.members:
+        host.run("sudo systemctl start surus")
+    cluster.wait_for_replicas()
+    assert cluster.sql("SELECT count(*) FROM orders") == "1000"
+
+
+def expire(cluster: Cluster) -> None:
+    step("Expire the backups")
+    backups = cluster.backups()
+    cluster.run_schedule()
+    assert not backups & cluster.backups(), "the schedule expires no backup"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--binary", type=Path, metavar="FILE", help="the program to test (default: a debug build)")
+    parser.add_argument("--keep", action="store_true", help="leave the hosts in target/backup-test running")
+    arguments = parser.parse_args()
+    if os.geteuid() != 0:
+        raise SystemExit("this test needs root")
+    os.umask(0o022)
+    os.environ["PATH"] += f":{Path.home()}/.cargo/bin"
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    if not arguments.binary:
+        subprocess.run(["cargo", "build", "--locked", "--bin", "surus"], cwd=ROOT, check=True)
+
+    cluster = Cluster()
+    cluster.down()  # An earlier run may have been killed.
+    try:
+        step("Create the cluster")
+        with tempfile.TemporaryDirectory() as directory:
+            binary = arguments.binary or TARGET / "debug/surus"
+            output(ROOT / "scripts/package", "--binary", binary, "--output", directory)
+            (package,) = Path(directory).glob("*.deb")
+            cluster.boot(package)
+        print(cluster.members[0].run("pgbackrest version"), "with PostgreSQL", cluster.sql("SHOW server_version"))
+        set_up(cluster)
+        drill(cluster)
+        restore_twice(cluster)
+        drill(cluster)
+        step("Save the cluster state")
+        follow(cluster.members[0], blocks("Save the cluster state")[0])
+        restore_without_replica(cluster)
+        expire(cluster)
+    except Exception:
+        for host in filter(Host.init_pid, cluster.members):
+            print(f"\n== Log of {host.name}", host.attempt("sudo journalctl --unit=surus --lines=40").stdout, sep="\n")
+        raise
+    finally:
+        if not arguments.keep:
+            cluster.down()
+    step("Passed")
+
+
+if __name__ == "__main__":
+    main()
