@@ -41,7 +41,10 @@ impl Fork {
 pub fn suspect_position(sql: &SqlFacts, phase: Phase, is_paused: bool) -> Option<Lsn> {
     let is_managed = !is_paused && matches!(phase, Phase::Following | Phase::LeadingStandby);
     let is_held_back = sql.replay_paused || sql.replay_conflict || sql.apply_delay_ms > 0;
-    let is_current = sql.streams_on(sql.timeline) && sql.receive_lsn <= sql.replay_lsn;
+    // A standby that streams from beyond a gap has no WAL to replay either.
+    let has_entered = sql.left.is_none_or(|switch| sql.replay_lsn > switch.at);
+    let is_current =
+        has_entered && sql.streams_on(sql.timeline) && sql.receive_lsn <= sql.replay_lsn;
     (is_managed && sql.in_recovery && !is_held_back && !is_current).then_some(sql.replay_lsn)
 }
 
@@ -99,6 +102,9 @@ mod tests {
         let streaming = SqlFacts { replication_state: Some("streaming".into()), ..stuck.clone() };
         assert_eq!(suspect_position(&stuck, Phase::LeadingStandby, false), Some(replay_lsn));
         assert_eq!(suspect_position(&streaming, Phase::Following, false), Some(replay_lsn));
+        let left = Some(switch(1, 100));
+        let beyond_gap = SqlFacts { left, receive_lsn: replay_lsn, ..streaming.clone() };
+        assert_eq!(suspect_position(&beyond_gap, Phase::Following, false), Some(replay_lsn));
         assert_eq!(suspect_position(&stuck, Phase::Following, true), None);
         assert_eq!(suspect_position(&stuck, Phase::Promoting, false), None);
         for sql in [

@@ -1,6 +1,7 @@
 //! WAL file names, segment headers and records, and archive command expansion.
 pub mod continuity;
 pub mod lsn;
+pub mod position;
 pub mod timeline_history;
 pub mod wal_e;
 

@@ -17,7 +17,7 @@ pub fn synchronous(cluster: &Cluster, k: usize) -> Vec<String> {
     in_role(cluster, k, "sync_standby")
 }
 
-fn in_role(cluster: &Cluster, k: usize, role: &str) -> Vec<String> {
+pub fn in_role(cluster: &Cluster, k: usize, role: &str) -> Vec<String> {
     let seen = http::get_json(&cluster.nodes[k].rest(), "/cluster").unwrap_or_default();
     // A member that is down may still be in the synchronous set.
     let rows = [&seen["members"], &seen["surus"]["silent_members"]];

@@ -81,8 +81,9 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
             held_wal::add_unreplayed_wal(context, sql).await;
             sql.beside_on = second_primary::second_primary_timeline(context).await;
             sql.left = timeline_switch(context, sql).await;
-            held_wal::exclude_wal_beyond_gap(context, sql).await;
+            // The first part of a record does not advance the position, but is progress.
             sql.reception_stalled = is_reception_stalled(context, sql);
+            held_wal::reduce_to_position(context, sql).await;
             mark_stalled_standbys(context, sql);
             sql.names_are_ours = ours;
             sql.names_from_the_start =

@@ -171,6 +171,8 @@ pub struct Observed {
     /// The time until which polls wait for the search for `held_wal`, and a channel that closes
     /// when the search ends.
     pub(crate) wal_search: Option<(tokio::time::Instant, watch::Receiver<()>)>,
+    /// The start time of a server and the size of its WAL segments; `None` if not read yet.
+    pub(crate) segment_bytes: Option<(String, u64)>,
     /// Progress of a standby's WAL reception.
     pub(crate) reception: Reception,
     /// Progress of the standbys, as a primary sees it.

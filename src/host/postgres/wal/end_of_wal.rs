@@ -1,9 +1,5 @@
 //! Finds the end of the WAL in a data directory. The control file does not show how far a crashed
 //! server had written, and a standby reports what it has received only while it is streaming.
-use std::collections::BTreeSet;
-use std::fs::OpenOptions;
-use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,14 +7,12 @@ use crate::os::procfs::blocking;
 use crate::postgres::process::command::{Program, quoted};
 use crate::postgres::{Server, TOOL_TIMEOUT, Wal};
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::postgres::wal::{self, HEAD_BYTES, Segment, continuity};
+use surus_pure::postgres::wal::position::Segments;
+use surus_pure::postgres::wal::{self, HEAD_BYTES, Segment};
 use surus_pure::problem::{Problem, problem};
 
 /// Part of pg_waldump's message if no WAL follows an LSN.
 const NOTHING_FOLLOWS: &str = "could not find a valid record";
-
-/// Errors from reading the header of a segment that PostgreSQL just renamed, removed or created.
-const NOT_WRITTEN: [ErrorKind; 2] = [ErrorKind::NotFound, ErrorKind::UnexpectedEof];
 
 /// Timeout for reading a complete segment, which may be as large as 1 GB.
 const SEGMENT_READ_TIMEOUT: Duration = Duration::from_secs(120);
@@ -53,16 +47,18 @@ impl Server {
     /// the WAL that came with the base backup.
     ///
     /// # Errors
-    /// Returns an error if pg_wal is unreadable, pg_waldump cannot be run, or no record starts in
-    /// the last segment.
+    /// Returns an error if pg_wal is unreadable or pg_waldump cannot be run.
     pub async fn end_of_received_wal(&self, replayed: Lsn) -> Result<Lsn, Problem> {
         let server = self.clone();
         let found = blocking(move || server.wal().last_segment(u32::MAX)).await??;
         let Some((before, last)) = found.filter(|(_, last)| last.end > replayed) else {
             return Ok(replayed);
         };
-        if let Some(gap) = self.gap_in_wal(last.timeline, (replayed, last.end)).await? {
-            return Ok(gap);
+        let files = (last.timeline, last.bytes());
+        let contiguous = self.read_wal(files, move |wal| wal.contiguous_end(replayed, last.end));
+        let contiguous = contiguous.await?;
+        if contiguous < last.end {
+            return Ok(contiguous);
         }
         // The end of the previous segment is empty if PostgreSQL switched segments early, for
         // example because of archive_timeout.
@@ -71,29 +67,19 @@ impl Server {
                 return Ok(end);
             }
         }
-        match last.begin <= replayed {
-            true => Ok(replayed),
-            false => Err(problem!("no WAL record starts in the last segment, at {}", last.begin)),
+        if last.begin <= replayed {
+            return Ok(replayed);
         }
+        // No complete record starts in the last segment, but a long record may end in it.
+        let begin = self.read_wal(files, move |wal| wal.complete_end(last.begin)).await?;
+        Ok(self.end_of_wal(begin, last).await?.unwrap_or(begin))
     }
 
-    /// Returns the LSN at which a missing segment interrupts the WAL of `timeline` in `range`.
-    pub(crate) async fn gap_in_wal(
-        &self,
-        timeline: u32,
-        range: (Lsn, Lsn),
-    ) -> Result<Option<Lsn>, Problem> {
+    /// Returns the size of the segments in pg_wal, or `None` if none has been written.
+    pub(crate) async fn segment_bytes(&self) -> Result<Option<u64>, Problem> {
         let server = self.clone();
-        blocking(move || {
-            let Some((_, last)) = server.wal().last_segment(u32::MAX)? else { return Ok(None) };
-            let history = server.own_history(timeline)?.unwrap_or_default();
-            let files = server.files().entries(&server.data_dir.join("pg_wal"))?;
-            let names: BTreeSet<_> =
-                files.iter().filter_map(|it| it.file_name()?.to_str()).collect();
-            let path = continuity::Path::new(timeline, &history, last.bytes());
-            Ok(path.gap(range, |name| names.contains(name)))
-        })
-        .await?
+        let last = blocking(move || server.wal().last_segment(u32::MAX)).await??;
+        Ok(last.map(|(_, last)| last.bytes()))
     }
 
     /// Returns the end of the WAL up to the end of segment `last`, or `None` if no record starts at
@@ -143,15 +129,12 @@ impl Wal<'_> {
         Ok(Some((Lsn(last.begin.0.saturating_sub(overlap)), last)))
     }
 
-    /// Returns the segment in this file, or `None` if it is not a segment or is still unused.
+    /// Returns the segment in a file of pg_wal, or `None` if it is not a segment or is unused.
     pub(crate) fn segment(&self, path: &Path) -> Result<Option<Segment>, Problem> {
         let name = path.file_name().and_then(|name| name.to_str());
         let Some(name) = name.filter(|name| name.len() == 24) else { return Ok(None) };
-        match self.files().at(path, || head(path)) {
-            Ok(head) => Ok(Segment::read(name, &head)),
-            Err(error) if NOT_WRITTEN.contains(&error.kind()) => Ok(None),
-            Err(error) => Err(problem!("could not read {}: {error}", path.display())),
-        }
+        let mut head = [0; HEAD_BYTES];
+        Ok(self.read(name, 0, &mut head)?.then(|| Segment::read(name, &head)).flatten())
     }
 }
 
@@ -185,14 +168,6 @@ async fn scan_records(
         return Err(problem!("found no WAL at {begin} on timeline {timeline}: {failure}"));
     }
     Ok((end, commits))
-}
-
-/// Reads the header of a file, opened as non-blocking because opening a FIFO would block forever.
-fn head(path: &Path) -> io::Result<[u8; HEAD_BYTES]> {
-    let mut file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
-    let mut head = [0; HEAD_BYTES];
-    file.read_exact(&mut head)?;
-    Ok(head)
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! Finds a timeline switch in pg_wal, and creates the first segment of the new timeline.
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use super::position::open;
 use crate::os::procfs::blocking;
 use crate::postgres::{Server, Wal};
 use surus_pure::node::torn_record::Fork;
@@ -14,9 +15,6 @@ use surus_pure::problem::{Problem, ResultExt};
 
 /// Name of the unfinished segment. PostgreSQL removes files with this prefix after a crash.
 const TEMPORARY_SEGMENT: &str = "xlogtemp.surus";
-/// The size of a WAL page, and the offset of `xlp_pageaddr` in its header.
-const PAGE_BYTES: u64 = 8192;
-const PAGE_ADDRESS_AT: u64 = 8;
 
 impl Server {
     /// Returns the fork at `replayed` if the newest timeline history in pg_wal has a switch at that
@@ -27,17 +25,14 @@ impl Server {
         let Some(fork) = blocking(move || server.wal().switch_at(replayed)).await?? else {
             return Ok(None);
         };
-        let (server, segment_bytes) = (self.clone(), self.control().await?.wal_segment_bytes);
-        blocking(move || {
-            let length = server.wal().record_length_at(fork, segment_bytes)?;
-            let is_long = wal::record_offset(replayed, segment_bytes) + length > segment_bytes;
-            let first = server.wal().segment_path(fork.next, replayed, segment_bytes);
-            let leaves_gap = is_long
-                && server.wal().is_filled(fork, segment_bytes)?
-                && !server.files().exists(&first)?;
-            Ok((length > 0).then_some((fork, leaves_gap)))
+        let Some(segment_bytes) = self.segment_bytes().await? else { return Ok(None) };
+        let first = self.wal().segment_path(fork.next, replayed, segment_bytes);
+        self.read_wal((fork.switch.timeline, segment_bytes), move |old| {
+            let is_long = old.complete_end(old.path.segment_end(replayed))? == replayed;
+            let leaves_gap = is_long && !old.segments.files().exists(&first)?;
+            Ok(old.has_record_at(replayed)?.then_some((fork, leaves_gap)))
         })
-        .await?
+        .await
     }
 
     /// Creates the first segment of the fork's new timeline, unless it exists. Like `XLogFileCopy`
@@ -68,29 +63,6 @@ impl Wal<'_> {
         self.data_dir.join("pg_wal").join(wal::file_name(timeline, position, segment_bytes))
     }
 
-    fn record_length_at(&self, fork: Fork, segment_bytes: u64) -> Result<u64, Problem> {
-        let path = self.segment_path(fork.switch.timeline, fork.switch.at, segment_bytes);
-        // A record starts with its length (`xl_tot_len`).
-        let (mut length, offset) = ([0; 4], wal::record_offset(fork.switch.at, segment_bytes));
-        match self.files().at(&path, || open(&path)?.read_exact_at(&mut length, offset)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
-            read => read
-                .map(|()| u32::from_ne_bytes(length).into())
-                .context(format_args!("could not read {}", path.display())),
-        }
-    }
-
-    /// Returns true if the old timeline's segment at the fork is written up to its last page. The
-    /// unused part of a recycled file has the page addresses of an older segment.
-    fn is_filled(&self, fork: Fork, segment_bytes: u64) -> Result<bool, Problem> {
-        let path = self.segment_path(fork.switch.timeline, fork.switch.at, segment_bytes);
-        let (mut address, offset) = ([0; 8], segment_bytes - PAGE_BYTES);
-        let read = || open(&path)?.read_exact_at(&mut address, offset + PAGE_ADDRESS_AT);
-        self.files().at(&path, read).context(format_args!("could not read {}", path.display()))?;
-        let start = fork.switch.at.0 - fork.switch.at.0 % segment_bytes;
-        Ok(u64::from_ne_bytes(address) == start + offset)
-    }
-
     fn copy_to_switch(&self, fork: Fork, segment_bytes: u64) -> Result<(), Problem> {
         let [old, new] = [fork.switch.timeline, fork.next]
             .map(|timeline| self.segment_path(timeline, fork.switch.at, segment_bytes));
@@ -112,11 +84,6 @@ impl Wal<'_> {
         let removed = self.files().remove_durably(&temporary);
         created.context(format_args!("could not create {}", new.display())).and(removed)
     }
-}
-
-/// Opens a file for reading. Without `O_NONBLOCK`, a FIFO in its place would block forever.
-fn open(path: &Path) -> io::Result<File> {
-    OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)
 }
 
 /// Writes the first `shared_bytes` of `from` to the new file `to`, padded to `total_bytes`.
@@ -151,15 +118,10 @@ mod tests {
             assert_eq!(server.wal().switch_at(Lsn(at.0 - 8)), Ok(None));
             let fork =
                 server.wal().switch_at(at).expect("the history is readable").expect("a switch");
-            assert_eq!(server.wal().record_length_at(fork, SEGMENT_BYTES), Ok(0), "no segment");
 
             let mut content = vec![7; offset];
             content.resize(SEGMENT_BYTES as usize, 0);
-            fs::write(&old, &content).expect("written");
-            assert_eq!(server.wal().record_length_at(fork, SEGMENT_BYTES), Ok(0), "the WAL ends");
             fs::write(&old, vec![7; content.len()]).expect("written");
-            assert_eq!(server.wal().record_length_at(fork, SEGMENT_BYTES), Ok(0x0707_0707));
-            assert_eq!(server.wal().is_filled(fork, SEGMENT_BYTES), Ok(false), "a recycled file");
 
             assert_eq!(server.wal().copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
             assert!(

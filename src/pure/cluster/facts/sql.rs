@@ -43,10 +43,11 @@ pub struct SqlFacts {
     /// different timeline. The node reports [`ANY_TIMELINE`] if it cannot determine the value.
     #[serde(default)]
     pub beside_on: u32,
-    /// Flush LSN of a primary. Zero on a standby.
+    /// End of the last record that a primary has flushed completely. Zero on a standby.
     pub flush_lsn: Lsn,
-    /// End of the WAL that a standby has streamed and flushed, including WAL received before it
-    /// started. Zero on a primary, and on a standby that has replayed all the WAL that it has.
+    /// End of the last complete record that a standby has streamed and flushed, including WAL
+    /// received before it started. Zero on a primary, and on a standby that has not streamed yet
+    /// and has replayed all the WAL that it has.
     pub receive_lsn: Lsn,
     /// End of the WAL that a standby has replayed. Zero on a primary.
     pub replay_lsn: Lsn,
@@ -141,7 +142,8 @@ impl SqlFacts {
         }
     }
 
-    /// Returns the highest LSN that this server has on disk.
+    /// Returns the end of the last complete record that this server has on disk without a gap. See
+    /// [`crate::postgres::wal::position`].
     pub fn position(&self) -> Lsn {
         if self.in_recovery { self.receive_lsn.max(self.replay_lsn) } else { self.flush_lsn }
     }

@@ -1,5 +1,7 @@
-//! Determines how much WAL a standby had at startup. Until it streams, PostgreSQL reports only the
-//! replayed part. Streaming may start long after a power failure, or never without a leader.
+//! Completes the WAL position in the facts, as [`surus_pure::postgres::wal::position`] defines it.
+//!
+//! Until a standby streams, PostgreSQL reports only the replayed part of its WAL. Streaming may
+//! start long after a power failure, or never without a leader, so the rest is searched in pg_wal.
 //!
 //! Invariant: a standby's facts are not published before the end of its WAL is known, unless they
 //! state that it is unknown.
@@ -13,6 +15,7 @@ use crate::node::NodeContext;
 use crate::node::state::local::HeldWal;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::position::Reported;
 use surus_pure::problem::Problem;
 
 /// Maximum time that a poll waits for the end of WAL. An election needs the facts even without it,
@@ -25,19 +28,39 @@ pub(super) async fn add_unreplayed_wal(context: &Rc<NodeContext>, sql: &mut SqlF
     add_unreplayed_wal_within(context, sql, WAIT_MAX).await;
 }
 
-/// Reduces the receive LSN in `sql` to the first missing segment. A gap can exist only while replay
-/// has not entered the timeline that is being received.
-pub(super) async fn exclude_wal_beyond_gap(context: &NodeContext, sql: &mut SqlFacts) {
-    let range = (sql.replay_lsn, sql.receive_lsn);
-    let Some(switch) = sql.left.filter(|it| (range.0..range.1).contains(&it.at)) else { return };
-    let found = async { context.server()?.gap_in_wal(sql.timeline, range).await };
-    match found.await {
-        Ok(gap) => sql.receive_lsn = gap.unwrap_or(sql.receive_lsn),
+/// Reduces the flush or receive LSN in `sql` to the member's position. If that cannot be
+/// determined, a primary reports too much and a standby too little, so that no loss is hidden.
+pub(super) async fn reduce_to_position(context: &NodeContext, sql: &mut SqlFacts) {
+    let replayed = sql.in_recovery.then_some(sql.replay_lsn);
+    let reported = Reported { end: sql.position(), replayed, switch: sql.left.map(|it| it.at) };
+    if reported.is_exact() {
+        return;
+    }
+    match read_position(context, sql, reported).await {
+        Ok(position) if sql.in_recovery => sql.receive_lsn = position,
+        Ok(position) => sql.flush_lsn = position,
         Err(problem) => {
-            context.warn_once(&format!("could not check this standby's WAL for gaps: {problem}"));
-            (sql.receive_lsn, sql.end_is_unknown) = (switch.at, true);
+            context.warn_once(&format!("could not determine the WAL position: {problem}"));
+            if sql.in_recovery {
+                (sql.receive_lsn, sql.end_is_unknown) = (sql.replay_lsn, true);
+            }
         }
     }
+}
+
+async fn read_position(
+    context: &NodeContext,
+    sql: &SqlFacts,
+    reported: Reported,
+) -> Result<Lsn, Problem> {
+    let (server, started) = (context.server()?, &sql.postmaster_start_time);
+    let known = context.seen.borrow().server.segment_bytes.clone().filter(|(of, _)| of == started);
+    let segment_bytes = match known {
+        Some((_, bytes)) => bytes,
+        None => server.segment_bytes().await?.ok_or("pg_wal contains no WAL segment")?,
+    };
+    context.seen.borrow_mut().server.segment_bytes = Some((started.clone(), segment_bytes));
+    server.read_wal((sql.timeline, segment_bytes), move |wal| wal.position(reported)).await
 }
 
 async fn add_unreplayed_wal_within(

@@ -4,11 +4,16 @@
 //! from its beginning. If that file is still empty at the next start, PostgreSQL prefers it to the
 //! same segment of the previous timeline, and exits with "previous recovered WAL file came from
 //! timeline". A segment is written in order, so one without a page header contains no WAL.
+//!
+//! The exception is a timeline that begins at a segment boundary. The previous timeline has nothing
+//! to replay in that segment, and the empty file keeps PostgreSQL from reading a torn record there.
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
 use crate::postgres::Wal;
+use crate::postgres::recovery::timelines;
+use surus_pure::postgres::wal::{self, timeline_history};
 use surus_pure::problem::{Problem, ResultExt};
 
 const SEGMENT_NAME_CHARS: usize = 24;
@@ -38,11 +43,25 @@ impl Wal<'_> {
             let mut header = Vec::new();
             let read = || File::open(&path)?.take(HEADER_BYTES as u64).read_to_end(&mut header);
             files.at(&path, read).context(format_args!("could not read {}", path.display()))?;
-            if header == [0; HEADER_BYTES] {
+            if header == [0; HEADER_BYTES] && !self.begins_at_switch(&path)? {
                 files.remove(&path)?;
                 tracing::info!("removed the empty WAL segment {}", path.display());
             }
         }
         Ok(())
+    }
+
+    /// Returns true if the timeline of the segment in `path` begins at its first byte.
+    fn begins_at_switch(&self, path: &Path) -> Result<bool, Problem> {
+        let timeline = timeline_of(path).and_then(|text| u32::from_str_radix(text, 16).ok());
+        let Some(timeline) = timeline else { return Ok(false) };
+        let history = self.files().read(&timelines::file(&self.wal_dir(), timeline))?;
+        let history = timeline_history::parse(&history.unwrap_or_default()).unwrap_or_default();
+        let size = self.files().at(path, || path.metadata());
+        let size = size.context(format_args!("could not read {}", path.display()))?.len();
+        Ok(history.last().is_some_and(|switch| {
+            switch.at.0.is_multiple_of(size)
+                && path.ends_with(wal::file_name(timeline, switch.at, size))
+        }))
     }
 }

@@ -104,6 +104,10 @@ fn empty_first_segment_of_timeline_is_removed_from_standby() {
     };
     assert_eq!(kept(), [true; 4]);
     fs::write(server.data_dir.join("standby.signal"), "").expect("written");
+    let history = server.data_dir.join("pg_wal/00000002.history");
+    fs::write(&history, "1\t0/100\tpromoted\n").expect("written");
+    assert_eq!(kept(), [true; 4], "the timeline begins at a segment boundary");
+    fs::write(&history, "1\t0/108\tpromoted\n").expect("written");
     assert_eq!(kept(), [true, false, true, true]);
 }
 
