@@ -15,6 +15,8 @@ use surus::host::postgres::wal::archive_history::Archiving;
 use surus::pure::cluster::facts::DataDirectory;
 use surus::pure::cluster::facts::sql::SqlFacts;
 use surus::pure::operation::StopMode;
+use surus_host::postgres::recovery::conflicts::terminate_blockers;
+use surus_pure::node::held_replay::Sessions;
 
 use crate::harness::*;
 
@@ -246,6 +248,34 @@ async fn promotion_does_not_wait_for_conflicting_standby_queries() {
     };
     assert_eq!(promoted.expect("promoted").0, 2);
     assert!(reader.run("SELECT 1").await.is_err(), "the conflicting session was terminated");
+}
+
+/// Other sessions are spared: those without the awaited lock, and those with a newer snapshot.
+#[tokio::test]
+async fn only_sessions_that_block_replay_are_terminated() {
+    let Some(mut fixture) = Fixture::new() else { return };
+    let primary = fixture.primary("one").await;
+    sql(&primary, "CREATE TABLE t AS SELECT 1 AS x").await;
+    let replica = fixture.replica("two", &primary).await;
+    for (change, conflict) in [("DELETE FROM t", "VACUUM t"), ("CREATE TABLE u ()", "DROP TABLE t")]
+    {
+        let (reader, bystander) = (session(&replica).await, session(&replica).await);
+        let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ";
+        reader.run(&format!("{begin}; SELECT x FROM public.t")).await.expect("a transaction");
+        sql(&primary, change).await;
+        let end = facts(&primary).await.flush_lsn;
+        facts_when(&replica, |facts| facts.replay_lsn >= end).await;
+        bystander.run(&format!("{begin}; SELECT 1")).await.expect("a transaction");
+        terminate_blockers(&replica, Sessions::All).await.expect("replay is not waiting");
+        reader.run("SELECT 1").await.expect("there is no conflict yet");
+
+        sql(&primary, conflict).await;
+        facts_when(&replica, |facts| facts.replay_conflict).await;
+        terminate_blockers(&replica, Sessions::Blocking).await.expect("the query succeeds");
+        facts_when(&replica, |facts| !facts.replay_conflict).await;
+        assert!(reader.run("SELECT 1").await.is_err(), "{conflict}");
+        bystander.run("COMMIT").await.expect(conflict);
+    }
 }
 
 /// PostgreSQL treats the highest reserved timeline ID as the latest and would refuse to start.

@@ -15,7 +15,9 @@ use crate::node::health::{
 use crate::node::maintenance::cutover;
 use crate::node::maintenance::{daily_snapshot, log_size};
 use crate::node::slots::{logical, physical};
-use crate::node::standby::{foreign_history, stalled_replay, streaming_check, torn_record};
+use crate::node::standby::{
+    foreign_history, held_replay, stalled_replay, streaming_check, torn_record,
+};
 use crate::node::task::{Task, repeat};
 use crate::operations::guard;
 
@@ -35,6 +37,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<disk_space::FreeSpace>(context);
     start::<foreign_history::TimelineCheck>(context);
     start::<guard_report::GuardReport>(context);
+    start::<held_replay::HeldReplayCheck>(context);
     start::<history_files::HistoryArchiver>(context);
     start::<log_probe::LogProbe>(context);
     start::<log_size::LogSize>(context);

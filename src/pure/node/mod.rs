@@ -4,6 +4,7 @@ pub mod assess;
 pub mod catch_up;
 pub mod cutover_part;
 pub mod cutover_role;
+pub mod held_replay;
 pub mod lease_in_pause;
 pub mod outdated_state;
 pub mod paused_replay;

@@ -4,6 +4,7 @@
 //! carry out the result. The symptoms have no order, because one restart cures all that it can, and
 //! a standby that is restarting is not following.
 use super::archive_bypass::{self, ArchiveBypass};
+use super::held_replay::{Need, Sessions, is_deliberate, patience_ms};
 use super::paused_replay::{is_too_low, needs_check};
 use super::recovery_timeline::Target;
 use super::torn_record::{Fork, ForkWatch, suspect_position};
@@ -38,6 +39,9 @@ pub enum Symptom<'a> {
     PausedReplay { setting: &'a str, running: &'a str, needed: &'a str },
     /// The upstream accepts the login, but one run of restore_command does not return.
     HungRestoreCommand,
+    /// Replay may be keeping the standby from connecting. `members` are all current reports. It
+    /// must be reported in every round.
+    HeldReplay { own: RaftId, members: &'a [&'a Facts] },
     /// The fork at which replay waits, and whether the record there continues in the next segment.
     /// It must be reported in every round, also if there is none.
     Fork(Option<(Fork, bool)>),
@@ -57,7 +61,9 @@ pub enum Repair {
     ResumeReplay,
     /// Create the first segment of the next timeline, and then report [`Symptom::TimelineBegun`].
     BeginTimeline(Fork),
-    /// A restart is due, but the operator must request it or the clients must finish first.
+    /// Terminate these sessions, if replay still waits for a query.
+    EndConflict(Sessions),
+    /// A repair is due, but the operator must act or the clients must finish first.
     Postpone,
 }
 
@@ -65,6 +71,7 @@ pub enum Repair {
 #[derive(Debug, Default)]
 pub struct Repairs {
     forks: ForkWatch,
+    need: Need,
     /// The copy, the right target and the running target of the last restart for a timeline.
     retargeted: Option<(CopyId, u32, Option<u32>)>,
     slots: Restarts,
@@ -94,6 +101,11 @@ impl Repairs {
                 let standby = archive_bypass::Standby { tags, dynamic, phase, version };
                 let reason = "restarting PostgreSQL to continue without restore_command";
                 (!is_paused && bypass.request_restart(standby)).then(|| restart(reason))
+            }
+            Symptom::HeldReplay { own, members } => {
+                let own = members.iter().find(|facts| facts.raft_id == own);
+                let is_managed = phase == Phase::Following && !is_paused;
+                self.release_replay(standby, own.copied().filter(|_| is_managed), members)
             }
             Symptom::Fork(found) => {
                 let fork = match found.filter(|_| waits_at.is_some()) {
@@ -129,6 +141,33 @@ impl Repairs {
                 is_due.then(|| self.install_slots(standby, names, has_clients))
             }
         }
+    }
+
+    /// `own` is this standby's report, or `None` if it must be left alone.
+    fn release_replay(
+        &mut self,
+        Standby { now, dynamic, cluster, sql, .. }: Standby,
+        own: Option<&Facts>,
+        members: &[&Facts],
+    ) -> Option<(Repair, String)> {
+        let primary = members.iter().find(|facts| cluster.leader() == Some(facts.name.as_str()));
+        let patience =
+            own.zip(primary).and_then(|(own, it)| patience_ms(own, it, members, dynamic));
+        let primary = primary.map_or("", |facts| facts.name.as_str());
+        if !self.need.is_overdue(now, patience) {
+            return None;
+        }
+        let need = format!("primary {primary} needs this replica as a synchronous standby");
+        if is_deliberate(sql) {
+            let remedy = match sql.replay_paused {
+                true => "replay is paused; call pg_wal_replay_resume()",
+                false => "replay is delayed; remove recovery_min_apply_delay",
+            };
+            return Some((Repair::Postpone, format!("{need}, but {remedy} to let it connect")));
+        }
+        let sessions = sql.replay_conflict.then(|| self.need.attempt(now, sql.replay_lsn))??;
+        let reason = format!("terminating the sessions that block WAL replay, because {need}");
+        Some((Repair::EndConflict(sessions), reason))
     }
 
     fn install_slots(
@@ -188,6 +227,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::cluster::state::{Lease, Member, Purpose};
     use crate::postgres::wal::lsn::Lsn;
     use crate::postgres::wal::timeline_history::Switch;
 
@@ -240,6 +280,52 @@ mod tests {
             assert_eq!(decide(json!({"pause": true}), |_| ()), None, "{symptom:?}");
             assert_eq!(decide(json!({}), |it| it.phase = Phase::Promoting), None, "{symptom:?}");
         }
+    }
+
+    /// Returns the repairs at 0 s and 5 s of a standby in `sql` whose primary has no standby.
+    fn held(sql: SqlFacts, phase: Phase, pause: bool) -> [Option<Repair>; 2] {
+        let cluster = ClusterState {
+            members: [(1, Member { name: "a".into(), ..Member::default() })].into(),
+            lease: Some(Lease::new(1, 4, 2_000, Purpose::Lead)),
+            ..ClusterState::default()
+        };
+        let sql = SqlFacts { in_recovery: true, ..sql };
+        let [primary, own] =
+            [(1, "a", SqlFacts::default()), (2, "b", sql.clone())].map(|(raft_id, name, sql)| {
+                Facts { raft_id, name: name.into(), sql: Some(sql), ..Facts::default() }
+            });
+        let mut repairs = Repairs::default();
+        [0, 5_000].map(|now| {
+            let config = json!({"synchronous_mode": true, "pause": pause});
+            let standby = Standby {
+                now,
+                tags: &Tags::default(),
+                dynamic: &Dynamic::from_value(Some(&config)),
+                cluster: &cluster,
+                is_failsafe: false,
+                phase,
+                copy: 7,
+                version: Version(160_004),
+                sql: &sql,
+            };
+            let symptom = Symptom::HeldReplay { own: 2, members: &[&primary, &own] };
+            repairs.decide(&mut ArchiveBypass::default(), standby, symptom).map(|it| it.0)
+        })
+    }
+
+    #[test]
+    fn needed_standby_ends_conflict_but_no_pause_or_delay() {
+        let conflict = SqlFacts { replay_conflict: true, ..SqlFacts::default() };
+        for (sql, repair) in [
+            (conflict.clone(), Some(Repair::EndConflict(Sessions::Blocking))),
+            (SqlFacts { replay_paused: true, ..conflict.clone() }, Some(Repair::Postpone)),
+            (SqlFacts { apply_delay_ms: 1, ..SqlFacts::default() }, Some(Repair::Postpone)),
+            (SqlFacts::default(), None),
+        ] {
+            assert_eq!(held(sql, Phase::Following, false), [None, repair]);
+        }
+        assert_eq!(held(conflict.clone(), Phase::Following, true), [None, None]);
+        assert_eq!(held(conflict, Phase::Promoting, false), [None, None]);
     }
 
     #[test]

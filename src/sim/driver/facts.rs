@@ -101,6 +101,7 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
         replay_lsn: if recovers { replayed } else { Default::default() },
         replication_state: (recovers && streams).then(|| String::from("streaming")),
         replay_paused: server.recovery.blocker() == Some(Blocker::Limits),
+        replay_conflict: server.recovery.blocker() == Some(Blocker::Conflict),
         replication: walsenders(postgres, ctx),
         synchronous_standby_names: cluster.synchronous_standby_names.clone(),
         names_are_ours: !cluster.synchronous_standby_names.is_empty(),

@@ -35,6 +35,7 @@ pub(crate) fn maintain_standby(world: &mut World, at: usize) -> bool {
     });
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     maintain_archive_bypass(host, ctx);
+    report_held_replay(host, ctx);
     let Some(server) = host.postgres.server.as_ref().filter(|it| it.accepts) else { return false };
     let (recovery, timeout) = (&server.recovery, Some(RUNNING_RESTORE_MS_MAX));
     let has_hung = can_log_in && recovery.has_timed_out(Blocker::RestoreCommand, timeout, ctx.now);
@@ -50,7 +51,7 @@ pub(crate) fn maintain_standby(world: &mut World, at: usize) -> bool {
         Blocker::RestoreCommand if has_hung => Symptom::HungRestoreCommand,
         Blocker::TornRecord => Symptom::Fork(Some((fork, false))),
         Blocker::OldTarget => Symptom::TargetTimeline { running: Some(timeline), target },
-        Blocker::RestoreCommand | Blocker::EndCommand => return false,
+        Blocker::RestoreCommand | Blocker::EndCommand | Blocker::Conflict => return false,
     };
     report(host, symptom, ctx)
 }
@@ -87,9 +88,21 @@ pub(crate) fn report(host: &mut Host, symptom: Symptom, ctx: &mut Context) -> bo
         }
         Repair::ResumeReplay => host.end_postgres(false, ctx),
         Repair::BeginTimeline(fork) => return report(host, Symptom::TimelineBegun(fork), ctx),
+        Repair::EndConflict(_) => {
+            host.postgres.server.iter_mut().for_each(|server| server.recovery.end_conflict());
+        }
         Repair::Postpone => {}
     }
     true
+}
+
+fn report_held_replay(host: &mut Host, ctx: &mut Context) {
+    let Some(core) = host.daemon.as_ref().map(|daemon| &daemon.core) else { return };
+    let current = core.reports(host.local(ctx)).all().map(|facts| facts.raft_id);
+    let received = current.filter_map(|id| Some(core.received_facts().get(&id)?.facts.clone()));
+    let (own, received): (_, Vec<_>) = (core.id(), received.collect());
+    let members: Vec<_> = received.iter().map(|facts| &**facts).collect();
+    report(host, Symptom::HeldReplay { own, members: &members }, ctx);
 }
 
 fn discard_obsolete_demotion(world: &mut World, at: usize) {

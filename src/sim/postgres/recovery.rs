@@ -2,7 +2,7 @@
 //! than the primary's, or a timeline switch. The simulated archive contains no WAL.
 use surus_pure::cluster::Millis;
 
-/// What the startup process is waiting for. The wait lasts until the server exits.
+/// What the startup process is waiting for. Most waits last until the server exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blocker {
     RestoreCommand,
@@ -11,6 +11,9 @@ pub enum Blocker {
     Limits,
     /// Replay waits for the rest of a record that the former primary did not finish.
     TornRecord,
+    /// Replay waits for a query, and the standby has lost its connection. Terminating the query
+    /// ends this wait.
+    Conflict,
     /// The server was started with a target timeline that the cluster has left.
     OldTarget,
 }
@@ -30,6 +33,10 @@ pub(crate) struct Recovery {
 impl Recovery {
     pub fn blocker(&self) -> Option<Blocker> {
         self.blocked.map(|(blocker, _)| blocker)
+    }
+
+    pub fn end_conflict(&mut self) {
+        self.blocked.take_if(|(blocker, _)| *blocker == Blocker::Conflict);
     }
 
     /// Returns true if `blocker` has blocked recovery for at least `timeout` ms.

@@ -1,5 +1,6 @@
 //! Keeps a standby replicating: detects and repairs stalled recovery.
 pub(crate) mod foreign_history;
+pub(crate) mod held_replay;
 pub mod paused_replay;
 pub(crate) mod repair;
 pub mod restore_command;

@@ -21,7 +21,10 @@ pub const ADVISED_LIMIT_S: u64 = 15;
 /// While this replica is not streaming, logs in to the upstream as the walreceiver does, and warns
 /// about a rejected login or a hanging restore_command.
 #[derive(Default)]
-pub(crate) struct StreamingCheck;
+pub(crate) struct StreamingCheck {
+    /// True if the reported failure is that of the login.
+    login_failed: bool,
+}
 
 impl Task for StreamingCheck {
     fn schedule(&self, _: &NodeContext) -> Schedule {
@@ -32,7 +35,8 @@ impl Task for StreamingCheck {
         let streams = streams(context);
         context.seen.borrow_mut().archive_bypass.record_streaming(streams);
         let found = match stalled_upstream(context) {
-            Some(source) => find_reason(context, &source, RESTORE_MAX)
+            Some(source) => self
+                .find_reason(context, &source, RESTORE_MAX)
                 .await
                 .context(format_args!("this replica is not streaming from {}", source.member)),
             None => Ok(()),
@@ -61,22 +65,29 @@ pub fn may_bypass_archive(context: &NodeContext) -> bool {
     archive_bypass::is_allowed(&context.config().tags, &context.dynamic())
 }
 
-/// Determines why no WAL arrives from `source`. An archive that blocks PostgreSQL for longer than
-/// `at_most` is bypassed if possible.
-///
-/// # Errors
-/// Returns the reason as an error.
-async fn find_reason(
-    context: &Rc<NodeContext>,
-    source: &Source,
-    at_most: Duration,
-) -> Result<(), Problem> {
-    login(context, source).await?;
-    let restored = restores_in_time(context, at_most).await;
-    if restored.is_err() {
-        repair::report(context, Symptom::HungRestoreCommand);
+impl StreamingCheck {
+    /// Determines why no WAL arrives from `source`. An archive that blocks PostgreSQL for longer
+    /// than `at_most` is bypassed if possible.
+    ///
+    /// # Errors
+    /// Returns the reason as an error.
+    async fn find_reason(
+        &mut self,
+        context: &Rc<NodeContext>,
+        source: &Source,
+        at_most: Duration,
+    ) -> Result<(), Problem> {
+        login(context, source).await.inspect_err(|_| self.login_failed = true)?;
+        // The next check takes long, and the failed login may have been to a former primary.
+        if std::mem::take(&mut self.login_failed) {
+            context.seen.borrow_mut().server.failures.streaming = None;
+        }
+        let restored = restores_in_time(context, at_most).await;
+        if restored.is_err() {
+            repair::report(context, Symptom::HungRestoreCommand);
+        }
+        restored
     }
-    restored
 }
 
 async fn login(context: &Rc<NodeContext>, source: &Source) -> Result<(), Problem> {
@@ -134,7 +145,8 @@ mod tests {
         assert_eq!((stalled(true, Some("streaming")), stalled(false, None)), (None, None));
         login(&node.context, &leader).await.expect_err("nothing listens there");
         assert_eq!(stalled(true, None), Some(leader.clone()));
-        let warned = StreamingCheck.run(&node.context).await.expect_err("it fails").to_string();
+        let warned =
+            StreamingCheck::default().run(&node.context).await.expect_err("it fails").to_string();
         assert!(warned.starts_with("this replica is not streaming from n2: "), "{warned}");
         node.follow(&Source::remote("10.1.0.1", 5432, None));
         assert_eq!(stalled(true, None), None, "a remote is monitored by the standby leader");
@@ -172,7 +184,7 @@ mod tests {
             (Some("streaming"), true),
         ] {
             answer(160_004, state);
-            StreamingCheck.run(&node.context).await.expect("there is no upstream");
+            StreamingCheck::default().run(&node.context).await.expect("there is no upstream");
             assert_eq!(bypasses(), may_bypass, "{state:?}");
         }
     }
@@ -201,14 +213,16 @@ mod tests {
         fs::write(server.data_dir.join("standby.signal"), "").expect("written");
         let title = "postgres: startup recovering 000000010000000000000003";
         let startup = Process::start(&server, title, "sleep 60 &");
-        let mut result = Ok(());
+        let (mut result, mut check) = (Ok(()), StreamingCheck { login_failed: true });
+        node.context.seen.borrow_mut().server.failures.streaming = Some("n1 is down".into());
         // On a busy host the time limit may expire between two checks.
         for _ in 0..5 {
             if result.is_ok() {
-                result = find_reason(&node.context, &source, Duration::from_secs(1)).await;
+                result = check.find_reason(&node.context, &source, Duration::from_secs(1)).await;
             }
         }
         drop(startup);
+        assert_eq!(node.context.seen.borrow().server.failures.streaming, None);
         assert!(result.is_err_and(|problem| problem.says("restore_command has been running")));
         assert!(
             node.context.asked.requests.borrow().restart,

@@ -1,19 +1,22 @@
 //! Terminates standby sessions that block WAL replay.
 //!
 //! Replay waits for such sessions for up to `max_standby_streaming_delay` (30 s), or indefinitely
-//! if that is -1. A promotion waits for replay, and no client can write in the meantime.
+//! if that is -1. A promotion waits for replay, and no client can write in the meantime. A
+//! standby also waits for replay before it connects to a primary.
 use std::convert::Infallible;
 use std::time::Duration;
 
 use crate::postgres::Server;
+use surus_pure::node::held_replay::Sessions;
+use surus_pure::problem::Problem;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive polls that must find replay waiting before sessions are terminated.
 const WAITING_POLLS_MAX: u32 = 5;
 
 /// Query that checks whether replay is waiting for a client's snapshot, lock or buffer pin.
-const REPLAY_WAIT_QUERY: &str = "SELECT wait_event FROM pg_catalog.pg_stat_activity \
-    WHERE backend_type = 'startup' AND wait_event IS NOT NULL \
+const REPLAY_WAIT_QUERY: &str = "SELECT wait_event, wait_event_type, pid \
+    FROM pg_catalog.pg_stat_activity WHERE backend_type = 'startup' AND wait_event IS NOT NULL \
     AND (wait_event LIKE 'RecoveryConflict%' OR wait_event_type IN ('Lock', 'BufferPin', 'Buffer'))";
 
 /// Returns the query that terminates all clients whose transaction is at least `seconds` old. For
@@ -25,6 +28,36 @@ fn terminate_query(seconds: u32) -> String {
          AND xact_start <= pg_catalog.clock_timestamp() - interval '{seconds} s' \
          AND application_name NOT LIKE 'Surus %' AND pid <> pg_catalog.pg_backend_pid()"
     )
+}
+
+/// Returns the query that terminates `sessions`, provided that replay is waiting for a client.
+fn terminate_blockers_query(sessions: Sessions) -> String {
+    let condition = match sessions {
+        Sessions::Blocking => {
+            "CASE WHEN replay.wait_event_type = 'Lock' \
+             THEN client.pid = ANY (pg_catalog.pg_blocking_pids(replay.pid)) \
+             WHEN replay.wait_event = 'RecoveryConflictSnapshot' \
+             THEN snapshot_age = (SELECT max(snapshot_age) FROM client) \
+             ELSE xact_start = (SELECT min(xact_start) FROM client) END"
+        }
+        Sessions::All => "xact_start IS NOT NULL",
+    };
+    format!(
+        "WITH replay AS ({REPLAY_WAIT_QUERY}), client AS (\
+         SELECT pid, xact_start, pg_catalog.age(backend_xmin) AS snapshot_age \
+         FROM pg_catalog.pg_stat_activity WHERE backend_type = 'client backend' \
+         AND application_name NOT LIKE 'Surus %' \
+         AND (backend_xmin IS NOT NULL OR xact_start IS NOT NULL)) \
+         SELECT pg_catalog.pg_terminate_backend(client.pid) FROM client, replay WHERE {condition}"
+    )
+}
+
+/// Terminates `sessions` once, if replay is waiting for a client.
+///
+/// # Errors
+/// Returns an error if the server cannot be queried.
+pub async fn terminate_blockers(server: &Server, sessions: Sessions) -> Result<(), Problem> {
+    server.session("Surus replay").await?.run(&terminate_blockers_query(sessions)).await
 }
 
 impl Server {

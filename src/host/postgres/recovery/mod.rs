@@ -1,6 +1,6 @@
 //! Controls a server in recovery: promotion, timelines, and commands that block replay.
 pub(crate) mod cleanup_command;
-pub(crate) mod conflicts;
+pub mod conflicts;
 pub mod promote;
 pub(crate) mod restore_command;
 pub mod timelines;
