@@ -16,7 +16,7 @@ use crate::node::maintenance::cutover;
 use crate::node::maintenance::{daily_snapshot, log_size};
 use crate::node::slots::{logical, physical};
 use crate::node::standby::{
-    foreign_history, held_replay, stalled_replay, streaming_check, torn_record,
+    foreign_history, held_replay, stale_connection, stalled_replay, streaming_check, torn_record,
 };
 use crate::node::task::{Task, repeat};
 use crate::operations::guard;
@@ -50,6 +50,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<rejoin_note::RejoinNote>(context);
     start::<restored_data::SuppliedData>(context);
     start::<second_primaries::SecondPrimaries>(context);
+    start::<stale_connection::ConnectionCheck>(context);
     start::<stalled_replay::RemovedWalCheck>(context);
     start::<streaming_check::StreamingCheck>(context);
     start::<tablespace_probe::TablespaceProbe>(context);

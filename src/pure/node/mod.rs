@@ -16,6 +16,7 @@ pub mod requests;
 pub mod running_flows;
 pub mod situation;
 pub mod slots;
+pub mod stale_connection;
 pub mod status;
 pub mod torn_record;
 pub mod wipe_check;

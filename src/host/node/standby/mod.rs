@@ -4,6 +4,7 @@ pub(crate) mod held_replay;
 pub mod paused_replay;
 pub(crate) mod repair;
 pub mod restore_command;
+pub(crate) mod stale_connection;
 pub(crate) mod stalled_replay;
 pub mod streaming_check;
 pub(crate) mod torn_record;

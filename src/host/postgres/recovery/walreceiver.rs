@@ -57,7 +57,7 @@ impl Server {
     }
 
     /// Signals a child process of this server. It is not an error if it has already exited.
-    async fn signal_child(&self, pid: i32, signal: Signal) -> Result<(), Problem> {
+    pub(crate) async fn signal_child(&self, pid: i32, signal: Signal) -> Result<(), Problem> {
         let Some(postmaster) = self.postmaster_handle().await? else { return Ok(()) };
         if let Some(child) = postmaster.child(pid)? {
             child.signal(signal).ok();
