@@ -194,12 +194,12 @@ fn cutover_of_0_5_0_is_read_in_every_stage() {
     assert_eq!(stages.len(), 9);
 }
 
-/// Asserts that `now` has each field of `before` with its value. Sentences may be reworded.
+/// Asserts that `now` has each field of `before` with its value. Sentences may be reworded or added.
 #[track_caller]
 fn assert_has_values(before: &Value, now: &Value, sentences: &[&str], name: &str) {
     for (key, value) in before.as_object().expect("an object") {
-        let is_reworded = sentences.contains(&key.as_str()) && value.is_string();
-        let is_kept = if is_reworded { now[key].is_string() } else { now.get(key) == Some(value) };
+        let is_reworded = sentences.contains(&key.as_str()) && now[key].is_string();
+        let is_kept = is_reworded || now.get(key) == Some(value);
         assert!(is_kept, "{name}: {key} was {value} and is {}", now[key]);
     }
 }

@@ -71,6 +71,9 @@ pub struct Consent {
     /// Accept that synchronous_mode_strict blocks commits until a replica has the new data
     #[arg(long)]
     pub allow_waiting_commits: bool,
+    /// With --finish, do not wait until a replica has the new data
+    #[arg(long, requires = "finish")]
+    pub allow_single_copy: bool,
     /// Print the plan and any obstacles, and change nothing
     #[arg(long)]
     pub dry_run: bool,

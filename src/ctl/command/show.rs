@@ -34,9 +34,13 @@ const PHASES: [(Column, &str); 6] = [
 
 pub fn history(client: &Client, task: &History) -> Outcome {
     select::cluster(client, task.cluster.as_deref())?;
-    let body = client.any("/history").and_then(parse)?;
+    let body = client.any("/history?cutovers").and_then(parse)?;
     let mut rows: Vec<Row> = body.as_array().into_iter().flatten().map(history_row).collect();
     let mut columns = HISTORY.to_vec();
+    // Only the reason tells a cutover from a promotion, so a narrow terminal must show it too.
+    if body.as_array().into_iter().flatten().any(|row| row[5].is_string()) {
+        columns[2] = Column::left("Reason");
+    }
     if task.phases {
         let changes = client.any("/leader-changes").and_then(parse)?;
         columns.extend(PHASES.map(|(column, _)| column.formatted(units::milliseconds)));

@@ -299,6 +299,8 @@ async fn prepare_recovery(
     files.arguments.push("--lc_messages=C".into());
     if let Mode::Restore { job, reserved_timeline } = mode {
         files.arguments.extend(isolation::arguments(server).await?);
+        // An operator's `pg_ctl start` does not repeat the arguments.
+        files.postgresql_conf.iter_mut().for_each(|text| text.push_str("listen_addresses = ''\n"));
         server.wal().reserve_timeline(job.timeline, *reserved_timeline)?;
     }
     if phase >= Phase::Recovering && !server.data().is_unreplayed_backup()? {

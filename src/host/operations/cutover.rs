@@ -1,5 +1,6 @@
 //! Runs the work of the `cutover` flow. The steps of a restore and of a major upgrade are in the
 //! submodules.
+mod reserve;
 pub(crate) mod restore;
 pub(crate) mod upgrade;
 
@@ -27,6 +28,8 @@ pub(super) async fn execute(
 ) -> Result<Report, Problem> {
     let step: LocalBoxFuture<'_, _> = match (work, &part.job) {
         (Work::Release, _) => Box::pin(release(node, part)),
+        (Work::Park, _) => Box::pin(reserve::park(node, part.part)),
+        (Work::WatchParked, _) => Box::pin(reserve::watch(node)),
         (Work::CheckRestore, Job::Restore(job)) => Box::pin(restore::check(node, job)),
         (Work::SetAside, Job::Restore(job)) => Box::pin(restore::set_aside(node, part, job)),
         (Work::Announce, Job::Restore(_)) => Box::pin(restore::announce(node, part)),

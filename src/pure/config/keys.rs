@@ -150,6 +150,7 @@ section! { ADDED, compare_added(NodeConfig except released), "";
     restore_args: Now "restore.args";
     restore_check: Now "restore.check";
     on_cutover: Now "postgresql.callbacks.on_cutover";
+    cutover_task_timeout_s: Now "postgresql.cutover_task_timeout";
 }
 
 section! { TOP, compare_top(Config except path warnings), "";

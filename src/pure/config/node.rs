@@ -11,6 +11,9 @@ use super::parse::reader::Section;
 use super::parse::tree::Node;
 use super::section::restore;
 
+/// Long enough for the full backup of a large database.
+const CUTOVER_TASK_TIMEOUT_S: u64 = 12 * 3600;
+
 /// A node's file: the released [`Config`], to which it dereferences, and the keys that `Config`
 /// cannot get as fields. Each field needs a row in `keys.rs`.
 ///
@@ -27,6 +30,9 @@ pub struct NodeConfig {
     pub restore_check: Option<String>,
     /// `postgresql.callbacks.on_cutover` of this file. See [`restore::on_cutover`].
     pub on_cutover: Option<String>,
+    /// `postgresql.cutover_task_timeout`: the time limit of `on_cutover`, and of collecting
+    /// statistics after a major upgrade.
+    pub cutover_task_timeout_s: u64,
 }
 
 impl NodeConfig {
@@ -40,6 +46,10 @@ impl NodeConfig {
             restore_args: restore.and_then(restore::read_args),
             restore_check: restore.and_then(|section| section.filled_text("check")),
             on_cutover: top.child("postgresql").child("callbacks").filled_text("on_cutover"),
+            cutover_task_timeout_s: top
+                .child("postgresql")
+                .integer("cutover_task_timeout", Some("s"), 1)
+                .map_or(CUTOVER_TASK_TIMEOUT_S, i64::unsigned_abs),
             released,
         }
     }

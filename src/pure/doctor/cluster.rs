@@ -1,14 +1,13 @@
 //! Findings about the whole cluster. Mutually reachable members report the same findings.
+pub(super) mod cutover;
+
 use std::collections::BTreeSet;
 
 use super::{Finding, Severity, critical, warning};
 use crate::cluster::RaftId;
-use crate::cluster::cutover::Stage;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::state::FailoverRequest;
-use crate::patroni::admin::cutover;
 use crate::patroni::admin::switchover::verdicts;
-use crate::patroni::bodies::cutover::Progress;
 use crate::patroni::members;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::patroni::why::change;
@@ -27,9 +26,9 @@ const RULES: [fn(&Snapshot) -> Option<Finding>; 15] = [
     versions,
     pause,
     halted_rollout,
-    open_cutover,
-    failed_cutover,
-    failed_drill,
+    cutover::open,
+    cutover::failed_step,
+    cutover::failed_drill,
 ];
 
 /// The number of Raft log entries by which a member may lag before it is reported.
@@ -165,7 +164,7 @@ fn successor(snapshot: &Snapshot) -> Option<Finding> {
         return Some(warning("initializing", text, "wait; `surus ctl list` shows the progress"));
     }
     let reasons = verdicts.into_iter().filter_map(|(name, verdict)| Some((name, verdict.err()?)));
-    let describe = |(name, why)| match snapshot.view.cluster.withheld(name) {
+    let describe = |(name, why)| match snapshot.cutover_obstacle(name) {
         Some(rule) => format!("{name} {rule}"),
         None => format!("{name} {why}"),
     };
@@ -224,29 +223,6 @@ fn halted_rollout(snapshot: &Snapshot) -> Option<Finding> {
     let remedy = "remove the cause and repeat `surus ctl restart --rolling` to continue, or run \
                   `surus ctl restart --cancel`";
     Some(warning("rollout_halted", format!("a rolling restart has halted: {reason}"), remedy))
-}
-
-fn open_cutover(snapshot: &Snapshot) -> Option<Finding> {
-    let progress = cutover::status(snapshot).filter(|it| it.is_active())?;
-    let Progress { operation, step, next, .. } = progress;
-    let remedy = next.unwrap_or_else(|| "wait for the member to return".into());
-    Some(warning("cutover_open", format!("a {operation} is not finished: {step}"), remedy))
-}
-
-fn failed_cutover(snapshot: &Snapshot) -> Option<Finding> {
-    let record = snapshot.view.cluster.cutover().filter(|it| it.stage == Stage::Switched)?;
-    let text = format!("after the {}: {}", record.job.noun(), record.problem.as_ref()?);
-    Some(warning("cutover_step_failed", text, "remove the cause, and run that step yourself"))
-}
-
-fn failed_drill(snapshot: &Snapshot) -> Option<Finding> {
-    let problem = snapshot.view.cluster.cutover()?.drill.as_ref()?.problem.as_ref()?;
-    let remedy = "remove the cause, take a backup, and run `surus ctl restore --verify`";
-    Some(warning(
-        "restore_drill_failed",
-        format!("the last restore drill failed: {problem}"),
-        remedy,
-    ))
 }
 
 fn pause(snapshot: &Snapshot) -> Option<Finding> {

@@ -112,7 +112,8 @@ pub fn findings(
     let own = Some(&snapshot.config.name);
     let lacks_wal = found.iter().any(|one| one.id == "no_wal" && one.member.as_ref() == own);
     host_findings.retain(|one| lacks_wal || one.id != "cannot_stream");
-    found.extend(host_findings.into_iter().map(|finding| finding.of(&snapshot.config.name)));
+    let own = host_findings.into_iter().map(|finding| finding.of(&snapshot.config.name));
+    found.extend(own.map(|finding| cluster::cutover::adjust(snapshot, finding)));
     if !trusted {
         found.iter_mut().for_each(remove_output);
     }
@@ -128,7 +129,7 @@ pub(crate) fn cluster_findings(snapshot: &Snapshot) -> Vec<Finding> {
     found.extend(logical_slots::findings(snapshot));
     found.extend(sites::findings(snapshot));
     found.extend(pooler::findings(snapshot));
-    found
+    found.into_iter().map(|finding| cluster::cutover::adjust(snapshot, finding)).collect()
 }
 
 /// Removes the output of PostgreSQL or of an external command from an error in the finding.

@@ -33,7 +33,9 @@ fn is_building(facts: &Facts) -> bool {
 
 /// Lowers the lack of a successor to a warning while a replica that could become one is being built.
 pub(super) fn soften(snapshot: &Snapshot, finding: Finding) -> Finding {
-    let mut reports = snapshot.members().into_iter().filter_map(|(_, _, heard)| heard);
+    let is_parked = |name: &str| snapshot.view.cluster.cutover().is_some_and(|it| it.parks(name));
+    let reports = snapshot.members().into_iter().filter_map(|(_, _, heard)| heard);
+    let mut reports = reports.filter(|heard| !is_parked(&heard.facts.name));
     let is_expected = finding.id == "no_successor"
         && reports.any(|heard| is_new_replica(&heard.facts) && !heard.facts.nofailover());
     match is_expected {

@@ -157,6 +157,8 @@ impl Cutover {
             AddedActivity::Announce => step(CutoverWork::Announce),
             AddedActivity::StartIsolated => step(CutoverWork::StartIsolated),
             AddedActivity::Release => step(CutoverWork::Release),
+            AddedActivity::Park => step(CutoverWork::Park),
+            AddedActivity::WatchParked => step(CutoverWork::WatchParked),
             AddedActivity::Convert => step(CutoverWork::Convert),
             AddedActivity::Install => step(CutoverWork::Install),
             AddedActivity::MoveBack => step(CutoverWork::MoveBack),
@@ -185,6 +187,7 @@ impl Implementation<Names, Input<Cutover>> for Cutover {
             (Guard::IsKeeping, _) => is(Part::Keep),
             (Guard::IsHandingOver, _) => is(Part::HandOver),
             (Guard::IsConverting, _) => is(Part::Convert),
+            (Guard::CanRefresh, _) => is(Part::Refresh) && self.upstream().is_some(),
             (Guard::HasPoolers, _) => {
                 is(Part::Convert) && self.assignment().is_some_and(|it| it.drain.is_some())
             }

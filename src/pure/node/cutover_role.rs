@@ -32,3 +32,9 @@ pub fn is_isolated(state: State, flow: &Cutover) -> bool {
         _ => state == State::Converting,
     }
 }
+
+/// Returns true if any server on the data directory was started by an operator, to read data that
+/// is not the cluster's. The daemon must neither report nor reconfigure it.
+pub fn is_parked(state: State) -> bool {
+    matches!(state, State::Parking | State::Keeping | State::AwaitingLeader)
+}

@@ -18,6 +18,11 @@ pub enum CutoverWork {
     /// Marks the stopped data as a complete standby, and proposes `Released`. Fails if the data is
     /// not the expected one.
     Release,
+    /// Ensures that the stopped data can start only as a standby. On the reserve, also cuts it off
+    /// from clients and from the other history; see [`reserve`](crate::cluster::cutover::reserve).
+    Park,
+    /// Completes if the parked data could start as a primary, or has been promoted.
+    WatchParked,
     /// Runs pg_upgrade. The primary must have shut down cleanly.
     Convert,
     /// Moves the old data aside and the upgraded data into its place, and proposes `Installed`.

@@ -12,6 +12,7 @@ pub mod events;
 pub mod failsafe;
 pub mod format;
 pub mod health;
+pub mod history;
 pub mod keys;
 pub mod members;
 pub mod metrics;

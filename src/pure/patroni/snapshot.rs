@@ -128,6 +128,14 @@ impl<'a> Snapshot<'a> {
             || cluster.withheld(name).is_some()
     }
 
+    /// Returns why a cutover keeps this member from leading, as a phrase that follows its name.
+    pub(crate) fn cutover_obstacle(&self, name: &str) -> Option<&'static str> {
+        match self.id_of(name).and_then(|id| self.heard(id)) {
+            Some(heard) => self.view.cluster.cutover_obstacle(name, &heard.facts),
+            None => self.view.cluster.withheld(name),
+        }
+    }
+
     /// Returns the leader if a majority has confirmed it within the last ttl. A leader known only
     /// from older information may have been replaced.
     pub fn leader(&self) -> Option<&'a str> {

@@ -133,7 +133,9 @@ pub(super) fn perform(
     let host = &mut world.hosts[at];
     let is_running = host.postgres.runs() || runs_isolated(host);
     let result = match (step, &part.job) {
-        (CutoverWork::CheckRestore, _) => return Done(Report::Done),
+        (CutoverWork::CheckRestore | CutoverWork::Park, _) => return Done(Report::Done),
+        // No simulated operator starts a parked server.
+        (CutoverWork::WatchParked, _) => return Again(60_000),
         (CutoverWork::StartIsolated, _) => return start_isolated(host),
         (CutoverWork::MoveBack, Job::Upgrade(_)) => {
             host.cutover.upgraded = None;

@@ -3,14 +3,16 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Instant;
 
+use rustix::process::Signal;
 use serde_json::json;
 
 use super::fixture::{
     self, Tool, assert_no_leftovers, assert_replicas_match, back_up, ctl, progress, query_restored,
     run, script,
 };
-use crate::harness::cluster::{Cluster, Spec, major_version, wait_until};
-use crate::provision::origin::is_installed;
+use crate::harness::cluster::{Cluster, Spec, bin_dir, major_version, wait_until};
+use crate::harness::process;
+use crate::provision::origin::{as_postgres, is_installed};
 
 const QUICK: [&str; 3] = ["--drain", "0", "--force"];
 
@@ -41,7 +43,29 @@ fn archived(cluster: &Cluster) -> BTreeSet<String> {
     entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
 }
 
-/// Spec: CUT-1, CUT-4, CUT-5, CUT-6, CUT-7, CUT-9, RES-2, RES-3, RES-5, RES-6, RES-7.
+/// Starts the reserve as the manual describes, reads the abandoned table, and removes its signal file.
+fn assert_reserve_is_readable_but_never_primary(cluster: &Cluster, reserve: usize) {
+    let (node, bin) =
+        (&cluster.nodes[reserve], bin_dir().expect("the binaries were found earlier"));
+    let (data, dir, bin) = (node.data(), node.dir.display(), bin.display());
+    let shell = |command: String| as_postgres("sh", &["-c", &command]);
+    let pg_ctl = format!("{bin}/pg_ctl -D {} -l {dir}/manual.log", data.display());
+    wait_until("standby.signal", 30, || data.join("standby.signal").exists());
+    shell(format!("{pg_ctl} -o '-k {dir}' start"));
+    ctl(cluster, reserve, 0, &["reload", "e2e", "--force"]);
+    let query =
+        "SELECT count(*), pg_is_in_recovery(), current_setting('restore_command') FROM dropped";
+    let psql = format!("{bin}/psql -h {dir} -p {} -U postgres -XAt", node.at.postgresql);
+    assert_eq!(shell(format!("{psql} -c \"{query}\"")).trim(), "20000|t|");
+    assert_eq!(node.sql("SELECT 'reachable'"), None);
+    fs::remove_file(data.join("standby.signal")).expect("the file exists");
+    wait_until("the stop", 30, || {
+        node.postmaster().is_none() && data.join("standby.signal").exists()
+    });
+}
+
+/// Spec: CUT-1, CUT-4, CUT-5, CUT-6, CUT-7, CUT-9, CUT-11, CUT-12, CUT-13, RES-2, RES-3, RES-5,
+/// RES-6, RES-7.
 fn dropped_table_is_recovered_and_undone(tool: Tool) {
     let Some((cluster, old)) = start(tool, Spec::steady()) else { return };
     let daemons: Vec<i32> = cluster.nodes.iter().map(|node| node.daemon()).collect();
@@ -49,7 +73,7 @@ fn dropped_table_is_recovered_and_undone(tool: Tool) {
     wait_until("commits", 30, || writers.acked_since(since) > 5);
     let before = writers.acked();
     let time = cluster.nodes[old].sql("SELECT clock_timestamp()::text").expect("the time");
-    run(&cluster, old, "ALTER TABLE kept RENAME TO dropped");
+    run(&cluster, old, "ALTER TABLE kept RENAME TO dropped; CREATE UNLOGGED TABLE cache (id int)");
 
     let output = restore(&cluster, old, 0, &["--to-time", &time]);
     assert!(output.contains("Ready:") && output.contains("Last restored commit"), "{output}");
@@ -66,7 +90,7 @@ fn dropped_table_is_recovered_and_undone(tool: Tool) {
         script(&cluster.nodes[new].dir, "hook", &format!("echo $* > {}", called.display()));
     cluster.edit(new, &json!({"postgresql": {"callbacks": {"on_cutover": callback}}}));
     ctl(&cluster, old, 0, &["reload", "e2e", "--force"]);
-    control(&cluster, old, "--switch");
+    assert!(control(&cluster, new, "--switch").contains("postgres.public.cache"));
     assert_eq!(cluster.writable(), Some(new));
     let stored = cluster.stored(new);
     assert!(stored.is_superset(&before) && !stored.is_superset(&all));
@@ -80,8 +104,11 @@ fn dropped_table_is_recovered_and_undone(tool: Tool) {
     assert!(cluster.ctl(old, &["doctor"]).1.contains("--finish"));
     cluster.ctl(old, &["failover", "--candidate", &cluster.nodes[old].name, "--force"]);
     assert_eq!(cluster.writable(), Some(new));
+    assert_reserve_is_readable_but_never_primary(&cluster, old);
 
     control(&cluster, new, "--undo");
+    let history = ctl(&cluster, new, 0, &["history"]);
+    assert!(history.contains("restore: recovery") && history.contains("undo of the"), "{history}");
     assert_eq!(cluster.writable(), Some(old));
     cluster.assert_has_rows(old, &all);
     run(&cluster, old, "ALTER TABLE dropped RENAME TO kept");
@@ -137,6 +164,32 @@ fn restore_outlives_failover_and_crash_and_its_result_is_restorable() {
     let is_archived = |number| archived(&cluster).contains(&format!("{number:08X}.history"));
     wait_until("`latest` to lead to the leader's timeline", 60, || (2..=timeline).all(is_archived));
     restore(&cluster, new, 0, &["--verify"]);
+}
+
+/// Spec: CUT-10, RES-10.
+#[test]
+fn outdated_member_restores_backup_after_only_copy_is_lost() {
+    let Some((mut cluster, first)) = start(Tool::Script, Spec::default()) else { return };
+    run(&cluster, first, "SELECT pg_create_restore_point('good')::text");
+    restore(&cluster, first, 0, &["--to-name", "good"]);
+    let new = restoring_member(&cluster, first);
+    let third = 3 - first - new;
+    cluster.nodes[third].kill();
+    control(&cluster, first, "--switch");
+    let refusal = ctl(&cluster, first, 1, &["restore", "--finish", "--force"]);
+    assert!(refusal.contains("--allow-single-copy"), "{refusal}");
+    // The frozen postmaster keeps the reserve from copying the new data.
+    process::signal(cluster.nodes[new].postmaster().expect("the primary runs"), Signal::STOP);
+    ctl(&cluster, first, 0, &["restore", "--finish", "--allow-single-copy", "--force"]);
+    cluster.nodes[new].kill();
+    cluster.start(third);
+    wait_until("the advice", 60, || cluster.ctl(first, &["list"]).1.contains("--to-time TIME"));
+    restore(&cluster, first, 0, &["--to-name", "good", "--timeline", "1", "--switch"]);
+    let leader = cluster.wait_writable(60);
+    assert_eq!(
+        cluster.nodes[leader].sql("SELECT count(*)::text FROM kept").as_deref(),
+        Some("20000")
+    );
 }
 
 /// Spec: CUT-2, RES-4, RES-8, RES-9.

@@ -39,7 +39,16 @@ fn version(cluster: &Cluster, k: usize) -> u32 {
     number.parse::<u32>().expect("a number") / 10_000
 }
 
-/// Spec: UPG-1, UPG-2, UPG-3, UPG-5, UPG-6, UPG-7.
+/// Gives the reserve a history file of the upgraded data, as its restore_command does if its server
+/// still runs when the new primary is promoted.
+fn fetch_new_history(cluster: &Cluster, leader: usize, reserve: usize) {
+    let name = format!("{:08X}.history", cluster.timeline(leader));
+    let fetched = cluster.nodes[reserve].data().join("pg_wal").join(name);
+    std::fs::write(&fetched, "1\t0/1000000\tno recovery target specified\n").expect("written");
+    cluster.chown_to_daemon_user(&fetched);
+}
+
+/// Spec: CUT-11, UPG-1, UPG-2, UPG-3, UPG-5, UPG-6, UPG-7.
 #[test]
 fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
     let dcs = json!({"bootstrap": {"dcs": {"pooler_hold_max": 120, "pooler_drain_timeout": 30}}});
@@ -60,6 +69,9 @@ fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
     // The hint bits of these pages differ between the servers.
     run(&cluster, leader, "CHECKPOINT; SELECT count(*)::text FROM kept");
     run(&cluster, leader, "CREATE TABLE stale (at regproc)");
+    let partitioned = "CREATE TABLE parted (id int) PARTITION BY LIST (id); \
+        CREATE TABLE part PARTITION OF parted DEFAULT; INSERT INTO parted VALUES (1)";
+    run(&cluster, leader, partitioned);
 
     let output = upgrade(&cluster, leader, 1, &["--to", &to]);
     assert_eq!(output.matches(&format!("bin_dir: {}/{{major}}", versions.display())).count(), 3);
@@ -82,7 +94,10 @@ fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
     assert_eq!(cluster.nodes[3 - leader - reserve].log_count("pages_compared_by=\"LSN\""), 1);
     wait_until("the statistics", 60, || progress(&cluster, leader)["is_following_up"] == false);
     assert!(progress(&cluster, leader)["problem"].is_null(), "{}", progress(&cluster, leader));
+    let statistics = "SELECT count(*)::text FROM pg_stats WHERE tablename = 'parted'";
+    assert_eq!(cluster.nodes[leader].sql(statistics).as_deref(), Some("1"));
 
+    fetch_new_history(&cluster, leader, reserve);
     upgrade(&cluster, leader, 0, &["--undo"]);
     assert_eq!((cluster.writable(), version(&cluster, reserve)), (Some(reserve), old));
     assert!(cluster.stored(reserve).contains(rows.first().expect("a commit before the upgrade")));

@@ -71,6 +71,7 @@ fn run(
     let (_, cluster) = select::cluster(client, named)?;
     (body["action"], body["allow_waiting_commits"]) =
         (action.into(), consent.allow_waiting_commits.into());
+    body["allow_single_copy"] = consent.allow_single_copy.into();
     // The request is shown in `surus ctl events`, where the defaults would be noise.
     if let Some(keys) = body.as_object_mut() {
         keys.retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
@@ -80,8 +81,8 @@ fn run(
         body[key] = value;
         body
     };
-    let mut plan =
-        accepted(client.change("POST", "/cutover", Some(&with("dry_run", true.into())))?)?;
+    let dry_run = with("dry_run", true.into());
+    let mut plan = first_plan(client, &cluster, action, &dry_run)?;
     let switches = cluster.surus.cutover.as_ref().map_or(0, |it| it.switches);
     if plan.resumes {
         line("The operation is already in progress");
@@ -99,7 +100,7 @@ fn run(
         None => client.change("POST", "/cutover", Some(body)),
     };
     if member.is_some() {
-        plan = accepted(post(&with("dry_run", true.into()))?)?;
+        plan = accepted(post(&dry_run)?)?;
     }
     if action == "upgrade" {
         check_upgrade(client, &cluster, &body["to"], &mut plan);
@@ -112,12 +113,30 @@ fn run(
     if !consent.force {
         prompt::confirm("Are you sure you want to continue?")?;
     }
+    let mut awaited = plan.awaited.clone();
+    while !awaited.is_empty() {
+        watch::until_copied(client, &awaited)?;
+        awaited = accepted(post(&dry_run)?)?.awaited;
+    }
     let mut body = with("version", plan.version.into());
     if member.is_some() {
         body["member"] = plan.member.into();
     }
     accepted(post(&body)?)?;
     watch::until_done(client, action, (plan.version, switches))
+}
+
+/// Requests the plan. For a switch or an undo, the primary is preferred, because the plan names
+/// objects in its databases.
+fn first_plan(client: &Client, cluster: &Cluster, action: &str, dry_run: &Value) -> Outcome<Plan> {
+    let primary = cluster.members.iter().find(|it| it.is_primary() && it.state == "running");
+    let response = primary.filter(|_| ["switch", "undo"].contains(&action)).and_then(|it| {
+        client.call("POST", &base(&it.api_url), "/cutover", Some(dry_run), ACTION_WAIT).ok()
+    });
+    accepted(match response {
+        Some(response) => response,
+        None => client.change("POST", "/cutover", Some(dry_run))?,
+    })
 }
 
 fn accepted(response: Response) -> Outcome<Plan> {

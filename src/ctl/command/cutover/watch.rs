@@ -46,6 +46,28 @@ pub(super) fn until_done(
     }
 }
 
+/// Waits until `--finish` no longer waits for any of these members.
+pub(super) fn until_copied(client: &Client, awaited: &[String]) -> Outcome {
+    let names = awaited.join(" or ");
+    line(&format!(
+        "Waiting until {names} has caught up; nothing changes if you interrupt this command"
+    ));
+    let (mut printed_at, mut outage) = (Instant::now(), OutageTimer::default());
+    loop {
+        std::thread::sleep(POLL_INTERVAL);
+        let Some(cluster) = outage.tolerate(listing(client))? else { continue };
+        if cluster.surus.cutover.as_ref().is_none_or(|it| it.awaited.is_empty()) {
+            return Ok(());
+        }
+        if printed_at.elapsed() >= DETAIL_INTERVAL {
+            for (name, member) in cluster.surus.members.iter().filter(|it| awaited.contains(it.0)) {
+                line(&format!("{name}: {}", member.sentence.as_deref().unwrap_or_default()));
+            }
+            printed_at = Instant::now();
+        }
+    }
+}
+
 fn detail(progress: &Progress, cluster: &Cluster) -> Option<String> {
     let own = || {
         let member = cluster.surus.members.get(&progress.member)?;
@@ -54,7 +76,14 @@ fn detail(progress: &Progress, cluster: &Cluster) -> Option<String> {
         Some(format!("{}: {sentence}", progress.member))
     };
     let next = progress.next.as_deref().unwrap_or("wait");
-    cluster.surus.no_leader.as_ref().map(|why| format!("no leader: {why}; {next}")).or_else(own)
+    let silent =
+        || is_silent(progress, cluster).then(|| format!("{} is down; {next}", progress.member));
+    let no_leader = cluster.surus.no_leader.as_ref().map(|why| format!("no leader: {why}; {next}"));
+    no_leader.or_else(silent).or_else(own)
+}
+
+fn is_silent(progress: &Progress, cluster: &Cluster) -> bool {
+    !cluster.members.iter().any(|it| it.name == progress.member)
 }
 
 /// Returns the last lines once the `action` is over, or `None` while it continues.
@@ -73,6 +102,12 @@ fn outcome(
         ("ready", _) => recovery(progress, format!("Ready: {step}")),
         ("canceled", "cancel") | ("switched", "cancel") | ("finished", _) => {
             vec![format!("Success: {step}")]
+        }
+        ("returning", "cancel") if is_silent(progress, cluster) => {
+            vec![format!(
+                "Success: canceled; {} discards the new data when it is back",
+                progress.member
+            )]
         }
         ("canceled", "verify") if failure.is_none() && progress.reached.is_some() => {
             recovery(progress, "Success: the backup can be restored".into())

@@ -69,6 +69,10 @@ pub(crate) async fn try_apply_configuration(
     if server.postmaster_handle().await?.is_none() {
         return Ok(true);
     }
+    // Such a server must not get the cluster's addresses, upstream or archive.
+    if context.is_isolated() {
+        return Ok(false);
+    }
     if context.is_bootstrapping() || context.awaits_adoption() {
         tracing::info!(
             "the cluster is being bootstrapped; configuration changes are deferred until that has \

@@ -1,5 +1,6 @@
 //! SQL connections to PostgreSQL, and the libpq files that they use.
 pub(crate) mod blocked;
+mod catalog;
 pub mod connect;
 pub mod error;
 pub mod libpq_defaults;

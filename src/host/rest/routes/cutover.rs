@@ -1,9 +1,12 @@
 //! REST handlers for restores and major upgrades.
+use std::time::Duration;
+
 use jiff::Timestamp;
 use serde_json::json;
 use surus_pure::cluster::cutover::Change;
 use surus_pure::cluster::state::command::Outcome;
 use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::patroni::admin::cutover::losses::{self, Inventory};
 use surus_pure::patroni::admin::{cutover, fields};
 
 use super::admin::propose_entry;
@@ -19,6 +22,8 @@ use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::{current, snapshot};
 
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Starts or controls an operation, and responds with the plan.
 pub(crate) async fn post(backend: &Backend, body: Body<'_>) -> Reply {
     let mut body = match body.optional().await {
@@ -28,17 +33,36 @@ pub(crate) async fn post(backend: &Backend, body: Body<'_>) -> Reply {
     time_zone::resolve(&mut body, "to_time");
     let request = cutover::parse(&body, Timestamp::now());
     let (handle, config) = (&backend.handle, backend.config());
+    let (needs_inventory, is_undo) =
+        request.as_ref().map_or((false, false), |it| (it.needs_inventory(), it.is_undo()));
     let accepted =
         request.and_then(|it| snapshot(handle, |snapshot| cutover::accept(snapshot, &config, it)));
     let (plan, change) = match accepted {
         Err(answer) => return answer.into(),
-        Ok((plan, None)) => return Reply::json(200, &json!(plan)),
+        Ok((mut plan, None)) => {
+            if needs_inventory && !plan.resumes {
+                plan.warnings.extend(losses::of_databases(inventory(handle).await, is_undo));
+            }
+            return Reply::json(200, &json!(plan));
+        }
         Ok((plan, Some(change))) => (plan, Change { at: clock::epoch_s(), ..change }),
     };
     match propose_entry(backend, LogEntry::Cutover(change)).await {
         Ok(Outcome::Done) => Reply::json(202, &json!(plan)),
         Ok(Outcome::Refused(why)) => Reply::text(409, why),
         Err(why) => Reply::text(503, why),
+    }
+}
+
+/// Reads the catalogs of this member's server.
+async fn inventory(handle: &Handle) -> Result<Inventory, String> {
+    let config = current(handle);
+    let own = config.postgresql.clone().ok_or("the member that was asked is a witness")?;
+    let state_dir = config.raft.data_dir.clone();
+    let reading = async { blocking(move || server_of(&own, &state_dir)).await??.inventory().await };
+    match tokio::time::timeout(INVENTORY_TIMEOUT, reading).await {
+        Ok(found) => found.map_err(|problem| format!("{}: {problem}", config.name)),
+        Err(_) => Err(format!("{} did not list them within {INVENTORY_TIMEOUT:?}", config.name)),
     }
 }
 

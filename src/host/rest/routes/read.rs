@@ -64,6 +64,9 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
                 "tokens" => {
                     Reply::json(200, &tokens::body(&snapshot.view.cluster, clock::epoch_s()))
                 }
+                "history" if query.iter().any(|(key, _)| key == "cutovers") => {
+                    Reply::json(200, &surus_pure::patroni::history::with_cutovers(snapshot))
+                }
                 "history" => Reply::json(200, &cluster::history(snapshot)),
                 "leader-changes" => Reply::json(200, &cluster::leader_changes(snapshot)),
                 "metrics" => {

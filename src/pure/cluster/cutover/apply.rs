@@ -69,6 +69,9 @@ impl ClusterState {
         member: String,
     ) -> Result<(Cutover, Option<String>), String> {
         self.check_cutover_may_start(&job, &member)?;
+        if self.is_outdated(&member) && !change.extended {
+            return Err(format!("{member} has data from before the last cutover"));
+        }
         if change.version != known.as_ref().map_or(0, |it| it.version) {
             return Err(CHANGED.into());
         }

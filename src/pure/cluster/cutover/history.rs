@@ -29,6 +29,46 @@ pub struct PastSwitch {
     pub first: u32,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SwitchKind {
+    Restore,
+    Upgrade,
+    Undo,
+}
+
+impl SwitchKind {
+    /// Returns the kind of an operation's switch with this number, counted from 1.
+    pub(crate) fn of(job: &Job, number: u32) -> SwitchKind {
+        match job {
+            _ if number > 1 => SwitchKind::Undo,
+            Job::Restore(_) => SwitchKind::Restore,
+            Job::Upgrade(_) => SwitchKind::Upgrade,
+        }
+    }
+
+    /// Returns the name that decisions store and `GET /history` shows.
+    pub(crate) fn code(self) -> &'static str {
+        match self {
+            SwitchKind::Restore => "restore",
+            SwitchKind::Upgrade => "upgrade",
+            SwitchKind::Undo => "undo",
+        }
+    }
+
+    pub(crate) fn of_code(code: &str) -> Option<SwitchKind> {
+        let all = [SwitchKind::Restore, SwitchKind::Upgrade, SwitchKind::Undo];
+        all.into_iter().find(|kind| kind.code() == code)
+    }
+
+    pub(crate) fn phrase(self) -> &'static str {
+        match self {
+            SwitchKind::Restore => "a restore",
+            SwitchKind::Upgrade => "a major upgrade",
+            SwitchKind::Undo => "an undo",
+        }
+    }
+}
+
 impl ClusterState {
     /// Returns the recent switches, oldest first. A switch is missing if a member ran 0.5.0 then.
     pub(crate) fn cutover_history(&self) -> &[PastSwitch] {

@@ -7,12 +7,13 @@ mod apply;
 mod change;
 mod history;
 mod record;
+pub mod reserve;
 mod rules;
 pub(crate) mod text;
 pub mod timeline_choice;
 
 pub use change::{Change, Step};
-pub use history::PastSwitch;
+pub use history::{PastSwitch, SwitchKind};
 pub use record::{
     Cutover, Drill, Job, Origin, Restore, Restored, Side, Stage, Target, TargetKind, Upgrade,
 };

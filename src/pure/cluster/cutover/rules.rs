@@ -70,7 +70,27 @@ impl ClusterState {
     pub fn awaits_first_promotion(&self, name: &str, timeline: u32) -> bool {
         self.origin().is_some_and(|origin| origin.member == name && timeline < origin.timeline)
             && self.withheld(name).is_none()
-            && self.timelines.newest() < Some(self.binds_from)
+            && !self.has_promoted_since_switch()
+    }
+
+    pub(crate) fn has_promoted_since_switch(&self) -> bool {
+        self.timelines.newest() >= Some(self.binds_from)
+    }
+
+    /// Returns true if this member waits with data from before the last switch, which it will
+    /// replace with the leader's.
+    pub(crate) fn is_outdated(&self, name: &str) -> bool {
+        self.cutover().is_some_and(|it| it.must_refresh(name) && !it.restores_on(name))
+    }
+
+    /// Returns why the `cutover` flow controls this member's server, as a phrase that follows its
+    /// name. That flow takes no request to restart or reinitialize.
+    pub(crate) fn occupation(&self, name: &str) -> Option<&'static str> {
+        self.withheld(name).or(match () {
+            () if self.drains_for_restore(name) => Some("is leaving service for a restore"),
+            () if self.is_refreshing(name) => Some("is catching up after a restore"),
+            () => None,
+        })
     }
 
     /// Returns true if this member must bring its data up to date after a cutover.
@@ -138,6 +158,8 @@ impl ClusterState {
             (Some(known), _) if known.witness => format!("{member} is a witness; name a replica"),
             (_, Job::Restore(_)) if leads => format!("{member} is the leader; name a replica"),
             (_, Job::Upgrade(_)) if !leads => format!("{member} is no longer the leader"),
+            // No leader will refresh this member, so only a backup can give the cluster data.
+            _ if self.lease.is_none() && self.is_outdated(member) => return Ok(()),
             _ => match self.withheld(member) {
                 Some(why) => format!("{member} {why}; wait until it streams"),
                 None => return Ok(()),
@@ -157,7 +179,6 @@ impl ClusterState {
             _ => return Ok(()),
         };
         let has_reserve = it.reserve.as_ref().and_then(|it| self.member_named(&it.member));
-        let has_promoted = self.timelines.newest() >= Some(self.binds_from);
         Err(match step {
             _ if !it.is_active() => "no restore or upgrade is in progress".into(),
             _ if !applies => it.in_progress(),
@@ -165,7 +186,7 @@ impl ClusterState {
             Step::Undo if has_reserve.is_none() => {
                 "no member keeps the previous data; restore a backup instead".into()
             }
-            Step::Finish if self.lease.is_none() && !has_promoted => {
+            Step::Finish if self.lease.is_none() && !self.has_promoted_since_switch() => {
                 "the new data has not been promoted yet; see `surus ctl why`".into()
             }
             _ => return Ok(()),

@@ -8,6 +8,8 @@ use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::state::log_entry::LogEntry;
 use crate::cluster::state::{ClusterState, Initialize, Lease, Member, Pause, Purpose, Sync};
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
 
 /// Returns a cluster of the members n1, n2 and n3, which n1 leads on timeline 1.
 pub(crate) fn three(config: Value) -> ClusterState {
@@ -26,7 +28,7 @@ pub(crate) fn three(config: Value) -> ClusterState {
     }
 }
 
-fn propose(state: &mut ClusterState, entry: LogEntry) -> String {
+pub(crate) fn propose(state: &mut ClusterState, entry: LogEntry) -> String {
     let index = state.applied + 1;
     match entry.apply(state, index) {
         Outcome::Done => String::new(),
@@ -61,6 +63,13 @@ pub(crate) fn restore_steps() -> [Step; 7] {
     [start(), Step::Archived, Step::Withdrawn, restored, Step::Accept, released, switch]
 }
 
+/// Makes the member `id` the leader, on a new timeline that branches off `parent`.
+pub(crate) fn promote(state: &mut ClusterState, id: u64, parent: u32) {
+    (state.epoch, state.timeline) = (state.epoch + 1, state.timeline + 1);
+    state.lease = Some(Lease::new(id, state.epoch, 30_000, Purpose::Lead));
+    state.timelines.record(state.timeline, &[Switch { timeline: parent, at: Lsn(100) }]);
+}
+
 fn after(count: usize) -> ClusterState {
     let mut state = three(json!({}));
     take(&mut state, restore_steps().into_iter().take(count));
@@ -90,7 +99,7 @@ fn cancellation_and_switch_exclude_each_other() {
         assert!(attempt(&mut state, switch.clone()).contains("changed") && state.lease.is_some());
     }
     let mut state = after(7);
-    assert!(attempt(&mut state, Step::Cancel).contains("--undo"));
+    assert!(attempt(&mut state, Step::Cancel).contains("in the state switched"));
     assert_eq!((&state.lease, state.binds_from), (&None, 3));
 }
 
@@ -123,6 +132,64 @@ fn only_new_data_and_its_replicas_are_candidates() {
     assert!(!is_candidate(&state, "n1", 1, 3) && !is_candidate(&state, "n3", 1, 3));
     take(&mut state, [Step::Refreshed { member: "n3".into() }]);
     assert!(is_candidate(&state, "n3", 1, 3) && !is_candidate(&state, "n3", 1, 1));
+}
+
+/// Spec: RES-10.
+#[test]
+fn outdated_member_restores_only_without_leader_and_with_extended_change() {
+    let mut state = after(7);
+    promote(&mut state, 2, 2);
+    take(&mut state, [Step::Finish]);
+    let Step::Start { job, .. } = start() else { panic!("another step") };
+    let version = state.cutover().expect("a record").version;
+    let change = Change::new(version, Step::Start { job, member: "n3".into() });
+    let extended = LogEntry::Cutover(Change { extended: true, ..change.clone() });
+    assert!(propose(&mut state, extended.clone()).contains("wait until it streams"));
+    state.lease = None;
+    assert!(propose(&mut state, LogEntry::Cutover(change)).contains("before the last cutover"));
+    assert!(extended.check_supported(&state).is_err_and(|why| why.says("0.6.0")));
+    assert_eq!(propose(&mut state, extended), "");
+}
+
+/// Spec: CUT-13.
+#[test]
+fn only_extended_switch_is_listed() {
+    assert_eq!((after(7).cutover_history(), &*after(7).feature_level()), (&[][..], "0.5.0"));
+    let (mut state, [.., switch]) = (after(6), restore_steps());
+    let change = Change::new(state.cutover().expect("a record").version, switch);
+    assert_eq!(propose(&mut state, LogEntry::Cutover(Change { extended: true, ..change })), "");
+    let [listed] = state.cutover_history() else { panic!("one switch") };
+    assert_eq!((listed.left, listed.restored, listed.first, listed.switches), (1, 2, 3, 1));
+    assert_eq!(state.feature_level(), "0.6.0");
+    let stored = serde_json::to_value(&state).expect("serializable");
+    assert_eq!(serde_json::from_value::<ClusterState>(stored).expect("readable"), state);
+}
+
+/// Spec: CUT-11.
+#[test]
+fn reserve_keeps_only_its_own_timelines() {
+    // A failover during the restore has started timeline 3, and the restored data has timeline 2.
+    let (mut state, [.., released, _]) = (after(5), restore_steps());
+    promote(&mut state, 3, 1);
+    take(&mut state, [released, Step::Switch { epoch: Some(2), reserve: Some("n3".into()) }]);
+    let record = state.cutover().expect("a record");
+    let foreign = |own| Vec::from_iter((1..=5).filter(|it| record.is_foreign_to_reserve(own, *it)));
+    assert_eq!((foreign(1), foreign(3)), (vec![2, 4, 5], vec![4, 5]));
+}
+
+/// Spec: CUT-12.
+#[test]
+fn undo_invalidates_only_slots_that_may_have_read_abandoned_commits() {
+    let invalid = |state: &ClusterState, in_use: Option<&[String]>| {
+        state.cutover().expect("a record").invalidates_slot(state, in_use, "cdc")
+    };
+    let (mut never_served, mut state) = (after(7), after(7));
+    take(&mut never_served, [Step::Undo]);
+    promote(&mut state, 2, 2);
+    assert!(!invalid(&never_served, None) && !invalid(&state, None));
+    take(&mut state, [Step::Undo]);
+    assert!(invalid(&state, None) && invalid(&state, Some(&["cdc".into()])));
+    assert!(!invalid(&state, Some(&["other".into()])));
 }
 
 #[test]

@@ -76,24 +76,9 @@ impl Cutover {
         }
     }
 
-    /// Returns the commands that the operator can run now, if the operation accepts any.
-    pub(crate) fn next(&self) -> Option<String> {
-        let command = self.job.command();
-        Some(match self.stage {
-            Stage::Ready => format!("run `{command} --switch` or `--cancel`"),
-            Stage::Switched if self.reserve.is_none() => format!("run `{command} --finish`"),
-            Stage::Switched => format!("run `{command} --finish` or `--undo`"),
-            Stage::Finished | Stage::Returning | Stage::Canceled => return None,
-            _ => format!("wait, or run `{command} --cancel`"),
-        })
-    }
-
     /// Returns the reason for refusing a request that conflicts with the operation.
     pub(super) fn in_progress(&self) -> String {
-        let next = self.next().unwrap_or_else(|| {
-            format!("wait, or remove {} from the cluster if it is lost", self.member)
-        });
-        format!("a {} is in the state {}: {}; {next}", self.job.noun(), self.state(), self.step())
+        format!("a {} is in the state {}: {}", self.job.noun(), self.state(), self.step())
     }
 
     /// Returns the names of the data that the cluster uses, and of the other data.

@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use super::cause::{Cause, error_in, with_error};
 use crate::cluster::Millis;
+use crate::cluster::cutover::SwitchKind;
 use crate::cluster::state::{Decision, Verdict};
 use crate::postgres::wal::lsn::Lsn;
 
@@ -32,21 +33,28 @@ pub(crate) struct Previous {
     pub standby: bool,
     /// The timeline reserved for the winner, or 0 if there is none.
     pub reserved: u32,
+    /// The kind of switch that ended the lease. [`Cause`] is released and has no variant for it.
+    pub cutover: Option<SwitchKind>,
 }
 
 impl Previous {
     pub(crate) fn describe(&self) -> String {
-        self.cause.describe(&self.name, self.ttl_ms)
+        match self.cutover {
+            Some(kind) => format!("an operator requested {}", kind.phrase()),
+            None => self.cause.describe(&self.name, self.ttl_ms),
+        }
     }
 
     pub(crate) fn to_verdict(&self) -> Verdict {
         let Previous { ttl_ms, clean, requested, synchronous, standby, reserved, .. } = self;
         let end = self.end.map(|(timeline, at)| format!(" timeline={timeline} position={at}"));
+        let cutover = self.cutover.map(|kind| format!(" cutover={}", kind.code()));
         let inputs = format!(
             "cause={} ttl_ms={ttl_ms}{} clean={clean} requested={requested} \
-             synchronous={synchronous} standby={standby} reserved={reserved}",
+             synchronous={synchronous} standby={standby} reserved={reserved}{}",
             self.cause.code(),
-            end.unwrap_or_default()
+            end.unwrap_or_default(),
+            cutover.unwrap_or_default()
         );
         let rule = with_error(&self.describe(), self.error.as_deref().unwrap_or_default());
         Verdict { member: self.name.clone(), outcome: OUTCOME.into(), rule, inputs }
@@ -65,6 +73,7 @@ impl Previous {
             synchronous: flag("synchronous"),
             standby: flag("standby"),
             reserved: verdict.input("reserved").unwrap_or(0),
+            cutover: verdict.input::<String>("cutover").and_then(|it| SwitchKind::of_code(&it)),
         }
     }
 }
@@ -132,6 +141,7 @@ impl Decision {
 /// Names the change from the primary `old` to `winner`.
 pub(crate) fn title(old: &Previous, winner: &str) -> String {
     match old.cause {
+        _ if old.cutover.is_some() => format!("cutover to {winner}"),
         _ if old.name == winner => format!("{winner} was elected again"),
         Cause::Switchover | Cause::ScheduledSwitchover => {
             format!("switchover from {} to {winner}", old.name)
@@ -155,6 +165,7 @@ mod tests {
             clean: true,
             synchronous: true,
             reserved: 4,
+            cutover: Some(SwitchKind::Undo),
             ..Previous::default()
         };
         assert_eq!(Previous::of(&previous.to_verdict()), previous);

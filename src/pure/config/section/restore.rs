@@ -201,6 +201,15 @@ mod tests {
     }
 
     #[test]
+    fn cutover_task_timeout_has_unit_and_default() {
+        let (old, new) = (load("").expect("valid"), load("  cutover_task_timeout: 2min\n"));
+        let new = new.expect("valid");
+        assert_eq!((old.cutover_task_timeout_s, new.cutover_task_timeout_s), (43_200, 120));
+        assert_eq!(new.warnings, old.warnings);
+        assert!(load("  cutover_task_timeout: 0\n").is_err());
+    }
+
+    #[test]
     fn restore_keys_are_reloaded_by_name_and_are_not_replica_methods() {
         let old = load("").expect("the file is valid");
         let new = load("  callbacks: {on_cutover: x}\nrestore: {check: y}\n").expect("valid");

@@ -4,7 +4,7 @@
 //! arbiter that chooses the successor. The cause affects the choice only in a tie.
 use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
-use crate::cluster::cutover::{Change, Step};
+use crate::cluster::cutover::{Change, Step, SwitchKind};
 use crate::cluster::failover::cause::{Cause, error_in};
 use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::command::Command;
@@ -29,7 +29,9 @@ impl Ending {
             LogEntry::Command(command) => Ending::of_command(cluster, command),
             LogEntry::Cutover(Change { step: Step::Switch { .. }, .. }) => {
                 let name = last_winner(cluster)?.to_owned();
-                let previous = Previous { name, cause: Cause::Switchover, ..Previous::default() };
+                let cutover = cluster.cutover().map(|it| SwitchKind::of(&it.job, it.switches + 1));
+                let previous =
+                    Previous { name, cause: Cause::Switchover, cutover, ..Previous::default() };
                 Some(Ending { epoch: cluster.epoch, previous, selected: None })
             }
             LogEntry::Cutover(_) => None,

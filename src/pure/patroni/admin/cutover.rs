@@ -1,7 +1,11 @@
 //! Validates `POST /cutover`, and describes a restore or major upgrade for `GET /cluster`.
+pub(crate) mod advice;
+mod copies;
+pub mod losses;
 mod plan;
 mod request;
 
+use copies::SecondCopy;
 use request::{Action, RestoreRequest};
 pub use request::{Request, parse};
 
@@ -19,6 +23,7 @@ use crate::config::section::restore;
 use crate::patroni::Answer;
 use crate::patroni::bodies::cutover::{Plan, Progress};
 use crate::patroni::snapshot::Snapshot;
+use crate::patroni::why::outage::{self, OutageKind};
 use crate::postgres::version::Version;
 
 /// Returns the plan, and the change that carries it out. There is no change for a dry run, or
@@ -41,7 +46,10 @@ pub fn accept(
     if request.version.is_some_and(|confirmed| confirmed != version) {
         return Err(Answer::new(409, "the operation has changed since the plan was made"));
     }
-    let conflict = |why: String| Answer::new(409, why);
+    let conflict = |why: String| {
+        let next = known.and_then(|record| next(snapshot, record));
+        Answer::new(409, next.map_or_else(|| why.clone(), |next| format!("{why}\nNext: {next}")))
+    };
     let refusal = |why: String| Answer::new(412, why);
     let step = match (&request.action, known) {
         (Action::Restore(wanted), _) => {
@@ -61,7 +69,8 @@ pub fn accept(
             return Err(conflict("no restore or upgrade is in progress".into()));
         }
     };
-    let change = Change::new(version, step.clone());
+    let extended = matches!(&step, Step::Start { member, .. } if cluster.is_outdated(member));
+    let change = Change { extended, ..Change::new(version, step.clone()) };
     LogEntry::Cutover(change.clone())
         .check_supported(cluster)
         .map_err(|why| refusal(why.to_string()))?;
@@ -71,7 +80,17 @@ pub fn accept(
              new data; accept the wait with --allow-waiting-commits",
         )));
     }
-    let plan = Plan { version, ..plan::of(snapshot, &step) };
+    let mut plan = Plan { version, ..plan::of(snapshot, &step) };
+    if let Some(record) = known.filter(|_| step == Step::Finish) {
+        plan::check_finish(snapshot, record, request.allow_single_copy, &mut plan);
+    }
+    if !plan.awaited.is_empty() && !request.dry_run {
+        return Err(refusal(format!(
+            "only the primary has the new data; repeat the request when {} has caught up, or \
+             accept the risk with --allow-single-copy",
+            plan.awaited.join(" or ")
+        )));
+    }
     match plan.obstacles.join("; ") {
         all if all.is_empty() || request.dry_run => {
             Ok((plan, (!request.dry_run).then_some(change)))
@@ -101,6 +120,21 @@ fn promotable(survey: &Survey) -> Vec<RaftId> {
     found.into_iter().map(|(_, _, id)| id).collect()
 }
 
+/// Returns the member that restores a backup if the operator names none.
+fn choose_member<'a>(
+    snapshot: &Snapshot<'a>,
+    survey: &Survey<'a>,
+    is_drill: bool,
+) -> Option<&'a str> {
+    let first = promotable(survey).first().copied();
+    // The result of a drill is never promoted, so any replica can spare the synchronous standby.
+    let is_dispensable = |id: &RaftId| losses::of_last_synchronous(survey, *id).is_none();
+    let others = survey.replicas().map(|(id, _)| id).filter(|id| survey.running(*id).is_ok());
+    let for_drill = first.into_iter().chain(others).find(is_dispensable).filter(|_| is_drill);
+    let chosen = for_drill.or(first).map(|id| survey.name(id));
+    chosen.or_else(|| copies::outdated_candidate(snapshot))
+}
+
 fn start_restore(
     snapshot: &Snapshot,
     config: &NodeConfig,
@@ -116,7 +150,7 @@ fn start_restore(
         return Err(format!("timeline {timeline} is unknown; see `surus ctl history`"));
     }
     let restore = Restore { timeline, ..wanted.restore.clone() };
-    let chosen = || promotable(&survey).first().map(|id| survey.name(*id).to_owned());
+    let chosen = || choose_member(snapshot, &survey, restore.is_drill).map(String::from);
     let member = wanted.member.clone().or_else(chosen).ok_or(
         "no replica that can be promoted responds; with one server, restore the backup by hand as \
          the manual describes",
@@ -137,6 +171,12 @@ fn start_restore(
     if restore.is_drill {
         let spared = survey.check_others(id, snapshot.dynamic.maximum_lag_on_failover);
         spared.map_err(|why| format!("the cluster cannot spare {member}: {why}"))?;
+        if let (None, Some(why)) = (&wanted.member, losses::of_last_synchronous(&survey, id)) {
+            return Err(format!(
+                "the cluster cannot spare a replica: {why}; add a replica, or accept this with \
+                 --on {member}"
+            ));
+        }
     }
     if let Some(own) = snapshot.config.postgresql.as_ref().filter(|_| id == snapshot.view.own_id) {
         let settings = effective(own, snapshot.dynamic);
@@ -183,6 +223,10 @@ pub(crate) fn status(snapshot: &Snapshot) -> Option<Progress> {
             .filter(|name| snapshot.id_of(name).is_some())
             .cloned()
             .collect(),
+        awaited: match copies::second_copy(snapshot, record) {
+            SecondCopy::Coming(names) if record.stage == Stage::Switched => names,
+            _ => Vec::new(),
+        },
         switches: record.switches,
         is_following_up: record.needs_follow_up,
         reached: record.restored.as_ref().map(|it| it.reached.clone()),
@@ -191,17 +235,25 @@ pub(crate) fn status(snapshot: &Snapshot) -> Option<Progress> {
     })
 }
 
+/// Returns what the operator can do now. Without a primary, the way to one comes first.
 fn next(snapshot: &Snapshot, record: &Cutover) -> Option<String> {
-    let cluster = &snapshot.view.cluster;
-    let nobody_is_eligible = cluster.decisions.last().is_some_and(|it| it.winner.is_none());
-    match (&record.origin, &record.reserve) {
-        (Some(origin), Some(_)) if record.stage == Stage::Switched && nobody_is_eligible => {
-            let (member, command) = (&origin.member, record.job.command());
-            Some(format!("wait for {member} to become the leader, or run `{command} --undo`"))
-        }
-        _ => record.next(),
+    let of_stage = advice::of_stage(snapshot, record)?;
+    if !snapshot.fresh() {
+        return Some(outage::no_quorum(snapshot).remedy);
     }
+    let is_switched = record.stage == Stage::Switched;
+    let Some(outage) = is_switched.then(|| outage::current(snapshot, false)).flatten() else {
+        return Some(of_stage);
+    };
+    let is_stuck = outage.kind == OutageKind::NotServing
+        && copies::current_replica(snapshot, record).is_none();
+    Some(match advice::last_resort(snapshot, record).filter(|_| is_stuck) {
+        Some(undo) => format!("{}, or {undo}", outage.remedy),
+        None => outage.remedy,
+    })
 }
 
+#[cfg(test)]
+mod advice_tests;
 #[cfg(test)]
 mod tests;

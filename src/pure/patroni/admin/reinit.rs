@@ -33,6 +33,7 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, A
     if leader == snapshot.config.name {
         may_rebuild_leader(snapshot).map_err(|why| Answer::new(503, why))?;
     }
+    check_not_in_cutover(snapshot).map_err(|why| Answer::new(503, why))?;
     let keys = ["force", "from_leader", "from-leader", "method", "source", "keep_data"];
     fields::check_keys(body, &keys)?;
     let spelled = |key: &'static str| flag(body.get(key), key).map(|value| (key, value));
@@ -48,6 +49,17 @@ pub fn check(snapshot: &Snapshot, body: &Map<String, Value>) -> Result<Reinit, A
         Some(text) => Err(Answer::new(400, text)),
         None => Ok(wanted),
     }
+}
+
+/// Checks that no restore or major upgrade controls this member's data.
+fn check_not_in_cutover(snapshot: &Snapshot) -> Result<(), String> {
+    let (cluster, name) = (&snapshot.view.cluster, &snapshot.config.name);
+    let Some(why) = cluster.occupation(name) else { return Ok(()) };
+    let remedy = match cluster.is_refreshing(name) {
+        true => "it follows the leader automatically, and `surus ctl list` shows the progress",
+        false => "`surus ctl list` shows the command that ends the operation",
+    };
+    Err(format!("{name} {why}, so it cannot be reinitialized; {remedy}"))
 }
 
 /// Returns why the request cannot be executed, if so. The check runs before anything is stopped.

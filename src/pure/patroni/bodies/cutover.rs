@@ -14,6 +14,8 @@ pub struct Plan {
     pub warnings: Vec<String>,
     /// The reasons why the plan cannot be carried out.
     pub obstacles: Vec<String>,
+    /// The members of which one must have the new data before `finish` is accepted.
+    pub awaited: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -33,6 +35,8 @@ pub struct Progress {
     pub reserve: Option<String>,
     /// The members that do not follow the leader yet, except the reserve.
     pub refreshing: Vec<String>,
+    /// The running members of which one must have the new data before `finish` is accepted.
+    pub awaited: Vec<String>,
     /// The number of switches. Each undo counts as a switch.
     pub switches: u32,
     /// True until the leader has run `on_cutover`.

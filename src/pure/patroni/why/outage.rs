@@ -8,8 +8,10 @@ use crate::cluster::failover::eligibility::{Candidate, Ineligible};
 use crate::cluster::standby::peer::demotion_command;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::StandbyCluster;
+use crate::patroni::admin::cutover::advice;
 use crate::patroni::format::units::size;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
+use crate::postgres::state::PgState;
 
 /// The state of a cluster without a primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -215,7 +217,7 @@ fn no_lease(snapshot: &Snapshot) -> Outage {
         }
         (Some(_), Some(waiting)) => (waiting.reason.clone(), "wait".into()),
         (Some(_), None) => ("an election is in progress".into(), "wait".into()),
-        (None, _) => ("no member is eligible".into(), remedy(&contest, forced)),
+        (None, _) => ("no member is eligible".into(), remedy(snapshot, &contest, forced)),
     };
     let previous = decision.and_then(Decision::previous);
     Outage {
@@ -234,11 +236,19 @@ fn other_site_writes(peer: &StandbyCluster) -> (String, String) {
     (text, remedy)
 }
 
-/// Lists the actions that would make a member eligible, and then the `forced` failover.
-fn remedy(contest: &Contest, forced: Option<String>) -> String {
+/// Lists the actions that would make a member eligible, and then the `forced` failover. The ways
+/// that a cutover offers lose more than that failover, so they only replace it.
+fn remedy(snapshot: &Snapshot, contest: &Contest, forced: Option<String>) -> String {
+    let cluster = &snapshot.view.cluster;
     let action = |candidate: &Candidate| {
         let name = &candidate.member.name;
         Some(match contest.verdict(candidate).err()? {
+            _ if cluster.withheld(name).is_some() => return None,
+            Ineligible::NotAnswering { state: PgState::Stopped | PgState::Starting }
+                if cluster.awaits_first_promotion(name, 0) =>
+            {
+                format!("wait for PostgreSQL on {name} to start (`surus doctor` shows any error)")
+            }
             Ineligible::NotHeard | Ineligible::Leaving => format!("start {name}"),
             Ineligible::Nofailover => format!("remove the nofailover tag of {name}"),
             Ineligible::DiskHangs => format!("free or repair the disk of {name}"),
@@ -252,8 +262,11 @@ fn remedy(contest: &Contest, forced: Option<String>) -> String {
             _ => return None,
         })
     };
-    let forced = forced.map(|command| format!("accept the loss: {command}"));
-    let actions: Vec<String> = contest.candidates.iter().filter_map(action).chain(forced).collect();
+    let last = match forced {
+        Some(command) => vec![format!("accept the loss: {command}")],
+        None => advice::without_candidate(snapshot),
+    };
+    let actions: Vec<String> = contest.candidates.iter().filter_map(action).chain(last).collect();
     match actions.is_empty() {
         true => "start a member that has the cluster's data, or restore a backup".into(),
         false => actions.join(", or "),
@@ -262,6 +275,10 @@ fn remedy(contest: &Contest, forced: Option<String>) -> String {
 
 fn member_reason(snapshot: &Snapshot, contest: &Contest, candidate: &Candidate) -> MemberReason {
     let holder = snapshot.view.cluster.lease.as_ref().map(|lease| lease.holder);
+    if let Some(reason) = contest.cutover_obstacle(candidate) {
+        let member = candidate.member.name.clone();
+        return MemberReason { member, reason: reason.into(), lag_bytes: None };
+    }
     let lag_bytes = contest.lag(candidate);
     let behind = lag_bytes.map(|bytes| format!(" ({} behind)", size(bytes))).unwrap_or_default();
     let reason = match contest.verdict(candidate) {

@@ -136,6 +136,11 @@ impl<'a> Contest<'a> {
         }
     }
 
+    /// Returns why a cutover excludes a reachable candidate. [`Ineligible`] has no variant for that.
+    pub(super) fn cutover_obstacle(&self, candidate: &Candidate) -> Option<&'static str> {
+        self.snapshot.view.cluster.cutover_obstacle(&candidate.member.name, candidate.fresh?)
+    }
+
     /// Returns the member that would be chosen automatically.
     pub(super) fn first_choice(&'a self) -> Option<&'a str> {
         let among = self.candidates.iter().filter(|it| self.verdict(it).is_ok());
@@ -228,6 +233,9 @@ fn automatic(
     if !contest.snapshot.fresh() {
         return Err("no quorum: a majority of the members is unreachable".into());
     }
+    if let Some(why) = contest.cutover_obstacle(candidate) {
+        return Err(format!("{name} {why}"));
+    }
     contest.verdict(candidate).map_err(|why| format!("{name} {}", phrase(&why)))?;
     if contest.snapshot.view.cluster.is_paused() {
         return Err("the cluster is paused".into());
@@ -251,7 +259,7 @@ fn validate(
     let request = FailoverRequest { leader, candidate, scheduled_at: None };
     let mut verdicts = switchover::verdicts(snapshot, &request);
     verdicts.retain(|(name, _)| request.candidate.as_deref().is_none_or(|named| named == *name));
-    let withheld = |name| snapshot.view.cluster.withheld(name).map(String::from);
+    let withheld = |name| snapshot.cutover_obstacle(name).map(String::from);
     let reasons = verdicts.into_iter().map(|(name, it)| {
         let why = it.err()?;
         Some(format!("{name} {}", withheld(name).unwrap_or_else(|| phrase(&why))))

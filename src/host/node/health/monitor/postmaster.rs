@@ -73,15 +73,19 @@ fn pass_pid_to_guard(context: &NodeContext, pid: i32) -> bool {
 }
 
 fn died(context: &Rc<NodeContext>, node: &Recipient<PostgresDied>) {
+    let is_isolated = context.is_isolated();
     let expected = {
         let mut seen = context.seen.borrow_mut();
+        // The exit can be noticed after the operation that stopped the server has finished.
+        let is_stopped = !seen.server.postmaster_alive && seen.shown.rest == PgState::Stopped;
         let number = seen.server.looks.begin();
         seen.server.looks.is_newest(number); // discard in-flight polls of the dead server
         (seen.server.postmaster_alive, seen.server.sql, seen.server.data_is_gone) =
             (false, None, false);
         seen.server.sql_failure = None;
-        // The exit can be noticed after the stop of a demotion has finished.
-        let expected = seen.shown.doing.is_some()
+        let expected = is_isolated
+            || is_stopped
+            || seen.shown.doing.is_some()
             || seen.shown.role == surus_pure::postgres::state::Role::Demoted;
         seen.server.died_at = (!expected).then(tokio::time::Instant::now);
         expected
@@ -257,6 +261,14 @@ mod tests {
         died(&node.context, &Flow::default().start().recipient());
         let seen = node.context.seen.borrow();
         assert!(seen.server.died_at.is_none() && seen.server.sql.is_none());
+    }
+
+    #[actix::test]
+    async fn exit_that_is_noticed_after_stop_is_expected() {
+        let node = FakeNode::new("");
+        node.context.seen.borrow_mut().shown.rest = PgState::Stopped;
+        died(&node.context, &Flow::default().start().recipient());
+        assert_eq!(node.context.seen.borrow().server.failures.crash, None);
     }
 
     /// Otherwise the next server would be shown as running while it is still starting.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use surus_pure::cluster::cutover::{Change, Cutover, Step};
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::config::section::restore::on_cutover;
-use surus_pure::problem::{Problem, ResultExt};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 use crate::node::state::context::NodeContext;
 use crate::node::task::{Schedule, Task};
@@ -28,7 +28,22 @@ impl Task for FollowUp {
         let Some((record, origin)) = due.and_then(|it| Some((it, it.origin.as_ref()?))) else {
             return Ok(());
         };
-        let problem = follow_up(context, record).await;
+        // The next leader repeats the work, and work for an undone switch must not delay later work.
+        let is_current = || {
+            let view = context.view();
+            let last = view.cluster.cutover().and_then(|it| it.origin.as_ref());
+            last.is_some_and(|last| last.index == origin.index)
+                && view.cluster.leader().is_none_or(|name| name == view.own_name)
+        };
+        let superseded = async {
+            while is_current() {
+                context.until_view_changes(Duration::from_secs(1)).await;
+            }
+        };
+        let problem = tokio::select! {
+            problem = follow_up(context, record) => problem,
+            () = superseded => return Ok(()),
+        };
         problem.iter().for_each(|problem| tracing::warn!("after the cutover: {problem}"));
         // The entry is refused only if a later switch or operation has replaced this one.
         let change = Change::new(origin.index, Step::FollowedUp { problem });
@@ -53,9 +68,22 @@ async fn follow_up(context: &NodeContext, record: &Cutover) -> Option<String> {
             false => Ok(()),
         }
     };
-    let (called, analyzed): (Result<(), Problem>, _) = tokio::join!(callback, analyze);
-    let problems = [called.context("on_cutover"), analyzed].into_iter().filter_map(Result::err);
+    let limit = Duration::from_secs(config.cutover_task_timeout_s);
+    let (called, analyzed) = tokio::join!(within(limit, callback), within(limit, analyze));
+    let results = [called.context("on_cutover"), analyzed.context("could not collect statistics")];
+    let problems = results.into_iter().filter_map(Result::err);
     problems.map(String::from).reduce(|first, second| format!("{first}; {second}"))
+}
+
+/// Dropping the work kills its programs.
+async fn within(
+    limit: Duration,
+    work: impl Future<Output = Result<(), Problem>>,
+) -> Result<(), Problem> {
+    tokio::time::timeout(limit, work).await.unwrap_or_else(|_| {
+        let seconds = limit.as_secs();
+        Err(problem!("did not finish within postgresql.cutover_task_timeout ({seconds} s)"))
+    })
 }
 
 async fn analyze(server: &Server) -> Result<(), Problem> {
@@ -70,5 +98,6 @@ async fn analyze(server: &Server) -> Result<(), Problem> {
     }
     // From version 18 on, pg_upgrade keeps most statistics, which the first stage would replace.
     let missing_only = (server.major().await? >= 18).then_some("--missing-stats-only");
-    program.args(missing_only).arg(format!("--maintenance-db={dsn}")).run().await.map(drop)
+    let vacuumed = program.args(missing_only).arg(format!("--maintenance-db={dsn}")).run().await;
+    vacuumed.map(drop).and(server.analyze_partitioned_tables().await)
 }

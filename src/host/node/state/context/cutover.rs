@@ -1,7 +1,7 @@
 //! This node's part in a restore or major upgrade, as the rest of the daemon sees it.
 use surus_pure::cluster::cutover::{Job, Restore};
 use surus_pure::node::cutover_part::Cue;
-use surus_pure::node::cutover_role::is_isolated;
+use surus_pure::node::cutover_role::{is_isolated, is_parked};
 use surus_pure::node::situation::Situation;
 
 use super::NodeContext;
@@ -25,13 +25,15 @@ impl NodeContext {
 
     /// Returns true if a server on the data directory would not be a server of the cluster.
     pub(crate) fn is_isolated(&self) -> bool {
-        self.flows.borrow().cutover().is_some_and(|(state, flow)| is_isolated(state, flow))
+        let flows = self.flows.borrow();
+        flows.cutover().is_some_and(|(state, flow)| is_isolated(state, flow) || is_parked(state))
     }
 
     /// Returns the restore that has this node's data directory, and its reserved timeline.
     pub(crate) fn restore(&self) -> Option<(Restore, u32)> {
         let flows = self.flows.borrow();
-        let assignment = flows.cutover()?.1.assignment().filter(|_| self.is_isolated())?;
+        let (state, flow) = flows.cutover()?;
+        let assignment = flow.assignment().filter(|_| is_isolated(state, flow))?;
         let Job::Restore(restore) = &assignment.job else { return None };
         Some((restore.clone(), assignment.timeline))
     }

@@ -1,5 +1,6 @@
 //! Describes what a request would do, so that the operator can confirm it.
-use super::survey;
+use super::copies::{self, SecondCopy};
+use super::{losses, survey};
 use crate::cluster::cutover::{Cutover, Job, Restore, Step, Upgrade, timeline_choice};
 use crate::cluster::rollout::survey::Survey;
 use crate::patroni::bodies::cutover::Plan;
@@ -27,8 +28,15 @@ pub(super) fn of(snapshot: &Snapshot, step: &Step) -> Plan {
         (_, None) => return Plan::default(),
     };
     let mut plan = Plan { member: member.clone(), steps, ..Plan::default() };
-    if switches(step) {
-        plan.warnings = consumers(&survey);
+    let restores = matches!(step, Step::Start { job: Job::Restore(it), .. } if !it.is_drill);
+    if restores || matches!(step, Step::Accept | Step::Undo) {
+        plan.warnings = losses::of_consumers(&survey, *step == Step::Undo);
+    }
+    if let Step::Start { job: Job::Restore(_), member } = step {
+        plan.warnings.extend(snapshot.id_of(member).and_then(|id| losses::of_absence(&survey, id)));
+    }
+    if let (Step::Accept | Step::Undo, Some(record)) = (step, survey.cluster.cutover()) {
+        check_switch(snapshot, record, step, &mut plan);
     }
     if let Step::Start { job: Job::Restore(restore), .. } = step {
         plan.warnings.extend(timeline_choice::warnings(survey.cluster, restore));
@@ -110,18 +118,51 @@ fn refresh(survey: &Survey, except: &[&str]) -> Option<String> {
     (!names.is_empty()).then(|| format!("replace the data of {}", names.join(", ")))
 }
 
-/// Names the logical slots and the other standbys, which cannot follow a switch.
-fn consumers(survey: &Survey) -> Vec<String> {
-    let Ok((_, sql)) = survey.running(survey.leader) else { return Vec::new() };
-    let slots = sql.slots.iter().filter(|slot| !slot.physical).map(|slot| {
-        format!("the consumer of the logical slot {} may have to start again", slot.name)
-    });
-    let is_foreign = |name: &&String| {
-        survey.cluster.member_named(name).is_none()
-            && !sql.slots.iter().any(|it| !it.physical && it.name == **name)
-    };
-    let names = sql.replication.iter().map(|sender| &sender.application_name).filter(is_foreign);
-    let standbys =
-        names.map(|name| format!("the standby {name} is not a member, and may need a new copy"));
-    slots.chain(standbys).collect()
+/// Checks that the switch of `--switch` or `--undo` yields a primary, and loses no more than needed.
+fn check_switch(snapshot: &Snapshot, record: &Cutover, step: &Step, plan: &mut Plan) {
+    let reserve = copies::reserve(snapshot, record).filter(|_| *step == Step::Undo);
+    let successor = reserve.unwrap_or(&record.member);
+    plan.obstacles.extend(copies::check_successor(snapshot, successor).err());
+    let has_no_leader = reserve.is_some() && snapshot.view.cluster.lease.is_none();
+    if let Some(name) = copies::current_replica(snapshot, record).filter(|_| has_no_leader) {
+        plan.warnings.push(format!(
+            "{name} has {}, so a failover to it would lose less; see `surus ctl why`",
+            record.sides().0
+        ));
+    }
+}
+
+/// Adds what `--finish` must wait for. `is_allowed` accepts that one member has the only copy.
+pub(super) fn check_finish(
+    snapshot: &Snapshot,
+    record: &Cutover,
+    is_allowed: bool,
+    plan: &mut Plan,
+) {
+    const OVERRIDE: &str = "or accept the risk with --allow-single-copy";
+    let (data, _) = record.sides();
+    match copies::second_copy(snapshot, record) {
+        SecondCopy::Exists => {}
+        SecondCopy::Impossible if copies::current_replica(snapshot, record).is_some() => {}
+        SecondCopy::Coming(names) if !is_allowed => {
+            plan.steps.insert(0, format!("wait until {} has {data}", names.join(" or ")));
+            plan.awaited = names;
+        }
+        SecondCopy::Down(names) if !is_allowed => plan
+            .obstacles
+            .push(format!("only the primary has {data}; start {}, {OVERRIDE}", names.join(" or "))),
+        SecondCopy::NoPrimary if !is_allowed => plan
+            .obstacles
+            .push(format!("no primary serves {data}; see `surus ctl why`, {OVERRIDE}")),
+        _ => {
+            let remedy = match record.needs_follow_up {
+                true => "wait for the backup that on_cutover takes, or take one",
+                false => "make sure that a backup has been taken since the switch",
+            };
+            plan.warnings.push(format!(
+                "no replica is known to have {data}, so only a backup protects the only copy until \
+                 one has caught up; {remedy}"
+            ));
+        }
+    }
 }

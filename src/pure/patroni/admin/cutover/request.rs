@@ -10,7 +10,8 @@ use crate::patroni::admin::fields::{self, flag};
 use crate::patroni::format::units;
 use crate::postgres::wal::lsn::Lsn;
 
-const COMMON_KEYS: [&str; 4] = ["action", "dry_run", "version", "allow_waiting_commits"];
+const COMMON_KEYS: [&str; 5] =
+    ["action", "dry_run", "version", "allow_waiting_commits", "allow_single_copy"];
 const TARGETS: [(&str, TargetKind); 4] = [
     ("to_time", TargetKind::Time),
     ("to_lsn", TargetKind::Lsn),
@@ -33,6 +34,7 @@ pub struct Request {
     /// The record's version in the plan that the operator has confirmed.
     pub(super) version: Option<u64>,
     pub(super) allow_waiting_commits: bool,
+    pub(super) allow_single_copy: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -50,6 +52,21 @@ pub(super) struct RestoreRequest {
 }
 
 impl Request {
+    /// Returns true for the dry run of a restore, a switch or an undo, whose plan names the objects
+    /// in the databases that it affects.
+    pub fn needs_inventory(&self) -> bool {
+        let abandons_commits = match &self.action {
+            Action::Restore(wanted) => !wanted.restore.is_drill,
+            Action::Upgrade(_) => false,
+            Action::Control(step) => matches!(step, Step::Accept | Step::Undo),
+        };
+        self.dry_run && abandons_commits
+    }
+
+    pub fn is_undo(&self) -> bool {
+        self.action == Action::Control(Step::Undo)
+    }
+
     /// Returns true if the request asks for what `record` is already doing.
     pub(super) fn repeats(&self, record: &Cutover) -> bool {
         let is_running = record.is_active() && record.switches == 0 && record.problem.is_none();
@@ -128,6 +145,7 @@ pub fn parse(body: &Map<String, Value>, now: Timestamp) -> Result<Request, Answe
         dry_run: is_set(body, "dry_run")?,
         version: version.transpose()?,
         allow_waiting_commits: is_set(body, "allow_waiting_commits")?,
+        allow_single_copy: is_set(body, "allow_single_copy")?,
     })
 }
 

@@ -1,0 +1,142 @@
+//! Keeps data that is not the cluster's from becoming a second primary, and keeps the reserve apart
+//! from the history that the cluster uses.
+use std::time::Duration;
+
+use surus_pure::cluster::cutover::Cutover;
+use surus_pure::cluster::cutover::reserve::SETTINGS;
+use surus_pure::node::cutover_part::Part;
+use surus_pure::operation::Report;
+use surus_pure::postgres::format::slot_state;
+use surus_pure::postgres::wal::timeline_history;
+use surus_pure::problem::Problem;
+
+use crate::node::archive::pending_wal;
+use crate::node::slots::logical;
+use crate::node::state::context::NodeContext;
+use crate::os::procfs::blocking;
+use crate::os::pulse;
+use crate::postgres::Server;
+use crate::postgres::datadir::remove::remove;
+
+const SIGNAL: &str = "standby.signal";
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// The data is unprotected meanwhile. WAL that takes longer is retained and archived later.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) async fn park(context: &NodeContext, part: Part) -> Result<Report, Problem> {
+    let (server, view) = (context.server()?, context.view());
+    if !is_parkable(context, &server).await? {
+        return Ok(Report::Done);
+    }
+    if !exists(&server, SIGNAL).await? {
+        // With the signal file, nothing shows that a primary wrote this WAL and had these slots.
+        if let Err(problem) = pending_wal::archive_pending(context, &server, ARCHIVE_TIMEOUT).await
+        {
+            tracing::warn!("could not archive the WAL of the former primary: {problem}");
+        }
+        logical::mark_slots_unready(context, &server).await;
+        let writer = server.clone();
+        server
+            .held
+            .changing(move || writer.files().write(&writer.data_dir.join(SIGNAL), ""))
+            .await??;
+    }
+    let Some(record) = view.cluster.cutover().filter(|it| it.is_reserve(&view.own_name)).cloned()
+    else {
+        return Ok(Report::Done);
+    };
+    let control = server.control_summary().await?;
+    let own = control.timeline.max(control.min_recovery_timeline);
+    let leader = view.cluster.leader().and_then(|name| context.reports(&view).named(name));
+    let in_use: Option<Vec<String>> = leader.and_then(|facts| facts.sql.as_ref()).map(|sql| {
+        sql.slots.iter().filter(|slot| !slot.physical).map(|slot| slot.name.clone()).collect()
+    });
+    let writer = server.clone();
+    let separate = move || {
+        isolate(&writer)?;
+        remove_foreign_histories(&writer, &record, own)?;
+        // After the release, the leader stops and no longer reports its slots.
+        drop_slots(&writer, |name| {
+            part == Part::Release && record.invalidates_slot(&view.cluster, in_use.as_deref(), name)
+        })
+    };
+    server.held.changing(separate).await?.map(|()| Report::Done)
+}
+
+pub(super) async fn watch(context: &NodeContext) -> Result<Report, Problem> {
+    loop {
+        pulse::wait(WATCH_INTERVAL).await;
+        let server = context.server()?;
+        if !exists(&server, SIGNAL).await? && is_parkable(context, &server).await? {
+            tracing::warn!(
+                "{SIGNAL} was removed from data that must not accept writes; stopping any server \
+                 on it, and writing the file again"
+            );
+            return Ok(Report::Done);
+        }
+    }
+}
+
+/// Returns false for a directory without a cluster, for data that Surus has not put there, and for
+/// a restore that has not been released, which has its own isolation.
+async fn is_parkable(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
+    if !exists(server, "global/pg_control").await? || server.data().is_unaccepted_restore()? {
+        return Ok(false);
+    }
+    let view = context.view();
+    let is_reserve = view.cluster.cutover().is_some_and(|it| it.is_reserve(&view.own_name));
+    Ok(is_reserve || server.knows_copy(server.copy_id().await?).await?)
+}
+
+async fn exists(server: &Server, name: &'static str) -> Result<bool, Problem> {
+    let server = server.clone();
+    blocking(move || server.files().exists(&server.data_dir.join(name))).await?
+}
+
+/// This call blocks.
+fn isolate(server: &Server) -> Result<(), Problem> {
+    let (files, path) = (server.files(), server.conf().conf_file());
+    match files.read(&path)? {
+        Some(text) if !text.ends_with(SETTINGS) => files.write(&path, &(text + SETTINGS)),
+        _ => Ok(()),
+    }
+}
+
+/// This call blocks.
+fn remove_foreign_histories(server: &Server, record: &Cutover, own: u32) -> Result<(), Problem> {
+    let (files, dir) = (server.files(), server.wal().wal_dir());
+    for path in files.entries(&dir)? {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let number = timeline_history::file_number(&name);
+        if number.is_some_and(|number| record.is_foreign_to_reserve(own, number)) {
+            for status in ["ready", "done"] {
+                files.remove(&dir.join(format!("archive_status/{name}.{status}")))?;
+            }
+            files.remove_durably(&path)?;
+            tracing::info!(file = %name, "removed a history file of the data after the switch");
+        }
+    }
+    Ok(())
+}
+
+/// Drops the logical slots for which `is_invalid` holds. This call blocks.
+fn drop_slots(server: &Server, is_invalid: impl Fn(&str) -> bool) -> Result<(), Problem> {
+    let (files, dir) = (server.files(), server.data_dir.join("pg_replslot"));
+    for slot in files.entries(&dir)? {
+        let name = slot.file_name().unwrap_or_default().to_string_lossy();
+        if !is_invalid(&name) {
+            continue;
+        }
+        let state = files.read_bytes(&slot.join("state"))?.unwrap_or_default();
+        if slot_state::parse(&state).is_ok_and(|state| state.logical) {
+            // PostgreSQL does not start with a partly removed slot, but deletes a `.tmp` directory.
+            let dropped = dir.join(format!("{name}.tmp"));
+            remove(files, &dropped)?;
+            let renamed = files.below(&dir, || std::fs::rename(&slot, &dropped));
+            renamed.map_err(|error| format!("could not drop the slot {name}: {error}"))?;
+            files.sync_dir(&dir)?;
+            tracing::warn!(%name, "dropped a logical slot for the undo; its consumer must resynchronize");
+        }
+    }
+    Ok(())
+}

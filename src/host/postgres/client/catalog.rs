@@ -1,0 +1,65 @@
+//! Reads the catalogs of all databases for a restore or major upgrade.
+use surus_pure::patroni::admin::cutover::losses::Inventory;
+use surus_pure::problem::{Problem, ResultExt};
+
+use super::session::Session;
+use crate::postgres::{Connection, Server};
+
+const APPLICATION_NAME: &str = "Surus cutover";
+
+/// An interrupted DROP DATABASE leaves the connection limit -2, and such a database takes no session.
+const DATABASES: &str = "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1";
+const SUBSCRIPTIONS: &str = "SELECT subname FROM pg_catalog.pg_subscription ORDER BY 1";
+const UNLOGGED_TABLES: &str = "\
+    SELECT pg_catalog.format('%I.%s.%I', pg_catalog.current_database(), \
+        relnamespace::pg_catalog.regnamespace, relname) \
+    FROM pg_catalog.pg_class WHERE relkind = 'r' AND relpersistence = 'u' ORDER BY 1";
+/// The topmost tables without statistics. ANALYZE also processes the partitions below them.
+const UNANALYZED_PARTITIONED_TABLES: &str = "\
+    WITH missing AS (SELECT oid, relnamespace, relname FROM pg_catalog.pg_class c \
+        WHERE relkind = 'p' AND relpersistence <> 't' \
+        AND NOT EXISTS (SELECT FROM pg_catalog.pg_statistic WHERE starelid = c.oid)) \
+    SELECT pg_catalog.format('%s.%I', relnamespace::pg_catalog.regnamespace, relname) FROM missing m \
+    WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_inherits JOIN missing p ON p.oid = inhparent \
+        WHERE inhrelid = m.oid)";
+
+impl Server {
+    /// Returns the objects that a restore or an undo affects. There is no timeout.
+    pub(crate) async fn inventory(&self) -> Result<Inventory, Problem> {
+        let session = self.session_in(&self.connection.database).await?;
+        let subscriptions = column(&session, SUBSCRIPTIONS).await?;
+        let mut unlogged_tables = Vec::new();
+        for database in column(&session, DATABASES).await? {
+            let session = self.session_in(&database).await?;
+            unlogged_tables.extend(column(&session, UNLOGGED_TABLES).await?);
+        }
+        Ok(Inventory { unlogged_tables, subscriptions })
+    }
+
+    /// Collects the missing statistics of partitioned tables, which vacuumdb and autovacuum skip.
+    /// Continues after a table has failed, and returns the first error. There is no timeout.
+    pub(crate) async fn analyze_partitioned_tables(&self) -> Result<(), Problem> {
+        let databases =
+            column(&self.session_in(&self.connection.database).await?, DATABASES).await?;
+        let mut result = Ok(());
+        for database in databases {
+            let session = self.session_in(&database).await?;
+            for table in column(&session, UNANALYZED_PARTITIONED_TABLES).await? {
+                let analyzed = session.run(&format!("ANALYZE {table}")).await;
+                result = result
+                    .and(analyzed.context(format!("could not analyze {table} in {database}")));
+            }
+        }
+        result
+    }
+
+    async fn session_in(&self, database: &str) -> Result<Session, Problem> {
+        let connection = Connection { database: database.into(), ..self.connection.clone() };
+        Ok(Session::open_without_timeout(&connection, APPLICATION_NAME).await?)
+    }
+}
+
+async fn column(session: &Session, query: &str) -> Result<Vec<String>, Problem> {
+    let rows = session.rows(query).await?;
+    Ok(rows.iter().filter_map(|row| row.get(0)).map(String::from).collect())
+}
