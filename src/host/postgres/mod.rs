@@ -18,6 +18,7 @@ pub mod client;
 pub mod conf;
 pub mod datadir;
 pub mod delta;
+pub(crate) mod local_files;
 mod parts;
 pub mod postmaster;
 pub mod process;
