@@ -61,6 +61,10 @@ pub(crate) const LOCATIONS: &str = "locations";
 pub(crate) const LINKS: &str = "own.links";
 /// This node's TLS files from the data directory before it was replaced.
 pub(crate) const TLS_FILES: &str = "own-certificate";
+/// The directory with this node's configuration files during a restore.
+pub(crate) const MEMBER_FILES: &str = "own-files";
+/// Holds disk space for the daemon during a restore.
+pub(crate) const SPARE_SPACE: &str = "spare-space";
 /// Exists while the files in `config_dir` come from an unfinished bootstrap.
 pub(crate) const GENERATED_CONF: &str = "conf.made";
 /// Each line has a directory and the prefix of an unfinished base backup's names in it.

@@ -1,6 +1,7 @@
 //! The plan of a run: the cluster's size and settings, its link quality, and the scheduled faults.
 pub mod config_changes;
 pub(crate) mod correlated;
+pub mod cutover;
 pub(crate) mod mutate;
 pub(crate) mod random;
 pub mod scenario;

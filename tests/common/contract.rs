@@ -5,11 +5,18 @@ use surus::pure::operation::{
     Inspection, Operation, Report, StartAs, StartFault, StopMode, WipePermission,
 };
 use surus::pure::problem::Problem;
+use surus_pure::cluster::cutover::{Job, Restore, Upgrade};
+use surus_pure::node::cutover_part::{Assignment, Part};
+use surus_pure::operation::{CutoverWork, WorkUnit};
 
 /// One node without flows that holds the lease. Its data directory is initially empty.
 pub trait Site {
-    /// Runs one operation to completion.
-    async fn execute(&mut self, operation: Operation) -> Result<Report, Problem>;
+    /// Runs one unit of work to completion.
+    async fn run(&mut self, work: WorkUnit) -> Result<Report, Problem>;
+
+    async fn execute(&mut self, operation: Operation) -> Result<Report, Problem> {
+        self.run(WorkUnit::Operation(operation)).await
+    }
 
     /// Returns the epoch of the lease.
     fn epoch(&self) -> u64;
@@ -48,12 +55,14 @@ async fn position(node: &mut impl Site, operation: Operation) -> (u32, u64) {
 }
 
 /// Checks every clause over the lifecycle of one data directory: created, written, stopped,
-/// promoted and moved aside.
+/// promoted, replaced by a restore, and moved aside.
 pub async fn check_contract(node: &mut impl Site) {
     check_empty_directory(node).await;
     check_cluster_creation(node).await;
     check_guarded_primary(node).await;
     check_standby_promotion(node).await;
+    check_canceled_restore(node).await;
+    check_failed_upgrade(node).await;
     check_data_is_kept(node).await;
 }
 
@@ -116,6 +125,7 @@ async fn check_guarded_primary(node: &mut impl Site) {
     assert_refused(node, Operation::StopStreaming, "the server is not a standby").await;
     assert_refused(node, clear(), "while a server is running").await;
     assert_refused(node, move_aside(), "while a server is running").await;
+    assert!(!cutover(node, CutoverWork::SetAside, restore()).await, "a server is running");
     execute_ok(node, Operation::WatchReplay).await; // a primary has nothing to wait for
     let report = execute_ok(node, Operation::Checkpoint).await;
     assert!(matches!(report, Report::At { timeline: 1.., .. }), "{report:?}");
@@ -160,6 +170,63 @@ async fn check_standby_promotion(node: &mut impl Site) {
         StartFault::Elsewhere,
         "each server exit is evaluated once"
     );
+}
+
+fn restore() -> Job {
+    Job::Restore(Restore::default())
+}
+
+/// Runs a step of a cutover whose data has another system identifier. Returns true on success.
+async fn cutover(node: &mut impl Site, step: CutoverWork, job: Job) -> bool {
+    let part = Assignment {
+        part: Part::Restore,
+        version: 7,
+        id: 7,
+        job,
+        timeline: 9,
+        system_identifier: "1".into(),
+        reserve: None,
+        drain: None,
+        methods: Vec::new(),
+    };
+    let result = node.run(WorkUnit::Cutover(step, Box::new(part))).await;
+    result.inspect_err(|problem| eprintln!("{step:?}: {problem}")).is_ok()
+}
+
+async fn check_canceled_restore(node: &mut impl Site) {
+    use CutoverWork::{Announce, CheckRestore, MoveBack, Release, SetAside, StartIsolated};
+    let own = inspect(node).await.data;
+    let unknown = Restore { method: Some("unknown".into()), ..Restore::default() };
+    assert!(!cutover(node, CheckRestore, Job::Restore(unknown)).await);
+    let overwrite = Restore { overwrite: true, ..Restore::default() };
+    assert!(!cutover(node, SetAside, Job::Restore(overwrite)).await, "no other member leads (P4)");
+    assert!(!cutover(node, Release, restore()).await, "the data is not the expected one");
+    assert!(!cutover(node, Announce, restore()).await, "no isolated server is running");
+    assert!(cutover(node, MoveBack, restore()).await);
+    assert_eq!(inspect(node).await.data, own, "the restore has not replaced this data");
+    for _ in 0..2 {
+        assert!(cutover(node, SetAside, restore()).await);
+        assert_eq!(inspect(node).await.data, DataDirectory::Empty);
+    }
+    assert!(!cutover(node, StartIsolated, restore()).await, "there is no data");
+    // The result of initdb has the same marker as a restored backup.
+    execute_ok(node, Operation::CreateCluster { method: "initdb".into() }).await;
+    assert!(cutover(node, SetAside, restore()).await);
+    assert_eq!(inspect(node).await.data, DataDirectory::Incomplete, "the restored data stays");
+    for _ in 0..2 {
+        assert!(cutover(node, MoveBack, restore()).await);
+        assert_eq!(inspect(node).await.data, own);
+    }
+}
+
+async fn check_failed_upgrade(node: &mut impl Site) {
+    let (own, upgrade) = (inspect(node).await.data, || Job::Upgrade(Upgrade::default()));
+    assert!(!cutover(node, CutoverWork::Convert, upgrade()).await, "it cannot be upgraded");
+    assert!(cutover(node, CutoverWork::MoveBack, upgrade()).await);
+    assert_eq!(inspect(node).await.data, own);
+    // The Raft log has no upgrade, so only the effect on the files is specified.
+    cutover(node, CutoverWork::Install, upgrade()).await;
+    assert_eq!(inspect(node).await.data, own, "the old data stays if there is no upgraded data");
 }
 
 async fn check_data_is_kept(node: &mut impl Site) {

@@ -9,12 +9,13 @@ use surus::host::guard::Guard;
 use surus::host::node::NodeContext;
 use surus::host::node::health::monitor;
 use surus::host::node::slots::logical;
-use surus::host::operations::{execute, inspect};
+use surus::host::operations::inspect;
 use surus::host::os::account::Account;
 use surus::host::postgres::Server;
 use surus::host::postgres::datadir::remove::make_data_dir;
-use surus::pure::operation::{Operation, Report};
+use surus::pure::operation::Report;
 use surus::pure::problem::Problem;
+use surus_pure::operation::WorkUnit;
 
 use crate::contract::{Site, check_contract};
 use crate::harness::{Fixture, LONG, open_to_all};
@@ -75,12 +76,12 @@ impl Drop for RealNode {
 }
 
 impl Site for RealNode {
-    async fn execute(&mut self, operation: Operation) -> Result<Report, Problem> {
+    async fn run(&mut self, unit: WorkUnit) -> Result<Report, Problem> {
         let started = Instant::now();
         loop {
-            eprintln!("{operation:?}"); // printed if the contract is violated
+            eprintln!("{unit:?}"); // printed if the contract is violated
             // Box this large future, because a debug build keeps a stack copy for each operation.
-            let work = Box::pin(execute(self.0.clone(), operation.clone()));
+            let work = Box::pin(surus_host::operations::run(self.0.clone(), unit.clone()));
             let done = tokio::time::timeout(LONG, work).await;
             let done = done.map_err(|_| String::from("the operation timed out"))?;
             // On a busy machine an operation can exceed Surus's timeouts. The flows also retry in

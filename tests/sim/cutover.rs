@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use surus::sim::engine::world::World;
 use surus::sim::fault::{Fault, Target};
 use surus::sim::inject::inject;
-use surus::sim::plan::Plan;
+use surus::sim::plan::{Plan, PlanConstraints};
 use surus_pure::cluster::cutover::{Cutover, Restore, Stage, Step};
 use surus_sim::inject::cutover::{request, restore, upgrade};
+use surus_sim::plan::cutover::generate;
+use surus_sim::runner::run::with_cutovers;
 
 use super::scenarios::{run_until, step};
 
@@ -190,4 +192,34 @@ fn stories_survive_random_faults() {
             (due, left) = (world.now() + draw(7_000), left - 1);
         });
     }
+}
+
+/// Runs what `surus sim --faults restore,major_upgrade,…` runs, with random settings and sizes.
+#[test]
+fn stories_of_random_plans_keep_every_promise() {
+    let kinds = "restore major_upgrade kill_daemon freeze power_cut kill_postgres cut_one_way \
+        isolate stick_disk journal switchover stop stall_streams fail_operations hang_operations";
+    let kinds = kinds.split(' ').map(String::from).collect();
+    let wanted = PlanConstraints { kinds, ..PlanConstraints::default() };
+    let seeds = if std::env::var_os("SURUS_ALL").is_some() { 1_000 } else { 40 };
+    let mut edges = BTreeSet::new();
+    for seed in 0..seeds {
+        let plan = Plan::generate_with(seed, &wanted);
+        let schedule = generate(&plan, &wanted.kinds);
+        let summary = with_cutovers(plan, &schedule, false);
+        edges.extend(summary.unwrap_or_else(|failure| panic!("{schedule:?}\n{failure}")).edges);
+    }
+    let edges = format!("{edges:?}");
+    for state in ["setting_aside", "moving_back", "releasing", "installing"] {
+        assert!(edges.contains(state), "no run entered {state}");
+    }
+}
+
+#[test]
+fn scenario_files_with_cutovers_keep_every_promise() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenario/cutover");
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_surus"));
+    let output = command.args(["sim", "--scenario", folder]).output().expect("surus runs");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && text.contains("every promise held"), "{output:?}");
 }

@@ -1,9 +1,9 @@
 //! Checks the simulated operations against the same contract as the real operations.
-use surus::pure::operation::{Operation, Report};
+use surus::pure::operation::Report;
 use surus::pure::problem::Problem;
 use surus::sim::engine::world::World;
-use surus::sim::operations::execute;
 use surus::sim::plan::Plan;
+use surus_pure::operation::WorkUnit;
 
 use crate::contract::{Site, check_contract};
 
@@ -23,8 +23,8 @@ impl Simulated {
 }
 
 impl Site for Simulated {
-    async fn execute(&mut self, operation: Operation) -> Result<Report, Problem> {
-        execute(&mut self.0, 0, operation)
+    async fn run(&mut self, work: WorkUnit) -> Result<Report, Problem> {
+        surus_sim::operations::run(&mut self.0, 0, work)
     }
 
     fn epoch(&self) -> u64 {

@@ -309,13 +309,16 @@ fn ttl_too_short_for_watchdog_only_closes_device() {
     assert_eq!(observe(&world), (Some(leader), generation, false), "{}", world.describe_state());
 }
 
-/// Runs every file under `tests/scenario`. `surus sim --scenario FILE --verbose` shows one in full.
+/// Runs every file in `tests/scenario`. `surus sim --scenario FILE --verbose` shows one in full.
 #[test]
 fn scenario_files_meet_their_expectations() {
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenario");
     let mut failed = Vec::new();
     for entry in std::fs::read_dir(folder).expect("the directory exists") {
         let path = entry.expect("the directory entry is readable").path();
+        if path.is_dir() {
+            continue;
+        }
         let text = std::fs::read_to_string(&path).expect("the file is readable");
         let scenario = Scenario::parse(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
         assert!(!scenario.source.is_empty(), "{} has no source", path.display());

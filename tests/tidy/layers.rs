@@ -86,7 +86,10 @@ const HOST: Rows = &[
     ("node", "postgres storage guard peer config rest consensus"),
     ("node/flow_actor", "fatal operations"),
     ("node/ha_loop", "operations guard/suspension"),
-    ("node/maintenance/cutover", "postgres config/bin_dir operations/propose"),
+    (
+        "node/maintenance/cutover",
+        "postgres config/bin_dir operations/propose operations/cutover/directories",
+    ),
     ("operations", "postgres guard config consensus node"),
     ("daemon", "fatal postgres storage guard config rest rest_client consensus node operations"),
 ];
@@ -100,6 +103,7 @@ const POSTGRES: Rows = &[
     ("provision", "client conf process datadir recovery"),
     ("replication", "client process provision"),
     ("delta", "client datadir"),
+    ("restore", "datadir local_files process provision"),
     ("upgrade", "datadir process provision"),
 ];
 

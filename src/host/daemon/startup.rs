@@ -69,6 +69,8 @@ pub(super) async fn build_node(node_config: NodeConfig) -> Result<Built, Problem
     let state_dir = make_state_dir(&config.raft.data_dir)?;
     let server = config.postgresql.as_ref().map(|p| server_of(p, &state_dir)).transpose()?;
     if let Some(server) = &server {
+        // A restore may have filled the disk.
+        server.release_spare_space();
         server.lock_data_dir().await?;
         outdated_state::resolve(&config, &state_dir, server).await?;
     }

@@ -1,5 +1,5 @@
 //! Bootstraps a cluster: runs initdb or a custom restore, recovers, and creates the initial roles.
-mod isolation;
+pub(crate) mod isolation;
 mod mode;
 pub(crate) mod repair;
 pub mod retry;
@@ -58,16 +58,24 @@ pub(crate) async fn create_cluster(
         return initdb(context, mode, &server).await;
     }
     let method = mode.method(context, method)?;
-    if let Some(known) = server.data().bootstrap_marker()?.filter(BootstrapMarker::is_worth_keeping)
-        && server.data().restore_fits(&known, &method)?
+    let marker = server.data().bootstrap_marker()?;
+    if let Some(known) = marker.as_ref().filter(|it| it.is_worth_keeping())
+        && server.data().restore_fits(known, &method)?
     {
         tracing::info!(mark = known.text(), "continuing with the previously restored data");
         return Ok(Report::Done);
     }
-    empty(context, &server).await?;
+    let is_restore = matches!(mode, Mode::Restore { .. });
+    // The preceding step of a restore leaves such files only for a method that reuses them.
+    if !is_restore || marker.is_none_or(|it| it.phase != Phase::Restoring) {
+        empty(context, &server).await?;
+    }
     let _doing = context.override_state(PgState::CustomBootstrap);
     context.seen.borrow_mut().shown.role = Role::Uninitialized;
-    let output = server.custom_bootstrap(&method, &config.scope).await?;
+    let output = match is_restore {
+        true => Box::pin(server.restore_backup(&method, &config.scope)).await?,
+        false => server.custom_bootstrap(&method, &config.scope).await?,
+    };
     Ok(ran(&method.name, output))
 }
 

@@ -1,7 +1,9 @@
 //! Runs the work of the `cutover` flow. The steps of a restore and of a major upgrade are in the
 //! submodules.
+pub(crate) mod directories;
 mod reserve;
 pub(crate) mod restore;
+mod trial;
 pub(crate) mod upgrade;
 
 use std::rc::Rc;
@@ -66,6 +68,7 @@ async fn release(context: &Rc<NodeContext>, part: &Assignment) -> Result<Report,
         server.files().write(&server.data_dir.join("standby.signal"), "")?;
         server.seal().await?;
     }
+    server.forget_member_files();
     super::inspect::inspect_and_record(context).await?;
     match context.observed_data() {
         DataDirectory::Present { system_identifier: id, .. } if id == part.system_identifier => {}

@@ -46,7 +46,7 @@ pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, 
 }
 
 /// Like [`execute`], for any unit of work.
-pub(crate) async fn run(context: Rc<NodeContext>, work: WorkUnit) -> Result<Report, Problem> {
+pub async fn run(context: Rc<NodeContext>, work: WorkUnit) -> Result<Report, Problem> {
     begin(&context, &Mode::of(&context), work).await
 }
 
@@ -69,22 +69,25 @@ fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, work: WorkUnit) -> Runni
 /// A restore runs the bootstrap flow on an isolated server, and completes the data later. That
 /// server has no guard, so no step is retried.
 fn begin_in_restore<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Running<'a> {
+    let watched = |work: Running<'a>| -> Running<'a> {
+        Box::pin(cutover::restore::while_space_remains(node, work))
+    };
     match operation {
         Op::StartPostgres { start_as: StartAs::Primary { .. } } => {
-            Box::pin(cutover::restore::start_isolated(node, mode))
+            Box::pin(cutover::restore::start_checked(node, mode))
         }
         Op::StartPostgres { start_as: StartAs::Restored { epoch, method } } => {
             Box::pin(async move { bootstrap::start_restored(node, mode, epoch, &method).await })
         }
-        Op::CreateCluster { method } => Box::pin(async move {
+        Op::CreateCluster { method } => watched(Box::pin(async move {
             let created = bootstrap::create_cluster(node, mode, &method).await;
             created.map_err(|why| recovery_target::options::explain_failed_method(node, why))
-        }),
-        Op::AwaitRecovery => Box::pin(await_recovery(node)),
+        })),
+        Op::AwaitRecovery => watched(Box::pin(await_recovery(node))),
         Op::CheckTarget => Box::pin(check_target(node)),
         Op::CreateSuperuser => Box::pin(create_superuser(node)),
         Op::CreateRoles => Box::pin(create_roles(node)),
-        Op::RunPostBootstrap => Box::pin(post_bootstrap(node, mode)),
+        Op::RunPostBootstrap => watched(Box::pin(post_bootstrap(node, mode))),
         Op::SealCluster => Box::pin(async { Ok(Report::Done) }),
         Op::AwaitRepair { obstacle, .. } => Box::pin(async { Err(obstacle.into()) }),
         operation => begin_operation(node, mode, operation),

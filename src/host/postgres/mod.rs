@@ -25,6 +25,7 @@ pub mod process;
 pub mod provision;
 pub mod recovery;
 pub mod replication;
+mod restore;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub(crate) mod upgrade;

@@ -2,6 +2,7 @@
 pub mod archive_bypass;
 pub mod assess;
 pub mod catch_up;
+pub mod cutover_files;
 pub mod cutover_part;
 pub mod cutover_role;
 pub mod held_replay;

@@ -1,4 +1,5 @@
-//! The operations that only the `cutover` flow runs.
+//! The operations that only the `cutover` flow runs. [`crate::node::cutover_files`] decides what
+//! they move and delete.
 use serde::{Deserialize, Serialize};
 
 /// An action on the node's environment. It must be idempotent, and takes its arguments from the
@@ -7,8 +8,8 @@ use serde::{Deserialize, Serialize};
 pub enum CutoverWork {
     /// Checks that this node can run the restore. Changes nothing.
     CheckRestore,
-    /// Moves the replica's data aside, or deletes it if the request says so. Data that this restore
-    /// has already put in its place stays. PostgreSQL must be stopped.
+    /// Moves the replica's data aside, or gives it up if the request says so. A backup that has
+    /// already been restored in its place stays. PostgreSQL must be stopped.
     SetAside,
     /// Proposes `Restored` for the running isolated server.
     Announce,

@@ -8,6 +8,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use jiff::SignedDuration;
 
 use crate::fault::random::{ADDED_KINDS, BASIC_KINDS, ROLLOUT_KINDS};
+use crate::plan::cutover::CUTOVER_KINDS;
 use crate::plan::sites::{SITE_KINDS, SiteLayout};
 use surus_pure::problem::{Problem, problem};
 
@@ -94,6 +95,7 @@ fn kinds() -> impl TypedValueParser<Value = String> {
         .chain(&ADDED_KINDS)
         .chain(&SITE_KINDS)
         .chain(&ROLLOUT_KINDS)
+        .chain(&CUTOVER_KINDS)
         .map(|name| PossibleValue::new(*name));
     let former = RENAMED.map(|(name, _)| PossibleValue::new(name).hide(true));
     PossibleValuesParser::new(current.chain(former)).map(|name| {

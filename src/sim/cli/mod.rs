@@ -12,6 +12,7 @@ pub use output::print_panic_repro_command;
 pub use scenarios::load_plans;
 
 use super::plan::correlated;
+use super::plan::cutover::CUTOVER_KINDS;
 
 /// Returns exit code 0 if every promise held, 1 if one was broken, and 2 if nothing could be run.
 pub fn main(args: &SimArgs) -> i32 {
@@ -21,6 +22,12 @@ pub fn main(args: &SimArgs) -> i32 {
             2
         }
         (Some(path), ..) => scenarios::scenarios(path, args),
+        _ if args.corpus.is_some()
+            && args.faults.iter().any(|it| CUTOVER_KINDS.contains(&it.as_str())) =>
+        {
+            eprintln!("a corpus keeps no restore or major upgrade; omit --corpus or those faults");
+            2
+        }
         (None, ..) => match missing_kind(args) {
             None => seeds::seeds(args),
             Some(kind) => {

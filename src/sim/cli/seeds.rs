@@ -9,9 +9,9 @@ use jiff::Timestamp;
 use super::args::SimArgs;
 use super::corpus::CorpusDir;
 use super::failure;
-use super::output::{AGAIN, print_coverage, print_line, write_history};
+use super::output::{AGAIN, print_coverage, print_line, write_history_with_cutovers};
 use super::scenarios::load_plans;
-use crate::plan::{Plan, PlanConstraints};
+use crate::plan::{Plan, PlanConstraints, cutover};
 use crate::runner::coverage::{CoveredStep, coverage};
 use crate::runner::run::{self, Failure, Summary};
 use crate::runner::seeds::{self, Outcome};
@@ -86,14 +86,18 @@ pub fn seeds(args: &SimArgs) -> i32 {
     let mut shown = started;
     let limit = args.time.or(args.seeds.is_none().then_some(Duration::from_secs(60)));
     print_line!("seeds from {}", range.start);
-    args.seed.into_iter().for_each(|seed| write_history(plan(seed), args));
+    if let Some(plan) = args.seed.map(plan) {
+        write_history_with_cutovers(plan.clone(), &cutover::generate(&plan, &args.faults), args);
+    }
     let (bar, mut tally, mut failed) = (bar(), Tally::default(), None::<Box<Failure>>);
     let one = |seed: u64| -> Outcome {
         if let Some(corpus) = &corpus {
             return corpus.run(seed, &wanted);
         }
         AGAIN.set(Some(args.repro_command(seed)));
-        run::run(plan(seed), args.verbose)
+        let plan = plan(seed);
+        let schedule = cutover::generate(&plan, &args.faults);
+        run::with_cutovers(plan, &schedule, args.verbose)
     };
     seeds::seeds(range.clone(), threads, &one, &mut |outcome| {
         match outcome {

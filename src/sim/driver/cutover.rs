@@ -2,9 +2,11 @@
 use crate::model::cutover::UPGRADED;
 use surus_pure::cluster::cutover::{Change, Stage, Step};
 use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::node::cutover_files::{Action, Goal};
 use surus_pure::node::cutover_part::Cue;
 use surus_pure::node::situation::Situation;
 
+use crate::check::Checks;
 use crate::engine::context::Context;
 use crate::model::host::Host;
 
@@ -12,6 +14,21 @@ pub(super) fn cue(host: &Host, situation: &Situation, ctx: &Context) -> Option<C
     let core = &host.daemon.as_ref()?.core;
     let reports = core.reports(host.local(ctx));
     Some(Cue::of((core.id(), situation), (core.cluster(), core.dynamic()), |id| reports.get(id)))
+}
+
+/// Deletes the directories that a finished operation has left, as the daemon's task does.
+pub(super) fn delete_leftovers(host: &mut Host, checks: &mut Checks) {
+    let record = host.daemon.as_ref().and_then(|daemon| daemon.core.cluster().cutover());
+    let Some((record, goal)) = record.and_then(|it| Some((it, Goal::after(it)?))) else { return };
+    match goal.next_action(&host.cutover.survey(&host.postgres, record.id)) {
+        Some(Action::DeletePrevious) => host.cutover.previous = None,
+        Some(Action::DeleteUpgraded) => host.cutover.upgraded = None,
+        _ => return,
+    }
+    if record.is_active() {
+        checks
+            .violate("P4", format!("{} deletes data before the operation is finished", host.name));
+    }
 }
 
 /// Reports the leader's work as done, because the simulation has no archive and no callbacks.

@@ -93,6 +93,7 @@ impl FlowDriver<'_> {
             daemon.notify_is_due = false;
         }
         cutover::do_duties(self.host);
+        cutover::delete_leftovers(self.host, self.checks);
         let Some(basis) = situation::basis(self.host, self.ctx) else { return true };
         let Some(daemon) = &self.host.daemon else { return true };
         let (steps, rest) = (daemon.steps, daemon.idle_situation());

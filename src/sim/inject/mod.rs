@@ -1,5 +1,6 @@
 //! Injects faults: applies each fault to the simulation and schedules its end.
 pub mod cutover;
+pub(crate) mod cutover_schedule;
 mod hosts;
 mod local_sites;
 mod manual_start;

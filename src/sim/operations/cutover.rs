@@ -1,12 +1,14 @@
 //! Simulates the work of the `cutover` flow, and the `bootstrap` flow within a restore.
 use surus_pure::cluster::cutover::{Change, Job, Restore, Restored, Step};
 use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::node::cutover_files::Goal;
 use surus_pure::node::cutover_part::Assignment;
 use surus_pure::node::cutover_role::is_isolated;
-use surus_pure::operation::{CutoverWork, Operation, REINITIALIZE, Report, WipePermission};
+use surus_pure::operation::{CutoverWork, Operation, Report};
 use surus_pure::postgres::wal::lsn::Lsn;
 
-use super::{data_directory, propose};
+use super::cutover_files::arrange;
+use super::propose;
 use crate::engine::world::World;
 use crate::model::cutover::UPGRADED;
 use crate::model::daemon::Progress::{Again, Done};
@@ -65,7 +67,11 @@ fn bootstrap(
             Some(cluster) if cluster.sealed => Progress::failed("the data directory is not empty"),
             Some(_) => Done(Report::Done),
             None if work.polls == 1 => {
-                host.postgres.data = Data::Incomplete;
+                if host.cutover.moving.is_some() {
+                    let what = format!("{} restores a backup over a part of its data", host.name);
+                    world.checks.violate("P4", what);
+                }
+                (host.postgres.data, host.cutover.restored_by) = (Data::Incomplete, Some(part.id));
                 Again(world.ctx.rng.between(300, 1500))
             }
             None => match backup(world, part, job).filter(|_| !fails) {
@@ -130,27 +136,36 @@ pub(super) fn perform(
     part: &Assignment,
 ) -> Progress {
     let (fails, id) = (world.ctx.fails(), world.ctx.next_serial());
+    let is_running = world.hosts[at].postgres.runs() || runs_isolated(&world.hosts[at]);
+    let goal = goal_of(step, part, world.ctx.plan.has_tool);
+    if let Some(goal) = goal.filter(|goal| !is_running || *goal == Goal::Revert)
+        && let Some(progress) = arrange(world, at, work, (goal, part.id))
+    {
+        return progress;
+    }
     let host = &mut world.hosts[at];
-    let is_running = host.postgres.runs() || runs_isolated(host);
+    let is_expected =
+        |it: &&mut Cluster| it.system_identifier.to_string() == part.system_identifier;
     let result = match (step, &part.job) {
-        (CutoverWork::CheckRestore | CutoverWork::Park, _) => return Done(Report::Done),
+        // The simulated hosts have only their default method.
+        (CutoverWork::CheckRestore, Job::Restore(Restore { method: Some(_), .. })) => {
+            return Progress::failed("there is no such method");
+        }
+        (CutoverWork::CheckRestore | CutoverWork::Park, _)
+        | (CutoverWork::MoveBack, Job::Upgrade(_)) => return Done(Report::Done),
         // No simulated operator starts a parked server.
         (CutoverWork::WatchParked, _) => return Again(60_000),
         (CutoverWork::StartIsolated, _) => return start_isolated(host),
-        (CutoverWork::MoveBack, Job::Upgrade(_)) => {
-            host.cutover.upgraded = None;
-            return Done(Report::Done);
+        (CutoverWork::Announce, _) if !runs_isolated(host) => {
+            return Progress::failed("the isolated server is not running");
         }
         (CutoverWork::Announce, _) => host.postgres.cluster().map(|cluster| {
             Step::Restored(Restored { timeline: cluster.wal.timeline(), ..Restored::default() })
         }),
         _ if is_running => return Progress::failed("PostgreSQL is running"),
-        (CutoverWork::SetAside, _) => return set_aside(world, at, work, part),
-        (CutoverWork::MoveBack, _) => return move_back(host, part),
+        (CutoverWork::SetAside | CutoverWork::MoveBack, _) => return Done(Report::Done),
         (CutoverWork::Convert, _) => return convert(host, work, part, fails),
         (CutoverWork::Release, _) => {
-            let is_expected =
-                |it: &&mut Cluster| it.system_identifier.to_string() == part.system_identifier;
             host.postgres.cluster_mut().filter(is_expected).map(|cluster| {
                 (cluster.sealed, cluster.standby) = (true, true);
                 cluster.copy = if cluster.copy == 0 { id } else { cluster.copy };
@@ -158,10 +173,10 @@ pub(super) fn perform(
             })
         }
         (CutoverWork::Install, _) => {
-            if let Some(upgraded) = host.cutover.upgraded.take() {
-                host.postgres.data = Data::Present(Cluster { copy: id, ..upgraded });
-            }
-            host.postgres.cluster().map(|cluster| Step::Installed { copy: cluster.copy })
+            host.postgres.cluster_mut().filter(is_expected).map(|cluster| {
+                cluster.copy = if cluster.copy == 0 { id } else { cluster.copy };
+                Step::Installed { copy: cluster.copy }
+            })
         }
     };
     match result {
@@ -175,28 +190,16 @@ pub(super) fn perform(
     }
 }
 
-fn set_aside(world: &mut World, at: usize, work: &Work, part: &Assignment) -> Progress {
-    let host = &mut world.hosts[at];
-    let Some(cluster) = host.postgres.cluster().filter(|cluster| cluster.sealed).cloned() else {
-        return Done(Report::Done);
-    };
-    if matches!(&part.job, Job::Restore(job) if job.overwrite) {
-        let permission = WipePermission::Operator { what: REINITIALIZE.into() };
-        return data_directory::clear(world, at, work, &permission);
-    }
-    host.cutover.previous = Some((part.id, cluster));
-    host.postgres.empty();
-    Done(Report::Done)
-}
-
-fn move_back(host: &mut Host, part: &Assignment) -> Progress {
-    let is_restored = |it: &Cluster| !it.sealed || it.wal.timeline() == part.timeline;
-    if let Some((_, cluster)) = host.cutover.previous.take_if(|(id, _)| *id == part.id) {
-        host.postgres.data = Data::Present(cluster);
-    } else if host.postgres.cluster().is_none_or(is_restored) {
-        host.postgres.empty();
-    }
-    Done(Report::Done)
+fn goal_of(step: CutoverWork, part: &Assignment, can_reuse: bool) -> Option<Goal> {
+    Some(match (step, &part.job) {
+        (CutoverWork::SetAside, Job::Restore(job)) => {
+            Goal::MakeRoom { overwrite: job.overwrite, can_reuse }
+        }
+        (CutoverWork::MoveBack, Job::Restore(_)) => Goal::Return { timeline: part.timeline },
+        (CutoverWork::MoveBack, Job::Upgrade(_)) => Goal::Revert,
+        (CutoverWork::Install, _) => Goal::Install,
+        _ => return None,
+    })
 }
 
 /// The upgraded cluster keeps the WAL, so that the checks find the commits in it.

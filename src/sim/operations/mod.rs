@@ -5,6 +5,7 @@
 //! may change: its host, or the entire simulation if it accesses another host.
 mod bootstrap;
 mod cutover;
+mod cutover_files;
 pub mod data_directory;
 mod guard;
 mod inspect;
@@ -73,8 +74,16 @@ pub fn proceed(world: &mut World, at: usize, serial: u64, token: u64) {
 /// # Errors
 /// Returns the operation's error, or an error if it does not finish within `EXECUTE_MS_MAX`.
 pub fn execute(world: &mut World, at: usize, operation: Operation) -> Result<Report, Problem> {
+    run(world, at, WorkUnit::Operation(operation))
+}
+
+/// Like [`execute`], for any unit of work.
+///
+/// # Errors
+/// See [`execute`].
+pub fn run(world: &mut World, at: usize, unit: WorkUnit) -> Result<Report, Problem> {
     let latest = world.now() + EXECUTE_MS_MAX;
-    let mut work = Work::new(world.ctx.next_serial(), 0, Some(operation));
+    let mut work = Work::of(world.ctx.next_serial(), 0, Some(unit));
     loop {
         work.polls += 1;
         match poll(world, at, &mut work) {

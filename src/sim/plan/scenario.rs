@@ -13,16 +13,19 @@
 //!
 //! Every key under `cluster` has a default ([`Plan::quiet`]), and `config` is the initial dynamic
 //! configuration. All promises are checked in addition to the expectations, and the cluster
-//! must become healthy after `heal_at`.
+//! must become healthy after `heal_at`. The optional list `cutovers` has the operator's restores
+//! and major upgrades, such as `{at_ms: 10000, request: restore}`.
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_saphyr::Spanned;
 
 use super::Plan;
+use super::cutover::Scheduled;
 use crate::check::Violation;
 use crate::engine::world::World;
 use crate::fault::Fault;
+use crate::inject::cutover_schedule::Operator;
 use crate::runner::run::{self, Failure, Summary};
 use surus_pure::cluster::Millis;
 use surus_pure::problem::{Problem, problem};
@@ -36,6 +39,8 @@ struct File {
     #[serde(default)]
     cluster: Plan,
     story: Vec<Spanned<Moment>>,
+    #[serde(default)]
+    cutovers: Vec<Scheduled>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -105,6 +110,13 @@ impl Scenario {
     /// # Errors
     /// Returns a one-line error with the line and column.
     pub fn parse(text: &str) -> Result<Scenario, Problem> {
+        match Scenario::parse_with_cutovers(text)? {
+            (scenario, schedule) if schedule.is_empty() => Ok(scenario),
+            _ => Err("a scenario with `cutovers` can be run only by `surus sim --scenario`".into()),
+        }
+    }
+
+    pub(crate) fn parse_with_cutovers(text: &str) -> Result<(Scenario, Vec<Scheduled>), Problem> {
         let file: File = serde_saphyr::from_str(text).map_err(|error| first_line(&error))?;
         let (mut plan, mut expects) = (file.cluster, Vec::new());
         if plan.nodes == 0 || plan.nodes > NODES_MAX {
@@ -135,10 +147,14 @@ impl Scenario {
         }
         expects.sort_by_key(|(at, _)| *at);
         plan.read_config();
-        Ok(Scenario { title: file.scenario, source: file.source, plan, expects })
+        Ok((Scenario { title: file.scenario, source: file.source, plan, expects }, file.cutovers))
     }
 
     pub fn text(&self) -> String {
+        self.text_with_cutovers(&[])
+    }
+
+    pub(crate) fn text_with_cutovers(&self, schedule: &[Scheduled]) -> String {
         let faults = self.plan.faults.iter().map(|(at_ms, fault)| Moment {
             at_ms: *at_ms,
             fault: Some(*fault),
@@ -151,9 +167,12 @@ impl Scenario {
         });
         let mut story: Vec<Moment> = faults.chain(expects).collect();
         story.sort_by_key(|moment| moment.at_ms);
-        let file = serde_json::json!({
+        let mut file = serde_json::json!({
             "scenario": self.title, "source": self.source, "cluster": self.plan, "story": story,
         });
+        if !schedule.is_empty() {
+            file["cutovers"] = serde_json::json!(schedule);
+        }
         serde_saphyr::to_string(&file).unwrap_or_else(|error| error.to_string())
     }
 
@@ -162,6 +181,15 @@ impl Scenario {
     /// # Errors
     /// Returns the promise or expectation that was violated.
     pub fn run(&self, verbose: bool) -> Result<Summary, Box<Failure>> {
+        self.run_with_cutovers(&[], verbose)
+    }
+
+    pub(crate) fn run_with_cutovers(
+        &self,
+        schedule: &[Scheduled],
+        verbose: bool,
+    ) -> Result<Summary, Box<Failure>> {
+        let mut operator = Operator::new(schedule);
         let mut expects = self.expects.iter();
         let mut next = expects.next();
         let mut previous_leader = None;
@@ -173,7 +201,7 @@ impl Scenario {
                 })?;
                 next = expects.next();
             }
-            Ok(next.is_none())
+            Ok(operator.act(world)? && next.is_none())
         })
     }
 }

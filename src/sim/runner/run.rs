@@ -6,7 +6,9 @@ use serde_json::{Map, Value};
 use super::coverage::{CoveragePoint, CoveredStep};
 use crate::check::Violation;
 use crate::engine::world::World;
+use crate::inject::cutover_schedule::Operator;
 use crate::plan::Plan;
+use crate::plan::cutover::Scheduled;
 use surus_pure::cluster::Millis;
 use surus_pure::replay::history::History;
 
@@ -95,11 +97,30 @@ pub fn watched(plan: Plan, verbose: bool, watch: Watch) -> Result<Summary, Box<F
     ended(plan, verbose, Some(watch))
 }
 
+/// Like [`run`], while an operator follows the `schedule` of cutovers.
+///
+/// # Errors
+/// Returns the broken promise together with the last events.
+pub fn with_cutovers(
+    plan: Plan,
+    schedule: &[Scheduled],
+    verbose: bool,
+) -> Result<Summary, Box<Failure>> {
+    let mut operator = Operator::new(schedule);
+    watched(plan, verbose, &mut |world, _| operator.act(world))
+}
+
 /// Runs a plan until it ends or breaks a promise, and returns a history file for `surus replay`.
 pub fn history(plan: Plan) -> Value {
+    history_with_cutovers(plan, &[])
+}
+
+pub(crate) fn history_with_cutovers(plan: Plan, schedule: &[Scheduled]) -> Value {
+    let mut operator = Operator::new(schedule);
     let mut world = World::new(plan.clone());
     world.keep_history();
-    let ended = run_to_completion(&mut world, None);
+    let ended =
+        run_to_completion(&mut world, Some(&mut |world: &mut World, _| operator.act(world)));
     let ending = ended.map_or_else(|broken| broken.to_string(), |_| "every promise held".into());
     let mut about = Map::new();
     about.insert("version".into(), env!("CARGO_PKG_VERSION").into());

@@ -15,7 +15,7 @@ pub fn shrink(failure: Box<Failure>, time: Duration) -> Box<Failure> {
     shrink_with(failure, time, &|plan| run(plan, false).err())
 }
 
-fn shrink_with(
+pub(crate) fn shrink_with(
     failure: Box<Failure>,
     time: Duration,
     fails: &dyn Fn(Plan) -> Option<Box<Failure>>,

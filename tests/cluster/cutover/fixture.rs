@@ -17,6 +17,8 @@ pub enum Tool {
 
 /// Plans the cluster. Each node has its own location for the tablespace `space`.
 pub fn plan(tool: Tool, spec: Spec) -> Option<Cluster> {
+    // The power failure tests set this key, because they need durable base backups.
+    let no_sync = spec.file["postgresql"]["basebackup"].is_null().then(|| json!("no-sync"));
     let cluster = Cluster::plan(spec)?;
     let (root, psql) = (cluster.root(), bin_dir()?.join("psql"));
     let spaces: Vec<PathBuf> = cluster.nodes.iter().map(|node| node.dir.join("space")).collect();
@@ -27,7 +29,7 @@ pub fn plan(tool: Tool, spec: Spec) -> Option<Cluster> {
     for (k, space) in spaces.iter().enumerate() {
         let others = spaces.iter().filter(|other| *other != space);
         let mapping = |from: &PathBuf| json!({"tablespace-mapping": format!("{}={}", from.display(), space.display())});
-        let options: Vec<Value> = others.map(mapping).chain([json!("no-sync")]).collect();
+        let options: Vec<Value> = others.map(mapping).chain(no_sync.clone()).collect();
         let create = format!("CREATE TABLESPACE space LOCATION '{}'", space.display());
         let file = json!({
             "bootstrap": {"post_bootstrap": format!("{} -c \"{create}\"", psql.display())},

@@ -1,4 +1,5 @@
 //! Tests of `surus ctl restore` and `surus ctl upgrade postgresql`.
-mod fixture;
+pub(crate) mod fixture;
+mod layout;
 mod restore;
-mod upgrade;
+pub(crate) mod upgrade;

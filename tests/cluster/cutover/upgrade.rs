@@ -9,7 +9,7 @@ use crate::harness::cluster::{Cluster, Spec, bin_dir, major_version, wait_until}
 use crate::prerequisite::require;
 
 /// Returns the directory that has each version's binaries under its number, and the new version.
-fn link_versions(cluster: &Cluster) -> Option<(PathBuf, u32)> {
+pub fn link_versions(cluster: &Cluster) -> Option<(PathBuf, u32)> {
     let (old, new) = (major_version()?, 18);
     let places = ["/usr/lib/postgresql/18/bin", "/opt/postgresql/18/pgsql/bin"].map(PathBuf::from);
     let named = std::env::var_os("SURUS_NEW_BIN_DIR").map(PathBuf::from);
@@ -23,7 +23,7 @@ fn link_versions(cluster: &Cluster) -> Option<(PathBuf, u32)> {
         .then(|| link(&found, new).map(|()| (dir.clone(), new)).expect("link the new binaries"))
 }
 
-fn use_versions(cluster: &Cluster, dir: &Path, name: &str) {
+pub fn use_versions(cluster: &Cluster, dir: &Path, name: &str) {
     for k in cluster.numbers() {
         cluster.edit(k, &json!({"postgresql": {"bin_dir": dir.join(name)}}));
     }

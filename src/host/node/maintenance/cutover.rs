@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use surus_pure::cluster::cutover::{Change, Cutover, Job, Restore, Stage, Step, Upgrade};
 use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::node::cutover_files::Goal;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 use crate::config::bin_dir::bin_dir_of;
 use crate::node::state::context::NodeContext;
 use crate::node::task::{Schedule, Task};
+use crate::operations::cutover::directories::arrange;
 use crate::operations::propose::propose_entry;
-use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::upgrade::{NewCluster, new_suffix};
@@ -36,13 +37,12 @@ impl Task for CutoverDuties {
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         let view = context.view();
         let Some(record) = view.cluster.cutover() else { return Ok(()) };
+        if let Some(goal) = Goal::after(record).filter(|_| self.cleaned != record.id) {
+            arrange(context, (&record.job, record.id), goal).await?;
+            self.cleaned = record.id;
+        }
         let failed = |problem: Problem| Step::Failed { problem: problem.into() };
         let change = match &record.job {
-            _ if record.stage == Stage::Finished && self.cleaned != record.id => {
-                return delete_previous(context.server()?, record)
-                    .await
-                    .map(|()| self.cleaned = record.id);
-            }
             _ if !context.leads_current_data() => return Ok(()),
             Job::Upgrade(job) if record.stage == Stage::Preparing => {
                 let staged = stage(context, record, job).await;
@@ -110,15 +110,6 @@ async fn archive(server: &Server, job: &Restore) -> Result<(), Problem> {
     let deadline = Instant::now() + ARCHIVE_TIMEOUT;
     while session.value(&query).await?.as_deref() != Some("t") && Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
-}
-
-async fn delete_previous(server: Server, record: &Cutover) -> Result<(), Problem> {
-    let suffix = record.job.previous_suffix(record.id);
-    server.discard_upgrade(&new_suffix(record.id)).await?;
-    if let Some(dir) = blocking(move || server.data().delete_aside(&suffix, false)).await?? {
-        tracing::info!(dir = %dir.display(), "deleted the data from before the cutover");
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use crate::postgres::Server;
 
 /// Returns the arguments that isolate the restored server. It accepts only local connections,
 /// archives nothing, and starts no subscription or job scheduler.
-pub(super) async fn arguments(server: &Server) -> Result<Vec<String>, Problem> {
+pub(crate) async fn arguments(server: &Server) -> Result<Vec<String>, Problem> {
     let fixed = [
         "--listen_addresses=",
         "--unix_socket_permissions=0700",

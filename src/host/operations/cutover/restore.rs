@@ -2,19 +2,22 @@
 use std::rc::Rc;
 
 use surus_pure::cluster::cutover::{Restore, Restored, Step};
-use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::config::quote_word;
 use surus_pure::config::section::restore;
-use surus_pure::doctor::preflight::Action;
+use surus_pure::config::{CommandOption, quote_word};
+use surus_pure::doctor::preflight::{self as findings, Action};
+use surus_pure::node::cutover_files::Goal;
 use surus_pure::node::cutover_part::Assignment;
-use surus_pure::operation::{REINITIALIZE, Report, WipePermission};
+use surus_pure::operation::{Report, StopMode};
 use surus_pure::problem::{Problem, problem};
 
-use super::record;
+use super::directories::arrange;
+use super::{record, trial};
 use crate::node::provision::preflight::{self, PlannedCopy};
 use crate::node::state::context::NodeContext;
 use crate::operations::bootstrap::Mode;
-use crate::operations::{bootstrap, data_directory, inspect, recovery_target};
+use crate::operations::{bootstrap, inspect, recovery_target, start_stop};
+use crate::os::procfs::blocking;
+use crate::postgres::provision::tablespaces::waldir_of;
 
 pub(super) async fn check(context: &Rc<NodeContext>, job: &Restore) -> Result<Report, Problem> {
     let (config, server) = (context.node_config(), context.server()?);
@@ -29,7 +32,12 @@ pub(super) async fn check(context: &Rc<NodeContext>, job: &Restore) -> Result<Re
     }
     if preflight::is_serving(context) {
         preflight::for_running(context, Action::Restart).await.result()?;
+        trial::check_rules(&server).await?;
     }
+    // A mount point inside the data directory would move with it, and could not be moved back.
+    let mounts = server.obstacles_to_removal().await;
+    findings::Report::new(Action::Copy { replaces: true }, &mounts).result()?;
+    server.ensure_exclusive().await?;
     let source = context.flows.borrow().upstream_in_use().flatten();
     let copy = PlannedCopy::survey(context, &server, source.as_ref()).await?;
     match copy.lack_of_space(job.overwrite).await {
@@ -44,25 +52,52 @@ pub(super) async fn set_aside(
     part: &Assignment,
     job: &Restore,
 ) -> Result<Report, Problem> {
-    let (server, suffix) = (context.server()?, part.job.previous_suffix(part.id));
+    let server = context.server()?;
     server.kill_orphaned_commands().await?;
-    if server.data().is_partly_moved()? {
-        server.move_aside(&suffix).await?;
-    } else if server.data().bootstrap_marker()?.is_some() || server.data().aside(&suffix)?.is_some()
-    {
-        return Ok(Report::Done);
-    } else if job.overwrite {
-        let permission = WipePermission::Operator { what: REINITIALIZE.into() };
-        data_directory::clear(context, permission).await?;
-    } else if server.inspect().await?.data == DataDirectory::Incomplete {
-        data_directory::clear(context, WipePermission::OwnLeftovers).await?;
-    } else {
-        data_directory::move_aside(context, &suffix).await?;
-    }
+    let waldir = waldir_of(&CommandOption::arguments(&context.postgresql()?.basebackup));
+    let (saver, id) = (server.clone(), part.id);
+    blocking(move || saver.save_member_files(id, waldir.as_deref())).await??;
+    // A method that updates the files in place would delete the hidden entries.
+    let can_reuse = restore::keeps_data(&context.node_config(), job)
+        && !server.has_hidden_entries(&server.data_dir)?;
+    let goal = Goal::MakeRoom { overwrite: job.overwrite, can_reuse };
+    arrange(context, (&part.job, part.id), goal).await?;
     inspect::inspect_and_record(context).await.map(|_| Report::Done)
 }
 
-pub(crate) async fn start_isolated(
+/// Runs `work`, but ends it and everything that writes the restored data if a disk becomes full.
+pub(crate) async fn while_space_remains(
+    context: &Rc<NodeContext>,
+    work: impl Future<Output = Result<Report, Problem>>,
+) -> Result<Report, Problem> {
+    let server = context.server()?;
+    let problem = tokio::select! {
+        problem = server.until_disk_is_full() => problem,
+        result = work => match server.check_restore_space().await {
+            Ok(_) => return result,
+            Err(problem) => problem,
+        },
+    };
+    // If a process cannot be ended here, the deletion of the restored data reports that.
+    server.kill_bootstrap_method().await.ok();
+    if server.postmaster_handle().await.is_ok_and(|handle| handle.is_some()) {
+        start_stop::stop(context, StopMode::Immediate).await.ok();
+    }
+    server.release_spare_space();
+    Err(problem)
+}
+
+/// Like [`start_isolated`], but also checks that the data can serve as the primary.
+pub(crate) async fn start_checked(
+    context: &Rc<NodeContext>,
+    mode: &Mode,
+) -> Result<Report, Problem> {
+    Box::pin(trial::start_as_primary(context)).await?;
+    Box::pin(start_isolated(context, mode)).await?;
+    trial::open_sessions(&context.server()?).await.map(|()| Report::Done)
+}
+
+pub(super) async fn start_isolated(
     context: &Rc<NodeContext>,
     mode: &Mode,
 ) -> Result<Report, Problem> {
@@ -99,19 +134,9 @@ pub(super) async fn move_back(
     context: &Rc<NodeContext>,
     part: &Assignment,
 ) -> Result<Report, Problem> {
-    let (server, suffix) = (context.server()?, part.job.previous_suffix(part.id));
+    let server = context.server()?;
     server.kill_orphaned_commands().await?;
-    if server.data().is_partly_moved()? {
-        server.move_aside(&suffix).await?;
-    }
-    let found = server.inspect().await?.data;
-    let is_restored = server.data().aside(&suffix)?.is_some()
-        || server.data().bootstrap_marker()?.is_some()
-        || matches!(found, DataDirectory::Present { timeline, .. } if timeline == part.timeline);
-    if is_restored && !server.data().is_moving_back()? {
-        server.clear_data_directory().await?;
-    }
-    let mover = server.clone();
-    server.held.changing(move || mover.data().move_back(&suffix)).await??;
+    arrange(context, (&part.job, part.id), Goal::Return { timeline: part.timeline }).await?;
+    blocking(move || server.forget_member_files()).await?;
     inspect::inspect_and_record(context).await.map(|_| Report::Done)
 }

@@ -2,10 +2,12 @@
 use std::rc::Rc;
 
 use surus_pure::cluster::cutover::{Step, Upgrade};
+use surus_pure::node::cutover_files::Goal;
 use surus_pure::node::cutover_part::Assignment;
 use surus_pure::operation::{Report, StopMode};
 use surus_pure::problem::Problem;
 
+use super::directories::arrange;
 use super::record;
 use crate::config::bin_dir::{bin_dir_of, data_version};
 use crate::node::source;
@@ -31,13 +33,7 @@ pub(super) async fn install(
     context: &Rc<NodeContext>,
     part: &Assignment,
 ) -> Result<Report, Problem> {
-    let (server, new) = (context.server()?, new_suffix(part.id));
-    let old = part.job.previous_suffix(part.id);
-    if server.data().is_partly_moved()? || server.data().aside(&old)?.is_none() {
-        server.move_aside(&old).await?;
-    }
-    let mover = server.clone();
-    server.held.changing(move || mover.data().move_back(&new)).await??;
+    arrange(context, (&part.job, part.id), Goal::Install).await?;
     // The inspection selects the binaries of the new version.
     inspect::inspect_and_record(context).await?;
     let copy = context.server()?.ensure_copy_id().await?;
@@ -54,7 +50,7 @@ pub(super) async fn revert(
     if server.runs_for_pg_upgrade().await? {
         server.stop(StopMode::Immediate, None).await?;
     }
-    server.discard_upgrade(&new_suffix(part.id)).await?;
+    arrange(context, (&part.job, part.id), Goal::Revert).await?;
     server.enable_control_file().await?;
     inspect::inspect_and_record(context).await.map(|_| Report::Done)
 }

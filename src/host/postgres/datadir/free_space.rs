@@ -249,8 +249,8 @@ fn insufficient_space(dir: &Path, free: u64, needed: u64, kept: &[MovedAsideDir]
         some => format!("these moved-aside directories can be removed: {}", some.join(", ")),
     };
     problem!(
-        "not enough free space in {}: {} MB available, {} MB required ({aside}); free some space \
-         and Surus will retry",
+        "not enough free space in {}: {} MB available, {} MB required ({aside}); free some disk \
+         space",
         dir.display(),
         free / MB,
         mb(needed)

@@ -77,16 +77,27 @@ impl Server {
         method: &CustomMethod,
         scope: &str,
     ) -> Result<Output, Problem> {
+        let arguments = bootstrap_arguments(method, scope, &self.data_dir);
+        let program = self.script(&method.command)?.args(arguments);
+        self.run_bootstrap_method(method, async { Ok(program) }, async { Ok(()) }).await
+    }
+
+    /// Runs the `program` of a method, which is awaited once the data directory is marked as
+    /// unfinished. `completion` is awaited after a success, before the result is made durable.
+    pub(crate) async fn run_bootstrap_method(
+        &self,
+        method: &CustomMethod,
+        program: impl Future<Output = Result<Program, Problem>>,
+        completion: impl Future<Output = Result<(), Problem>>,
+    ) -> Result<Output, Problem> {
         let bootstrap_marker = BootstrapMarker::of_method(method);
-        let tag = format!("bootstrap {}", self.data_dir.display());
-        let program = self.script(&method.command)?.env(PROCESS_TAG_VARIABLE, &tag);
-        kill_tagged_processes(&tag).await?;
+        self.kill_bootstrap_method().await?;
         let absent = !self.files().exists(&self.data_dir)?;
         let target = self.begin_restore(&bootstrap_marker.text()).await?;
         let server = self.clone();
         self.held.changing(move || server.move_generated_conf_aside()).await??;
-        let result = program.args(bootstrap_arguments(method, scope, &self.data_dir)).run().await;
-        kill_tagged_processes(&tag).await?;
+        let result = program.await?.env(PROCESS_TAG_VARIABLE, self.process_tag()).run().await;
+        self.kill_bootstrap_method().await?;
         if result.is_err() {
             self.make_absent_data_dir().await;
             let server = self.clone();
@@ -106,8 +117,18 @@ impl Server {
                 self.data_dir.display()
             ));
         }
+        completion.await?;
         self.finish_restore(target, bootstrap_marker.at(Phase::Restored).text()).await?;
         Ok(output)
+    }
+
+    fn process_tag(&self) -> String {
+        format!("bootstrap {}", self.data_dir.display())
+    }
+
+    /// Kills all processes of a bootstrap method, and waits until they have exited.
+    pub(crate) async fn kill_bootstrap_method(&self) -> Result<(), Problem> {
+        kill_tagged_processes(&self.process_tag()).await.map(drop)
     }
 
     /// Runs the operator's script against the new cluster. `dsn` is a keyword/value connection

@@ -180,7 +180,7 @@ impl DataDir<'_> {
     }
 
     /// Returns the number of entries in a directory, including hidden ones.
-    fn entry_count(&self, dir: &Path) -> Result<usize, Problem> {
+    pub(crate) fn entry_count(&self, dir: &Path) -> Result<usize, Problem> {
         match self.files().below(dir, || Ok(fs::read_dir(dir)?.count())) {
             Ok(count) => Ok(count),
             Err(error) if is_absent(&error) => Ok(0),

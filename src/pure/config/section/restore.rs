@@ -76,6 +76,15 @@ pub fn method(
     Ok(CustomMethod { recovery_conf: Some(conf), keep_existing_recovery_conf: false, ..method })
 }
 
+/// Returns true if the method of `restore` is a replica method with `keep_data`.
+pub fn keeps_data(config: &NodeConfig, restore: &Restore) -> bool {
+    let Some(own) = &config.postgresql else { return false };
+    let name = restore.method.as_deref().or(config.restore_method.as_deref());
+    let Ok(method) = find(config, own, name) else { return false };
+    let mut all = own.create_replica_methods.iter().chain(&own.spare_methods);
+    all.find(|it| it.name == method.name).is_some_and(|it| it.keep_data)
+}
+
 /// Returns the named method, or else the first custom replica method, or else the first custom
 /// bootstrap method.
 fn find(config: &Config, own: &Postgresql, name: Option<&str>) -> Result<CustomMethod, Problem> {

@@ -2,13 +2,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use surus_pure::problem::{Problem, ResultExt};
+use surus_pure::problem::Problem;
 
 use super::{INSIDE, destination_in_use, ends_with, move_entries, places, retarget_symlink};
 use crate::os::fs::Files;
 use crate::postgres::DataDir;
 use crate::postgres::datadir::external_dirs::external_dirs;
-use crate::postgres::datadir::remove::remove;
+use crate::postgres::datadir::remove::{make_data_dir, remove};
+use crate::postgres::process::backends::real_path;
 
 /// Marker file prefix for a move into the data directory, followed by the suffix.
 const MOVING_BACK: &str = "move-back ";
@@ -16,8 +17,7 @@ const MOVING_BACK: &str = "move-back ";
 impl DataDir<'_> {
     /// Returns the data directory with symlinks resolved. This call blocks.
     pub(crate) fn real_dir(&self) -> Result<PathBuf, Problem> {
-        let real = self.files().at(self.data_dir, || fs::canonicalize(self.data_dir));
-        real.context(format_args!("could not read {}", self.data_dir.display()))
+        real_path(self.data_dir)
     }
 
     /// Returns the directory with this suffix, unless it is missing or empty. This call blocks.
@@ -37,6 +37,9 @@ impl DataDir<'_> {
         let (files, real) = (self.files(), self.real_dir()?);
         if let Some(aside) = self.aside(suffix)? {
             self.mark_unfinished(&format!("{MOVING_BACK}{suffix}"))?;
+            if !files.exists(&real)? {
+                make_data_dir(&real, self.run_as)?;
+            }
             for outside in external_dirs(files, &aside, None)? {
                 let Some(original) = original_of(&outside.target, suffix) else { continue };
                 replace_entries(files, &outside.target, &original)?;
@@ -46,7 +49,10 @@ impl DataDir<'_> {
             }
             replace_entries(files, &aside, &real)?;
         }
-        places(&real, suffix).iter().for_each(|dir| remove_if_empty(files, dir));
+        for dir in places(&real, suffix) {
+            move_hidden_entries(files, &dir, &real);
+            remove_if_empty(files, &dir);
+        }
         self.record_locations();
         if self.is_moving_back()? { self.mark_finished() } else { Ok(()) }
     }
@@ -64,11 +70,14 @@ impl DataDir<'_> {
         for outside in external_dirs(files, &aside, None)? {
             if ends_with(&outside.target, suffix) {
                 remove(files, &outside.target)?;
+                remove_if_empty(files, &outside.target);
             } else if shares_tablespaces && has_version && !outside.wal {
                 outside.ours.iter().try_for_each(|path| remove(files, path))?;
             }
         }
-        remove(files, &aside).map(|()| Some(aside))
+        remove(files, &aside)?;
+        remove_if_empty(files, &aside);
+        Ok(Some(aside))
     }
 }
 
@@ -91,6 +100,19 @@ fn replace_entries(files: Files<'_>, from: &Path, to: &Path) -> Result<(), Probl
     files.sync_dir(from)
 }
 
+/// Moves the dot files that were renamed together with their directory. A failure is ignored,
+/// because they are not part of the cluster.
+fn move_hidden_entries(files: Files<'_>, from: &Path, to: &Path) {
+    let list = || Ok(fs::read_dir(from)?.flatten().map(|entry| entry.path()).collect::<Vec<_>>());
+    for path in files.below(from, list).unwrap_or_default() {
+        move_entries(files, &[path], to).ok();
+    }
+}
+
+/// Removes an empty `dir`, and the `.surus-aside` around it if that is empty then.
 fn remove_if_empty(files: Files<'_>, dir: &Path) {
-    files.at(dir, || fs::remove_dir(dir)).ok();
+    let holder = dir.parent().filter(|parent| parent.ends_with(INSIDE));
+    for dir in std::iter::once(dir).chain(holder) {
+        files.at(dir, || fs::remove_dir(dir)).ok();
+    }
 }

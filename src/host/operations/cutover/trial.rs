@@ -1,0 +1,62 @@
+//! Checks that the restored data can serve as the primary, before the cluster depends on it.
+use std::rc::Rc;
+use std::time::Duration;
+
+use surus_pure::doctor::preflight::{Action, Obstacle, Report};
+use surus_pure::operation::StopMode;
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+use crate::node::config_files;
+use crate::node::state::context::NodeContext;
+use crate::operations::bootstrap::isolation;
+use crate::operations::start_stop;
+use crate::postgres::client::session::Session;
+use crate::postgres::conf::files::Signal;
+use crate::postgres::postmaster::start::Ready;
+use crate::postgres::{Connection, Server};
+
+/// The databases that should accept a session. A limit of -2 marks a partly dropped database.
+const DATABASES_QUERY: &str =
+    "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2";
+const INVALID_RULE_QUERY: &str = "SELECT 'line ' || line_number || ': ' || error \
+    FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL";
+
+/// Fails if the running server would not start again with its pg_hba.conf, which a reload only
+/// logs. A server that cannot be queried prevents nothing, because the trial start follows.
+pub(super) async fn check_rules(server: &Server) -> Result<(), Problem> {
+    let Ok(session) = Session::open(&server.connection, "Surus restore").await else {
+        return Ok(());
+    };
+    match session.value(INVALID_RULE_QUERY).await {
+        Ok(Some(error)) => Err(problem!("this member's pg_hba.conf is invalid at {error}")),
+        Ok(None) | Err(_) => Ok(()),
+    }
+}
+
+/// Starts and stops the isolated server with the files of a primary. Recovery uses neither
+/// pg_hba.conf nor the logging collector, and either can prevent a start. The flow enforces the
+/// time limit.
+pub(super) async fn start_as_primary(context: &Rc<NodeContext>) -> Result<(), Problem> {
+    let server = context.server()?;
+    let mut files = config_files::files(context, &server, None).await?;
+    files.arguments.extend(isolation::arguments(&server).await?);
+    (files.signal, files.keep_auto_conf) = (Signal::Keep, true);
+    let started = server.start(&files, Duration::MAX, Ready::Accepting).await;
+    started.context("the restored data does not start with this member's configuration")?;
+    start_stop::stop(context, StopMode::Fast).await.map(drop)
+}
+
+/// Opens a session in every database, which needs that database's locale and libraries, and checks
+/// that the tablespaces exist.
+pub(super) async fn open_sessions(server: &Server) -> Result<(), Problem> {
+    let session = Session::open_with_retries(&server.connection, "Surus restore").await?;
+    for row in session.rows(DATABASES_QUERY).await? {
+        let database = row.get(0).unwrap_or_default().to_owned();
+        let to = Connection { database, ..server.connection.clone() };
+        let opened = Session::open_with_retries(&to, "Surus restore").await.map_err(Problem::from);
+        opened.context(format_args!("the restored database {} accepts no session", to.database))?;
+    }
+    let mut obstacles = server.obstacles_of_running().await;
+    obstacles.retain(|it| matches!(it, Obstacle::MissingTablespace(_)));
+    Report::new(Action::Promotion, &obstacles).result()
+}

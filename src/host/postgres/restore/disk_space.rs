@@ -1,0 +1,95 @@
+//! Detects that a restore is about to fill a disk. The size of a backup and of its WAL is not known
+//! in advance, and the daemon exits if it cannot write the Raft log or the journal.
+//!
+//! A fast method can fill the disk between two checks, or while no daemon runs. A file therefore
+//! holds spare space, with which the daemon can record the failure or start again.
+use std::fs::File;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use surus_pure::problem::{Problem, problem};
+
+use crate::os::procfs::blocking;
+use crate::postgres::Server;
+use crate::postgres::datadir::remove::STAGING;
+use crate::state_files::SPARE_SPACE;
+
+const MB: u64 = 1024 * 1024;
+/// The free bytes below which a restore ends.
+const FREE_BYTES_MIN: u64 = 16 * MB;
+const SPARE_BYTES: u64 = 8 * MB;
+/// The highest expected write rate, which determines the interval between two checks.
+const BYTES_PER_MS_MAX: u64 = 4 * MB;
+
+impl Server {
+    /// Returns an error message once a file system of the restored data is almost full.
+    pub(crate) async fn until_disk_is_full(&self) -> Problem {
+        loop {
+            match self.check_restore_space().await {
+                Ok(bytes) => {
+                    let ms = (bytes / BYTES_PER_MS_MAX).clamp(2, 200);
+                    tokio::time::sleep(Duration::from_millis(ms)).await;
+                }
+                Err(problem) => return problem,
+            }
+        }
+    }
+
+    /// Returns the bytes that the restore may still write to its fullest file system.
+    ///
+    /// # Errors
+    /// Returns an error if there are none.
+    pub(crate) async fn check_restore_space(&self) -> Result<u64, Problem> {
+        let server = self.clone();
+        let Some((free, dir)) = blocking(move || server.fullest_dir()).await? else {
+            return Ok(u64::MAX);
+        };
+        free.checked_sub(FREE_BYTES_MIN).ok_or_else(|| {
+            problem!(
+                "not enough free space in {}: the disk is full before the backup is restored and \
+                 recovered; free some disk space, or restore on another member with --on",
+                dir.display()
+            )
+        })
+    }
+
+    /// Returns the least free space of the directories that exist so far, and that directory.
+    fn fullest_dir(&self) -> Option<(u64, PathBuf)> {
+        let mut dirs = Vec::new();
+        for root in [self.data_dir.clone(), self.data_dir.join(STAGING)] {
+            let tablespaces = self.files().entries(&root.join("pg_tblspc")).unwrap_or_default();
+            let wal = root.join("pg_wal");
+            dirs.extend([root, wal].into_iter().chain(tablespaces));
+        }
+        let measure = |dir: PathBuf| Some((self.free_bytes(&dir)?, dir));
+        dirs.into_iter().filter_map(measure).min()
+    }
+
+    /// Returns `None` if the file system cannot be queried or reports no size.
+    fn free_bytes(&self, dir: &std::path::Path) -> Option<u64> {
+        let space = self.files().at(dir, || Ok(statvfs(dir)?)).ok()?;
+        (space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize))
+    }
+
+    /// Allocates the spare space, if the file system has plenty. This call blocks.
+    pub(super) fn allocate_spare_space(&self) {
+        self.release_spare_space();
+        if self.free_bytes(&self.state_dir) < Some(FREE_BYTES_MIN + SPARE_BYTES) {
+            return;
+        }
+        let path = self.state_dir.join(SPARE_SPACE);
+        let allocate =
+            || Ok(fallocate(File::create_new(&path)?, FallocateFlags::empty(), 0, SPARE_BYTES)?);
+        if let Err(error) = self.files().at(&path, allocate) {
+            tracing::debug!(%error, "could not allocate spare disk space for the restore");
+        }
+    }
+
+    /// Frees the spare space, if there is any. A failure is only logged. This call blocks.
+    pub(crate) fn release_spare_space(&self) {
+        if let Err(problem) = self.files().remove(&self.state_dir.join(SPARE_SPACE)) {
+            tracing::warn!(%problem, "could not free the spare disk space of a restore");
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Saves a member's configuration files and the location of its WAL before a restore replaces its
+//! data directory, and applies them to the restored backup.
+//!
+//! Neither is in the WAL, so the backup has another member's version from an earlier time. They are
+//! saved in the state directory, because `--overwrite` leaves no previous data to read them from.
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use surus_pure::postgres::guc::inherited::RESTORE_COMMAND;
+use surus_pure::postgres::guc::recovery::{without, without_recovery};
+use surus_pure::problem::{Problem, ResultExt, problem};
+
+use crate::postgres::datadir::external_dirs::{external_dirs, wal_in};
+use crate::postgres::datadir::move_aside::retarget_symlink;
+use crate::postgres::datadir::remove::{STAGING, make_data_dir, remove};
+use crate::postgres::datadir::staging::move_up;
+use crate::postgres::{Server, local_files};
+use crate::state_files::MEMBER_FILES;
+
+/// The file that is saved last. Its lines are the ID of the restore and the WAL directory, if any.
+const INDEX: &str = ".surus-index";
+const AUTO_CONF: &str = "postgresql.auto.conf";
+
+impl Server {
+    /// Saves the files, unless the restore `id` has done so. `waldir` is the configured WAL
+    /// directory, which applies if there is no data. This call blocks.
+    pub(crate) fn save_member_files(&self, id: u64, waldir: Option<&Path>) -> Result<(), Problem> {
+        let (files, saved) = (self.files(), self.state_dir.join(MEMBER_FILES));
+        let index = files.read(&saved.join(INDEX))?.unwrap_or_default();
+        if index.lines().next() == Some(id.to_string().as_str()) {
+            return Ok(());
+        }
+        self.remove_member_files()?;
+        make_data_dir(&saved, self.run_as.as_ref())?;
+        let has_data = !files.is_empty(&self.data_dir)? && self.data().unfinished()?.is_none();
+        if has_data {
+            let names = local_files::configuration(self, &self.data_dir)?;
+            local_files::copy(files, (&self.data_dir, &saved), &names)?;
+        }
+        let wal = match self.linked_waldir()? {
+            None if !has_data => {
+                let configured = waldir.map(|dir| self.data().usable_waldir(dir)).transpose()?;
+                self.data().recorded_waldir()?.or(configured)
+            }
+            linked => linked,
+        };
+        let wal = wal.map(|dir| format!("{}\n", dir.display())).unwrap_or_default();
+        files.write_state_file(&saved.join(INDEX), &format!("{id}\n{wal}"))?;
+        files.sync_dir(&self.state_dir)
+    }
+
+    /// Deletes what a restore keeps outside the data directory. A failure is only logged, because
+    /// it must not keep the member out of service. This call blocks.
+    pub(crate) fn forget_member_files(&self) {
+        self.release_spare_space();
+        let staging = self.member_waldir().ok().flatten().map(|wal| wal.join(STAGING));
+        let removed = staging.map_or(Ok(()), |dir| remove(self.files(), &dir));
+        if let Err(problem) = removed.and(self.remove_member_files()) {
+            tracing::warn!(%problem, "could not delete the temporary files of the restore");
+        }
+    }
+
+    fn remove_member_files(&self) -> Result<(), Problem> {
+        let (files, saved) = (self.files(), self.state_dir.join(MEMBER_FILES));
+        // The PostgreSQL OS user can only empty the directory if root owns the state directory.
+        remove(files, &saved)
+            .or_else(|problem| files.at(&saved, || fs::remove_dir(&saved)).map_err(|_| problem))
+    }
+
+    /// Returns the member's separate WAL directory, if it has one. This call blocks.
+    pub(super) fn member_waldir(&self) -> Result<Option<PathBuf>, Problem> {
+        let index = self.files().read(&self.state_dir.join(MEMBER_FILES).join(INDEX))?;
+        Ok(index.unwrap_or_default().lines().nth(1).map(PathBuf::from))
+    }
+
+    fn linked_waldir(&self) -> Result<Option<PathBuf>, Problem> {
+        let found = external_dirs(self.files(), &self.data_dir, None)?;
+        Ok(found.into_iter().find(|dir| dir.wal).map(|dir| dir.target))
+    }
+
+    /// Replaces the backup's configuration files with the member's. This call blocks.
+    pub(super) fn apply_member_configuration(&self) -> Result<(), Problem> {
+        let (files, saved) = (self.files(), self.state_dir.join(MEMBER_FILES));
+        // Without this file, the member had no usable data directory, and the backup's files apply.
+        let Some(own) = files.read(&saved.join(AUTO_CONF))? else { return Ok(()) };
+        let auto_conf = self.data_dir.join(AUTO_CONF);
+        let restored = files.read(&auto_conf)?.unwrap_or_default();
+        let names = local_files::entries(files, &saved)?;
+        local_files::copy(files, (&saved, &self.data_dir), &names)?;
+        // An optional include that the member has deleted must not return.
+        for name in local_files::configuration(self, &self.data_dir)?.difference(&names) {
+            let path = self.data_dir.join(name);
+            if path.extension().is_some_and(|it| it == "conf") {
+                remove(files, &path)?;
+            }
+        }
+        // The method's restore_command applies if the configuration has none.
+        let command = without(&restored, |name| !name.eq_ignore_ascii_case(RESTORE_COMMAND));
+        let command = command.replace(&format!("/{STAGING}"), "");
+        let text = format!("{}\n{command}", without_recovery(&own).trim_end());
+        if command.is_empty() { Ok(()) } else { files.write(&auto_conf, &text) }
+    }
+
+    /// Makes the member's WAL directory `wal` ready for the method. This call blocks.
+    pub(super) fn prepare_waldir(&self, wal: &Path) -> Result<(), Problem> {
+        let files = self.files();
+        let made = files.as_postgres_user(|| fs::create_dir_all(wal));
+        made.context(format_args!("could not create the WAL directory {}", wal.display()))?;
+        remove(files, &wal.join(STAGING))?;
+        let present = wal_in(files, wal)?;
+        // A method that reuses the data directory may replace the link, and would orphan this WAL.
+        if self.linked_waldir()?.as_deref() == Some(wal) {
+            return present.iter().try_for_each(|path| remove(files, path));
+        }
+        present.first().map_or(Ok(()), |path| {
+            Err(problem!(
+                "this member's WAL directory contains {}, which belongs to another data directory; \
+                 move those files away",
+                path.display()
+            ))
+        })
+    }
+
+    /// Moves the restored WAL to the member's WAL directory `wal`. The link is created first, so
+    /// that deleting an interrupted restore also deletes the WAL. This call blocks.
+    pub(super) fn place_wal(&self, wal: &Path) -> Result<(), Problem> {
+        let (files, link) = (self.files(), self.data_dir.join("pg_wal"));
+        match self.linked_waldir()? {
+            Some(target) if target == wal => return Ok(()),
+            Some(target) if target == wal.join(STAGING) => {
+                retarget_symlink(files, &link, wal)?;
+                return move_up(files, &target, wal);
+            }
+            Some(target) => {
+                let (target, wal) = (target.display(), wal.display());
+                tracing::warn!("the restore method has linked pg_wal to {target} instead of {wal}");
+                return Ok(());
+            }
+            None => {}
+        }
+        let restored = self.data_dir.join("pg_wal.restored");
+        let linked = files.as_postgres_user(|| {
+            if link.symlink_metadata().is_ok() {
+                fs::rename(&link, &restored)?;
+            }
+            symlink(wal, &link)
+        });
+        linked.context(format_args!("could not link {} to {}", link.display(), wal.display()))?;
+        let entries = files.entries(&restored)?;
+        let names = entries.iter().filter_map(|path| Some(path.file_name()?.to_owned()));
+        local_files::copy(files, (&restored, wal), &names.collect::<BTreeSet<_>>())?;
+        remove(files, &restored)?;
+        remove(files, &wal.join(STAGING))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(dir: &Path, files: &[(&str, &str)]) {
+        for (name, text) in files {
+            let path = dir.join(name);
+            fs::create_dir_all(path.parent().expect("a parent")).expect("mkdir");
+            fs::write(path, text).expect("written");
+        }
+    }
+
+    #[test]
+    fn configuration_comes_from_member_and_other_files_from_backup() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let data = &server.data_dir;
+        let base = ("postgresql.base.conf", "include_dir 'd'\ninclude_if_exists 'gone.conf'\n");
+        let auto_conf = (AUTO_CONF, "work_mem = '8MB'\n");
+        write(data, &[base, auto_conf, ("d/new.conf", ""), ("pg_hba.conf", "own"), ("key", "own")]);
+        server.save_member_files(7, None).expect("saved");
+        fs::remove_dir_all(data).expect("removed");
+        let auto_conf = (AUTO_CONF, "work_mem = '1MB'\nrestore_command = 'get'\n");
+        write(data, &[auto_conf, ("d/old.conf", ""), ("gone.conf", ""), ("key", "backup")]);
+        server.save_member_files(7, None).expect("the first call counts");
+        server.apply_member_configuration().expect("applied");
+        let read = |name: &str| fs::read_to_string(data.join(name)).ok();
+        assert_eq!(read(AUTO_CONF).as_deref(), Some("work_mem = '8MB'\nrestore_command = 'get'\n"));
+        assert_eq!(["pg_hba.conf", "key"].map(read), [Some("own".into()), Some("backup".into())]);
+        let exists = ["d/new.conf", "d/old.conf", "gone.conf"].map(|name| read(name).is_some());
+        assert_eq!(exists, [true, false, false]);
+    }
+
+    /// The operator may have renamed the data directory, whose link still leads there (P4).
+    #[test]
+    fn wal_of_another_data_directory_is_kept() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (server, wal) = (Server::example(dir.path()), dir.path().join("wal"));
+        write(&wal, &[("000000010000000000000001", "")]);
+        let refused = server.prepare_waldir(&wal).expect_err("the directory is in use");
+        assert!(refused.says("belongs to another data directory"), "{refused}");
+        assert!(wal.join("000000010000000000000001").exists());
+    }
+}

@@ -1,0 +1,183 @@
+//! Restores on a member with its own configuration files, mount points and limited disk space.
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+
+use super::fixture::{self, Tool, assert_replicas_match, back_up, ctl, run, script};
+use crate::disk::{self, text, unshare_mounts};
+use crate::harness::cluster::{Cluster, Spec, major_version, wait_until};
+use crate::harness::node::Node;
+use crate::prerequisite::require;
+use crate::provision::origin::is_installed;
+
+/// A cluster whose third node has file systems in memory, which are private to the test.
+struct Mounted {
+    cluster: Cluster,
+    mounts: Vec<PathBuf>,
+}
+
+impl Mounted {
+    /// Mounts a file system on each of these entries of the node's directory.
+    fn new(cluster: Cluster, names: &[&str]) -> Option<Mounted> {
+        let mut mounted = Mounted { cluster, mounts: Vec::new() };
+        require("loop-devices", unshare_mounts())?;
+        for name in names {
+            let dir = mounted.cluster.nodes[2].dir.join(name);
+            fs::create_dir_all(&dir).expect("create the directory");
+            let options = ["-t", "tmpfs", "-o", "size=350M,mode=700", "none", text(&dir)];
+            require("loop-devices", disk::run("mount", &options))?;
+            mounted.cluster.chown_to_daemon_user(&dir);
+            mounted.mounts.push(dir);
+        }
+        Some(mounted)
+    }
+
+    /// Starts the cluster, and returns a leader other than the third node.
+    fn start(&mut self) -> usize {
+        if fixture::start(&mut self.cluster) == 2 {
+            ctl(&self.cluster, 2, 0, &["switchover", "--force"]);
+        }
+        self.cluster.wait_settled(60)
+    }
+}
+
+impl Drop for Mounted {
+    fn drop(&mut self) {
+        self.cluster.nodes.iter_mut().for_each(Node::kill);
+        for dir in &self.mounts {
+            disk::run("umount", &["-l", text(dir)]).ok();
+        }
+    }
+}
+
+fn has_pgbackrest() -> bool {
+    // Debian's pgBackRest supports no later version.
+    is_installed("pgbackrest") && major_version().is_some_and(|major| major <= 15)
+}
+
+fn append(cluster: &Cluster, path: &Path, line: &str) {
+    fs::write(path, fs::read_to_string(path).unwrap_or_default() + line + "\n").expect("written");
+    cluster.chown_to_daemon_user(path);
+}
+
+#[track_caller]
+fn restore(cluster: &Cluster, (leader, on): (usize, usize), wanted: i32, words: &[&str]) -> String {
+    let common = ["restore", "--on", &cluster.nodes[on].name, "--drain", "0", "--force"];
+    ctl(cluster, leader, wanted, &[&common, words].concat())
+}
+
+/// Spec: RES-2, RES-8.
+#[test]
+fn restore_keeps_mount_points_and_configuration_of_member() {
+    let planned = has_pgbackrest().then(|| fixture::plan(Tool::Pgbackrest, Spec::steady()));
+    let Some(mut mounted) = planned.flatten().and_then(|it| Mounted::new(it, &["data", "wal"]))
+    else {
+        return;
+    };
+    let (cluster, data, wal) =
+        (&mounted.cluster, mounted.mounts[0].clone(), mounted.mounts[1].clone());
+    fs::create_dir(data.join("lost+found")).expect("create the directory");
+    let mapping = |k: usize| {
+        let [from, to] = [k, 2].map(|k| cluster.nodes[k].dir.join("space"));
+        json!({"tablespace-mapping": format!("{}={}", from.display(), to.display())})
+    };
+    let options = json!([mapping(0), mapping(1), {"waldir": wal}, "no-sync"]);
+    let initdb = json!([{"waldir": wal}, "data-checksums"]);
+    let file = json!({"postgresql": {"basebackup": options}, "bootstrap": {"initdb": initdb}});
+    cluster.edit(2, &file);
+    let leader = mounted.start();
+    let cluster = &mounted.cluster;
+    back_up(cluster, Tool::Pgbackrest, leader);
+    append(cluster, &data.join("tuning.inc"), "work_mem = 7MB");
+    append(cluster, &data.join("postgresql.base.conf"), "include 'tuning.inc'");
+    run(cluster, 2, "ALTER SYSTEM SET temp_buffers = '9MB'");
+
+    restore(cluster, (leader, 2), 0, &["--verify"]);
+    assert_replicas_match(cluster, leader, None);
+    assert!(!data.join(".surus-aside").exists() && !wal.join(".surus-aside").exists());
+    let time = cluster.nodes[leader].sql("SELECT clock_timestamp()::text").expect("the time");
+    restore(cluster, (leader, 2), 0, &["--to-time", &time, "--switch"]);
+    let settings = "SELECT current_setting('work_mem') || current_setting('temp_buffers')";
+    assert_eq!(cluster.nodes[2].sql(settings).as_deref(), Some("7MB9MB"));
+    assert_eq!(fs::read_link(data.join("pg_wal")).expect("a symlink"), wal);
+    assert_replicas_match(cluster, 2, Some(leader));
+    ctl(cluster, 2, 0, &["restore", "--finish", "--force"]);
+    wait_until("the previous data to be deleted", 30, || {
+        !data.join(".surus-aside").exists() && !wal.join(".surus-aside").exists()
+    });
+}
+
+/// Spec: RES-2.
+#[test]
+fn overwrite_lets_method_reuse_files() {
+    let planned = has_pgbackrest().then(|| fixture::plan(Tool::Pgbackrest, Spec::steady()));
+    let Some(mut cluster) = planned.flatten() else { return };
+    let leader = fixture::start(&mut cluster);
+    back_up(&cluster, Tool::Pgbackrest, leader);
+    let replica = cluster.others(leader)[0];
+    // The open file keeps its inode from being used again.
+    let path = cluster.nodes[replica].data().join("base/1/PG_VERSION");
+    let file = fs::File::open(path).expect("the file exists");
+    let time = cluster.nodes[leader].sql("SELECT clock_timestamp()::text").expect("the time");
+    restore(&cluster, (leader, replica), 0, &["--to-time", &time, "--overwrite"]);
+    assert_eq!(file.metadata().expect("the file is open").nlink(), 1);
+    ctl(&cluster, leader, 0, &["restore", "--cancel", "--force"]);
+    assert_replicas_match(&cluster, leader, None);
+}
+
+/// Spec: RES-8.
+#[test]
+fn restore_that_could_not_serve_fails_before_switch() {
+    let Some(mut cluster) = fixture::plan(Tool::Script, Spec::steady()) else { return };
+    let leader = fixture::start(&mut cluster);
+    back_up(&cluster, Tool::Script, leader);
+    let replica = cluster.others(leader)[0];
+    let node = &cluster.nodes[replica];
+    let fails = |cause: &str| {
+        let output = restore(&cluster, (leader, replica), 1, &["--verify"]);
+        assert!(output.contains(cause), "{output}");
+    };
+
+    let hba = node.dir.join("own_hba.conf");
+    let rules = "host all all 127.0.0.1/32 trust\nhost replication all 127.0.0.1/32 trust";
+    append(&cluster, &hba, rules);
+    cluster.edit(replica, &json!({"postgresql": {"parameters": {"hba_file": hba}}}));
+    ctl(&cluster, leader, 0, &["reload", "e2e", "--force"]);
+    // A running server ignores an invalid file, and only its next start fails.
+    append(&cluster, &hba, "host all all nonsense");
+    fails("pg_hba.conf is invalid at line 3");
+    fs::write(&hba, rules).expect("written");
+    let method = fs::read_to_string(node.dir.join("restore")).expect("the script exists");
+    script(&node.dir, "restore", &format!("{method}echo ' nonsense' >> {}", hba.display()));
+    fails("does not start with this member's configuration");
+    script(&node.dir, "restore", &method);
+    fs::write(&hba, rules).expect("written");
+    assert_replicas_match(&cluster, leader, None);
+
+    run(&cluster, leader, "CREATE DATABASE shop");
+    run(&cluster, leader, "ALTER DATABASE shop SET session_preload_libraries = missing");
+    fails("database shop accepts no session");
+    assert_replicas_match(&cluster, leader, None);
+}
+
+/// Spec: RES-8.
+#[test]
+fn restore_that_fills_disk_of_daemon_fails() {
+    let planned = fixture::plan(Tool::Script, Spec::steady());
+    let Some(mut mounted) = planned.and_then(|it| Mounted::new(it, &["disk"])) else { return };
+    let [data, state] = ["data", "state"].map(|name| mounted.mounts[0].join(name));
+    let text = format!("cat /dev/zero > {}/large", data.display());
+    let fill = script(&mounted.cluster.nodes[2].dir, "fill", &text);
+    let file = json!({
+        "postgresql": {"data_dir": data, "files": {"command": fill}},
+        "raft": {"data_dir": state},
+    });
+    mounted.cluster.edit(2, &file);
+    let leader = mounted.start();
+    let output = restore(&mounted.cluster, (leader, 2), 1, &["--verify"]);
+    assert!(output.contains("the disk is full"), "{output}");
+    assert_replicas_match(&mounted.cluster, leader, None);
+    assert!(mounted.cluster.nodes[2].is_running() && !data.join("large").exists());
+}
