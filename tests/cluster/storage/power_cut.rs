@@ -3,6 +3,8 @@
 //!
 //! Each node's directory is on a separate disk, which discards all unsynced writes when the power
 //! is cut. CI runs only the first entry of each list. Setting SURUS_ALL runs all entries.
+mod cutover;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
@@ -55,18 +57,24 @@ fn selected_cases<T>(all: &[T]) -> &[T] {
     if std::env::var_os("SURUS_ALL").is_some() { all } else { &all[..1] }
 }
 
+/// Returns a cluster in which, unlike in other tests, PostgreSQL and its tools sync their writes.
+fn durable(nodes: usize) -> Spec {
+    let parameters = json!({"fsync": "on", "min_wal_size": "32MB", "max_wal_size": "64MB"});
+    let dcs = json!({"synchronous_mode": true, "postgresql": {"parameters": parameters}});
+    let initdb = json!([{"encoding": "UTF8"}, {"locale": "C"}, "data-checksums"]);
+    let bootstrap = json!({"dcs": dcs, "initdb": initdb});
+    let file = json!({"bootstrap": bootstrap, "postgresql": {"basebackup": []}});
+    Spec { nodes, ttl_s: TTL_S, file, ..Spec::default() }
+}
+
 impl Machines {
-    /// Plans the cluster without starting it. Unlike in other tests, PostgreSQL and its tools sync
-    /// their writes.
+    /// Plans the cluster without starting it.
     fn plan(nodes: usize) -> Option<Machines> {
-        let parameters = json!({"fsync": "on", "min_wal_size": "32MB", "max_wal_size": "64MB"});
-        let dcs = json!({"synchronous_mode": true, "postgresql": {"parameters": parameters}});
-        let initdb = json!([{"encoding": "UTF8"}, {"locale": "C"}, "data-checksums"]);
-        let bootstrap = json!({"dcs": dcs, "initdb": initdb});
-        let file = json!({"bootstrap": bootstrap, "postgresql": {"basebackup": []}});
-        let cluster = Cluster::plan(Spec { nodes, ttl_s: TTL_S, file, ..Spec::default() })?;
-        let disks = node_disks(&cluster)?;
-        Some(Machines { disks, cluster })
+        Machines::of(Cluster::plan(durable(nodes))?)
+    }
+
+    fn of(cluster: Cluster) -> Option<Machines> {
+        Some(Machines { disks: node_disks(&cluster)?, cluster })
     }
 
     /// Starts three nodes, waits until the replicas stream, and creates the writers' table.
