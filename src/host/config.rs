@@ -2,6 +2,7 @@
 mod adoption;
 pub mod bin_dir;
 mod compatibility;
+mod debian_registration;
 pub mod directories;
 mod host_check;
 pub mod local_member;

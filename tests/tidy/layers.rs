@@ -104,7 +104,8 @@ const POSTGRES: Rows = &[
     ("replication", "client process provision"),
     ("delta", "client datadir"),
     ("restore", "datadir local_files process provision"),
-    ("upgrade", "datadir process provision"),
+    ("local_files", "datadir/remove"),
+    ("upgrade", "client datadir local_files process provision"),
 ];
 
 const NODE: Rows = &[

@@ -47,6 +47,16 @@ pub fn find_bin_dir_of(postgresql: &Postgresql, major: u32) -> Result<PathBuf, P
     require_complete(postgresql, select(postgresql, Some(major))?)
 }
 
+/// Returns the binaries of a later version, if those of the data's version are missing. After a
+/// major upgrade, a member needs no old binaries in order to replace its old data.
+pub(crate) fn successor_bin_dir(postgresql: &Postgresql) -> Option<PathBuf> {
+    let major = data_version(&postgresql.data_dir)?.major();
+    find_bin_dir(postgresql).err()?;
+    let dir = require_complete(postgresql, select(postgresql, None).ok()?).ok()?;
+    let version = version_of(&dir.join(postgresql.bin_names.of("postgres")))?;
+    (version.major() > major).then_some(dir)
+}
+
 fn require_complete(postgresql: &Postgresql, dir: PathBuf) -> Result<PathBuf, Problem> {
     let missing = missing_programs(postgresql, &dir);
     if missing.is_empty() {

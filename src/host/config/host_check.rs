@@ -81,6 +81,7 @@ const CHECKS: &[Check] = &[
     Check::ServerError(check_conf_files),
     Check::Fatal(|config| Vec::from_iter(config.postgresql.as_ref().and_then(unsupported_version))),
     Check::Fatal(malformed_initial_values),
+    Check::Warning(super::debian_registration::check),
     Check::Warning(prerequisites::recovery_programs),
     Check::Warning(prerequisites::version),
     Check::Warning(prerequisites::watchdog),

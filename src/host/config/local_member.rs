@@ -1,7 +1,7 @@
 //! Builds this node's member description and PostgreSQL server from the local configuration file.
 use std::path::Path;
 
-use super::bin_dir::unknown_security_setting;
+use super::bin_dir::{successor_bin_dir, unknown_security_setting};
 use super::directories;
 use crate::config;
 use crate::os::account::Account;
@@ -77,6 +77,18 @@ pub fn server_of(config: &Postgresql, state_dir: &Path) -> Result<Server, Proble
         state_dir: own,
         held: PostmasterTracker::with_state_dir(state_dir),
     })
+}
+
+/// Like [`server_of`], but accepts newer binaries if those of the data's version are missing. The
+/// inspection reports that they cannot start the data, and selects the right ones once these exist.
+pub(crate) fn server_at_start(config: &Postgresql, state_dir: &Path) -> Result<Server, Problem> {
+    let Some(dir) = successor_bin_dir(config) else { return server_of(config, state_dir) };
+    tracing::warn!(
+        "the binaries of the data's version are not installed; those in {} can replace the data \
+         after a major upgrade, but cannot start it",
+        dir.display()
+    );
+    server_of(&Postgresql { bin_dir: Some(dir), ..config.clone() }, state_dir)
 }
 
 /// Returns the connection to the local server, derived from the configuration file only.

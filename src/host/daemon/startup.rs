@@ -9,7 +9,7 @@ use actix::Addr;
 use tokio::sync::{mpsc, watch};
 
 use super::outdated_state;
-use crate::config::local_member::server_of;
+use crate::config::local_member::server_at_start;
 use crate::config::{directories, examine_node};
 use crate::consensus::{AskOverRest, Consensus, NodeRequest};
 use crate::consensus::{start, state_dir_advice};
@@ -67,7 +67,7 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
 pub(super) async fn build_node(node_config: NodeConfig) -> Result<Built, Problem> {
     let config = node_config.released.clone();
     let state_dir = make_state_dir(&config.raft.data_dir)?;
-    let server = config.postgresql.as_ref().map(|p| server_of(p, &state_dir)).transpose()?;
+    let server = config.postgresql.as_ref().map(|p| server_at_start(p, &state_dir)).transpose()?;
     if let Some(server) = &server {
         // A restore may have filled the disk.
         server.release_spare_space();

@@ -15,6 +15,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
 use crate::postgres::conf::validate::{Scope, Subject};
+use crate::postgres::upgrade::unlogged;
 use former_archive::RESTORE_COMMAND;
 use overrides::{log_overrides, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
@@ -150,6 +151,7 @@ async fn files_in_role(
     omit_refused(&mut recovery, &verdict, &[Kind::Recovery, Kind::StandbyCluster]);
     adjust_restore_command(context, server, standby, &control, &mut recovery)?;
     keep_delay_instead_of_target(context, server, &settings, &mut recovery)?;
+    unlogged::restore_at_promotion(server, &control, &mut recovery)?;
     let include = base.map_or_else(|| server.conf().base_conf(), |path| path.display().to_string());
     Ok(ConfFiles {
         postgresql_conf: Some(

@@ -24,13 +24,16 @@ const NOT_LOCAL: &str = "PG_VERSION base global pg_commit_ts pg_dynshmem pg_logi
     tablespace_map.old current_logfiles postmaster.opts postmaster.pid standby.signal \
     recovery.signal promote logrotate core lost+found analyze_new_cluster.sh \
     delete_old_cluster.sh pg_upgrade_output.d reindex_hash.sql update_extensions.sql \
-    surus.copy surus.disk surus_recovery_hba.conf surus_restore.json surus_upgrade_hba.conf";
+    surus.copy surus.disk surus_recovery_hba.conf surus_restore.json surus_unlogged \
+    surus_upgrade_hba.conf";
 /// The name prefixes of temporary files and of sockets.
 const NOT_LOCAL_PREFIXES: [&str; 3] = [".surus-", ".s.PGSQL.", "pgsql_tmp"];
 /// The defaults of `ssl_cert_file` and `ssl_key_file`.
 const TLS_DEFAULTS: [&str; 2] = ["server.crt", "server.key"];
-/// Larger files, such as logs, are hard-linked, which takes neither time nor disk space.
+/// Larger files are hard-linked, which takes neither time nor disk space.
 const COPY_BYTES_MAX: u64 = 1 << 20;
+/// The extensions of log files, which are hard-linked because there may be thousands.
+const LOG_EXTENSIONS: [&str; 4] = ["log", "csv", "json", "gz"];
 
 /// Returns the names of all entries of the data directory `dir` that belong neither to PostgreSQL
 /// nor to Surus. They include dot files, logs and the files of extensions.
@@ -134,6 +137,8 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         meta => meta?,
     };
+    let is_log = from.extension().is_some_and(|end| LOG_EXTENSIONS.iter().any(|it| end == *it));
+    let is_linked = is_log || meta.len() > COPY_BYTES_MAX;
     if meta.is_symlink() {
         return std::os::unix::fs::symlink(fs::read_link(from)?, to);
     } else if meta.is_dir() {
@@ -145,7 +150,7 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
         // The owner needs write access in order to move or delete the copy.
         let mode = meta.mode() | 0o700;
         fs::set_permissions(to, Permissions::from_mode(mode))?;
-    } else if !meta.is_file() || meta.len() > COPY_BYTES_MAX && fs::hard_link(from, to).is_ok() {
+    } else if !meta.is_file() || is_linked && fs::hard_link(from, to).is_ok() {
         return Ok(());
     } else {
         fs::copy(from, to)?;

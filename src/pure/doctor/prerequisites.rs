@@ -1,6 +1,8 @@
 //! Findings about host prerequisites that are needed only during a failover or switchover.
 //!
 //! `surus validate` and the daemon's start-up report the same findings as `doctor`.
+pub mod debian_registration;
+
 use std::path::Path;
 
 use super::{Finding, Severity, warning};

@@ -1,12 +1,17 @@
 //! Major upgrades to the newest PostgreSQL, from the version under test.
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
 use super::fixture::{self, Tool, assert_no_leftovers, assert_replicas_match, ctl, progress, run};
 use crate::admin::pooler::{Pooler, without_errors};
+use crate::disk;
 use crate::harness::cluster::{Cluster, Spec, bin_dir, major_version, wait_until};
+use crate::harness::process;
+use crate::ports::free_ports;
 use crate::prerequisite::require;
+use crate::provision::origin::{Origin, as_postgres};
 
 /// Returns the directory that has each version's binaries under its number, and the new version.
 pub fn link_versions(cluster: &Cluster) -> Option<(PathBuf, u32)> {
@@ -16,7 +21,7 @@ pub fn link_versions(cluster: &Cluster) -> Option<(PathBuf, u32)> {
     let found = named.into_iter().chain(places).find(|dir| dir.join("pg_upgrade").exists());
     let found = require("postgresql-18", found.ok_or("set SURUS_NEW_BIN_DIR to its binaries"))?;
     let dir = cluster.root().join("versions");
-    std::fs::create_dir(&dir).expect("create the directory");
+    fs::create_dir(&dir).expect("create the directory");
     let link = |to: &Path, major: u32| std::os::unix::fs::symlink(to, dir.join(major.to_string()));
     link(&bin_dir()?, old).expect("link the old binaries");
     (old < new)
@@ -39,12 +44,29 @@ fn version(cluster: &Cluster, k: usize) -> u32 {
     number.parse::<u32>().expect("a number") / 10_000
 }
 
+fn create_unlogged(cluster: &Cluster, k: usize, tablespace: &str) {
+    let create = format!(
+        "CREATE UNLOGGED TABLE carts (id serial PRIMARY KEY) TABLESPACE {tablespace}; \
+         INSERT INTO carts SELECT FROM generate_series(1, 1000)"
+    );
+    run(cluster, k, &create);
+}
+
+/// Checks the rows, the index and the sequence, which is unlogged from version 15 on.
+#[track_caller]
+fn assert_unlogged_is_kept(cluster: &Cluster, k: usize) {
+    let query = "SELECT count(*) || ' ' || (nextval('carts_id_seq') > 1000) FROM carts";
+    assert_eq!(cluster.nodes[k].sql(query).as_deref(), Some("1000 true"));
+    let insert = "INSERT INTO carts VALUES (7) ON CONFLICT DO NOTHING RETURNING id::text";
+    assert_eq!(cluster.nodes[k].column(insert), Some(Vec::new()), "the index has the key");
+}
+
 /// Gives the reserve a history file of the upgraded data, as its restore_command does if its server
 /// still runs when the new primary is promoted.
 fn fetch_new_history(cluster: &Cluster, leader: usize, reserve: usize) {
     let name = format!("{:08X}.history", cluster.timeline(leader));
     let fetched = cluster.nodes[reserve].data().join("pg_wal").join(name);
-    std::fs::write(&fetched, "1\t0/1000000\tno recovery target specified\n").expect("written");
+    fs::write(&fetched, "1\t0/1000000\tno recovery target specified\n").expect("written");
     cluster.chown_to_daemon_user(&fetched);
 }
 
@@ -72,6 +94,7 @@ fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
     let partitioned = "CREATE TABLE parted (id int) PARTITION BY LIST (id); \
         CREATE TABLE part PARTITION OF parted DEFAULT; INSERT INTO parted VALUES (1)";
     run(&cluster, leader, partitioned);
+    create_unlogged(&cluster, leader, "space");
 
     let output = upgrade(&cluster, leader, 1, &["--to", &to]);
     assert_eq!(output.matches(&format!("bin_dir: {}/{{major}}", versions.display())).count(), 3);
@@ -79,6 +102,7 @@ fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
     ctl(&cluster, leader, 0, &["reload", "e2e", "--force"]);
     let output = upgrade(&cluster, leader, 1, &["--to", &to, "--dry-run"]);
     assert!(output.contains("reg*") && output.contains("public.stale.at"), "{output}");
+    assert!(output.contains("unlogged") && output.contains("(public.carts"), "{output}");
     run(&cluster, leader, "DROP TABLE stale");
     assert!(upgrade(&cluster, leader, 1, &["--to", &old.to_string()]).contains("higher version"));
 
@@ -87,6 +111,8 @@ fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
     });
     assert_eq!((cluster.writable(), version(&cluster, leader)), (Some(leader), new));
     cluster.assert_has_rows(leader, &rows);
+    assert_unlogged_is_kept(&cluster, leader);
+    assert_eq!(cluster.nodes[leader].sql("SHOW max_connections").as_deref(), Some("40"));
     let name = progress(&cluster, leader)["reserve"].clone();
     let reserve = cluster.nodes.iter().position(|node| name == node.name).expect("a reserve");
     run(&cluster, leader, "UPDATE kept SET text = 'new' WHERE id % 5000 = 0");
@@ -139,6 +165,35 @@ fn assert_obstacles_are_reported_together(cluster: &Cluster, leader: usize, to: 
     assert!(progress(cluster, leader).is_null());
 }
 
+/// Makes the leader subscribe to the table `orders` of a new server, and creates a disabled
+/// subscription.
+fn subscribe(cluster: &Cluster, leader: usize) -> Option<Origin> {
+    let publisher = Origin::archiving(free_ports(1)[0], "true", "wal_level = logical")?;
+    let create = "CREATE TABLE orders (id int)";
+    publisher.start();
+    publisher.sql(&format!("{create}; CREATE PUBLICATION shop FOR TABLE orders"));
+    let source = format!("CONNECTION 'host=127.0.0.1 port={} user=postgres'", publisher.port);
+    run(cluster, leader, create);
+    for (name, option) in [("\"From shop\"", "slot_name = shop"), ("idle", "connect = off")] {
+        let create =
+            format!("CREATE SUBSCRIPTION {name} {source} PUBLICATION shop WITH ({option})");
+        run(cluster, leader, &create);
+    }
+    wait_until("the initial copy", 60, || {
+        let state = "SELECT srsubstate::text FROM pg_subscription_rel";
+        cluster.nodes[leader].sql(state).as_deref() == Some("r")
+    });
+    publisher.sql("INSERT INTO orders VALUES (1)");
+    wait_for_orders(cluster, leader, "1");
+    Some(publisher)
+}
+
+#[track_caller]
+fn wait_for_orders(cluster: &Cluster, k: usize, wanted: &str) {
+    let query = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders";
+    wait_until("the orders", 60, || cluster.nodes[k].sql(query).as_deref() == Some(wanted));
+}
+
 /// Spec: UPG-2, UPG-4.
 #[test]
 fn failure_or_crash_before_switch_keeps_old_version_and_crash_after_it_completes() {
@@ -176,8 +231,10 @@ fn failure_or_crash_before_switch_keeps_old_version_and_crash_after_it_completes
     );
     let output = upgrade(&cluster, leader, 1, &["--to", &to, "--dry-run"]);
     assert!(output.contains("cannot restore the schema") && output.contains("no Unix socket"));
+    create_unlogged(&cluster, leader, "pg_default");
     request(&cluster);
     assert_canceled(&cluster);
+    assert_unlogged_is_kept(&cluster, leader);
     assert!(progress(&cluster, leader)["problem"].to_string().contains("gone"));
     run(&cluster, leader, "DROP FUNCTION gone");
 
@@ -200,4 +257,123 @@ fn failure_or_crash_before_switch_keeps_old_version_and_crash_after_it_completes
     upgrade(&cluster, leader, 0, &["--finish"]);
     assert_replicas_match(&cluster, leader, None);
     assert_no_leftovers(&cluster);
+}
+
+/// File systems in memory for the data and the WAL of each node. They are unmounted on drop.
+struct Volumes(Vec<PathBuf>);
+
+impl Volumes {
+    fn mount(cluster: &Cluster) -> Result<Volumes, String> {
+        disk::unshare_mounts()?;
+        let mut volumes = Volumes(Vec::new());
+        for (k, node) in cluster.nodes.iter().enumerate() {
+            let wal = node.dir.join("wal");
+            for dir in [node.data(), wal.clone()] {
+                fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
+                let options = ["-t", "tmpfs", "-o", "size=250m,mode=700", "none", disk::text(&dir)];
+                disk::run("mount", &options)?;
+                cluster.chown_to_daemon_user(&dir);
+                volumes.0.push(dir);
+            }
+            let file = json!({
+                "bootstrap": {"initdb": [{"waldir": wal}, "no-sync"]},
+                "postgresql": {
+                    "basebackup": [{"waldir": wal}, "no-sync"],
+                    "parameters": {"unix_socket_directories": node.dir},
+                },
+            });
+            cluster.edit(k, &file);
+        }
+        Ok(volumes)
+    }
+}
+
+impl Drop for Volumes {
+    fn drop(&mut self) {
+        for dir in &self.0 {
+            dir.parent().into_iter().for_each(process::kill_all);
+            disk::run("umount", &["-l", disk::text(dir)]).ok();
+        }
+    }
+}
+
+/// Runs a shell command in the data directory, as its owner.
+fn in_data_dir(cluster: &Cluster, k: usize, command: &str) -> String {
+    let command = format!("cd {} && {command}", cluster.nodes[k].data().display());
+    as_postgres("sh", &["-c", &command])
+}
+
+/// Checks that neither the dry run nor a direct request lets the primary stop.
+fn assert_refused_while_running(cluster: &Cluster, leader: usize, new: u32, cause: &str) {
+    let postmaster = cluster.nodes[leader].postmaster();
+    let output = upgrade(cluster, leader, 1, &["--to", &new.to_string(), "--dry-run"]);
+    assert!(output.contains(cause), "{output}");
+    let (earlier, body) = (progress(cluster, leader), json!({"action": "upgrade", "to": new}));
+    crate::harness::http::post(&cluster.nodes[leader].rest(), "/cutover", &body.to_string());
+    wait_until("the end of the upgrade", 120, || {
+        let now = progress(cluster, leader);
+        now["id"] != earlier["id"] && now["state"] == "canceled"
+    });
+    let problem = progress(cluster, leader)["problem"].to_string();
+    assert!(problem.contains(cause), "{problem}");
+    assert_eq!(
+        (cluster.wait_settled(60), cluster.nodes[leader].postmaster()),
+        (leader, postmaster)
+    );
+}
+
+#[test]
+fn mount_points_local_files_and_subscriptions_are_kept() {
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..Spec::steady() }) else { return };
+    let Some((versions, new)) = link_versions(&cluster) else { return };
+    let Some(_volumes) = require("root", Volumes::mount(&cluster)) else { return };
+    let old = major_version().expect("a version").to_string();
+    use_versions(&cluster, &versions, &old);
+    cluster.numbers().into_iter().for_each(|k| cluster.start(k));
+    let leader = cluster.wait_settled(120);
+    let reserve = 1 - leader;
+    use_versions(&cluster, &versions, "{major}");
+    ctl(&cluster, leader, 0, &["reload", "e2e", "--force"]);
+    let Some(publisher) = subscribe(&cluster, leader) else { return };
+    create_unlogged(&cluster, leader, "pg_default");
+    let edit = |command: &str| in_data_dir(&cluster, leader, command);
+    edit("mkdir base.d && echo \"work_mem = '7MB'\" > base.d/a.conf && echo app > global_users");
+    edit("echo \"include_dir 'base.d'\" >> postgresql.base.conf");
+    edit("echo 'host all @global_users ::1/128 reject' >> pg_hba.conf");
+    edit("echo stale > update_extensions.sql");
+
+    edit("echo 'hostssl all all ::1/128 md5 clientcert=1' >> pg_hba.conf");
+    assert_refused_while_running(&cluster, leader, new, "clientcert");
+    edit("sed -i /clientcert=1/d pg_hba.conf");
+    // There is enough space for the work to begin, but not for initdb to finish.
+    edit("fallocate -l $(($(df -B1 --output=avail . | tail -1) - 40000000)) filler");
+    assert_refused_while_running(&cluster, leader, new, "not enough disk space");
+    edit("rm filler");
+
+    let output = upgrade(&cluster, leader, 0, &["--to", &new.to_string()]);
+    assert!(output.contains("subscription \"From shop\""), "{output}");
+    publisher.sql("INSERT INTO orders VALUES (2)");
+    wait_for_orders(&cluster, leader, "1 2");
+    let state = "SELECT string_agg(subname, ' ') || ' ' || current_setting('work_mem') \
+        FROM pg_subscription WHERE subenabled";
+    assert_eq!(cluster.nodes[leader].sql(state).as_deref(), Some("From shop 7MB"));
+    assert_unlogged_is_kept(&cluster, leader);
+    assert_eq!(
+        edit("grep -s stale update_extensions.sql; grep -c @global_users pg_hba.conf"),
+        "1\n"
+    );
+
+    // The reserve needs no old binaries in order to replace its data.
+    cluster.nodes[reserve].stop(60);
+    fs::remove_file(versions.join(old)).expect("unlink the old binaries");
+    cluster.start(reserve);
+    upgrade(&cluster, leader, 0, &["--finish"]);
+    assert_eq!((cluster.wait_settled(120), version(&cluster, reserve)), (leader, new));
+    wait_for_orders(&cluster, reserve, "1 2");
+    for node in &cluster.nodes {
+        assert_eq!(fs::read_link(node.data().join("pg_wal")).ok(), Some(node.dir.join("wal")));
+    }
+    wait_until("the old files to be deleted", 30, || {
+        in_data_dir(&cluster, leader, "find . ../wal -name '*upgrade-*'").is_empty()
+    });
 }

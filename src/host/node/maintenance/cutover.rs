@@ -69,8 +69,7 @@ async fn stage(context: &NodeContext, record: &Cutover, job: &Upgrade) -> Result
         NewCluster::of(server.clone(), (job.to, bin_dir_of(&own, job.to).await?), suffix.clone())
             .await?;
     let staging = async {
-        new.initialize().await?;
-        new.check_with_pg_upgrade().await?;
+        new.prepare().await?;
         Ok(Step::Staged { system_identifier: new.system_identifier().await? })
     };
     let cancellation = async {

@@ -1,5 +1,6 @@
 //! The steps of a major upgrade on the leader, and the reuse of a replica's old data.
 use std::rc::Rc;
+use std::time::Duration;
 
 use surus_pure::cluster::cutover::{Step, Upgrade};
 use surus_pure::node::cutover_files::Goal;
@@ -16,6 +17,9 @@ use crate::operations::inspect;
 use crate::postgres::Server;
 use crate::postgres::upgrade::replica::SourceVersion;
 use crate::postgres::upgrade::{NewCluster, new_suffix};
+
+/// The time after which an interrupted upgrade's old server is stopped immediately.
+const FAST_STOP_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn convert(
     context: &Rc<NodeContext>,
@@ -48,7 +52,8 @@ pub(super) async fn revert(
     let server = context.server()?;
     server.kill_orphaned_commands().await?;
     if server.runs_for_pg_upgrade().await? {
-        server.stop(StopMode::Immediate, None).await?;
+        // After an immediate shutdown, recovery would reset the unlogged tables.
+        server.stop(StopMode::Fast, Some(FAST_STOP_MAX)).await?;
     }
     arrange(context, (&part.job, part.id), Goal::Revert).await?;
     server.enable_control_file().await?;

@@ -222,7 +222,11 @@ fn destination_in_use(
 }
 
 /// Creates a directory to rename the entries of `dir` into, next to `dir` or else inside it.
-fn create_destination(files: Files<'_>, dir: &Path, tail: &str) -> Result<PathBuf, Problem> {
+pub(crate) fn create_destination(
+    files: Files<'_>,
+    dir: &Path,
+    tail: &str,
+) -> Result<PathBuf, Problem> {
     if let Some(started) = destination_in_use(files, dir, tail)? {
         return Ok(started);
     }

@@ -1,6 +1,6 @@
-//! Finds the obstacles to a major upgrade on one member, while its server keeps running.
-use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+//! Finds the obstacles and the side effects of a major upgrade on one member, while its server
+//! keeps running.
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Serialize;
@@ -8,10 +8,12 @@ use surus_pure::postgres::version::MANAGED;
 use surus_pure::problem::{Problem, ResultExt, problem};
 use tokio::sync::Mutex;
 
-use super::{NewCluster, PORT, settings};
+use super::isolated::{column, session};
+use super::subscriptions::COPYING_QUERY;
+use super::{NewCluster, debian, settings};
+use crate::postgres::Server;
 use crate::postgres::datadir::external_dirs::external_dirs;
 use crate::postgres::provision::initdb::script_dsn;
-use crate::postgres::{Server, TOOL_TIMEOUT};
 
 /// The suffix of the scratch data directory.
 const SCRATCH: &str = "upgrade-check";
@@ -22,7 +24,8 @@ const PRIMARY_QUERY: &str = "\
     SELECT pg_catalog.format('the transaction %L is prepared; commit it or roll it back', gid) \
     FROM pg_catalog.pg_prepared_xacts \
     UNION ALL SELECT pg_catalog.format(CASE WHEN version < 170000 \
-        THEN 'pg_upgrade keeps logical slots only from version 17 on; drop the slot %s' \
+        THEN 'pg_upgrade keeps logical slots only from version 17 on; drop the slot %s, \
+        and resynchronize its subscriber after the upgrade' \
         ELSE 'the logical slot %s has no consumer that could read its last changes; start the \
         consumer or drop the slot' END, slot_name) \
     FROM pg_catalog.pg_replication_slots, \
@@ -33,6 +36,25 @@ const PRIMARY_QUERY: &str = "\
     WHERE pg_catalog.current_setting('server_version_num')::int BETWEEN 170000 AND 170005 \
         AND pg_catalog.current_setting('max_slot_wal_keep_size') <> '-1'";
 
+/// Each row is a warning about the cluster.
+const ORIGINS_QUERY: &str = "SELECT format('pg_upgrade does not keep the replication origin %s; \
+        create it again, and let its consumer resynchronize', roname) \
+    FROM pg_replication_origin WHERE roname !~ '^pg_[0-9_]+$'";
+
+const DATABASES_QUERY: &str =
+    "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1";
+
+/// Each row names objects of the current database that an undo would damage.
+const UNDO_QUERY: &str = "SELECT format('the subscription %I in database %I is kept; after an \
+        --undo, it lacks what it has received since the upgrade, and must be created again', \
+        subname, datname) \
+    FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database() \
+    UNION ALL SELECT format('the unlogged tables and sequences in database %I (%s%s) are kept, \
+        but an --undo resets them; to prevent that, make them logged first', current_database(), \
+        array_to_string((array_agg(oid::regclass ORDER BY relkind <> 'r', oid))[1:5], ', '), \
+        CASE WHEN count(*) > 5 THEN format(' and %s more', count(*) - 5) END) \
+    FROM pg_class WHERE relpersistence = 'u' AND relkind IN ('r', 'S') HAVING count(*) > 0";
+
 const NO_SOCKET: &str = "`pg_upgrade --check` was not run, because the server has no Unix socket; \
     pg_upgrade makes these checks after the primary has stopped";
 
@@ -41,7 +63,8 @@ const NO_SOCKET: &str = "`pg_upgrade --check` was not run, because the server ha
 pub(crate) struct Findings {
     /// Every reason why the upgrade would fail.
     obstacles: Vec<Problem>,
-    warnings: Vec<&'static str>,
+    /// What the upgrade or its undo would lose or endanger.
+    warnings: Vec<String>,
 }
 
 impl From<Problem> for Findings {
@@ -59,114 +82,101 @@ pub(crate) async fn check(
 ) -> Findings {
     static SCRATCH_DIR: Mutex<()> = Mutex::const_new(());
     let _exclusive = SCRATCH_DIR.lock().await;
-    let (is_primary, mut found) = match of_server(&server).await {
-        Ok((is_primary, obstacles)) => (is_primary, Findings { obstacles, ..Findings::default() }),
+    let mut found = Findings::default();
+    let is_primary = match of_server(&server, &mut found).await {
+        Ok(is_primary) => is_primary,
         Err(problem) => return problem!("could not check the server: {problem}").into(),
     };
+    let paths = (Path::new(debian::CONF_ROOT), server.data_dir.as_path());
+    if let Some(it) = debian::other_version(server.files(), paths, major) {
+        found.warnings.push(format!("{}; {}", it.danger(major), it.remedy()));
+    }
     if !MANAGED.contains(&major) {
         found.obstacles.push(problem!("this version of Surus does not support PostgreSQL {major}"));
     }
     match async { NewCluster::of(server, (major, bin_dir?), SCRATCH.into()).await }.await {
         Err(problem) => found.obstacles.push(problem),
         Ok(scratch) => {
-            scratch.try_upgrade(is_primary, &mut found).await;
+            let tried =
+                scratch.unless_disk_fills(scratch.try_upgrade(is_primary, &mut found)).await;
+            found.obstacles.extend(tried.err());
             found.obstacles.extend(scratch.discard().await.err());
         }
     }
     found
 }
 
-/// Returns whether the server is the primary, and the obstacles that need no new binaries.
-async fn of_server(server: &Server) -> Result<(bool, Vec<Problem>), Problem> {
-    let session = server.session("Surus upgrade").await?;
-    if session.value("SELECT pg_catalog.pg_is_in_recovery()").await?.as_deref() != Some("f") {
-        return Ok((false, Vec::new()));
+/// Adds the findings that need no new binaries. Returns true if the server is the primary.
+async fn of_server(server: &Server, found: &mut Findings) -> Result<bool, Problem> {
+    let to = &server.connection;
+    let first = session(to, &to.database).await?;
+    if first.value("SELECT pg_catalog.pg_is_in_recovery()").await?.as_deref() != Some("f") {
+        return Ok(false);
     }
-    let rows = session.rows(PRIMARY_QUERY).await?;
-    let mut found: Vec<Problem> = rows.iter().filter_map(|row| Some(row.get(0)?.into())).collect();
-    let (user, superuser) = (&server.connection.user, settings::read(server).await?.superuser);
+    let mut obstacles = column(&first, PRIMARY_QUERY).await?;
+    found.warnings.extend(column(&first, ORIGINS_QUERY).await?);
+    // Without a replica there is no reserve, and no undo.
+    let can_undo = !first.rows("SELECT 1 FROM pg_stat_replication").await?.is_empty();
+    for database in column(&first, DATABASES_QUERY).await? {
+        let session = session(to, &database).await?;
+        obstacles.extend(column(&session, COPYING_QUERY).await?);
+        if can_undo {
+            found.warnings.extend(column(&session, UNDO_QUERY).await?);
+        }
+    }
+    found.obstacles.extend(obstacles.into_iter().map(Problem::from));
+    let (user, superuser) = (&to.user, settings::read(server).await?.superuser);
     if *user != superuser {
-        found.push(problem!(
+        found.obstacles.push(problem!(
             "pg_upgrade must connect as {superuser}, but Surus's superuser is {user}; change \
              postgresql.authentication.superuser"
         ));
     }
-    let (files, real) = (server.files(), server.data_dir().await?);
-    let device =
-        |dir| files.at(dir, || std::fs::metadata(dir)).map(|it| it.dev()).context(real.display());
-    if device(&real)? != device(real.parent().unwrap_or(&real))? {
-        found.push(problem!(
-            "{} is a mount point, so its files cannot be linked into a sibling directory; move \
-             the data into a subdirectory",
-            real.display()
-        ));
+    found.obstacles.extend(check_layout(server).await.err());
+    Ok(true)
+}
+
+/// Checks that the primary's data directory can be exchanged, which happens after the switch.
+pub(super) async fn check_layout(server: &Server) -> Result<(), Problem> {
+    let real = server.data_dir().await?;
+    let linked = external_dirs(server.files(), &real, None)?.into_iter().map(|dir| dir.target);
+    let mut inside: Vec<PathBuf> = linked.filter(|dir| dir.starts_with(&real)).collect();
+    inside.extend(server.data().mounts_inside()?);
+    if inside.is_empty() {
+        return server.ensure_exclusive().await;
     }
-    let outside = external_dirs(files, &real, None)?;
-    found.extend(outside.iter().filter(|it| it.target.starts_with(&real)).map(|it| {
-        problem!("{} is inside the data directory; move it elsewhere", it.target.display())
-    }));
-    Ok((true, found))
+    let names: Vec<String> = inside.iter().map(|dir| dir.display().to_string()).collect();
+    Err(problem!(
+        "a tablespace, WAL directory or mount point is inside the data directory: {}; move it \
+         elsewhere, and link to it",
+        names.join(", ")
+    ))
 }
 
 impl NewCluster {
-    async fn try_upgrade(&self, is_primary: bool, found: &mut Findings) {
-        if let Err(problem) = self.initialize().await {
-            return found.obstacles.push(problem);
-        }
-        found.obstacles.extend(self.check_parameters().await.err());
+    async fn try_upgrade(&self, is_primary: bool, found: &mut Findings) -> Result<(), Problem> {
+        self.initialize().await?;
+        found.obstacles.extend(self.check_configuration().await.err());
         if is_primary {
             match self.check_with_pg_upgrade().await {
-                Ok(has_run) => found.warnings.extend((!has_run).then_some(NO_SOCKET)),
+                Ok(has_run) => found.warnings.extend((!has_run).then(|| NO_SOCKET.to_owned())),
                 Err(problem) => found.obstacles.push(problem),
             }
         }
-        found.obstacles.extend(self.restore_schema().await.err());
-    }
-
-    /// Checks that the new version reads the old configuration files.
-    async fn check_parameters(&self) -> Result<(), Problem> {
-        let (files, name) = (self.old.files(), "postgresql.auto.conf");
-        let auto = self.new.data_dir.join(name);
-        files.write(&auto, &files.read(&self.old.data_dir.join(name))?.unwrap_or_default())?;
-        let program = self.new.tool("postgres").args(["-C", "port", "-D"]).arg(&self.new.data_dir);
-        let output = program
-            .arg(format!("--config_file={}", self.old.conf().conf_file().display()))
-            .arg(format!("--data_directory={}", self.new.data_dir.display()))
-            .timeout(TOOL_TIMEOUT)
-            .run_any(&mut |_, _| true)
-            .await?;
-        files.write(&auto, "")?;
-        let messages = output.tail.iter().filter_map(|line| Some(line.split_once(":  ")?.1));
-        let messages: Vec<&str> = messages.filter(|it| !it.ends_with("contains errors")).collect();
-        match (output.code, messages.is_empty()) {
-            (0, _) => Ok(()),
-            (_, true) => Err(output.failure("postgres")),
-            (_, false) => {
-                Err(problem!("the new version rejects a setting: {}", messages.join("; ")))
-            }
-        }
+        self.restore_schema().await
     }
 
     /// Restores the schema as pg_upgrade would. `pg_upgrade --check` misses some causes that make
     /// this step fail, such as a catalog change in a later minor version of the old server.
     async fn restore_schema(&self) -> Result<(), Problem> {
-        let (dir, new) = (&self.new.data_dir, &self.new);
-        let (dump, log) = (dir.join("schema.sql"), dir.join("server.log"));
+        let (dump, new) = (self.new.data_dir.join("schema.sql"), &self.new);
         let dsn = script_dsn(&self.old.script_connection().await?);
         let pg_dumpall = self.with_password(new.tool("pg_dumpall")).args(["--dbname", &dsn]);
         let options =
             ["--binary-upgrade", "--schema-only", "--no-tablespaces", "--no-role-passwords"];
         let pg_dumpall = pg_dumpall.args(options).args(["--quote-all-identifiers", "--no-sync"]);
         pg_dumpall.arg("--file").arg(&dump).timeout(DUMP_TIMEOUT).run().await?;
-        // The server resolves the socket directory in its data directory.
-        let options = format!("-b -F -p {PORT} -c listen_addresses= -k .");
-        let pg_ctl = new.tool("pg_ctl").args(["start", "--wait", "-o", &options, "-D"]).arg(dir);
-        if let Err(problem) = pg_ctl.arg("--log").arg(&log).allow_background_processes().run().await
-        {
-            let causes = self.report(&log).join("; ");
-            let cause = if causes.is_empty() { problem } else { causes.into() };
-            return Err(problem!("the new version does not start: {cause}"));
-        }
+        self.start(new, &["-F".into()]).await.context("the new version does not start")?;
         let psql = new.tool("psql").args(["-Xq", "-v", "ON_ERROR_STOP=1", "-o", "/dev/null"]);
         let psql = psql.arg("--dbname").arg(script_dsn(&new.connection)).arg("--file").arg(&dump);
         let restored = psql.timeout(DUMP_TIMEOUT).run().await;

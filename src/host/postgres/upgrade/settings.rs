@@ -15,7 +15,8 @@ const QUERY: &str = "SELECT pg_catalog.json_build_object(\
     'segment_bytes', pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size')), \
     'parameters', (SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings \
         WHERE name IN ('shared_preload_libraries', 'dynamic_library_path', 'wal_level', \
-        'max_locks_per_transaction', 'max_replication_slots', 'max_worker_processes'))) \
+        'max_locks_per_transaction', 'max_replication_slots', 'max_worker_processes', \
+        'max_connections', 'max_wal_senders', 'max_prepared_transactions'))) \
     FROM pg_catalog.pg_database d WHERE datname = 'template0'";
 
 #[derive(Deserialize)]
@@ -27,7 +28,8 @@ pub(super) struct Settings {
     has_checksums: bool,
     has_group_access: bool,
     segment_bytes: u64,
-    /// The parameters that a server needs in order to restore the schema.
+    /// The parameters that a server needs in order to restore the schema, and those that the
+    /// control file records as lower bounds for a standby.
     parameters: Parameters,
 }
 

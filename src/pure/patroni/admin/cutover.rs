@@ -4,6 +4,7 @@ mod copies;
 pub mod losses;
 mod plan;
 mod request;
+mod upgrade_plan;
 
 use copies::SecondCopy;
 use request::{Action, RestoreRequest};

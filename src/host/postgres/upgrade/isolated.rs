@@ -1,0 +1,74 @@
+//! Runs the old or the new cluster in binary upgrade mode, with only a private Unix socket.
+use std::time::Duration;
+
+use surus_pure::config::quote_word;
+use surus_pure::problem::{Problem, problem};
+
+use super::{NewCluster, PORT};
+use crate::log::redact::redact;
+use crate::postgres::client::session::Session;
+use crate::postgres::{Connection, Server};
+
+const LOG_FILE: &str = "surus_upgrade.log";
+/// The most lines of the server's log that an error quotes.
+const LOG_LINES_MAX: usize = 8;
+/// The parts of the log lines that every start has.
+const ROUTINE: [&str; 3] = ["starting PostgreSQL", "listening on", "database system is shut down"];
+/// The timeout of a login or statement. These sessions only read or write catalogs.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(120);
+/// Before version 17, binary upgrade mode does not stop subscriptions from applying changes.
+pub(super) const NO_SUBSCRIPTIONS: &str = "--max_logical_replication_workers=0";
+
+impl NewCluster {
+    /// Starts `server` with additional `options`. An error quotes the server's log.
+    pub(super) async fn start(&self, server: &Server, options: &[String]) -> Result<(), Problem> {
+        let (files, log) = (server.files(), self.new.data_dir.join(LOG_FILE));
+        files.remove(&log)?;
+        let sockets = self.new.connection.host.replace('"', "\"\"");
+        let own = [
+            format!("-b -p {PORT} --listen_addresses= {NO_SUBSCRIPTIONS}"),
+            quote_word(&format!("--unix_socket_directories=\"{sockets}\"")),
+            "--unix_socket_permissions=0700 --synchronous_standby_names=".into(),
+            "--logging_collector=off --log_destination=stderr --log_min_messages=warning".into(),
+            "--lc_messages=C".into(),
+        ];
+        // pg_ctl passes the options to a shell.
+        let all: Vec<String> =
+            own.into_iter().chain(options.iter().map(|it| quote_word(it))).collect();
+        let pg_ctl = server.tool("pg_ctl").args(["start", "--wait", "-o", &all.join(" "), "-D"]);
+        let pg_ctl = pg_ctl.arg(&server.data_dir).arg("--log").arg(&log);
+        let Err(problem) = pg_ctl.allow_background_processes().run().await else { return Ok(()) };
+        let causes = causes(&files.read(&log).ok().flatten().unwrap_or_default());
+        // The operator must correct the original of a file, not its copy.
+        let [copy, original] = [&self.new, &self.old].map(|it| it.data_dir.to_string_lossy());
+        let causes = causes.replace(&*copy, &original);
+        Err(if causes.is_empty() { problem } else { causes.into() })
+    }
+
+    pub(super) async fn stop(&self, server: &Server) -> Result<(), Problem> {
+        let pg_ctl = server.tool("pg_ctl").args(["stop", "--wait", "--mode=fast", "-D"]);
+        pg_ctl.arg(&server.data_dir).run().await?;
+        server.files().remove(&self.new.data_dir.join(LOG_FILE))
+    }
+}
+
+/// Opens a session with another database of the same server.
+pub(super) async fn session(to: &Connection, database: &str) -> Result<Session, Problem> {
+    let to = Connection { database: database.to_owned(), ..to.clone() };
+    let opened = Session::open_patiently(&to, "Surus upgrade", SESSION_TIMEOUT).await;
+    opened.map_err(|refusal| problem!("database {database}: {}", Problem::from(refusal)))
+}
+
+/// Returns the first column of each row.
+pub(super) async fn column(session: &Session, query: &str) -> Result<Vec<String>, Problem> {
+    let rows = session.rows(query).await?;
+    Ok(rows.iter().filter_map(|row| row.get(0)).map(str::to_owned).collect())
+}
+
+/// Returns the last messages in the log of a server that did not start.
+fn causes(log: &str) -> String {
+    let messages = log.lines().filter_map(|line| Some(line.split_once(":  ")?.1));
+    let messages = messages.filter(|message| !ROUTINE.iter().any(|it| message.contains(it)));
+    let messages: Vec<String> = messages.filter_map(redact).collect();
+    messages[messages.len().saturating_sub(LOG_LINES_MAX)..].join("; ")
+}

@@ -1,0 +1,168 @@
+//! Keeps the contents of unlogged tables and sequences until the upgraded data is promoted.
+//!
+//! The data first starts as a standby, and recovery resets every unlogged relation. Each such file
+//! therefore gets a second hard link. A `recovery_end_command` links the files back, which happens
+//! after the reset and before any session can read them. If the command fails, PostgreSQL exits,
+//! and its next recovery resets all of them: a table is never paired with an empty index.
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use surus_pure::postgres::format::controldata::Control;
+use surus_pure::postgres::guc::settings::Parameters;
+use surus_pure::problem::{Problem, ResultExt};
+
+use crate::postgres::Server;
+use crate::postgres::datadir::remove::remove;
+
+/// The directory of the links in a database's directory. Backups skip names with this prefix.
+const LINKS: &str = "pgsql_tmp.unlogged";
+/// The file in the data directory that exists while the links are complete and unused.
+const MARKER: &str = "surus_unlogged";
+const END_COMMAND: &str = "recovery_end_command";
+
+/// Links the files of the unlogged relations of a cleanly stopped cluster. This call blocks.
+pub(super) fn keep(server: &Server) -> Result<(), Problem> {
+    let (files, mut has_any) = (server.files(), false);
+    for database in databases(server)? {
+        let all = files.entries(&database)?;
+        let (kept, links) = (unlogged_among(&all), database.join(LINKS));
+        if kept.is_empty() {
+            continue;
+        }
+        let link = || {
+            fs::create_dir(&links)?;
+            kept.iter().try_for_each(|name| fs::hard_link(database.join(name), links.join(name)))
+        };
+        files.at(&links, link).context(format_args!("could not create {}", links.display()))?;
+        files.sync_dir(&links)?;
+        files.sync_dir(&database)?;
+        has_any = true;
+    }
+    if has_any { files.write(&server.data_dir.join(MARKER), "") } else { Ok(()) }
+}
+
+/// Adds the command to a standby's `recovery` settings, if the links are waiting for it. Deletes
+/// links that a promotion has not used, because they are outdated. This call blocks.
+pub(crate) fn restore_at_promotion(
+    server: &Server,
+    control: &Control,
+    recovery: &mut Parameters,
+) -> Result<(), Problem> {
+    let (files, marker) = (server.files(), server.data_dir.join(MARKER));
+    if !files.exists(&marker)? {
+        return Ok(());
+    }
+    if control.state == "in production" {
+        tracing::warn!(
+            "the unlogged tables are empty, because the first promotion was interrupted"
+        );
+        databases(server)?.iter().try_for_each(|dir| remove(files, &dir.join(LINKS)))?;
+        return files.remove_durably(&marker);
+    }
+    if !recovery.is_empty() {
+        let command = recovery.entry(END_COMMAND.into()).or_default();
+        *command = format!("{} {command}", shell_command());
+    }
+    Ok(())
+}
+
+/// Returns the command, which can be repeated until it has deleted the marker. PostgreSQL ignores
+/// an exit status below 126.
+fn shell_command() -> String {
+    let dirs = format!("base/*/{LINKS} pg_tblspc/*/*/*/{LINKS}");
+    format!(
+        "if test -e {MARKER}; then for dir in {dirs}; do \
+         test ! -d $dir || (cd $dir && ln -f * .. && sync ..) || exit 126; done; \
+         rm {MARKER} && sync . || exit 126; rm -rf {dirs}; fi;"
+    )
+}
+
+/// Returns the cluster's directory of each database in each tablespace.
+fn databases(server: &Server) -> Result<Vec<PathBuf>, Problem> {
+    let (files, dir) = (server.files(), &server.data_dir);
+    let major = files.read(&dir.join("PG_VERSION"))?.unwrap_or_default();
+    let prefix = format!("PG_{}_", major.trim());
+    let mut spaces = vec![dir.join("base")];
+    for location in files.entries(&dir.join("pg_tblspc"))? {
+        let versions = files.entries(&location)?;
+        spaces.extend(versions.into_iter().filter(|it| name(it).starts_with(&prefix)));
+    }
+    let mut found = Vec::new();
+    for space in spaces {
+        let all = files.entries(&space)?;
+        found.extend(all.into_iter().filter(|it| name(it).parse::<u32>().is_ok()));
+    }
+    Ok(found)
+}
+
+/// Returns the names of the other files of each relation that has an initialization fork.
+fn unlogged_among(paths: &[PathBuf]) -> Vec<&str> {
+    let names = || paths.iter().map(|path| name(path));
+    let unlogged: BTreeSet<&str> = names().filter_map(|it| it.strip_suffix("_init")).collect();
+    let is_unlogged = |it: &&str| it.split(['_', '.']).next().is_some_and(|n| unlogged.contains(n));
+    names().filter(is_unlogged).filter(|it| !it.contains("_init")).collect()
+}
+
+fn name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    const UNLOGGED: [&str; 4] =
+        ["base/5/16400", "base/5/16400.1", "base/5/16400_vm", "pg_tblspc/7/PG_18_1/5/16500"];
+
+    /// Returns a server on which recovery has reset the unlogged relations.
+    fn recovered(dir: &Path) -> Server {
+        let server = Server::example(dir);
+        let others = ["base/5/16400_init", "base/5/164000", "pg_tblspc/7/PG_18_1/5/16500_init"];
+        for name in UNLOGGED.into_iter().chain(others) {
+            let path = server.data_dir.join(name);
+            fs::create_dir_all(path.parent().expect("a parent")).expect("mkdir");
+            fs::write(path, "rows").expect("written");
+        }
+        fs::write(server.data_dir.join("PG_VERSION"), "18\n").expect("written");
+        keep(&server).expect("the files are linked");
+        UNLOGGED.iter().for_each(|it| fs::remove_file(server.data_dir.join(it)).expect("removed"));
+        fs::write(server.data_dir.join(UNLOGGED[0]), "").expect("written");
+        server
+    }
+
+    fn end_command(server: &Server, state: &str) -> String {
+        let control = Control { state: state.into(), ..Control::default() };
+        let mut recovery = Parameters::from([(END_COMMAND.to_owned(), "touch own".to_owned())]);
+        restore_at_promotion(server, &control, &mut recovery).expect("the directory is readable");
+        recovery[END_COMMAND].clone()
+    }
+
+    #[test]
+    fn end_command_restores_files_once_and_runs_operators_command() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = recovered(dir.path());
+        let links = server.data_dir.join("base/5").join(LINKS);
+        assert_eq!(fs::read_dir(&links).expect("the links exist").count(), 3);
+        let command = end_command(&server, "in archive recovery");
+        let status =
+            Command::new("sh").args(["-c", &command]).current_dir(&server.data_dir).status();
+        assert!(status.expect("sh runs").success());
+        for name in UNLOGGED {
+            assert_eq!(fs::read_to_string(server.data_dir.join(name)).expect(name), "rows");
+        }
+        assert!(server.data_dir.join("own").exists() && !links.exists());
+        assert_eq!(end_command(&server, "in archive recovery"), "touch own");
+    }
+
+    #[test]
+    fn links_are_not_used_after_server_has_accepted_writes() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = recovered(dir.path());
+        assert_eq!(end_command(&server, "in production"), "touch own");
+        assert_eq!(end_command(&server, "in archive recovery"), "touch own");
+        assert!(!server.data_dir.join("base/5").join(LINKS).exists());
+    }
+}

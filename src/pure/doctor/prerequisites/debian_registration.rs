@@ -1,0 +1,35 @@
+//! Describes a Debian cluster through which the data of another major version would be deleted.
+use crate::doctor::{Finding, warning};
+
+/// A cluster in `/etc/postgresql`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Registration {
+    pub version: u32,
+    pub name: String,
+}
+
+impl Registration {
+    /// Returns the danger to data of version `major`.
+    pub fn danger(&self, major: u32) -> String {
+        let Registration { version, name } = self;
+        format!(
+            "Debian knows the data directory as the cluster {version}/{name}, so `pg_dropcluster \
+             {version} {name}` and `apt purge postgresql-{version}` would delete the data of \
+             PostgreSQL {major}"
+        )
+    }
+
+    /// Returns how to unregister the cluster. Debian's tools read only directories of versions.
+    pub fn remedy(&self) -> String {
+        let Registration { version, name } = self;
+        format!(
+            "stop this member's daemon, run `mv /etc/postgresql/{version}/{name} \
+             /etc/postgresql/surus-{name}`, change postgresql.config_dir if it names that \
+             directory, and start the daemon"
+        )
+    }
+
+    pub fn finding(&self, major: u32) -> Finding {
+        warning("debian_registration", self.danger(major), self.remedy())
+    }
+}
