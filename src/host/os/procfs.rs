@@ -128,9 +128,10 @@ pub(crate) fn interpret_read<T>(
     match found {
         Ok(found) => Ok(Some(found)),
         Err(error) if is_gone(&error) => Ok(None),
+        // The exit is checked last, because a foreign process may exit between the two checks.
         Err(error)
             if error.kind() == io::ErrorKind::PermissionDenied
-                && (has_exited(pid) || is_foreign(pid, file)) =>
+                && (is_foreign(pid, file) || has_exited(pid)) =>
         {
             Ok(None)
         }
