@@ -38,7 +38,7 @@ pub fn halt(message: &str) -> ! {
     tracing::error!(target: CRITICAL, "{message}");
     log::flush();
     arm_exit_alarm();
-    eprintln!("{message}");
+    log::print_error(message);
     std::process::exit(HALTED);
 }
 

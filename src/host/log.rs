@@ -1,5 +1,6 @@
 //! Logging with Patroni's levels, to stderr or to log files. A reload can change every setting.
 mod files;
+mod journal;
 mod line;
 mod queue;
 pub(crate) mod rate_limit;
@@ -26,6 +27,7 @@ use surus_pure::problem::{Problem, ResultExt};
 /// Environment variable that overrides the configured level with a per-target filter.
 const FILTER: &str = "SURUS_LOG";
 
+pub(crate) use journal::print_error;
 pub use line::CRITICAL;
 pub use queue::Queue;
 
@@ -105,7 +107,8 @@ fn filter(config: &Log) -> EnvFilter {
 }
 
 fn lines(config: &Log, output: Output) -> Lines {
-    fmt::layer().with_writer(output).with_ansi(false).event_format(Line::of(config)).boxed()
+    let line = Line::of(config).with_priority(config.dir.is_none() && journal::is_stderr());
+    fmt::layer().with_writer(output).with_ansi(false).event_format(line).boxed()
 }
 
 /// A handle to the current log destination.

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use tracing::Level;
 
+use surus_pure::cluster::failover::cause::Cause;
 use surus_pure::cluster::failover::phases::LeaderChange;
+use surus_pure::cluster::failover::previous::follows_planned_end;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::cluster::state::{ClusterState, Decision, FailoverRequest, Sync};
 use surus_pure::consensus::event::ConsensusEvent;
@@ -68,6 +70,16 @@ impl Batch<'_> {
         match command {
             LeaseOver { epoch, .. } | Release { epoch, .. } if epoch + 1 < latest => Level::DEBUG,
             Grant { epoch, .. } if *epoch < latest => Level::DEBUG,
+            // `status_log` warns if a planned change leaves the cluster without a primary.
+            Release { reason, .. } if Cause::of_reason(reason).0 == Cause::DaemonStopped => {
+                Level::INFO
+            }
+            Grant { decision, .. } if follows_planned_end(decision) => Level::INFO,
+            NobodyEligible { decision }
+                if self.is_news(decision) && follows_planned_end(decision) =>
+            {
+                Level::INFO
+            }
             Release { shutdown: None, hand_over_to: None, carried_out: false, .. }
             | LeaseOver { .. } => Level::WARN,
             Grant { epoch, .. } if self.is_failover(*epoch) => Level::WARN,

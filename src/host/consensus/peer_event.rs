@@ -28,6 +28,7 @@ impl Consensus {
             }
             PeerEvent::Down { raft_id, .. } => {
                 self.connected.retain(|_, id| *id != raft_id);
+                self.log_disconnection(raft_id);
                 self.handle_input(Input::Gone { id: raft_id });
             }
             PeerEvent::Refused { addr, reason, is_partner: true } => {
@@ -83,6 +84,17 @@ impl Consensus {
                 Err(reason) => self.log_dropped_message(from, &reason),
             },
             Frame::Challenge(_) | Frame::Echo(_) => {}
+        }
+    }
+
+    /// Warns about the loss of a member, unless that member or this node is shutting down.
+    fn log_disconnection(&self, id: u64) {
+        let view = self.view.borrow();
+        let is_leaving = |id: u64| view.facts.get(&id).is_some_and(|heard| heard.facts.leaving);
+        if let Some(member) = self.core.cluster().members.get(&id)
+            && !(member.left || is_leaving(id) || is_leaving(view.own_id))
+        {
+            tracing::warn!("{} has disconnected without announcing a shutdown", member.name);
         }
     }
 

@@ -30,7 +30,7 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 pub fn run(path: &Path) -> i32 {
     crate::os::allocator::limit_retained_memory();
     if let Err(problem) = drop_root_privileges(path) {
-        eprintln!("{problem}");
+        log::print_error(problem);
         return 1;
     }
     // Install the signal handlers first, so that an early signal does not kill the daemon.
@@ -38,14 +38,14 @@ pub fn run(path: &Path) -> i32 {
     let signals = match system.block_on(async { Signals::open() }) {
         Ok(signals) => signals,
         Err(error) => {
-            eprintln!("could not install signal handlers: {error}");
+            log::print_error(format!("could not install signal handlers: {error}"));
             return 1;
         }
     };
     let config = match initialize(path) {
         Ok(config) => config,
         Err(problem) => {
-            eprintln!("{problem}");
+            log::print_error(problem);
             return 1;
         }
     };
@@ -56,7 +56,7 @@ pub fn run(path: &Path) -> i32 {
                 tracing::error!("could not start the daemon: {problem}");
                 log::flush();
                 arm_exit_alarm();
-                eprintln!("{problem}");
+                log::print_error(problem);
                 1
             }
         }

@@ -11,6 +11,7 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
+use super::journal;
 use surus_pure::config::{Log, LogField, LogFormat};
 
 /// Target for errors after which the daemon exits. `tracing` lacks Python's CRITICAL level.
@@ -24,13 +25,20 @@ pub struct Line {
     /// The keys of a JSON line, or `None` for plain text.
     json: Option<Keys>,
     dateformat: Option<String>,
+    /// Whether a line starts with its priority for the journal.
+    has_priority: bool,
 }
 
 impl Line {
     pub fn of(config: &Log) -> Line {
         let json =
             (config.kind == "json").then(|| (config.json.clone(), config.static_fields.clone()));
-        Line { format: config.format.clone(), json, dateformat: config.dateformat.clone() }
+        let (format, dateformat) = (config.format.clone(), config.dateformat.clone());
+        Line { format, json, dateformat, has_priority: false }
+    }
+
+    pub(super) fn with_priority(self, has_priority: bool) -> Line {
+        Line { has_priority, ..self }
     }
 
     /// Renders a line without the trailing newline.
@@ -76,7 +84,8 @@ where
         // Read the clock once per line. Otherwise the milliseconds could belong to the next second.
         let now = Zoned::now();
         let line = self.render(|field| self.value(field, &now, event.metadata(), &message));
-        writeln!(writer, "{line}")
+        let prefix = if self.has_priority { journal::prefix(level(event.metadata())) } else { "" };
+        writeln!(writer, "{prefix}{line}")
     }
 }
 
@@ -130,7 +139,7 @@ mod tests {
 
     #[test]
     fn plain_message_stays_on_one_line() {
-        let line = Line { format: Log::default().format, json: None, dateformat: None };
+        let line = Line::of(&Log::default());
         assert!(line.render(|_| "\"a\"\nERROR: b".into()).ends_with(r#""a"\nERROR: b"#));
     }
 
@@ -149,6 +158,7 @@ mod tests {
             log: {type: json, format: [{levelname: level}]}\n";
         let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
         let form = Line::of(&config.expect("the configuration is valid").log);
+        let form = form.with_priority(true);
         let file = tempfile::NamedTempFile::new().expect("a file");
         let to = file.reopen().expect("opened");
         let lines = tracing_subscriber::fmt().with_max_level(Level::TRACE).event_format(form);
@@ -160,8 +170,9 @@ mod tests {
             tracing::debug!("a detail");
         });
         let logged = std::fs::read_to_string(file.path()).expect("read");
-        let wanted = ["CRITICAL", "ERROR", "WARNING", "INFO", "DEBUG"];
-        let wanted = wanted.map(|level| format!("{{\"level\":\"{level}\"}}\n"));
+        let wanted = [(2, "CRITICAL"), (3, "ERROR"), (4, "WARNING"), (6, "INFO"), (7, "DEBUG")];
+        let wanted =
+            wanted.map(|(priority, level)| format!("<{priority}>{{\"level\":\"{level}\"}}\n"));
         assert_eq!(logged, wanted.concat());
     }
 }

@@ -221,7 +221,9 @@ impl FlowActor {
         });
         let (flow, from, to, delay_ms) =
             (machine.flow(), moved.from, moved.to, delay_ms.unwrap_or_default());
-        let transition = Transition { flow, from, to, failure, has_failed, delay_ms };
+        let view = self.context.view();
+        let lacks_leader = view.cluster.leader().is_none_or(|it| self.context.is_known_down(it));
+        let transition = Transition { flow, from, to, failure, has_failed, delay_ms, lacks_leader };
         self.log.borrow_mut().transition(&transition);
     }
 

@@ -84,7 +84,10 @@ pub async fn clear(
     pending_wal::archive_pending_before_removal(context, &server, may_remove).await?;
     // Check again, because archiving may take minutes and the leader may have failed meanwhile.
     may_remove()?;
-    tracing::warn!("emptying the data directory: {permission}");
+    let is_requested =
+        matches!(&permission, WipePermission::Operator { what } if what == REINITIALIZE);
+    let level = if is_requested { tracing::Level::INFO } else { tracing::Level::WARN };
+    crate::log::emit!(level, "emptying the data directory: {permission}");
     context.seen.borrow_mut().local_copy.is_flushed = false;
     server.clear_data_directory().await?;
     context.seen.borrow_mut().server.data = DataDirectory::Empty;

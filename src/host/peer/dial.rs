@@ -202,7 +202,8 @@ async fn serve(
     };
     dial.queue.set_open(None);
     match keep_dialing {
-        Some(()) => warn!("lost the connection to {peer}: {why}"),
+        // Consensus warns, because only it knows whether the peer has announced a shutdown.
+        Some(()) => info!("lost the connection to {peer}: {why}"),
         None => info!("closed the connection to {peer}: {why}"),
     }
     if dial.around.routes.is_open_to(raft_id) {

@@ -1,6 +1,7 @@
-//! Tests what the daemon logs at the default level during a first start, a failover, a failed start
-//! and a loss of the majority.
+//! Tests what the daemon logs at the default level during routine operation, a failover, a failed
+//! start and a loss of the majority.
 use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 
 use rustix::process::Signal;
@@ -48,6 +49,57 @@ impl Tail {
     }
 }
 
+/// An operator who alerts on warnings must not be woken by planned work.
+#[test]
+fn routine_operation_logs_no_warning() {
+    let file = json!({"raft": {"password": "long-enough-for-no-warning"}});
+    let Some(mut cluster) = Cluster::plan(Spec { file, ..Spec::steady() }) else { return };
+    for k in cluster.numbers() {
+        fs::set_permissions(cluster.nodes[k].config(), PermissionsExt::from_mode(0o600))
+            .expect("chmod");
+        cluster.start(k);
+    }
+    let leader = cluster.wait_settled(120);
+    let replica = cluster.nodes[cluster.others(leader)[0]].name.clone();
+    for command in [
+        &["reinit", "e2e", &replica, "--wait"][..],
+        &["reload", "e2e"],
+        &["switchover", "e2e", "--candidate", &replica],
+        &["restart", "e2e", "--rolling"],
+    ] {
+        let (code, output) = cluster.ctl(0, &[&["--strict"], command, &["--force"]].concat());
+        assert_eq!(code, 0, "{command:?}: {output}");
+        cluster.wait_settled(120);
+    }
+    // This restart of the primary's daemon hands the lease over.
+    let leader = cluster.leader();
+    assert_eq!(cluster.nodes[leader].stop(60), Some(0));
+    cluster.wait_writable(60);
+    cluster.start(leader);
+    let leader = cluster.wait_settled(120);
+    for k in cluster.others(leader).into_iter().chain([leader]) {
+        assert_eq!(cluster.nodes[k].stop(60), Some(0));
+    }
+    for node in &cluster.nodes {
+        let mut lines = Tail(node.log(), 0).lines();
+        lines.retain(|line| !line.starts_with("INFO: "));
+        assert_eq!(lines, [""; 0], "{}", node.name);
+    }
+}
+
+#[test]
+fn lines_have_priority_only_if_standard_error_is_the_journal() {
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..Spec::steady() }) else { return };
+    let log = fs::File::create(cluster.nodes[0].log()).and_then(|file| file.metadata());
+    let stream = log.map(|it| format!("{}:{}", it.dev(), it.ino())).expect("the log is created");
+    for (k, start) in [(0, "<6>2"), (1, "2")] {
+        cluster.start_with(k, &[("JOURNAL_STREAM", &stream)]);
+        let node = &cluster.nodes[k];
+        wait_until("the first line", 30, || node.log_count("starting Surus") > 0);
+        assert!(node.log_text().starts_with(start), "{}", node.log_text());
+    }
+}
+
 #[test]
 fn first_start_has_no_error_and_failover_takes_few_lines() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
@@ -72,6 +124,7 @@ fn first_start_has_no_error_and_failover_takes_few_lines() {
     let (from, to) = (&cluster.nodes[old].name, &cluster.nodes[new].name);
     for k in cluster.others(old) {
         let log = &logs[k];
+        log.wait_for(&format!("WARNING: {from} has disconnected"));
         log.wait_for(&format!("WARNING: primary {from} has not renewed its lease"));
         log.wait_for(&format!("WARNING: failover from {from} to {to}"));
         log.wait_for(&format!("INFO: {to} started timeline"));

@@ -13,6 +13,7 @@ use surus_pure::cluster::Millis;
 use surus_pure::flow::bootstrap::{self, Bootstrap};
 use surus_pure::flow::cluster_init::ClusterInit;
 use surus_pure::flow::node::{self, Node};
+use surus_pure::flow::rejoin::Rejoin;
 use surus_pure::flow::replica_build::{self, BASEBACKUP, ReplicaBuild};
 use surus_pure::machine::Flow;
 use surus_pure::operation::{Operation, StartAs, StopMode};
@@ -28,6 +29,8 @@ pub(super) struct Transition<'a> {
     pub(super) has_failed: bool,
     /// The delay that the target state has started, in ms.
     pub(super) delay_ms: Millis,
+    /// Whether there is no leader, or the leader has reported that its PostgreSQL is down.
+    pub(super) lacks_leader: bool,
 }
 
 /// The logging state that all flows of a node share.
@@ -67,7 +70,8 @@ impl FlowLog {
 
     fn describe(&self, transition: &Transition<'_>) -> Option<(Level, String)> {
         use replica_build::State as Build;
-        let Transition { flow, from, to, failure, has_failed, delay_ms } = *transition;
+        let Transition { flow, from, to, failure, has_failed, delay_ms, lacks_leader } =
+            *transition;
         let retry = format!("retrying in {} s", delay_ms.div_ceil(1000));
         if flow == ReplicaBuild::ID {
             let failed = format!("could not build this replica: {failure}");
@@ -87,9 +91,13 @@ impl FlowLog {
             return None;
         }
         let plain = format!("failure while {}: {failure}", from.replace('_', " "));
+        // The lack of a leader has its own line, and is normal during a switchover or a start.
+        let follows = [node::State::Rejoining, node::State::Comparing].map(node::State::text);
+        let needs_leader = flow == Rejoin::ID || flow == Node::ID && follows.contains(&from);
+        let of_wait = if needs_leader && lacks_leader { Level::INFO } else { Level::WARN };
         let serious = |next: &str| match self.needs_operator {
             true => (Level::ERROR, format!("{failure}; {next}")),
-            false => (Level::WARN, format!("{plain}; {next}")),
+            false => (of_wait, format!("{plain}; {next}")),
         };
         let is = |id: &str, state: &str| flow == id && to == state;
         Some(if is(Bootstrap::ID, bootstrap::State::Clearing.text()) {
@@ -103,7 +111,7 @@ impl FlowLog {
         } else if is(Node::ID, node::State::ReleasingLease.text()) {
             serious("releasing the lease")
         } else {
-            (Level::WARN, plain)
+            (of_wait, plain)
         })
     }
 }
@@ -160,7 +168,15 @@ mod tests {
     use surus_pure::operation::Source;
 
     fn failed<'a>(flow: &'a str, [from, to]: [&'a str; 2], failure: &'a str) -> Transition<'a> {
-        Transition { flow, from, to, failure, has_failed: true, delay_ms: 2000 }
+        Transition {
+            flow,
+            from,
+            to,
+            failure,
+            has_failed: true,
+            delay_ms: 2000,
+            lacks_leader: false,
+        }
     }
 
     #[test]
@@ -180,6 +196,8 @@ mod tests {
         let transition = failed(Node::ID, ["rejoining", "waiting_to_retry"], "n2 is down");
         let expected = "failure while rejoining: n2 is down; retrying in 2 s";
         assert_eq!(FlowLog::default().describe(&transition), Some((Level::WARN, expected.into())));
+        let explained = Transition { lacks_leader: true, ..transition };
+        assert_eq!(FlowLog::default().describe(&explained), Some((Level::INFO, expected.into())));
     }
 
     #[test]

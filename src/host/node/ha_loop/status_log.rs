@@ -1,5 +1,5 @@
-//! Logs the changes of this node's condition that no flow causes: the quorum and the start of
-//! streaming. Also selects the HA loop's status messages for the log.
+//! Logs the changes of this node's condition that no flow causes: the quorum, a lasting lack of a
+//! primary and the start of streaming. Also selects the HA loop's status messages for the log.
 use std::rc::Rc;
 
 use tracing::Level;
@@ -8,15 +8,22 @@ use crate::log;
 use crate::node::NodeContext;
 use crate::node::standby::streaming_check;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::failover::previous::planned_outage;
 use surus_pure::flow::node::State;
 use surus_pure::view::View;
+
+/// The time without a primary after which a switchover, stop or start no longer explains it.
+const PLANNED_OUTAGE_MS: Millis = 15_000;
 
 /// Logs changes for as long as the daemon runs.
 pub(crate) async fn log_changes(context: Rc<NodeContext>) {
     let (mut view, mut local) = (context.view.clone(), context.local.subscribe());
     let mut logged = Logged::default();
     loop {
-        let lines = [logged.quorum(&context.view()), logged.streaming(&context)];
+        let current = context.view();
+        let outage = logged.outage(planned_outage(&current.cluster), current.now);
+        let lines = [logged.quorum(&current), outage, logged.streaming(&context)];
+        drop(current);
         lines.into_iter().flatten().for_each(|(level, text)| log::emit!(level, "{text}"));
         let changed = tokio::select! {
             changed = view.changed() => changed,
@@ -56,9 +63,22 @@ struct Logged {
     quorum_lost_at: Option<Millis>,
     /// The upstream and the timeline, while this node is streaming.
     stream: Option<(String, u32)>,
+    /// The start of a planned outage, and whether it has been reported as too long.
+    outage: Option<(Millis, bool)>,
 }
 
 impl Logged {
+    /// Warns once if the planned outage with this `description` lasts too long.
+    fn outage(&mut self, description: Option<String>, now: Millis) -> Line {
+        let Some(description) = description else {
+            self.outage = None;
+            return None;
+        };
+        let (since, is_reported) = self.outage.get_or_insert((now, false));
+        let is_due = now >= *since + PLANNED_OUTAGE_MS && !std::mem::replace(is_reported, true);
+        is_due.then_some((Level::WARN, description))
+    }
+
     fn quorum(&mut self, view: &View) -> Line {
         let raft = &view.raft;
         let text = match self.quorum_lost_at {
@@ -113,6 +133,14 @@ mod tests {
         (view.raft.quorum, view.now) = (true, 24_000);
         assert_eq!(logged.quorum(&view), Some((Level::WARN, "regained quorum after 20 s".into())));
         assert_eq!(logged.quorum(&view), None);
+    }
+
+    #[test]
+    fn planned_outage_is_a_warning_once_if_it_lasts() {
+        let mut logged = Logged::default();
+        let mut warns = |is_out: bool, now| logged.outage(is_out.then(String::new), now).is_some();
+        assert!(!warns(true, 0) && !warns(false, 1000) && !warns(true, 15_000));
+        assert!(warns(true, 30_000) && !warns(true, 60_000));
     }
 
     #[actix::test]

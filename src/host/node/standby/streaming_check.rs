@@ -42,7 +42,10 @@ impl Task for StreamingCheck {
             None => Ok(()),
         };
         context.seen.borrow_mut().server.failures.streaming = found.clone().err().map(String::from);
-        found
+        // An upstream that has stopped or has been replaced explains the failure.
+        let is_news =
+            stalled_upstream(context).is_some_and(|it| !context.is_known_down(&it.member));
+        if is_news { found } else { Ok(()) }
     }
 }
 

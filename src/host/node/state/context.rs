@@ -179,6 +179,14 @@ impl NodeContext {
         view.reports(clock::now(), self.dynamic().ttl_ms)
     }
 
+    /// Returns true if the member `name` has reported that its PostgreSQL is not running or is
+    /// about to stop. A failed connection to that server is then no news.
+    pub(crate) fn is_known_down(&self, name: &str) -> bool {
+        let view = self.view();
+        let heard = view.cluster.member_named(name).and_then(|(id, _)| view.facts.get(&id));
+        heard.is_some_and(|heard| heard.facts.leaving || heard.facts.state != PgState::Running)
+    }
+
     /// Returns the restore_command of `postgresql.recovery_conf` or `postgresql.parameters`. The
     /// configuration files of a primary may not contain it.
     pub(crate) fn configured_restore_command(&self) -> Option<String> {

@@ -88,8 +88,13 @@ impl Server {
         let first = match custom_conf {
             Some(path) => self.config_dir().join(path),
             None if self.files().exists(&base)? => base,
-            // This file becomes the base file.
-            None => self.conf().conf_file(),
+            // This file becomes the base file, unless Surus has generated it. A base backup may
+            // deliver the source's generated file before the base file.
+            None => {
+                let (file, name) = (self.conf().conf_file(), self.conf().base_conf());
+                let text = self.files().read(&file)?.unwrap_or_default();
+                if setting_in(&text, "include") == Some(name) { base } else { file }
+            }
         };
         let (manifest, visited, spare, included_by, settings) = Default::default();
         let data_dir = self.data_dir.clone();
@@ -235,4 +240,21 @@ impl Reader<'_> {
 /// Opens a file for reading. Without `O_NONBLOCK`, a FIFO in its place would block forever.
 fn open(path: &Path) -> std::io::Result<fs::File> {
     fs::File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_file_of_unfinished_copy_has_no_operator_settings() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let count = |text: &str| {
+            fs::write(server.conf().conf_file(), text).expect("written");
+            server.operator_settings(None).expect("the files are readable").len()
+        };
+        assert_eq!(count("port = 5433\n"), 1);
+        assert_eq!(count("include 'postgresql.base.conf'\nport = 5433\n"), 0);
+    }
 }

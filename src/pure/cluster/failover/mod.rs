@@ -9,7 +9,7 @@ pub mod last_leader;
 pub(crate) mod leader_history;
 pub mod pause;
 pub mod phases;
-pub(crate) mod previous;
+pub mod previous;
 pub mod promotion_progress;
 pub mod rank;
 pub mod readiness;

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use super::cause::{Cause, error_in, with_error};
 use crate::cluster::Millis;
 use crate::cluster::cutover::SwitchKind;
-use crate::cluster::state::{Decision, Verdict};
+use crate::cluster::state::{ClusterState, Decision, Verdict};
 use crate::postgres::wal::lsn::Lsn;
 
 const OUTCOME: &str = "previous";
@@ -136,6 +136,19 @@ impl Decision {
         let rules = self.candidates().map(|verdict| format!("{} {}", verdict.member, verdict.rule));
         format!("no primary: {cause}{}: {}", self.reason, rules.collect::<Vec<_>>().join("; "))
     }
+}
+
+/// Returns true if an operator ended the lease before `decision`, by a handover or a clean stop.
+pub fn follows_planned_end(decision: &Decision) -> bool {
+    decision
+        .previous()
+        .is_some_and(|old| old.cause.is_handover() || old.cause == Cause::DaemonStopped)
+}
+
+/// Describes the lack of a primary, if the last election had no winner and follows a planned end.
+pub fn planned_outage(cluster: &ClusterState) -> Option<String> {
+    let last = cluster.decisions.last().filter(|last| last.winner.is_none())?;
+    (cluster.lease.is_none() && follows_planned_end(last)).then(|| last.headline())
 }
 
 /// Names the change from the primary `old` to `winner`.
