@@ -23,6 +23,14 @@ pub(super) enum Task {
     Init(init::InitArgs),
     /// Run the daemon in the foreground
     Run(DaemonConfig),
+    /// Reload the daemon on this host, and fail if it rejects the configuration or a value in it
+    Reload {
+        #[command(flatten)]
+        config: DaemonConfig,
+        /// Send SIGHUP to this process if the daemon cannot be contacted with the configuration
+        #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
+        pid: Option<i32>,
+    },
     /// Validate a configuration and print every error with its key and line
     Validate {
         #[command(flatten)]

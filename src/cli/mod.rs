@@ -14,7 +14,7 @@ use clap::FromArgMatches;
 
 use self::args::{Arguments, Bootstrap, Task};
 use crate::ctl::command::bootstrap::{self, BootstrapCommand};
-use crate::ctl::command::{chart, dump, replay, validate, view};
+use crate::ctl::command::{chart, dump, reload, replay, validate, view};
 use crate::ctl::{self, Outcome};
 use crate::demo;
 use crate::tools::snapshot::{self, SnapshotCommand};
@@ -82,6 +82,7 @@ fn perform(task: Task) -> Outcome<i32> {
     Ok(match task {
         Task::Init(args) => init::run(&args),
         Task::Run(config) => surus_host::daemon::run::run(&config.find()?),
+        Task::Reload { config, pid } => reload::run(&config.find()?, pid),
         Task::Validate { config, ignore_listen_port, print } => {
             validate::run_with_summary(&config.find()?, ignore_listen_port, print)
         }

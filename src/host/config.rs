@@ -35,9 +35,9 @@ use surus_pure::config::{
 pub use adoption::AdoptionCheck;
 pub use bin_dir::find_bin_dir;
 pub use compatibility::check_compatibility;
-pub(crate) use host_check::check_start;
 pub use host_check::{check_host, check_ports, raft_pki, raft_pki_at_start};
 pub use host_check::{check_overrides, check_prerequisites, check_settings};
+pub(crate) use host_check::{check_restart, check_start};
 pub use preflight::check_bootstrap;
 
 /// The environment variable that holds the complete configuration if there is no file.

@@ -112,7 +112,7 @@ const NODE: Rows = &[
     ("remote_choice", "source"),
     ("health", "source remote_choice"),
     ("provision", "source remote_choice archive health/second_primary"),
-    ("diagnostics", "health maintenance provision"),
+    ("diagnostics", "source health maintenance provision"),
     ("config_files", "source health hooks"),
     ("standby", "source remote_choice config_files"),
     ("slots", "source health config_files standby/repair"),

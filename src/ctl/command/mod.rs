@@ -12,6 +12,7 @@ pub(crate) mod members;
 pub(crate) mod pause;
 pub(crate) mod query;
 pub(crate) mod reinit;
+pub(crate) mod reload;
 pub(crate) mod remove;
 pub mod replay;
 pub(crate) mod restart;

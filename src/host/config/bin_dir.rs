@@ -154,6 +154,21 @@ pub(crate) fn unknown_security_setting(
     }
 }
 
+/// Returns the required binaries in `dir` that are missing or print no version, as happens without
+/// a shared library. One client binary stands for all of them. This call blocks.
+pub(crate) fn unusable_programs<'a>(postgresql: &'a Postgresql, dir: &Path) -> Vec<&'a str> {
+    let missing = missing_programs(postgresql, dir);
+    if !missing.is_empty() {
+        return missing;
+    }
+    let runs = |program: &str| {
+        let output = stdout_of(as_owner(&dir.join(program))?.arg("--version"), VERSION_TIMEOUT);
+        output.map(|output| !output.is_empty())
+    };
+    let tried = ["postgres", "pg_basebackup"].map(|program| postgresql.bin_names.of(program));
+    tried.into_iter().filter(|program| !runs(program).unwrap_or(false)).collect()
+}
+
 pub(crate) fn is_executable(path: &Path) -> bool {
     path.is_file() && access(path, Access::EXEC_OK).is_ok()
 }

@@ -10,17 +10,19 @@ use rustls::pki_types::UnixTime;
 use super::refusals::{binaries_version, malformed_initial_values, unsupported_version};
 use super::{overrides, parts, prerequisites, settings};
 use crate::config::bin_dir::{
-    data_version, find_bin_dir, missing_programs, unknown_security_setting,
+    data_version, find_bin_dir, missing_programs, select_bin_dir, unknown_security_setting,
 };
 use crate::config::directories::refuse_overlap;
 use crate::os::fs::is_not_data;
-use crate::os::listen;
+use crate::os::{debian, listen};
 use crate::peer::{Pki, PkiError};
 use surus_pure::config::parse::diagnostics::Place;
 use surus_pure::config::{Config, Fault, HostPort, Postgresql, find_place};
 use surus_pure::doctor::Finding;
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
+
+const POSTGRESQL_LISTEN: &str = "postgresql.listen";
 
 /// Collects validation errors, each with the file and line of its configuration key.
 struct HostCheck {
@@ -59,11 +61,15 @@ impl HostCheck {
 
 /// A check, by the occasions on which it runs.
 enum Check {
-    /// `validate` reports its faults as errors.
+    /// `validate` reports its faults as errors, and `doctor` as obstacles to the next start.
     Error(fn(&mut HostCheck, &Config)),
     /// Likewise, on a node with PostgreSQL.
     ServerError(fn(&mut HostCheck, &Postgresql)),
-    /// Likewise, and the daemon refuses to start before it has changed anything.
+    /// Likewise, but `doctor` skips it while the daemon may be changing the data directory.
+    DataError(fn(&mut HostCheck, &Postgresql)),
+    /// Like `Error`, but `doctor` has its own finding.
+    ValidateError(fn(&mut HostCheck, &Config)),
+    /// Like `Error`, and the daemon refuses to start before it has changed anything.
     Fatal(fn(&Config) -> Vec<(String, String)>),
     /// `validate`, the daemon's start and `doctor` report the finding on a node with PostgreSQL.
     Warning(fn(&Config, &Postgresql) -> Option<Finding>),
@@ -72,10 +78,11 @@ enum Check {
 /// The checks, in the order of their results. They may block, and they change nothing.
 const CHECKS: &[Check] = &[
     Check::Error(check_own_dirs),
-    Check::Error(|host, config| host.faults.extend(raft_pki(config).err())),
+    Check::Error(|host, config| host.faults.extend(read_pki(config).err())),
+    Check::ValidateError(check_raft_validity),
     Check::ServerError(check_programs),
     Check::ServerError(check_security_settings),
-    Check::ServerError(check_data_dir),
+    Check::DataError(check_data_dir),
     Check::Error(check_overlap),
     Check::ServerError(check_pgpass),
     Check::ServerError(check_conf_files),
@@ -85,6 +92,7 @@ const CHECKS: &[Check] = &[
     Check::Warning(prerequisites::recovery_programs),
     Check::Warning(prerequisites::version),
     Check::Warning(prerequisites::watchdog),
+    Check::Warning(prerequisites::debian_cluster),
 ];
 
 /// Returns the problems on this host that would prevent `config` from working. Ports are checked
@@ -98,7 +106,32 @@ pub(crate) fn check_start(config: &Config) -> Vec<Fault> {
     faults(config, CHECKS.iter().filter(|check| matches!(check, Check::Fatal(_))))
 }
 
-/// Returns a finding for each unmet prerequisite of a failover.
+/// Returns the first error of each key that would prevent a start with `new`, for a daemon that is
+/// running with `current`. `is_serving` is true while its PostgreSQL is running.
+pub(crate) fn check_restart(current: &Config, new: &Config, is_serving: bool) -> Vec<Fault> {
+    let applies = |check: &&Check| match check {
+        Check::DataError(_) => is_serving,
+        Check::ValidateError(_) => false,
+        _ => true,
+    };
+    let mut found = faults(new, CHECKS.iter().filter(applies));
+    let (mut host, in_use) = (HostCheck::new(new), listeners(current));
+    for (key, address) in listeners(new) {
+        // Binding a port of this node would fail, or take the port from a starting PostgreSQL.
+        let is_own = in_use.iter().any(|(_, own)| own.port == address.port);
+        if key != POSTGRESQL_LISTEN {
+            let port = if is_own { 0 } else { address.port };
+            check_port(&mut host, new, key, &HostPort { port, ..address });
+        } else if is_serving && !is_own {
+            check_port(&mut host, new, key, &address);
+        }
+    }
+    found.extend(host.faults);
+    found.dedup_by(|later, first| later.key == first.key);
+    found
+}
+
+/// Returns a finding for each unmet prerequisite of a failover or a reboot.
 pub fn check_prerequisites(config: &Config) -> Vec<Finding> {
     let run = |check: &Check| match check {
         Check::Warning(run) => run(config, config.postgresql.as_ref()?),
@@ -111,8 +144,10 @@ fn faults<'a>(config: &Config, checks: impl Iterator<Item = &'a Check>) -> Vec<F
     let mut host = HostCheck::new(config);
     for check in checks {
         match check {
-            Check::Error(run) => run(&mut host, config),
-            Check::ServerError(run) => config.postgresql.iter().for_each(|own| run(&mut host, own)),
+            Check::Error(run) | Check::ValidateError(run) => run(&mut host, config),
+            Check::ServerError(run) | Check::DataError(run) => {
+                config.postgresql.iter().for_each(|own| run(&mut host, own))
+            }
             Check::Fatal(run) => {
                 run(config).into_iter().for_each(|(key, why)| host.fault(&key, why))
             }
@@ -126,6 +161,12 @@ fn check_own_dirs(host: &mut HostCheck, config: &Config) {
     check_creatable(host, "raft.data_dir", &config.raft.data_dir);
     if let Some(dir) = &config.log.dir {
         check_creatable(host, "log.dir", dir);
+    }
+}
+
+fn check_raft_validity(host: &mut HostCheck, config: &Config) {
+    if let Ok((_, Err(fault))) = read_pki(config) {
+        host.faults.push(fault);
     }
 }
 
@@ -211,25 +252,38 @@ fn read_pki(config: &Config) -> Result<(Pki, Result<(), Fault>), Fault> {
 /// Returns an error for each configured port that is in use and each address that is not local.
 pub fn check_ports(config: &Config) -> Vec<Fault> {
     let mut host = HostCheck::new(config);
-    check_port(&mut host, "restapi.listen", &config.restapi.listen);
-    check_port(&mut host, "raft.bind_addr", &config.raft.bind_addr);
-    if let Some(postgresql) = &config.postgresql {
-        for address in postgresql.listen_addresses.split(',').filter(|host| !host.is_empty()) {
-            let address = HostPort { host: address.to_string(), port: postgresql.port };
-            check_port(&mut host, "postgresql.listen", &address);
-        }
+    for (key, address) in listeners(config) {
+        check_port(&mut host, config, key, &address);
     }
     host.faults
 }
 
-fn check_port(host: &mut HostCheck, key: &str, address: &HostPort) {
+/// Returns the addresses on which the daemon and PostgreSQL listen, each with its key.
+fn listeners(config: &Config) -> Vec<(&'static str, HostPort)> {
+    let mut all = vec![
+        ("restapi.listen", config.restapi.listen.clone()),
+        ("raft.bind_addr", config.raft.bind_addr.clone()),
+    ];
+    if let Some(own) = &config.postgresql {
+        let hosts = own.listen_addresses.split(',').filter(|host| !host.is_empty());
+        let address = |host: &str| HostPort { host: host.to_owned(), port: own.port };
+        all.extend(hosts.map(|host| (POSTGRESQL_LISTEN, address(host))));
+    }
+    all
+}
+
+fn check_port(host: &mut HostCheck, config: &Config, key: &str, address: &HostPort) {
     let Err(error) = listen::open(address) else { return };
+    let own = config.postgresql.as_ref();
+    let hint = own.and_then(|own| debian::port_hint(address.port, &own.data_dir));
     let message = match error.kind() {
-        io::ErrorKind::AddrInUse => format!(
-            "port {} is in use; stop the process that listens on it or choose another port (if \
-             this node is already running, use `surus validate -i` to skip the port check)",
-            address.port
-        ),
+        io::ErrorKind::AddrInUse => hint.unwrap_or_else(|| {
+            format!(
+                "port {} is in use; stop the process that listens on it or choose another port \
+                 (if this node is already running, use `surus validate -i` to skip the port check)",
+                address.port
+            )
+        }),
         io::ErrorKind::AddrNotAvailable => {
             format!("`{}` is not an address of this host; specify a local address", address.host)
         }
@@ -269,22 +323,18 @@ fn check_pgpass(host: &mut HostCheck, postgresql: &Postgresql) {
 }
 
 fn check_programs(host: &mut HostCheck, postgresql: &Postgresql) {
-    match &postgresql.bin_dir {
+    match select_bin_dir(postgresql) {
         // For data that is too old, the advice to install its binaries would be misleading.
         _ if data_version(&postgresql.data_dir).is_some_and(Version::is_too_old) => {}
-        Some(dir) => {
-            for program in missing_programs(postgresql, dir) {
+        Ok(dir) => {
+            for program in missing_programs(postgresql, &dir) {
                 let shown = dir.display();
                 let message =
                     format!("`{shown}` does not contain the program `{program}`; install it there");
                 host.fault("postgresql.bin_dir", message);
             }
         }
-        None => {
-            if let Err(problem) = find_bin_dir(postgresql) {
-                host.fault("postgresql.bin_dir", problem.into());
-            }
-        }
+        Err(problem) => host.fault("postgresql.bin_dir", problem.into()),
     }
 }
 

@@ -1,9 +1,11 @@
-//! Checks host prerequisites that do not prevent a start but are needed during a failover.
+//! Checks host prerequisites that do not prevent a start now, but matter at a failover or reboot.
 use super::refusals::binaries_version;
 use crate::config::bin_dir::{is_executable, select_bin_dir};
 use crate::guard::watchdog_device;
+use crate::os::debian;
 use surus_pure::config::{Config, Postgresql};
 use surus_pure::doctor::Finding;
+use surus_pure::doctor::next_start::{port_taken_at_boot, unchecked};
 use surus_pure::doctor::prerequisites::{
     RECOVERY_PROGRAMS, missing_programs, nowayout, untested_version,
 };
@@ -18,7 +20,7 @@ pub(super) fn watchdog(config: &Config, _: &Postgresql) -> Option<Finding> {
 }
 
 pub(super) fn recovery_programs(_: &Config, postgresql: &Postgresql) -> Option<Finding> {
-    // A missing program directory is an error, which `check_host` and the start-up report.
+    // A missing program directory is an error, which `check_programs` reports.
     let dir = select_bin_dir(postgresql).ok()?;
     let missing: Vec<_> = RECOVERY_PROGRAMS
         .into_iter()
@@ -26,4 +28,12 @@ pub(super) fn recovery_programs(_: &Config, postgresql: &Postgresql) -> Option<F
         .filter(|(name, _)| !is_executable(&dir.join(name)))
         .collect();
     missing_programs(&dir, &missing)
+}
+
+pub(super) fn debian_cluster(_: &Config, postgresql: &Postgresql) -> Option<Finding> {
+    let cluster = match debian::clusters_on(postgresql.port, &postgresql.data_dir) {
+        Ok(clusters) => clusters.into_iter().find(|cluster| cluster.starts_at_boot)?,
+        Err(problem) => return Some(unchecked("the clusters in /etc/postgresql", problem)),
+    };
+    Some(port_taken_at_boot(&cluster, postgresql.port, cluster.remedy()))
 }

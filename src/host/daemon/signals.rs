@@ -131,9 +131,8 @@ async fn handle_reload_signals(
             continue;
         }
         notifier.reloading();
-        if let Err(problem) = reload::reload(&context).await {
-            tracing::error!("could not reload the configuration: {problem}");
-        }
+        // The reload logs its own errors.
+        reload::reload(&context).await.ok();
         // A rejected configuration also completes the reload. A stopping daemon is not reported as
         // ready again.
         if !is_stopping(&context) {

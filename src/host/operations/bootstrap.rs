@@ -119,9 +119,10 @@ fn port_is_free(own: &Postgresql) -> Result<(), Problem> {
     let host = if matches!(host, "" | "*") { "0.0.0.0" } else { host };
     match std::net::TcpListener::bind((host, own.port)) {
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Err(problem!(
-            "postgresql.listen: {host}:{} is in use by another process; stop that process or \
-             change the setting",
-            own.port
+            "postgresql.listen: {host}:{} is in use by another process; {}",
+            own.port,
+            crate::os::debian::port_hint(own.port, &own.data_dir)
+                .unwrap_or_else(|| "stop that process or change the setting".into())
         )),
         _ => Ok(()),
     }

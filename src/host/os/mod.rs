@@ -2,6 +2,7 @@
 pub mod account;
 pub(crate) mod allocator;
 pub mod clock;
+pub(crate) mod debian;
 pub mod environment;
 pub mod fs;
 pub mod input_file;

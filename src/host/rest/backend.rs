@@ -1,5 +1,5 @@
 //! Defines [`Backend`], the complete connection between the REST API and the daemon.
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use actix_web::HttpRequest;
 use actix_web::web::Data;
@@ -17,6 +17,16 @@ const PROPOSALS_MAX: usize = 64;
 /// An entry to propose, and the channel for its outcome.
 pub(crate) type Proposal = (LogEntry, oneshot::Sender<Result<Outcome, Problem>>);
 
+/// What the node reports about its files, for the metrics and for `doctor`.
+#[derive(Clone, Default)]
+pub(crate) struct FileStatus {
+    /// The setting that names each certificate file, and its last valid second (Unix time). The
+    /// certificates of the REST API and of Raft are in the views instead.
+    pub(crate) certificates: Vec<(&'static str, i64)>,
+    /// The errors of the last reload.
+    pub(crate) reload_problems: Vec<String>,
+}
+
 /// The released [`Handle`], and what it cannot get as fields.
 #[derive(Clone)]
 pub(crate) struct Backend {
@@ -24,12 +34,18 @@ pub(crate) struct Backend {
     /// Only the added keys are read from here. `Handle::config` has the others.
     config: Arc<RwLock<NodeConfig>>,
     pub(super) proposals: mpsc::Sender<Proposal>,
+    files: Arc<Mutex<FileStatus>>,
 }
 
 impl Backend {
     pub(crate) fn new(handle: Handle, config: NodeConfig) -> (Backend, mpsc::Receiver<Proposal>) {
         let (proposals, receiver) = mpsc::channel(PROPOSALS_MAX);
-        (Backend { handle, config: Arc::new(RwLock::new(config)), proposals }, receiver)
+        let config = Arc::new(RwLock::new(config));
+        (Backend { handle, config, proposals, files: Arc::default() }, receiver)
+    }
+
+    pub(crate) fn files(&self) -> MutexGuard<'_, FileStatus> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the backend of the server that received `request`.

@@ -119,6 +119,7 @@ async fn route(request: &HttpRequest, payload: web::Payload, handle: &Handle) ->
 async fn answer(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply {
     match segment {
         "ui" => ui::get(request, handle).await,
+        "metrics" => routes::read::metrics(Backend::of(request)),
         _ if roles::depends_on_login("GET", segment) => {
             read_authenticated(request, handle, segment).await
         }

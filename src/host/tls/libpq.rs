@@ -10,7 +10,7 @@
 //! - A server's certificate may be of version 1, or be marked as a CA.
 //! - Certificate revocation lists (CRLs) apply if the root certificates come from a file. Every CA
 //!   in the chain then needs a CRL that has not expired.
-mod crl;
+pub(crate) mod crl;
 
 use std::sync::Arc;
 
@@ -168,6 +168,15 @@ pub(super) fn certified_key(
         ));
     }
     Ok(CertifiedKey::new(chain, key))
+}
+
+/// Returns true if the key in `pem` does not belong to `certificate`. Returns false for a key that
+/// is encrypted or of an unsupported kind, which OpenSSL may still accept.
+pub(crate) fn is_other_key(certificate: &CertificateDer<'_>, pem: &[u8]) -> bool {
+    let key = PrivateKeyDer::from_pem_slice(pem).ok();
+    let key = key.and_then(|key| provider().key_provider.load_private_key(key).ok());
+    let pair = key.zip(public_key(certificate).ok());
+    pair.is_some_and(|(key, certified)| key.public_key().is_some_and(|own| own != certified))
 }
 
 /// Reads the certificates in a file. `keyword` is the option name used in error messages.

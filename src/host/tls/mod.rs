@@ -1,6 +1,7 @@
 //! Loads and verifies TLS certificates and keys.
 mod certificate;
 pub(crate) mod chain;
+pub(crate) mod expiry;
 pub(crate) mod key_pair;
 pub mod libpq;
 pub(crate) mod limits;

@@ -29,6 +29,19 @@ pub enum Effect {
     Refused(String),
 }
 
+/// The effects of valid changes that do not apply at once, each with the start of its message.
+const DEFERRED: [(Effect, &str); 3] = [
+    (Effect::RestartSurus, "needs a restart of Surus"),
+    (Effect::RestartPostgresql, "needs a restart of PostgreSQL"),
+    (Effect::AtCreation, "has no effect on an existing cluster (use `surus ctl edit-config`)"),
+];
+
+/// Decodes a message in the response to a reload. Returns true if it reports a change that failed,
+/// and false if the change only takes effect later. The response is a released format.
+pub fn is_failure(message: &str) -> bool {
+    !DEFERRED.iter().any(|(_, start)| message.starts_with(start))
+}
+
 /// The keys changed by one reload, each with its effect, in file order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change(pub Vec<(&'static str, Effect)>);
@@ -62,14 +75,7 @@ impl Change {
     /// Returns one message per kind of effect, listing the changed keys that are not yet in effect.
     pub fn pending(&self) -> Vec<String> {
         let mut messages = Vec::new();
-        for (effect, what) in [
-            (Effect::RestartSurus, "needs a restart of Surus"),
-            (Effect::RestartPostgresql, "needs a restart of PostgreSQL"),
-            (
-                Effect::AtCreation,
-                "has no effect on an existing cluster (use `surus ctl edit-config`)",
-            ),
-        ] {
+        for (effect, what) in DEFERRED {
             let keys = self.keys(&effect);
             if !keys.is_empty() {
                 messages.push(format!("{what}: {}", keys.join(", ")));

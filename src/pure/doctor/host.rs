@@ -3,9 +3,9 @@ use super::guard::GuardFacts;
 use super::memory::Memory;
 use super::{Finding, Severity, warning};
 
-const DAY_S: i64 = 24 * 3600;
+pub(super) const DAY_S: i64 = 24 * 3600;
 /// A certificate with fewer days of validity left is reported. Automatic renewal happens earlier.
-const CERTIFICATE_DAYS_MIN: i64 = 14;
+pub(super) const CERTIFICATE_DAYS_MIN: i64 = 14;
 
 /// Facts about a node's host, collected on request. They are not sent to other members.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -8,6 +8,7 @@ use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
 use crate::cluster::state::Member;
 use crate::patroni::format::units;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
+use crate::postgres::guc::settings::CONTROL_BOUNDS;
 use crate::postgres::slot::slot_name;
 use crate::postgres::state::PgState;
 
@@ -123,8 +124,29 @@ fn sql_failure(facts: &Facts) -> Option<Finding> {
 fn restart(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
     let names: Vec<&str> = facts.pending_restart.keys().map(String::as_str).collect();
     let text = format!("these settings require a restart: {}", names.join(", "));
-    let remedy = format!("run `surus ctl restart {} {}`", snapshot.config.scope, facts.name);
+    let mut remedy = format!("run `surus ctl restart {} {}`", snapshot.config.scope, facts.name);
+    if let Some(first) = prerequisite_of_restart(snapshot, facts) {
+        remedy = format!("{first}; then {remedy}");
+    }
     (!names.is_empty()).then(|| warning("pending_restart", text, remedy))
+}
+
+/// Returns what must happen before a restart can lower a limit. A standby starts with at least the
+/// limits of its primary.
+fn prerequisite_of_restart(snapshot: &Snapshot, facts: &Facts) -> Option<String> {
+    let lowers = |facts: &Facts, name: &str| {
+        let value = |key: &str| facts.pending_restart.get(name)?[key].as_str()?.parse::<u64>().ok();
+        value("new_value").zip(value("old_value")).is_some_and(|(new, old)| new < old)
+    };
+    let leader = &snapshot.heard(snapshot.id_of(snapshot.leader()?)?)?.facts;
+    let name =
+        CONTROL_BOUNDS.into_iter().find(|name| lowers(facts, name) && lowers(leader, name))?;
+    let reason = format!("because a standby cannot have a lower {name} than its primary");
+    match snapshot.in_standby_cluster() {
+        true => Some(format!("lower the value on the remote primary first, {reason}")),
+        false if leader.name == facts.name => None,
+        false => Some(format!("restart {} first, {reason}", leader.name)),
+    }
 }
 
 fn replay(sql: &SqlFacts) -> Option<Finding> {

@@ -19,6 +19,7 @@ mod logical_slots;
 mod member;
 mod memory;
 mod merge;
+pub mod next_start;
 mod order;
 mod pooler;
 pub mod preflight;
@@ -110,12 +111,14 @@ pub fn findings(
     }
     // The reason for not streaming may be out of date, or may be that the leader is down.
     let own = Some(&snapshot.config.name);
-    let lacks_wal = found.iter().any(|one| one.id == "no_wal" && one.member.as_ref() == own);
+    let mut own_findings = found.iter().filter(|one| one.member.as_ref() == own);
+    let lacks_wal = own_findings.any(|one| service::NOT_STREAMING.contains(&one.id.as_str()));
     host_findings.retain(|one| lacks_wal || one.id != "cannot_stream");
     let own = host_findings.into_iter().map(|finding| finding.of(&snapshot.config.name));
     found.extend(own.map(|finding| cluster::cutover::adjust(snapshot, finding)));
     if !trusted {
         found.iter_mut().for_each(remove_output);
+        found.iter_mut().for_each(next_start::remove_quotes);
     }
     arrange(&found)
 }

@@ -2,9 +2,32 @@
 use super::{Finding, Severity};
 
 /// The findings that come first among those of equal severity, in this order.
-const CAUSES: [&str; 5] = ["disk_space", "raft_disk", "start_failed", "retrying", "crashed"];
+const CAUSES: [&str; 7] = [
+    "disk_space",
+    "raft_disk",
+    "unusable_programs",
+    "port_taken_at_boot",
+    "start_failed",
+    "retrying",
+    "crashed",
+];
+/// The findings that explain why a check of the same member could not be run.
+const PREVENT_CHECKS: [&str; 10] = [
+    "building",
+    "copy_fails",
+    "crashed",
+    "no_answer",
+    "not_running",
+    "postmaster_hangs",
+    "primary_down",
+    "retrying",
+    "start_failed",
+    "unusable_programs",
+];
+/// The findings that explain a failed start better than its general remedy does.
+const PREVENT_START: [&str; 2] = ["unusable_programs", "port_taken_at_boot"];
 /// A finding, and the findings about the same member that it replaces.
-const REPLACES: [(&str, &[&str]); 12] = [
+const REPLACES: [(&str, &[&str]); 17] = [
     ("start_failed", &["crashed", "not_running", "no_wal", "not_listening", "no_answer"]),
     ("start_failed", &["missing_library", "invalid_settings", "pending_restart"]),
     ("crashed", &["not_running", "not_listening", "no_answer"]),
@@ -15,6 +38,11 @@ const REPLACES: [(&str, &[&str]); 12] = [
     ("wal_removed", &["no_wal"]),
     ("remote", &["no_wal"]),
     ("build_stalled", &["building"]),
+    ("invalid_config", &["reload_failed"]),
+    ("refused_settings", &["reload_failed"]),
+    ("unchecked_settings", &["reload_failed"]),
+    ("reload_failed", &["reload_pending"]),
+    ("unusable_programs", &["missing_programs", "cannot_reconnect"]),
     ("silent", &["unasked"]),
     ("raft_disk", &["silent", "unasked"]),
 ];
@@ -37,12 +65,19 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
     });
     let is_disk_full =
         same_member().any(|other| other.id == "disk_space" && other.severity == Severity::Critical);
+    let has_any = |ids: &[&str]| same_member().any(|other| ids.contains(&other.id.as_str()));
     match id {
         _ if is_replaced => None,
+        "unchecked" if has_any(&PREVENT_CHECKS) => None,
         "disk_hangs" if is_disk_full => None,
         "start_failed" | "crashed" | "retrying" | "copy_fails" if is_disk_full => {
             let remedy = "free disk space on this member; Surus then retries automatically".into();
             Some(Finding { remedy, ..finding.clone() })
+        }
+        "start_failed" if has_any(&PREVENT_START) => {
+            let remedy =
+                "fix the other findings of this member; the start is retried automatically";
+            Some(Finding { remedy: remedy.into(), ..finding.clone() })
         }
         _ => Some(finding.clone()),
     }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::next_start::unchecked;
 use super::{Finding, warning};
 use crate::problem::Problem;
 
@@ -173,7 +174,12 @@ impl Obstacle {
 
     /// Returns the finding for `doctor`, or `None` if there is nothing for the operator to do.
     pub fn finding(&self) -> Option<Finding> {
-        Some(warning(self.id(), self.sentence(), self.remedy()?))
+        match self {
+            Obstacle::Unchecked(problem) => {
+                Some(unchecked("the next start of PostgreSQL", problem))
+            }
+            _ => Some(warning(self.id(), self.sentence(), self.remedy()?)),
+        }
     }
 }
 

@@ -9,6 +9,9 @@ use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::patroni::standby::may_rebuild_leader;
 use crate::postgres::state::PgState;
 
+/// The findings about a replica that may not be streaming.
+pub(super) const NOT_STREAMING: [&str; 4] =
+    ["no_wal", "replay_delayed", "replay_conflict", "replay_paused"];
 const WAIT_FOR_BUILD: &str = "wait; `surus ctl list` shows the progress of the replica build";
 
 /// Returns the reason why this member is out of service, or `None` if it is in service.
@@ -141,12 +144,34 @@ fn not_streaming(
         Some(_) if uses_only_archive || sql.streams_on(sql.timeline) => return None,
         Some(_) => "the member is not streaming; it receives WAL only from the archive",
     };
+    let has_receiver = sql.replication_state.as_deref() == Some("streaming");
+    if !has_receiver && (sql.replay_paused || sql.replay_conflict || sql.apply_delay_ms > 0) {
+        return held_back(sql);
+    }
     let mut remedy = String::from("look for a FATAL message in this member's PostgreSQL log");
     if !is_leader || may_rebuild_leader(snapshot).is_ok() {
         let command = wal::refresh_command(&snapshot.config.scope, &facts.name, is_leader);
         remedy += &format!("; if a WAL segment has already been removed, run `{command}`");
     }
     leader_runs(snapshot).then(|| warning("no_wal", text, remedy))
+}
+
+/// Explains a standby without a WAL receiver. PostgreSQL starts one only when replay needs more
+/// WAL. Paused replay has its own finding.
+fn held_back(sql: &SqlFacts) -> Option<Finding> {
+    if sql.apply_delay_ms > 0 {
+        let text = format!(
+            "the member does not stream until it has replayed its own WAL, which \
+             recovery_min_apply_delay holds back for up to {} s",
+            sql.apply_delay_ms.div_ceil(1000)
+        );
+        let remedy = "nothing, if the other members have disk space for the WAL of that time";
+        return Some(Finding::new(Severity::Info, "replay_delayed", text, remedy));
+    }
+    let text = "the member does not stream, because WAL replay is waiting for a conflicting query";
+    let remedy = "end the query on this member, or lower max_standby_archive_delay and \
+                  max_standby_streaming_delay";
+    sql.replay_conflict.then(|| warning("replay_conflict", text, remedy))
 }
 
 /// Without a running leader there is no WAL to send, and the leader's absence is the finding.

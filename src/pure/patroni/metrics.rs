@@ -16,12 +16,17 @@ use crate::postgres::state::{PgState, Role};
 
 /// Returns all metrics in the Prometheus text format.
 pub fn text(snapshot: &Snapshot) -> String {
+    text_with_certificates(snapshot, &[])
+}
+
+/// Like [`text`], with the expiry times of further certificate files, which only the daemon knows.
+pub fn text_with_certificates(snapshot: &Snapshot, files: &[(&'static str, i64)]) -> String {
     let mut page = Page::new(snapshot);
     identity(&mut page, snapshot);
     positions(&mut page, snapshot);
     replication(&mut page, snapshot);
     cluster(&mut page, snapshot);
-    own::own(&mut page, snapshot);
+    own::own(&mut page, snapshot, files);
     replacements::add(&mut page, snapshot);
     cutover::add(&mut page, snapshot);
     page.text
@@ -32,6 +37,14 @@ pub fn wrong_passwords(snapshot: &Snapshot, count: u64) -> String {
     let mut page = Page::new(snapshot);
     let help = "Number of REST API requests with a wrong password.";
     page.counter("surus_rest_wrong_passwords_total", help, count);
+    page.text
+}
+
+/// Returns the series about the last reload. Only the daemon knows its value.
+pub fn last_reload(snapshot: &Snapshot, is_successful: bool) -> String {
+    let mut page = Page::new(snapshot);
+    let help = "0 if the last reload rejected the configuration file or a value in it, else 1.";
+    page.flag("surus_config_last_reload_successful", help, is_successful);
     page.text
 }
 

@@ -13,8 +13,14 @@ use crate::harness::http;
 use crate::prerequisite::require;
 
 /// The findings that the test configuration and a busy host cause.
-const UNRELATED: [&str; 5] =
-    ["short_password", "trust_authentication", "exposed_file", "slow_log", "memory_short"];
+const UNRELATED: [&str; 6] = [
+    "unchecked",
+    "short_password",
+    "trust_authentication",
+    "exposed_file",
+    "slow_log",
+    "memory_short",
+];
 
 /// Returns the warnings and critical findings, or `None` if no member responds.
 fn try_doctor(cluster: &Cluster, k: usize) -> Option<Vec<Finding>> {
@@ -126,6 +132,56 @@ fn replica_in_archive_recovery_is_reported() {
         assert!(!found.is_empty());
         found[0].id == "cannot_stream"
     });
+}
+
+/// Each fault leaves the cluster working until a server restarts or a replica reconnects.
+#[test]
+fn obstacles_to_next_start_are_reported_by_another_member() {
+    let Some((cluster, primary, replica)) = started() else { return };
+    let node = &cluster.nodes[replica];
+    let wait_for = |expected: &[&str]| {
+        wait_until(&format!("the findings {expected:?}"), 60, || {
+            let mut found = doctor(&cluster, primary);
+            found.retain(|one| one.member.as_ref() == Some(&node.name));
+            found.iter().map(|one| one.id.as_str()).eq(expected.iter().copied())
+        });
+    };
+    let reload = || cluster.surus(&["reload", "--pid", &node.daemon().to_string()], replica);
+    let edit = |file: &Path, more: &str| {
+        let before = fs::read_to_string(file).expect("the file exists");
+        fs::write(file, format!("{before}\n{more}\n")).expect("written");
+        before
+    };
+
+    let before = edit(&node.config(), "  oops: [");
+    assert_eq!(reload().0, 1);
+    wait_until("the daemon's error", 30, || node.log_count("ERROR: could not reload") == 1);
+    wait_for(&["invalid_config"]);
+    fs::write(node.config(), before).expect("written");
+    wait_for(&["reload_failed"]);
+    assert_eq!(reload(), (0, String::new()));
+
+    let (certificate, key) = (node.dir.join("server.crt"), node.dir.join("server.key"));
+    let issue = |days: &str| {
+        let request = ["req", "-x509", "-nodes", "-subj", "/CN=pg", "-days", days];
+        let files = ["-out", text(&certificate), "-keyout", text(&key)];
+        run("openssl", &[&request[..], &files].concat()).expect("openssl runs");
+        cluster.chown_to_daemon_user(&key);
+    };
+    issue("2");
+    let tls = json!({"ssl": "on", "ssl_cert_file": certificate, "ssl_key_file": key});
+    cluster.edit(replica, &json!({"postgresql": {"parameters": tls}}));
+    assert_eq!(reload().0, 0);
+    wait_for(&["certificate_expires"]);
+    issue("90");
+    wait_for(&["certificate_waits"]);
+    assert_eq!(reload().0, 0);
+
+    node.column("ALTER SYSTEM SET max_connections = 200").expect("accepted");
+    node.column("SELECT pg_reload_conf()").expect("accepted");
+    edit(&node.data().join("pg_hba.conf"), "hots all all all reject");
+    cluster.nodes[primary].column("ALTER ROLE replicator NOLOGIN").expect("accepted");
+    wait_for(&["cannot_reconnect", "ignored_setting", "invalid_hba"]);
 }
 
 /// A small file system in memory. It is unmounted on drop.

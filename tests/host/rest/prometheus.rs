@@ -41,7 +41,9 @@ fn page() -> String {
     let phases = Phases { writable: Some(1_050), ..Phases::default() };
     node.view.cluster.leader_changes.push(LeaderChange { phases, ..LeaderChange::default() });
     let guard = surus_pure::patroni::metrics::guard::text(&node.snapshot(), &Default::default());
-    metrics::text(&node.snapshot()) + &metrics::wrong_passwords(&node.snapshot(), 0) + &guard
+    let reload = surus_pure::patroni::metrics::last_reload(&node.snapshot(), true);
+    let passwords = metrics::wrong_passwords(&node.snapshot(), 0);
+    metrics::text(&node.snapshot()) + &passwords + &reload + &guard
 }
 
 fn all_metrics() -> Vec<Metric> {

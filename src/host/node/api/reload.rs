@@ -9,17 +9,31 @@ use crate::node::{NodeContext, config_files, watchdog};
 use crate::os::procfs::blocking;
 use crate::peer::Access;
 use crate::postgres::{Connection, Server};
-use surus_pure::config::reload_diff::{Change, change_node};
+use surus_pure::config::reload_diff::{Change, change_node, is_failure};
 use surus_pure::config::{Config, Fault, Raft};
 use surus_pure::problem::Problem;
 
 /// Reloads the configuration file and applies every change that can be applied. Returns a message
-/// for each change that was not applied.
+/// for each change that was not applied. Failures are logged, and reported until the next reload.
 ///
 /// # Errors
 /// Returns all validation errors of the file. Nothing is changed in that case.
 pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
     let _lock = context.asked.reloading.lock().await;
+    let result = load_and_apply(context).await;
+    let problems = match &result {
+        Ok(messages) => messages.iter().filter(|it| is_failure(it)).cloned().collect(),
+        Err(problem) => vec![problem.to_string()],
+    };
+    if !problems.is_empty() {
+        let extent = if result.is_ok() { "all of " } else { "" };
+        tracing::error!("could not reload {extent}the configuration: {}", problems.join("; "));
+    }
+    context.rest.backend.files().reload_problems = problems;
+    result
+}
+
+async fn load_and_apply(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
     let old = context.node_config();
     let reading = config::examine_node(&old.path);
     let Some(new) = reading.config else {
@@ -169,11 +183,7 @@ async fn apply(context: &Rc<NodeContext>) -> Result<(), Problem> {
     if context.config().postgresql.is_none() {
         return Ok(());
     }
-    let applied = config_files::apply_configuration(context, true).await;
-    if let Err(problem) = &applied {
-        tracing::warn!(%problem, "could not apply the configuration");
-    }
-    applied
+    config_files::apply_configuration(context, true).await
 }
 
 #[cfg(test)]

@@ -1,19 +1,34 @@
 //! Warns of certificates that expire soon, in addition to `doctor` and the metrics (SEC-29).
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use crate::node::NodeContext;
+use crate::node::diagnostics::certificate_files;
 use crate::node::state::expiry_warnings::ExpiryWarnings;
 use crate::node::task::{Schedule, Task};
 use crate::os::clock;
+use surus_pure::config::Config;
 use surus_pure::patroni::metrics::certificates;
 use surus_pure::problem::Problem;
 
-/// Warns about each certificate that this node presents, once at each warning threshold and once
+/// Interval at which the certificate files are read if no configuration is reloaded.
+const READ_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Warns about each certificate that this node depends on, once at each warning threshold and once
 /// after a daemon start.
 #[derive(Default)]
 pub(crate) struct CertificateExpiry {
     pub(crate) warnings: ExpiryWarnings,
+    pub(crate) last_read: Option<LastRead>,
+}
+
+/// The time of the last inspection of the files, and the configurations that were in effect.
+pub(crate) struct LastRead {
+    at: Instant,
+    config: Arc<Config>,
+    /// PostgreSQL's configuration load time; `None` if it did not respond.
+    loaded: Option<String>,
 }
 
 impl Task for CertificateExpiry {
@@ -24,6 +39,17 @@ impl Task for CertificateExpiry {
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let config = context.config();
+        let loaded = context.seen.borrow().server.sql.as_ref().map(|it| it.conf_load_time.clone());
+        let is_current = self.last_read.as_ref().is_some_and(|last| {
+            last.at.elapsed() < READ_INTERVAL
+                && Arc::ptr_eq(&last.config, &config)
+                && last.loaded == loaded
+        });
+        if !is_current {
+            certificate_files::inspect(context).await;
+            self.last_read = Some(LastRead { at: Instant::now(), config, loaded });
+        }
         self.check(context);
         Ok(())
     }
@@ -41,7 +67,10 @@ impl CertificateExpiry {
             is_new
         });
         let now_s = clock::epoch_s() as i64;
-        for (file, expires_at) in context.with_snapshot(certificates::expiry_times) {
+        let files = context.rest.backend.files().certificates.clone();
+        for (file, expires_at) in
+            [context.with_snapshot(certificates::expiry_times), files].concat()
+        {
             if let Some(message) = self.warnings.due(file, expires_at - now_s) {
                 tracing::warn!("{message}");
             }

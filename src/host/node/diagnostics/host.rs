@@ -2,79 +2,67 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::config::{check_prerequisites, exposures};
 use crate::guard::suspension::cannot_suspend;
 use crate::node::NodeContext;
-use crate::node::diagnostics::{memory, other_managers, server};
+use crate::node::diagnostics::certificate_files::{self, SERVER_CERTIFICATE};
+use crate::node::diagnostics::{memory, next_start, other_managers, server, systemd_unit};
 use crate::node::health::disk_space;
 use crate::node::provision::preflight;
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::tls::libpq::{certificates, expires_at};
+use crate::tls::expiry;
+use crate::tls::libpq::certificates;
 use surus_pure::config::{Config, Postgresql};
-use surus_pure::doctor::{HostFacts, Postmaster, Service};
+use surus_pure::doctor::disk::{DATA, RAFT, WAL};
+use surus_pure::doctor::next_start::unchecked;
+use surus_pure::doctor::{Disk, Finding, HostFacts, Postmaster};
 use surus_pure::flow::replica_build::BASEBACKUP;
 
-/// Timeout for a response from PostgreSQL or systemd.
+/// Timeout for a response from PostgreSQL.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The type of a tmpfs in statfs(2).
+const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
 /// Collects the host facts. Waits for the disks without a timeout. The caller must apply a timeout
 /// and must not call again before this call returns, because each call occupies a thread.
 pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
-    let (config, server) = (context.config(), context.server().ok());
+    let server = context.server().ok();
     let is_running = context.seen.borrow().server.postmaster_alive && !context.is_isolated();
     let running = server.as_ref().filter(|_| is_running);
-    let own = config.postgresql.clone().filter(|_| should_listen(context));
+    let own = context.config().postgresql.clone().filter(|_| should_listen(context));
     let queries = async {
         tokio::join!(
-            service(),
+            systemd_unit::query(),
             postmaster(running),
             not_listening_at(own),
             server::query_server_facts(context, running),
-            server::trust_rules(running),
-            server::has_restarted(running)
         )
     };
-    let (queried, obstacles) = tokio::join!(queries, preflight::findings(context));
-    let (service, postmaster, mut not_listening_at, from_server, trust_rules, has_restarted) =
-        queried;
+    let (queried, mut seen, obstacles, next_start, certificates) = tokio::join!(
+        queries,
+        read_files(context, is_running),
+        preflight::findings(context),
+        next_start::findings(context),
+        certificate_files::inspect(context),
+    );
+    let ((service, of_service), postmaster, mut not_listening_at, from_server) = queried;
     not_listening_at.retain(|_| should_listen(context));
-    // Reload the certificate, because no client may have connected since it was replaced.
-    context.rest.renew_certificate().await;
-    // A certificate that the node generates itself is renewed automatically.
-    let rest_expiry =
-        context.rest.certificate_expires_at().filter(|_| config.restapi.tls.is_some());
-    let raft_expiry = context.view().raft.certificate_ends_at;
-    let guard = context.guarding.process.borrow().as_ref().map(|it| (it.pid(), it.facts()));
-    let (guard_pid, guard) = guard.unzip();
-    let free_space = context.seen.borrow().room.clone();
-    let seen = blocking(move || HostFacts {
-        disks: disk_space::disk_usage(&config, server.as_ref(), &free_space),
-        memory: memory::read_memory_facts(guard_pid),
-        guard: guard.unwrap_or_default(),
-        waiting_certificates: pending_certificates(&config, rest_expiry, raft_expiry),
-        huge_pages_always: has_huge_pages_always(),
-        exposed: exposures(&config.path, Some(&*config)),
-        prerequisites: check_prerequisites(&config),
-        other_managers: other_managers::running(),
-        start_conf: server.as_ref().and_then(starts_at_boot),
-        is_root: rustix::process::geteuid().is_root(),
-        ..HostFacts::default()
-    });
-    let mut seen = seen.await.unwrap_or_default();
-    seen.prerequisites.extend(super::failures::findings(context, has_restarted));
-    seen.prerequisites.extend(obstacles);
+    seen.waiting_certificates.extend(certificates.needs_reload.then_some(SERVER_CERTIFICATE));
+    let found = &mut seen.prerequisites;
+    // Outside a service, a directory in memory belongs to a trial.
+    found.retain(|finding| service.is_some() || finding.id != "directory_in_memory");
+    found.extend(super::failures::findings(context, from_server.has_restarted));
+    found.extend([obstacles, next_start, certificates.findings, from_server.findings].concat());
+    found.extend(of_service);
     let is_stop_only = context.guarding.process.borrow().iter().any(|it| cannot_suspend(it));
-    seen.prerequisites.extend(is_stop_only.then(surus_pure::doctor::guard::cannot_suspend));
-    let left_s = |end: i64| end - clock::epoch_s() as i64;
+    found.extend(is_stop_only.then(surus_pure::doctor::guard::cannot_suspend));
     let verdict = context.seen.borrow().settings.verdict.clone();
     let mut refused_settings: Vec<String> = verdict.refusals().map(|it| it.entry.key()).collect();
     refused_settings.sort();
@@ -84,16 +72,69 @@ pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
         has_unchecked_settings: verdict.failure().is_some(),
         service,
         postmaster,
-        certificate_left_s: rest_expiry.map(left_s),
-        raft_certificate_left_s: raft_expiry.map(left_s),
         not_listening_at,
         refused_wal: from_server.refused_wal,
         other_collations: from_server.other_collations,
         overridden: from_server.overridden,
-        trust_rules,
+        trust_rules: from_server.trust_rules,
         untried_methods: untried_methods(context),
         ..seen
     }
+}
+
+/// Collects the facts that come from files and from the kernel.
+async fn read_files(context: &NodeContext, is_running: bool) -> HostFacts {
+    let (config, server) = (context.config(), context.server().ok());
+    // Reload the certificate, because no client may have connected since it was replaced.
+    context.rest.renew_certificate().await;
+    // A certificate that the node generates itself is renewed automatically.
+    let rest_expiry =
+        context.rest.certificate_expires_at().filter(|_| config.restapi.tls.is_some());
+    let raft_expiry = context.view().raft.certificate_ends_at;
+    let left_s = |end: i64| end - clock::epoch_s() as i64;
+    let guard = context.guarding.process.borrow().as_ref().map(|it| (it.pid(), it.facts()));
+    let (guard_pid, guard) = guard.unzip();
+    let free_space = context.seen.borrow().room.clone();
+    let read = blocking(move || {
+        let disks = disk_space::disk_usage(&config, server.as_ref(), &free_space);
+        let unmeasured = unmeasured_disks(&disks, is_running);
+        HostFacts {
+            disks,
+            memory: memory::read_memory_facts(guard_pid),
+            guard: guard.unwrap_or_default(),
+            certificate_left_s: rest_expiry.map(left_s),
+            raft_certificate_left_s: raft_expiry.map(left_s),
+            waiting_certificates: pending_certificates(&config, rest_expiry, raft_expiry),
+            huge_pages_always: has_huge_pages_always(),
+            exposed: exposures(&config.path, Some(&*config)),
+            prerequisites: [check_prerequisites(&config), unmeasured, in_memory(&config)].concat(),
+            other_managers: other_managers::running(),
+            start_conf: server.as_ref().and_then(starts_at_boot),
+            is_root: rustix::process::geteuid().is_root(),
+            ..HostFacts::default()
+        }
+    });
+    read.await.unwrap_or_else(|problem| HostFacts {
+        prerequisites: vec![unchecked("the host", problem)],
+        ..HostFacts::default()
+    })
+}
+
+/// Reports the directories that must exist but are on none of the `disks`.
+fn unmeasured_disks(disks: &[Disk], is_running: bool) -> Vec<Finding> {
+    let required = [RAFT, DATA, WAL].into_iter().filter(|name| is_running || *name == RAFT);
+    let absent = required.filter(|name| !disks.iter().any(|disk| disk.holds.contains(name)));
+    let problem = "the directory is missing or inaccessible";
+    absent.map(|name| unchecked(&format!("the disk space for {name}"), problem)).collect()
+}
+
+/// Reports the directories that a reboot would erase.
+fn in_memory(config: &Config) -> Vec<Finding> {
+    let data = config.postgresql.as_ref().map(|own| ("postgresql.data_dir", &own.data_dir));
+    let dirs = [("raft.data_dir", &config.raft.data_dir)].into_iter().chain(data);
+    let is_tmpfs = |dir: &Path| rustix::fs::statfs(dir).is_ok_and(|it| it.f_type == TMPFS_MAGIC);
+    let volatile = dirs.filter(|(_, dir)| is_tmpfs(dir));
+    volatile.map(|(key, dir)| surus_pure::doctor::next_start::in_memory(key, dir)).collect()
 }
 
 /// Returns true if PostgreSQL is running, and is not being started, stopped or bootstrapped.
@@ -166,7 +207,7 @@ fn pending_certificates(
 /// Returns the last second at which all certificates in `file`, which may be a chain, are valid.
 fn expiry_of(key: &str, file: &Path) -> Option<i64> {
     let chain = certificates(key, &file.to_string_lossy()).ok()?;
-    chain.iter().filter_map(expires_at).min()
+    expiry::of_chain(&chain)
 }
 
 fn has_huge_pages_always() -> bool {
@@ -178,41 +219,6 @@ async fn postmaster(running: Option<&Server>) -> Option<Postmaster> {
     let pid = running?.postmaster_handle().await.ok()??.pid;
     let score = fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).ok()?;
     Some(Postmaster { pid, oom_score_adj: score.trim().parse().ok()? })
-}
-
-/// Queries systemd for the effective settings of the daemon's service. This is done only if the
-/// cgroup names a service, and therefore never in a container.
-async fn service() -> Option<Service> {
-    let cgroup = fs::read_to_string("/proc/self/cgroup").ok()?;
-    let name = service_in(&cgroup)?;
-    let mut command = Command::new("systemctl");
-    command
-        .args(["show", "--property=MainPID,Type,KillMode,OOMPolicy", "--", name])
-        .stdin(Stdio::null());
-    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
-    let query = command.kill_on_drop(true).output();
-    let answer = timeout(RESPONSE_TIMEOUT, query).await.ok()?.ok()?;
-    service_of(name, &String::from_utf8_lossy(&answer.stdout), std::process::id())
-}
-
-/// Returns the innermost unit in the contents of /proc/PID/cgroup, if it is a service.
-fn service_in(cgroup: &str) -> Option<&str> {
-    let is_systemds = |line: &&str| line.starts_with("0::/") || line.contains(":name=systemd:/");
-    let mut names = cgroup.lines().filter(is_systemds).filter_map(|line| line.rsplit('/').next());
-    names.find(|name| name.ends_with(".service"))
-}
-
-/// Parses the output of `systemctl show`. Returns `None` unless `pid` is the service's main
-/// process, because a daemon started manually in another service's session does not belong to it.
-fn service_of(name: &str, output: &str, pid: u32) -> Option<Service> {
-    let value = |key: &str| {
-        let mut lines = output.lines().filter_map(|line| line.split_once('='));
-        lines.find(|(name, _)| *name == key).map(|(_, value)| value.to_owned())
-    };
-    let is_main = value("MainPID")? == pid.to_string();
-    let (kind, kill_mode) = (value("Type")?, value("KillMode")?);
-    let oom_policy = value("OOMPolicy").unwrap_or_default();
-    is_main.then(|| Service { name: name.to_owned(), kind, kill_mode, oom_policy })
 }
 
 #[cfg(test)]
@@ -320,25 +326,5 @@ mod tests {
         write_certificate(&tls, "30");
         fs::write(&tls.keyfile, "").expect("written");
         assert_eq!(days_and_waiting().await, (Some(90), vec!["restapi.certfile"]));
-    }
-
-    #[test]
-    fn service_is_reported_only_for_its_main_process() {
-        let v1 = "2:cpu:/\n1:name=systemd:/system.slice/surus.service\n";
-        for cgroup in [v1, "0::/system.slice/surus.service\n"] {
-            assert_eq!(service_in(cgroup), Some("surus.service"));
-        }
-        let session = "0::/user.slice/user-0.slice/user@0.service/app.slice/run.scope\n";
-        assert_eq!((service_in(session), service_in("0::/\n")), (None, None));
-
-        let output = "Type=notify\nMainPID=7\nKillMode=process\n";
-        let service = service_of("surus.service", output, 7).expect("the PID is the main process");
-        assert_eq!((service.kind.as_str(), service.kill_mode.as_str()), ("notify", "process"));
-        assert_eq!(service_of("surus.service", output, 8), None);
-        let newer = service_of("surus.service", &format!("{output}OOMPolicy=stop\n"), 7);
-        assert_eq!(
-            [Some(service), newer].map(|it| it.map(|it| it.oom_policy)),
-            ["", "stop"].map(|text| Some(String::from(text)))
-        );
     }
 }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::os::debian::is_automatic;
 use crate::os::fs::Files;
 use surus_pure::postgres::guc::recovery::setting_in;
 
@@ -55,13 +56,6 @@ fn uses_data_dir(cluster: &Path, data_dir: &Path, files: Files<'_>) -> bool {
         let text = files.read(&cluster.join(name)).ok().flatten().unwrap_or_default();
         setting_in(&text, "data_directory").is_some_and(|dir| Path::new(&dir) == data_dir)
     })
-}
-
-/// Returns true if the first non-comment word is `auto`. Debian treats a missing file as `auto`.
-fn is_automatic(text: Option<&str>) -> bool {
-    let lines = text.unwrap_or_default().lines();
-    let mut words = lines.map(|line| line.split('#').next().unwrap_or_default().trim());
-    words.find(|word| !word.is_empty()).is_none_or(|word| word == "auto")
 }
 
 #[cfg(test)]

@@ -5,8 +5,15 @@ use tokio::time::timeout;
 
 use crate::node::NodeContext;
 use crate::postgres::Server;
-use surus_pure::config::overridden;
+use surus_pure::config::{PostgresSettings, overridden};
+use surus_pure::doctor::Finding;
+use surus_pure::doctor::next_start::{ignored_setting, invalid_hba, unchecked};
+use surus_pure::postgres::guc::inherited::Setting;
+use surus_pure::postgres::guc::overrides::overrides;
+use surus_pure::postgres::guc::recovery::setting_in;
+use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::postgres::version::{Feature, Version};
+use surus_pure::problem::Problem;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -35,6 +42,10 @@ const RECENT_RESTART: &str = "SELECT pid::text FROM pg_catalog.pg_stat_activity
     AND backend_start > pg_catalog.pg_postmaster_start_time() + interval '10 s'
     AND pg_catalog.current_setting('server_version_num')::int >= 150000";
 
+/// Lists the lines that PostgreSQL cannot parse. A rule that merely never matches has a type.
+const INVALID_RULES: &str = "SELECT pg_catalog.string_agg(line_number::text, ', ')
+    FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL AND type IS NULL";
+
 /// The query results; empty while PostgreSQL is not running.
 #[derive(Default)]
 pub struct ServerFacts {
@@ -45,53 +56,81 @@ pub struct ServerFacts {
     /// Parameters of the dynamic configuration that are overridden on this node, each with the
     /// location of the effective value.
     pub overridden: Vec<String>,
+    /// The `trust` rules, which are empty if there are none, or the error of their query.
+    pub trust_rules: Option<Result<String, String>>,
+    /// True if a child of the postmaster is known to have crashed in the last minute.
+    pub has_restarted: bool,
+    /// Invalid rules, ignored settings, and the checks that could not be run.
+    pub findings: Vec<Finding>,
 }
 
 /// Queries the server if it is running.
 pub async fn query_server_facts(context: &NodeContext, running: Option<&Server>) -> ServerFacts {
     let Some(server) = running else { return ServerFacts::default() };
-    let version = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.server_version);
-    let collations = async {
-        if !Version(version).has(Feature::DATABASE_COLLATION_VERSION) {
-            return None;
+    let mut facts = ServerFacts::default();
+    let queried = timeout(QUERY_TIMEOUT, facts.query(context, server)).await;
+    if let Err(problem) = queried.unwrap_or_else(|_| Err("the queries timed out".into())) {
+        facts.findings.push(unchecked("the running server", problem));
+    }
+    if let Err(problem) = facts.compare_settings(context, server).await {
+        facts.findings.push(unchecked("the settings of ALTER SYSTEM", problem));
+    }
+    facts
+}
+
+impl ServerFacts {
+    async fn query(&mut self, context: &NodeContext, server: &Server) -> Result<(), Problem> {
+        let version = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.server_version);
+        let session = server.session("Surus doctor").await?;
+        let mut value = async |subject: &str, query: &str| {
+            session.value(query).await.unwrap_or_else(|problem| {
+                self.findings.push(unchecked(subject, problem));
+                None
+            })
+        };
+        let refused_wal = value("WAL archiving", REFUSED_WAL).await;
+        let has_restarted = value("for a recent crash", RECENT_RESTART).await.is_some();
+        let invalid_rules = value("pg_hba.conf", INVALID_RULES).await;
+        let other_collations = match Version(version).has(Feature::DATABASE_COLLATION_VERSION) {
+            true => value("the collation versions", OTHER_COLLATIONS).await,
+            false => None,
+        };
+        (self.refused_wal, self.other_collations) = (refused_wal, other_collations);
+        self.has_restarted = has_restarted;
+        // Surus rewrites a file that it generates before each start.
+        let settings = context.settings();
+        let is_generated = settings.pg_hba.is_some() && settings.parameter("hba_file").is_none();
+        self.findings.extend(invalid_rules.filter(|_| !is_generated).as_deref().map(invalid_hba));
+        let rules = session.value(TRUST_RULES).await;
+        self.trust_rules = Some(rules.map(Option::unwrap_or_default).map_err(String::from));
+        Ok(())
+    }
+
+    /// Finds the values of ALTER SYSTEM that override the dynamic configuration, and those that the
+    /// postmaster's command line overrides.
+    async fn compare_settings(
+        &mut self,
+        context: &NodeContext,
+        server: &Server,
+    ) -> Result<(), Problem> {
+        let auto_conf = server.auto_conf().await?;
+        self.overridden = overridden(&context.postgresql()?, &context.dynamic(), &auto_conf);
+        let (mut used, mut altered) = (Parameters::new(), Vec::new());
+        for argument in &context.seen.borrow().settings.arguments {
+            if let Some((name, value)) = argument.trim_start_matches("--").split_once('=')
+                && let Some(given) = setting_in(&auto_conf, name)
+            {
+                used.insert(name.into(), value.into());
+                altered.push(Setting {
+                    name: name.into(),
+                    value: given,
+                    is_auto: true,
+                    ..Setting::default()
+                });
+            }
         }
-        query_value(server, OTHER_COLLATIONS).await
-    };
-    let (refused_wal, other_collations, overridden) = tokio::join!(
-        query_value(server, REFUSED_WAL),
-        collations,
-        overridden_here(context, server)
-    );
-    ServerFacts { refused_wal, other_collations, overridden }
-}
-
-/// Returns the `trust` rules of a running server; the text is empty if there are none.
-pub(crate) async fn trust_rules(running: Option<&Server>) -> Option<Result<String, String>> {
-    let server = running?;
-    let query = async {
-        let session = server.session("Surus doctor").await.map_err(|error| error.to_string())?;
-        let rules = session.value(TRUST_RULES).await.map_err(|error| error.to_string())?;
-        Ok(rules.unwrap_or_default())
-    };
-    Some(timeout(QUERY_TIMEOUT, query).await.unwrap_or_else(|_| Err("the query timed out".into())))
-}
-
-/// Returns true if a child of the running postmaster is known to have crashed in the last minute.
-pub(crate) async fn has_restarted(running: Option<&Server>) -> bool {
-    let Some(server) = running else { return false };
-    query_value(server, RECENT_RESTART).await.is_some()
-}
-
-async fn query_value(server: &Server, query: &str) -> Option<String> {
-    let querying = async {
-        let session = server.session("Surus doctor").await.ok()?;
-        session.value(query).await.ok()?
-    };
-    timeout(QUERY_TIMEOUT, querying).await.ok()?
-}
-
-async fn overridden_here(context: &NodeContext, server: &Server) -> Vec<String> {
-    let Ok(own) = context.postgresql() else { return Vec::new() };
-    let auto_conf = server.auto_conf().await.unwrap_or_default();
-    overridden(&own, &context.dynamic(), &auto_conf)
+        let ignored = overrides(&used, &PostgresSettings::default(), &altered);
+        self.findings.extend(ignored.iter().map(|it| ignored_setting(&it.name, &it.message)));
+        Ok(())
+    }
 }

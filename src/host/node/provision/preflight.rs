@@ -57,7 +57,8 @@ pub(crate) async fn findings(context: &NodeContext) -> Vec<Finding> {
     };
     let check =
         async { tokio::join!(server.obstacles_of_running(), server.obstacles_to_removal()) };
-    let (running, removal) = timeout(DOCTOR_TIMEOUT, check).await.unwrap_or_default();
+    let checked = timeout(DOCTOR_TIMEOUT, check).await;
+    let (running, removal) = checked.unwrap_or_else(|_| (timed_out(DOCTOR_TIMEOUT), Vec::new()));
     running.iter().chain(&removal).filter_map(Obstacle::finding).collect()
 }
 

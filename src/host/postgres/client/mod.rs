@@ -6,4 +6,5 @@ pub mod error;
 pub mod libpq_defaults;
 pub mod passfile;
 pub mod probe;
+pub(crate) mod served_certificate;
 pub mod session;

@@ -80,7 +80,7 @@ impl Server {
             if let Some(status) = outcome {
                 self.wait_for_children().await;
                 let server = self.clone();
-                return Err(blocking(move || server.log().start_error(log_start, status)).await?);
+                return Err(blocking(move || server.explain_exit(log_start, status)).await?);
             }
             if self.is_ready(pid, ready).await? {
                 return Ok(pid);
@@ -92,6 +92,15 @@ impl Server {
                 ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the error of a failed start, with the cluster that holds the port. This call blocks.
+    fn explain_exit(&self, log_start: u64, status: Exit) -> Problem {
+        let error = self.log().start_error(log_start, status);
+        match crate::os::debian::port_hint(self.connection.port, &self.data_dir) {
+            Some(hint) => problem!("{error}; {hint}"),
+            None => error,
         }
     }
 

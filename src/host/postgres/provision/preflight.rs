@@ -24,7 +24,7 @@ impl Server {
     /// Returns what would prevent the running server from restarting or from serving its clients.
     pub(crate) async fn obstacles_of_running(&self) -> Vec<Obstacle> {
         let (queried, rejection) = tokio::join!(self.own_needs(), self.settings_rejection());
-        let mut found = Vec::from_iter(rejection.map(Obstacle::Settings));
+        let mut found = Vec::from_iter(rejection);
         let needs = match queried {
             Ok(needs) => needs,
             Err(problem) => {
@@ -54,12 +54,16 @@ impl Server {
         needs
     }
 
-    /// Returns PostgreSQL's error if it rejects its configuration files.
-    async fn settings_rejection(&self) -> Option<Problem> {
+    /// Returns PostgreSQL's error if it rejects its configuration files or cannot be run.
+    async fn settings_rejection(&self) -> Option<Obstacle> {
         let program = self.tool("postgres").args(["-C", LIBRARY_PATH, "-D"]).arg(&self.data_dir);
         let program = program.args(self.conf().conf_argument()).timeout(TOOL_TIMEOUT);
-        let output = program.run_any(&mut |_, _| true).await.ok()?;
-        (output.code == 1).then(|| output.failure("postgres"))
+        match program.run_any(&mut |_, _| true).await {
+            Ok(output) if output.code == 0 => None,
+            Ok(output) if output.code == 1 => Some(Obstacle::Settings(output.failure("postgres"))),
+            Ok(output) => Some(Obstacle::Unchecked(output.failure("postgres"))),
+            Err(problem) => Some(Obstacle::Unchecked(problem)),
+        }
     }
 
     /// Returns the libraries and locales in `needs` that are not installed.

@@ -69,11 +69,6 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
                 }
                 "history" => Reply::json(200, &cluster::history(snapshot)),
                 "leader-changes" => Reply::json(200, &cluster::leader_changes(snapshot)),
-                "metrics" => {
-                    let own = metrics::wrong_passwords(snapshot, lockout::total());
-                    let guard = metrics::guard::text(snapshot, &suspension::totals());
-                    Reply::metrics(metrics::text(snapshot) + &own + &guard)
-                }
                 "liveness" => probe(probe::liveness(snapshot)),
                 "readiness" => health_check(probe(probe::readiness(snapshot, &query))),
                 "replica-build" => {
@@ -153,6 +148,17 @@ pub(super) fn why(handle: &Handle, path: &str, trusted: bool) -> Reply {
              and /why/replica-build",
         ),
     })
+}
+
+/// Handles `GET /metrics`.
+pub(crate) fn metrics(backend: &Backend) -> Reply {
+    let files = backend.files().clone();
+    Reply::metrics(snapshot(&backend.handle, |snapshot| {
+        metrics::text_with_certificates(snapshot, &files.certificates)
+            + &metrics::wrong_passwords(snapshot, lockout::total())
+            + &metrics::last_reload(snapshot, files.reload_problems.is_empty())
+            + &metrics::guard::text(snapshot, &suspension::totals())
+    }))
 }
 
 /// Handles `GET /snapshot`: the cluster state with its secrets, as `surus snapshot` saves it.

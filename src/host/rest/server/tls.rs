@@ -115,6 +115,11 @@ impl Tls {
     }
 }
 
+/// Checks that the daemon could start with these files. This call blocks.
+pub(crate) fn check_files(config: &ServerTls) -> Result<(), Problem> {
+    server(config).map(|_| ())
+}
+
 impl Protocols {
     fn of(config: &Config) -> Result<Protocols, Problem> {
         let acceptor = |server: ServerConfig| TlsAcceptor::from(Arc::new(server));

@@ -15,7 +15,7 @@ type Crl = CertificateRevocationListDer<'static>;
 ///
 /// # Errors
 /// Returns an error if a file is unreadable or contains no CRL.
-pub(super) fn lists(file: Option<&str>, dir: Option<&str>) -> Result<Vec<Crl>, Problem> {
+pub(crate) fn lists(file: Option<&str>, dir: Option<&str>) -> Result<Vec<Crl>, Problem> {
     let mut found = match file {
         Some(file) => lists_in("sslcrl", Path::new(file))?,
         None => Vec::new(),

@@ -14,11 +14,12 @@ pub fn expiry_times(snapshot: &Snapshot) -> Vec<(&'static str, i64)> {
     ends.into_iter().filter_map(|(file, end)| Some((file, end?))).collect()
 }
 
-pub(super) fn ends(page: &mut Page, snapshot: &Snapshot) {
+pub(super) fn ends(page: &mut Page, snapshot: &Snapshot, files: &[(&'static str, i64)]) {
+    let all = expiry_times(snapshot).into_iter().chain(files.iter().copied());
     page.gauges(
         "surus_certificate_not_after",
         "Expiry time of a certificate of this node, in seconds since the Unix epoch.",
         "file",
-        expiry_times(snapshot).into_iter().map(|(file, end)| (file, end.to_string())),
+        all.map(|(file, end)| (file, end.to_string())),
     );
 }

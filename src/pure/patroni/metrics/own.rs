@@ -4,7 +4,7 @@ use super::{Page, certificates};
 use crate::patroni::admin::pause;
 use crate::patroni::sites;
 
-pub(super) fn own(page: &mut Page, snapshot: &Snapshot) {
+pub(super) fn own(page: &mut Page, snapshot: &Snapshot, files: &[(&'static str, i64)]) {
     let raft = &snapshot.view.raft;
     let guard = &snapshot.local.guard;
     page.flag(
@@ -68,7 +68,7 @@ pub(super) fn own(page: &mut Page, snapshot: &Snapshot) {
     let watchdog = &snapshot.local.watchdog;
     let open = watchdog.fed_at.is_some();
     page.flag("surus_watchdog_open", "1 if the kernel watchdog is active on this node.", open);
-    certificates::ends(page, snapshot);
+    certificates::ends(page, snapshot, files);
 }
 
 fn site_losses(page: &mut Page, snapshot: &Snapshot) {

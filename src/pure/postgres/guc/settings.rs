@@ -61,7 +61,7 @@ pub struct Rendered {
 }
 
 /// Settings that must be at least as high on a standby as in the control file.
-const CONTROL_BOUNDS: [&str; 5] = [
+pub(crate) const CONTROL_BOUNDS: [&str; 5] = [
     "max_connections",
     "max_prepared_transactions",
     "max_locks_per_transaction",

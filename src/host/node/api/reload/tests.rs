@@ -30,6 +30,19 @@ async fn reload_applies_changed_file() {
     assert_eq!(node.context.settings().pg_ctl_timeout, Some(8));
 }
 
+#[actix::test]
+async fn rejected_file_is_reported_until_a_reload_succeeds() {
+    let node = FakeNode::new("  pg_ctl_timeout: 7\n");
+    let has_failed = || !node.context.rest.backend.files().reload_problems.is_empty();
+    edit(&node, "timeout: 7", "timeout: [");
+    assert!(reload(&node.context).await.is_err() && has_failed());
+    edit(&node, "timeout: [", "timeout: 8");
+    edit(&node, "name: n1", "name: n9");
+    assert!(has_failed());
+    assert_eq!(reload(&node.context).await, Ok(vec!["needs a restart of Surus: name".into()]));
+    assert!(!has_failed(), "a deferred change is not a failure");
+}
+
 /// The running server listens on the old port until it restarts.
 #[actix::test]
 async fn reload_applies_new_user_but_not_new_port() {

@@ -127,6 +127,8 @@ async fn pending_on(server: &Server, arguments: &[String]) -> Result<Map<String,
         let Some((name, value)) = argument.trim_start_matches("--").split_once('=') else {
             continue;
         };
+        // PostgreSQL flags a differing value in the files, although a restart would not apply it.
+        pending.shift_remove(name);
         let query = format!("SELECT setting FROM pg_catalog.pg_settings WHERE name = '{name}'");
         if let Some(running) = session.value(&query).await?
             && running != value

@@ -76,3 +76,18 @@ async fn new_listen_addresses_apply_only_after_they_are_checked() {
     );
     assert!(!is_elsewhere("at 2", &wanted).await);
 }
+
+/// ALTER SYSTEM cannot override the command line, so a restart would change nothing.
+#[actix::test]
+async fn overridden_value_in_files_is_not_pending_restart() {
+    let node = FakeNode::new("");
+    let answer = |query: &str| match query.contains("pg_file_settings") {
+        true => vec![String::from(r#"{"max_connections": 1, "shared_buffers": 1}"#)],
+        false => vec![String::from("50")],
+    };
+    let server = node.context.server().expect("the node has a server");
+    let server = Server { connection: server_with_row(answer).await, ..server };
+    let pending = pending_on(&server, &["--max_connections=50".into()]).await;
+    let pending = pending.expect("the server responds");
+    assert!(pending.contains_key("shared_buffers") && !pending.contains_key("max_connections"));
+}
