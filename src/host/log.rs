@@ -27,6 +27,9 @@ use surus_pure::problem::{Problem, ResultExt};
 /// Environment variable that overrides the configured level with a per-target filter.
 const FILTER: &str = "SURUS_LOG";
 
+/// The duration in ms after which a switchover, stop or start no longer explains an outage.
+pub(crate) const PLANNED_OUTAGE_MS: u64 = 15_000;
+
 pub(crate) use journal::print_error;
 pub use line::CRITICAL;
 pub use queue::Queue;

@@ -2,6 +2,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use tracing::Level;
+
+use crate::log::{self, PLANNED_OUTAGE_MS};
 use crate::node::NodeContext;
 use crate::node::config_files;
 use crate::node::health::monitor;
@@ -31,8 +34,11 @@ pub async fn set_names(context: &Rc<NodeContext>, value: String) -> Result<Repor
     // The next decision needs the effective value, even after a partial failure.
     monitor::poll(context, 0).await;
     if context.seen.borrow().server.sql.as_ref().is_some_and(waits_for_absent_standbys) {
+        // The standbys of a new primary connect late. `status_log` warns if they do not.
+        let is_new = context.since_last_transition() < PLANNED_OUTAGE_MS;
         // This is Patroni's message, which alerts match.
-        tracing::warn!(
+        log::emit!(
+            if is_new { Level::INFO } else { Level::WARN },
             "No active replication connections from Patroni members and synchronous_mode_strict is \
              requested: commits wait until a standby is available"
         );

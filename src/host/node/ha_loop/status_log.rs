@@ -1,19 +1,17 @@
-//! Logs the changes of this node's condition that no flow causes: the quorum, a lasting lack of a
-//! primary and the start of streaming. Also selects the HA loop's status messages for the log.
+//! Logs the changes of this node's condition that no flow causes: the quorum, a lasting outage and
+//! the start of streaming. Also selects the HA loop's status messages for the log.
 use std::rc::Rc;
 
 use tracing::Level;
 
-use crate::log;
+use crate::log::{self, PLANNED_OUTAGE_MS};
 use crate::node::NodeContext;
 use crate::node::standby::streaming_check;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::failover::previous::planned_outage;
+use surus_pure::cluster::sync::waits_for_absent_standbys;
 use surus_pure::flow::node::State;
 use surus_pure::view::View;
-
-/// The time without a primary after which a switchover, stop or start no longer explains it.
-const PLANNED_OUTAGE_MS: Millis = 15_000;
 
 /// Logs changes for as long as the daemon runs.
 pub(crate) async fn log_changes(context: Rc<NodeContext>) {
@@ -21,7 +19,7 @@ pub(crate) async fn log_changes(context: Rc<NodeContext>) {
     let mut logged = Logged::default();
     loop {
         let current = context.view();
-        let outage = logged.outage(planned_outage(&current.cluster), current.now);
+        let outage = logged.outage(outage(&context, &current), current.now);
         let lines = [logged.quorum(&current), outage, logged.streaming(&context)];
         drop(current);
         lines.into_iter().flatten().for_each(|(level, text)| log::emit!(level, "{text}"));
@@ -51,6 +49,16 @@ pub(super) fn is_status_informative(context: &NodeContext) -> bool {
         }
         Some(State::Deciding) => !exists || cluster.is_paused(),
         _ => false,
+    }
+}
+
+/// Describes an outage that is normal for a moment during planned work.
+fn outage(context: &NodeContext, view: &View) -> Option<String> {
+    let seen = context.seen.borrow();
+    let primary = seen.server.sql.as_ref().filter(|sql| !sql.in_recovery);
+    match primary.is_some_and(waits_for_absent_standbys) {
+        true => Some("commits are waiting, because no synchronous standby is connected".into()),
+        false => planned_outage(&view.cluster),
     }
 }
 
