@@ -170,7 +170,8 @@ impl Demo {
                 .print_message(&format!("All {} nodes are up after {seconds:.1} s.", rows.len()));
             self.screen.print_message(&self.place.plan.suggested_commands());
         }
-        let hint = self.picture.leader().and_then(|leader| failover_hint(&rows, leader));
+        let leader = self.picture.leader().filter(|_| self.picture.is_complete());
+        let hint = leader.and_then(|leader| failover_hint(&rows, leader));
         if let Some(hint) = hint.filter(|hint| *hint != self.failover_hint) {
             self.screen.print_message(&hint);
             self.failover_hint = hint;
