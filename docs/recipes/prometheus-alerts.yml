@@ -154,6 +154,14 @@ groups:
           summary: PostgreSQL on {{ $labels.name }} needs a restart to apply changed parameters.
           action: See docs/maintenance.md.
 
+      - alert: SurusConfigurationRejected
+        expr: surus_config_last_reload_successful == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Member {{ $labels.name }} rejected its configuration file, so its next start will fail.
+          action: Run `surus validate` on that host, correct the file, then run `systemctl reload surus`.
+
       - alert: SurusRestoreDrillFailed
         expr: max by (scope) (surus_restore_drill_failed) == 1
         labels: {severity: warning}
