@@ -49,5 +49,15 @@ def running_debian_clusters(host: Host) -> list[str]:
     return [name for _, name, _, status, *_ in rows if status == "online"]
 
 
+def may_start_with(host: Host, name: str, settings: str) -> bool:
+    """Returns whether the package lets the cluster start with these additional lines in its postgresql.conf."""
+    major = major_version(host)
+    file = f"/etc/postgresql/{major}/{name}/postgresql.conf"
+    host.run(f"sudo cp -p {file} {file}.saved && sudo tee --append {file}", stdin=f"{settings}\n")
+    result = host.attempt(f"sudo /usr/share/surus/cluster-may-start {major}-{name}")
+    host.run(f"sudo mv {file}.saved {file}")
+    return result.returncode == 0
+
+
 def drop_debian_cluster(host: Host, name: str) -> None:
     host.run(f"sudo pg_dropcluster --stop {major_version(host)} {name}")

@@ -197,6 +197,22 @@ def test_power_failure(cluster: Cluster) -> None:
     cluster.wait_for_both_replicas()
 
 
+def test_reload(cluster: Cluster) -> None:
+    step("Reload of a rejected file, and log priorities")
+    host, other = cluster.replicas()
+    before = cluster.pids()
+    host.run("sudo tee --append /etc/surus/surus.yml", stdin="  oops: [\n")
+    assert host.attempt("sudo systemctl reload surus").returncode != 0, "systemd reports a successful reload"
+    report = other.attempt("sudo surus doctor")
+    assert report.returncode != 0 and host.name in report.stdout, report.stdout
+    host.run("sudo sed -i '$d' /etc/surus/surus.yml && sudo systemctl reload surus")
+    assert cluster.pids() == before, "the reload restarted PostgreSQL or the daemon"
+    journal = "sudo journalctl --unit=surus --output=cat"
+    assert "could not reload the configuration" in host.run(f"{journal} --priority=err")
+    assert "INFO:" not in host.run(f"{journal} --priority=warning")
+    assert not re.search(r"^<\d>", host.run(journal), re.MULTILINE), "a priority prefix is part of a message"
+
+
 def test_updates(cluster: Cluster) -> None:
     step("apt autoremove, and a minor update of PostgreSQL")
     before = cluster.pids()
@@ -223,7 +239,10 @@ def test_reboot(cluster: Cluster) -> None:
     assert [routines.running_debian_clusters(host) for host in cluster.members] == [[], ["other"], []]
     cluster.wait_for_haproxy()
     assert cluster.query(5000, "SELECT count(*) FROM writes") == rows
+    assert not routines.may_start_with(harmless, "other", f"data_directory = '{DATA_DIR}/'")
     routines.drop_debian_cluster(harmless, "other")
+
+    assert routines.may_start_with(conflicting, "main", "listen_addresses = ''\nunix_socket_directories = '/tmp'")
 
     # Without Surus, the same cluster starts.
     conflicting.run("sudo systemctl disable --now surus")
@@ -312,6 +331,7 @@ def test_hosts(files: dict[str, Path], upgrades: dict[str, Path], keep: bool) ->
         lab.up(files[".deb"])
         test_first_cluster(cluster)
         test_contents(cluster.members[0])
+        test_reload(cluster)
         test_upgrade(cluster, upgrades[".deb"])
         test_power_failure(cluster)
         test_updates(cluster)
