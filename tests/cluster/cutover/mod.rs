@@ -1,5 +1,6 @@
 //! Tests of `surus ctl restore` and `surus ctl upgrade postgresql`.
 pub(crate) mod fixture;
+mod histories;
 mod layout;
 mod restore;
 pub(crate) mod upgrade;

@@ -26,9 +26,14 @@ impl Abandoned {
         Abandoned { timeline: switch.left, at: Some(switch.at) }
     }
 
+    /// Returns the end of the history in UTC, if it is recorded.
+    fn until(&self) -> Option<String> {
+        let time = Timestamp::from_second(self.at?.try_into().ok()?).ok()?;
+        Some(time.strftime("%F %T+00").to_string())
+    }
+
     fn option(&self) -> String {
-        let time = self.at.and_then(|at| Timestamp::from_second(at.try_into().ok()?).ok());
-        let until = time.map(|it| format!(" (in use until {}+00)", it.strftime("%F %T")));
+        let until = self.until().map(|time| format!(" (in use until {time})"));
         format!("--timeline {}{}", self.timeline, until.unwrap_or_default())
     }
 }
@@ -161,10 +166,11 @@ fn choices(doubt: &str, current: Option<u32>, others: &[Abandoned]) -> String {
 
 /// Returns the warnings about the history that `restore` follows, for its plan.
 pub(crate) fn warnings(cluster: &ClusterState, restore: &Restore) -> Vec<String> {
-    let own = abandoned(cluster).into_iter().find(|it| it.timeline == restore.timeline);
-    let own = own
-        .filter(|it| it.at.is_some())
-        .map(|it| format!("the restore follows an abandoned history, as with {}", it.option()));
+    let timeline = restore.timeline;
+    let own =
+        abandoned(cluster).iter().find(|it| it.timeline == timeline).and_then(Abandoned::until);
+    let own =
+        own.map(|time| format!("timeline {timeline} is an abandoned history, in use until {time}"));
     [own, other_histories(cluster, restore), lost_commits(cluster, restore)]
         .into_iter()
         .flatten()
