@@ -151,6 +151,7 @@ fn stream_from_remote(world: &mut World, at: usize) {
 pub fn send_remaining_wal(world: &mut World, from: usize) {
     let Some(theirs) = world.hosts[from].postgres.cluster().cloned() else { return };
     for at in 0..world.hosts.len() {
+        let replays = world.ctx.now >= world.hosts[at].replay_delayed_until;
         let postgres = &mut world.hosts[at].postgres;
         let server = postgres.server.as_ref().filter(|s| s.in_recovery && s.accepts);
         let server = server.filter(|server| server.recovery.blocker().is_none());
@@ -163,7 +164,7 @@ pub fn send_remaining_wal(world: &mut World, from: usize) {
         {
             ours.wal.receive(theirs.wal.after(ours.wal.len(), theirs.wal.len()));
             let replayed = ours.wal.len();
-            postgres.server.iter_mut().for_each(|server| server.replayed = replayed);
+            postgres.server.iter_mut().filter(|_| replays).for_each(|it| it.replayed = replayed);
         }
     }
 }

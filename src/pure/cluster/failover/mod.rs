@@ -1,4 +1,5 @@
 //! Rules for a change of leader: who is eligible, who is preferred, and what was lost.
+pub(crate) mod backlog;
 pub mod cause;
 pub mod data_loss;
 pub(crate) mod detach;

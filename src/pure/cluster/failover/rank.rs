@@ -2,6 +2,7 @@
 //! order of Patroni's candidate rules.
 use std::cmp::Reverse;
 
+use super::backlog::{ReplayCost, streaming_lag};
 use super::eligibility::{Candidate, Election, Ineligible, eligible};
 use crate::cluster::facts::Facts;
 use crate::cluster::state::{ClusterState, Verdict};
@@ -48,8 +49,8 @@ pub fn furthest<'a>(
 }
 
 /// The sort key of a candidate. The criteria, in order, are: named by the operator, no failed
-/// promotion, timeline, WAL position, number of ready logical slots, site, priority, and having
-/// been the primary.
+/// promotion, timeline, WAL position, number of ready logical slots, site, priority, replay
+/// backlog, and having been the primary.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score {
     wanted: bool,
@@ -63,6 +64,7 @@ struct Score {
     /// Whether the member is in the preferred site.
     in_site: bool,
     priority: i64,
+    replay: Reverse<ReplayCost>,
     was_primary: bool,
 }
 
@@ -78,7 +80,9 @@ fn evaluate(
     candidate: &Candidate,
 ) -> Result<Score, Ineligible> {
     let (timeline, position) = eligible(election, candidates, candidate)?;
+    let position = switchover_position(election, candidates, candidate).unwrap_or(position);
     let priority = candidate.fresh.map_or(0, Facts::failover_priority);
+    let replay = Reverse(candidate.fresh.map(ReplayCost::of).unwrap_or_default());
     let slots = candidate.fresh.map_or(0, |facts| facts.logical_slots_ready);
     let failed = candidate.fresh.filter(|_| !election.cluster.only_follows(election.dynamic));
     let failed = Reverse(failed.map_or(0, failed_promotion));
@@ -87,7 +91,33 @@ fn evaluate(
     let in_site = site.is_some() && candidate.member.site() == site;
     let planned = (election.leader_runs && site.is_some()).then_some((slots, in_site));
     let was_primary = false;
-    Ok(Score { wanted, failed, planned, timeline, position, slots, in_site, priority, was_primary })
+    Ok(Score {
+        wanted,
+        failed,
+        planned,
+        timeline,
+        position,
+        slots,
+        in_site,
+        priority,
+        replay,
+        was_primary,
+    })
+}
+
+/// Returns the position of a streaming standby as of the running leader's report. Otherwise the
+/// member that reported last would be furthest ahead. A standby that keeps up counts as having all
+/// WAL, because it receives the rest during the leader's shutdown.
+fn switchover_position(
+    election: &Election,
+    all: &[Candidate],
+    candidate: &Candidate,
+) -> Option<Lsn> {
+    let lease = election.cluster.lease.as_ref().filter(|_| election.leader_runs)?;
+    let leader = all.iter().find(|it| it.id == lease.holder)?.fresh?.sql.as_ref()?;
+    let lag = streaming_lag(leader, candidate.fresh?)?;
+    let keeps_up = lag <= election.dynamic.maximum_lag_on_failover;
+    Some(Lsn(if keeps_up { u64::MAX } else { leader.position().0.saturating_sub(lag) }))
 }
 
 /// Returns the timeline of this member's last failed promotion, or 0 if there was none or a leader
@@ -161,6 +191,7 @@ fn reason_for_winning(own: &Score, others: &[(&Score, &str)], site: &str) -> Str
         () if own.slots != other.slots => "because it has more logical slots ready".to_owned(),
         () if own.in_site != other.in_site => format!("because it is in site {site}"),
         () if own.priority != other.priority => "by failover_priority".to_owned(),
+        () if own.replay != other.replay => "because it can finish WAL replay sooner".to_owned(),
         () if own.was_primary => "because it was the primary".to_owned(),
         () => "by name".to_owned(),
     };
@@ -188,6 +219,9 @@ fn reason_for_losing(own: &Score, winner: &Score, name: &str, site: &str) -> Str
     }
     if winner.in_site != own.in_site {
         return format!("ties with {name}, which is preferred because it is in site {site}");
+    }
+    if winner.priority == own.priority && winner.replay != own.replay {
+        return format!("ties with {name}, which can finish WAL replay sooner");
     }
     if winner.priority == own.priority && winner.was_primary {
         return format!("ranks equally with {name}, which was the primary");

@@ -6,6 +6,7 @@ use super::plan::{self, Planned};
 use super::survey::Survey;
 use super::{Change, RollingRestart, Stage, Status, Step, Turn, Way};
 use crate::cluster::facts::Facts;
+use crate::cluster::failover::backlog::ReplayCost;
 use crate::cluster::failover::eligibility::{Candidate, Election};
 use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::schedule::is_stale;
@@ -221,11 +222,12 @@ fn successor(
             && candidate.fresh.is_some_and(|facts| is_able(facts) && is_wanted(facts))
             && furthest(&election, &all, std::iter::once(*candidate)).is_some()
     };
-    // The replica that has replayed the most is promoted soonest.
+    // The replica with the smallest replay backlog is promoted soonest.
     let best = all.iter().filter(is_eligible).max_by_key(|candidate| {
         candidate.fresh.and_then(|facts| {
             let sql = facts.sql.as_ref()?;
-            Some((sql.apply_delay_ms == 0, facts.failover_priority(), sql.replay_lsn))
+            let cost = std::cmp::Reverse(ReplayCost::of(facts));
+            Some((sql.apply_delay_ms == 0, facts.failover_priority(), cost, sql.replay_lsn))
         })
     })?;
     Some((best.id, request_for(&best.member.name)))

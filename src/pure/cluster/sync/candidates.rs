@@ -3,6 +3,7 @@ use std::cmp::Reverse;
 
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::failover::backlog::{ReplayCost, SMALL_BYTES};
 use crate::cluster::failover::eligibility::is_promotable;
 use crate::config::Dynamic;
 use crate::postgres::state::PgState;
@@ -11,7 +12,8 @@ use crate::postgres::wal::lsn::Lsn;
 /// Returns the members that could be synchronous now, each with a flag that is true if it is
 /// promotable. A member qualifies if it is running, is streaming, is not excluded by a tag, and is
 /// the only server with its name. The order is: promotable members first, then highest
-/// `sync_priority`, then current synchronous standbys, then smallest lag.
+/// `sync_priority`, then members that are not far behind with replay, then current synchronous
+/// standbys, then those that could be promoted soonest.
 pub(super) fn able(
     leader: &str,
     dynamic: &Dynamic,
@@ -47,23 +49,33 @@ pub(super) fn able(
             let lag = best.since(acknowledged(sender));
             let priority = Reverse(f.tags.sync_priority());
             let not_yet = !is_synchronous(sender);
-            let order = (!is_promotable(f), priority, not_yet, lag, f.name.clone());
+            let delay = (lag / SMALL_BYTES, ReplayCost::of(f).rounded(), lag);
+            let rank = (priority, is_far_behind(f, sender), not_yet, delay);
+            let order = (!is_promotable(f), rank, f.name.clone());
             limit.is_none_or(|limit| lag <= limit).then_some(order)
         })
         .collect();
     able.sort();
-    able.into_iter().map(|(never_leads, _, _, _, name)| (!never_leads, name)).collect()
+    able.into_iter().map(|(never_leads, _, name)| (!never_leads, name)).collect()
 }
 
 fn will_stop(facts: &Facts) -> bool {
     facts.leaving || matches!(facts.phase, Phase::Restarting | Phase::Rebuilding)
 }
 
-/// Returns true if the standby has announced a planned stop, and still confirms commits.
+/// Returns true if the standby's replay is held back and has a large backlog, which a failover
+/// would have to wait for. A busy standby or a short conflict is no reason to change the set.
+fn is_far_behind(facts: &Facts, sender: &Walsender) -> bool {
+    ReplayCost::of(facts).is_held_back && sender.flush_lsn.since(sender.replay_lsn) > SMALL_BYTES
+}
+
+/// Returns true if the standby still confirms commits, but has announced a planned stop or is far
+/// behind with replay.
 pub(super) fn is_departing(facts: &Facts, leader: &SqlFacts) -> bool {
-    let streams = sender_of(&facts.name, leader).is_some() && reports_streaming(facts);
+    let Some(sender) = sender_of(&facts.name, leader) else { return false };
     let is_itself = !leader.has_duplicate_standby_name(&facts.name);
-    will_stop(facts) && facts.state == PgState::Running && streams && is_itself
+    let confirms = facts.state == PgState::Running && reports_streaming(facts) && is_itself;
+    confirms && (will_stop(facts) || is_far_behind(facts, sender))
 }
 
 /// Returns true if the standby may confirm WAL of the leader's timeline without having its first
@@ -275,6 +287,35 @@ mod tests {
             let found = able("a", &Dynamic::default(), &sql, &[&b, &member("c")]);
             assert_eq!(found, [(true, "c".to_owned()), (false, "b".to_owned())], "{b:?}");
         }
+    }
+
+    #[test]
+    fn standby_that_could_be_promoted_sooner_is_preferred() {
+        let first = |sync_state: &str, backlog: u64, held: SqlFacts| {
+            let end = Lsn(1 << 30);
+            let row = |name: &str, sync_state: &str, replay_lsn| Walsender {
+                application_name: name.to_owned(),
+                state: String::from("streaming"),
+                sync_state: sync_state.to_owned(),
+                flush_lsn: end,
+                replay_lsn,
+                ..Walsender::default()
+            };
+            let replay_lsn = Lsn(end.0 - backlog);
+            let replication = vec![row("b", sync_state, replay_lsn), row("c", "async", end)];
+            let sql = SqlFacts { flush_lsn: end, replication, ..SqlFacts::default() };
+            let replication_state = Some(String::from("streaming"));
+            let own = SqlFacts { in_recovery: true, receive_lsn: end, replication_state, ..held };
+            let b = Facts { sql: Some(SqlFacts { replay_lsn, ..own }), ..member("b") };
+            able("a", &Dynamic::default(), &sql, &[&b, &member("c")]).remove(0).1
+        };
+        let delayed = || SqlFacts { apply_delay_ms: 60_000, ..SqlFacts::default() };
+        let blocked = || SqlFacts { replay_conflict: true, ..SqlFacts::default() };
+        let (busy, large) = (SqlFacts::default, 2 * SMALL_BYTES);
+        assert_eq!([first("async", 100, busy()), first("async", large, busy())], ["b", "c"]);
+        assert_eq!([first("async", 100, delayed()), first("async", 100, blocked())], ["c", "c"]);
+        assert_eq!([first("sync", large, busy()), first("sync", 100, blocked())], ["b", "b"]);
+        assert_eq!([first("sync", large, delayed()), first("sync", large, blocked())], ["c", "c"]);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 use super::*;
 use crate::cluster::facts::Phase;
-use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::failover::timelines::Timelines;
-use crate::cluster::state::{FailoverRequest, Member, Sync};
+use crate::cluster::state::{FailoverRequest, Lease, Member, Purpose, Sync};
 use crate::config::{Dynamic, SynchronousMode};
 use crate::postgres::state::PgState;
 use crate::postgres::wal::timeline_history::Switch;
@@ -145,10 +145,10 @@ fn verdict_mentions_failed_promotion() {
 }
 
 /// One standby has received all WAL but delays replay, and the other has restored all WAL from an
-/// archive. A single byte decides, and the first name wins a tie. The leader that hands over and
-/// the arbiter must choose the same member.
+/// archive. A single byte decides, and the smaller backlog wins a tie. The leader that hands over
+/// and the arbiter must choose the same member.
 #[test]
-fn leader_and_arbiter_break_ties_by_name() {
+fn leader_and_arbiter_break_ties_alike() {
     let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
     let standby = |received, replayed| {
         let mut facts = facts(3, received);
@@ -168,7 +168,7 @@ fn leader_and_arbiter_break_ties_by_name() {
         assert_eq!(by_leader, by_arbiter);
         by_leader.expect("both members are eligible")
     };
-    assert_eq!(chosen(("a", 2_000_000), ("b", 2_000_000)), "a");
+    assert_eq!(chosen(("a", 2_000_000), ("b", 2_000_000)), "b");
     assert_eq!(chosen(("b", 2_000_000), ("a", 2_000_000)), "a");
     assert_eq!(chosen(("a", 1_999_999), ("b", 2_000_000)), "b");
     assert_eq!(chosen(("b", 2_000_000), ("a", 1_999_999)), "b");
@@ -333,4 +333,73 @@ fn last_leaders_site_outranks_priority_but_not_data() {
     assert_eq!(ranked(Some(2_000_000), 1, false).0, Some(3), "n1 lacks a logical slot");
     assert_eq!(ranked(None, 0, false).0, Some(3), "no member of dc1 is left");
     assert_eq!(ranked(Some(1_999_999), 0, true).0, Some(1), "a switchover sends n1 the rest");
+}
+
+#[test]
+fn member_that_can_serve_first_wins_tie() {
+    let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
+    let members = ["a", "b"].map(|name| Member { name: name.to_owned(), ..Member::default() });
+    let standby = |change: &dyn Fn(&mut SqlFacts)| {
+        let mut facts = facts(3, 2_000_000);
+        facts.sql.iter_mut().for_each(|sql| sql.replay_lsn = Lsn(1_999_000));
+        facts.sql.iter_mut().for_each(change);
+        facts
+    };
+    let ranked = |first: Facts| {
+        let known = [first, standby(&|_| {})];
+        let one =
+            |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
+        rank(&election(&cluster, &dynamic), &[one(0), one(1)])
+    };
+    let behind = || standby(&|sql| sql.replay_lsn = Lsn(1_000));
+    let (winner, verdicts) = ranked(behind());
+    assert_eq!(winner, Some(1));
+    assert_eq!(verdicts[0].rule, "ties with b, which can finish WAL replay sooner");
+    assert!(verdicts[1].rule.ends_with("because it can finish WAL replay sooner"));
+    assert_eq!(ranked(standby(&|sql| sql.apply_delay_ms = 60_000)).0, Some(1));
+    assert_eq!(ranked(standby(&|sql| sql.replay_paused = true)).0, Some(1));
+    let blocked = standby(&|sql| (sql.replay_lsn, sql.replay_conflict) = (Lsn(1_999_900), true));
+    assert_eq!(ranked(blocked).0, Some(1));
+    let further = standby(&|sql| (sql.receive_lsn, sql.replay_conflict) = (Lsn(2_000_008), true));
+    assert_eq!(ranked(further).0, Some(0), "WAL comes first");
+    let tags = (&serde_json::json!({"failover_priority": 2})).into();
+    assert_eq!(ranked(Facts { tags, ..behind() }).0, Some(0), "the operator prefers a");
+}
+
+/// Under load, b has a later position only because it reported after a.
+#[test]
+fn age_of_report_does_not_choose_switchover_candidate() {
+    let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
+    let cluster = ClusterState { lease, ..ClusterState::default() };
+    let dynamic = Dynamic::from_value(None);
+    let members = ["a", "b", "c"].map(|name| Member { name: name.to_owned(), ..Member::default() });
+    let chosen = |flushed_by_a: u64| {
+        let standby = |name: &str, position| {
+            let mut facts = Facts { name: name.into(), ..facts(3, position) };
+            for sql in facts.sql.iter_mut() {
+                (sql.replay_lsn, sql.replication_state) = (Lsn(position), Some("streaming".into()));
+            }
+            facts
+        };
+        let row = |(name, flushed): (&str, u64)| Walsender {
+            application_name: name.into(),
+            state: "streaming".into(),
+            flush_lsn: Lsn(flushed),
+            ..Walsender::default()
+        };
+        let replication = [("a", flushed_by_a), ("b", 9_000_000)].map(row).into();
+        let flush_lsn = Lsn(9_000_000);
+        let sql = Some(SqlFacts { timeline: 3, flush_lsn, replication, ..SqlFacts::default() });
+        let known =
+            [standby("a", 2_000_000), standby("b", 9_500_000), Facts { sql, ..facts(3, 0) }];
+        let all = [0, 1, 2].map(|at: usize| Candidate {
+            id: at as u64,
+            member: &members[at],
+            fresh: Some(&known[at]),
+        });
+        let running = Election { leader_runs: true, ..election(&cluster, &dynamic) };
+        furthest(&running, &all, all.iter()).map(str::to_owned)
+    };
+    assert_eq!(chosen(8_999_000).as_deref(), Some("a"));
+    assert_eq!(chosen(2_000_000).as_deref(), Some("b"), "a really lags");
 }
