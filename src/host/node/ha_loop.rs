@@ -30,6 +30,8 @@ use crate::os::{clock, pulse};
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::schedule::is_stale;
+use surus_pure::cluster::sync::removal::Inquiry;
+use surus_pure::consensus::io::Input;
 use surus_pure::doctor::preflight::Action;
 use surus_pure::node::lease_in_pause::Leadership;
 use surus_pure::node::situation::{Situation, Sources, compute};
@@ -344,8 +346,29 @@ pub fn situation(context: &NodeContext) -> Situation {
         is_returning: view.is_returning,
     };
     let mut situation = compute(sources, is_suspended);
-    takeover::restrict(context, &mut situation, &reported.into_values().collect::<Vec<_>>());
+    let members: Vec<&Facts> = reported.into_values().collect();
+    takeover::restrict(context, &mut situation, &members);
+    confirm_removal(context, &view, &members, &mut situation);
     situation
+}
+
+/// Postpones the removal of a synchronous standby until newer facts confirm it, and requests them.
+fn confirm_removal(
+    context: &NodeContext,
+    view: &View,
+    members: &[&Facts],
+    situation: &mut Situation,
+) {
+    let inquiries = {
+        let server = &mut context.seen.borrow_mut().server;
+        server.removals.review(&mut situation.sync.step, &view.cluster, members, server.looks)
+    };
+    for inquiry in inquiries {
+        match inquiry {
+            Inquiry::Poll => context.wake.poll.notify_one(),
+            Inquiry::Report(id) => context.feed_consensus(Input::AskMember { id }),
+        }
+    }
 }
 
 /// Returns this node's facts, including the parts that only consensus tracks.

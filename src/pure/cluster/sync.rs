@@ -8,6 +8,7 @@ mod candidates;
 mod former_leader;
 pub mod inherited;
 mod quorum;
+pub mod removal;
 mod sites;
 pub mod stalled;
 mod unreported;
@@ -156,7 +157,7 @@ impl SyncInputs<'_> {
             self.choose(able(self.leader, self.dynamic, self.sql, self.members), false);
         wanted.retain(|name| !known.contains(name) || self.has_recorded_copy(name));
         wanted.retain(|name| self.may_stay(name));
-        // A standby that is about to stop stays until its replacement may lead.
+        // A standby that is about to stop, or is far behind, stays until its replacement may lead.
         if !wanted.is_subset(&known) {
             let departs =
                 |facts: &&&Facts| is_departing(facts, self.sql) && known.contains(&facts.name);

@@ -27,6 +27,7 @@ use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::cluster::slots::retention::Space;
 use surus_pure::cluster::state::CopyId;
+use surus_pure::cluster::sync::removal::Removals;
 use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::cluster::sync::waits_for_nobody;
 use surus_pure::config::Dynamic;
@@ -177,6 +178,8 @@ pub struct Observed {
     pub(crate) reception: Reception,
     /// Progress of the standbys, as a primary sees it.
     pub(crate) confirmations: Confirmations,
+    /// The removal of a synchronous standby that a primary is confirming.
+    pub(crate) removals: Removals,
     /// The causes of the last crash and of the last failed start.
     pub(crate) failures: Failures,
     /// The ID of a new copy that can never catch up, until that copy is examined.

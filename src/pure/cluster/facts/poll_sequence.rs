@@ -24,6 +24,15 @@ impl PollSequence {
         self.last_reported = self.last_reported.max(number);
         is_newer
     }
+
+    pub(crate) fn last_started(self) -> u64 {
+        self.last_started
+    }
+
+    /// Returns the number of the poll whose result is the current one.
+    pub(crate) fn last_reported(self) -> u64 {
+        self.last_reported
+    }
 }
 
 #[cfg(test)]
