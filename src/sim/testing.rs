@@ -26,7 +26,8 @@ pub fn quiet_strict_server() -> (World, usize) {
     run(plan, 20_000)
 }
 
-fn run(plan: Plan, until: Millis) -> (World, usize) {
+/// Runs `plan` until the real time `until`.
+pub(crate) fn run(plan: Plan, until: Millis) -> (World, usize) {
     let mut world = World::new(plan);
     while world.ctx.now < until {
         world.step().expect("every promise holds");

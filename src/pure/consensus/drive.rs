@@ -94,10 +94,12 @@ impl Consensus {
             if consequence.creation_failed {
                 self.evidence.creation.failed(self.clock.now);
             }
-            self.evidence.seen.record_lapse(self.agreed.ending().and_then(ending::Ending::lapse));
+            self.evidence.seen.record_ending(self.agreed.ending().map(ending::Ending::previous));
             if consequence.created {
                 // WAL positions from an earlier creation attempt are meaningless for this cluster.
-                self.evidence.seen = LeaderSeen::default();
+                let was_member = self.agreed.cluster().members.contains_key(&own);
+                self.evidence.seen =
+                    LeaderSeen::after_creation(was_member && self.returned.is_none());
             }
             if let Some(arbiter) = self.arbiter.as_mut().filter(|_| consequence.grant_refused) {
                 arbiter.grant_refused();

@@ -115,6 +115,7 @@ pub struct Checks {
     /// The servers that are down, and those that a rolling restart has stopped.
     pub(crate) lineage: lineage::Lineage,
     pub(crate) rollout: safety::rollout_stops::Stops,
+    pub(crate) lease_end: safety::loss_bounds::LeaseEnd,
     /// The first violation during the current event.
     found: Option<Violation>,
 }

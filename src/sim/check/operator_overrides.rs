@@ -37,6 +37,9 @@ pub fn record(world: &mut World, mut lease_state: LeaseState, outputs: &[Output]
             Command::PatchConfig { patch } => {
                 lease_state.2 = patch["maximum_lag_on_failover"].as_u64().unwrap_or(lease_state.2);
             }
+            Command::Release { epoch, shutdown: Some(_), .. } => {
+                (lease_state.1, world.checks.lease_end.released_cleanly) = (false, *epoch);
+            }
             Command::LeaseOver { .. }
             | Command::Release { .. }
             | Command::InitialiseFailed { .. } => lease_state.1 = false,

@@ -5,7 +5,7 @@ use super::safety::{
     state_agreement, watchdog_reset,
 };
 use super::{Violation, operator_overrides};
-use crate::check::safety::cutover;
+use crate::check::safety::{cutover, loss_bounds};
 use crate::engine::world::{World, newest};
 use crate::model::host::Host;
 use surus_pure::cluster::state::ClusterState;
@@ -65,6 +65,7 @@ fn watch_log(world: &mut World) {
     // A leader in failsafe mode may accept writes until the next leader starts using its lease.
     let in_failsafe = has_failsafe(world);
     if let Some(epoch) = ended {
+        world.checks.lease_end.at = world.ctx.now;
         let finding = single_writer::lease_ended(world, epoch).filter(|_| !in_failsafe);
         world.checks.record("P1", finding);
         let finding = leader_completeness::lease_ended(world);
@@ -88,9 +89,13 @@ fn watch_log(world: &mut World) {
             );
         } else if state.standby.is_none() {
             let finding = durability::lag(world, &lease);
+            let finding = finding.or_else(|| loss_bounds::granted(world, &state, &lease));
             world.checks.record("P2", finding);
         }
+        world.checks.lease_end.ttl_ms = 0;
     }
+    let end = &mut world.checks.lease_end;
+    end.ttl_ms = end.ttl_ms.max(state.lease.as_ref().map_or(0, |lease| lease.ttl_ms));
     state_agreement::reached(&mut world.checks, state);
 }
 

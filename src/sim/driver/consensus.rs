@@ -11,6 +11,7 @@ use crate::engine::world::World;
 use crate::model::host::Host;
 use crate::model::network::{Network, addr_of, node_of};
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::consensus::io::{Input, Output, Persisted, Step};
@@ -25,6 +26,11 @@ use surus_pure::problem::Problem;
 /// changed that the per-event checks read.
 pub fn feed(world: &mut World, at: usize, input: Input) -> bool {
     let report = world.hosts[at].daemon.as_ref().and_then(|it| leader_report(&it.core, &input));
+    if let (Some(daemon), Some(facts)) = (&mut world.hosts[at].daemon, facts_in(&input))
+        && facts.is_writable()
+    {
+        daemon.leader_heard_at = world.ctx.now;
+    }
     step(world, at, report, |core, now| core.handle(now, input))
 }
 
@@ -143,14 +149,18 @@ fn dials(host: &Host, other: &Host) -> bool {
     *addr == addr_of(other.at) || core.is_some_and(|core| core.targets().contains(addr))
 }
 
+fn facts_in(input: &Input) -> Option<&Facts> {
+    match input {
+        Input::Peer { message: PeerMessage::Facts(facts), .. } => Some(facts),
+        Input::Local(facts) => Some(facts),
+        _ => None,
+    }
+}
+
 /// Returns the lease holder's position if this input reports it.
 fn leader_report(core: &Consensus, input: &Input) -> Option<LeaderReport> {
-    let (id, facts) = match input {
-        Input::Peer { message: PeerMessage::Facts(facts), .. } => (facts.raft_id, &**facts),
-        Input::Local(facts) => (core.id(), &**facts),
-        _ => return None,
-    };
-    let (serial, applied) = (facts.serial, core.cluster().applied);
+    let facts = facts_in(input)?;
+    let (id, serial, applied) = (facts.raft_id, facts.serial, core.cluster().applied);
     let lease = core.cluster().lease.as_ref().filter(|lease| lease.holder == id)?;
     let writes = facts.sql.as_ref().is_some_and(|sql| !sql.in_recovery);
     writes.then(|| LeaderReport { id, serial, leader: facts.as_leader(lease.epoch), applied })

@@ -8,7 +8,7 @@ use crate::postgres::wal::lsn_of;
 use crate::postgres::{Postgres, Sender};
 use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::facts::sql::{SqlFacts, Walsender};
+use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure, Walsender};
 use surus_pure::cluster::facts::{Facts, RemoteFacts};
 use surus_pure::cluster::failover::promotion_progress::has_declined;
 use surus_pure::cluster::slots::logical::wanted;
@@ -37,6 +37,7 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         data: postgres.data_directory(),
         copy: postgres.cluster().map_or(0, |cluster| cluster.copy),
         sql,
+        sql_failure: (host.query_fails && postgres.responds()).then(SqlFailure::default),
         pooler: host.daemon.as_ref().and_then(|daemon| daemon.pooler_facts.published()),
         tags: host.member.tags.clone(),
         config_version: host.daemon.as_ref().map_or(0, |it| it.core.cluster().config_version),

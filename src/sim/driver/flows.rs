@@ -101,8 +101,9 @@ impl FlowDriver<'_> {
             debug_assert_eq!(rest.situation, situation::of(self.host, daemon, self.ctx, &basis));
             return true;
         }
-        let situation = situation::of(self.host, daemon, self.ctx, &basis);
+        let mut situation = situation::of(self.host, daemon, self.ctx, &basis);
         let is_new = rest.is_none_or(|rest| rest.situation != situation);
+        let is_postponed = situation::confirm_removal(self.host, self.ctx, &basis, &mut situation);
         if self.notify_cutover(&situation) || is_new {
             self.occurred(Occurrence::Situation(&situation));
             self.notify_rollout(&situation);
@@ -112,7 +113,7 @@ impl FlowDriver<'_> {
             pause::check_idle(self.checks, self.host, &situation);
         }
         if let Some(daemon) = &mut self.host.daemon {
-            daemon.rested_in = Some(IdleSituation { steps, basis, situation });
+            daemon.rested_in = (!is_postponed).then_some(IdleSituation { steps, basis, situation });
         }
         true
     }

@@ -68,7 +68,7 @@ fn query(host: &Host, ctx: &Context) -> Option<SqlFacts> {
     if host.postgres.is_suspended() && host.guard_has_suspended(ctx) {
         return host.daemon.as_ref()?.published.as_ref()?.sql.clone();
     }
-    facts::sql(host, ctx)
+    facts::sql(host, ctx).filter(|_| !host.query_fails)
 }
 
 fn begin_poll(host: &mut Host, ctx: &mut Context) {

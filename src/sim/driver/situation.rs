@@ -5,12 +5,15 @@ use jiff::Timestamp;
 
 use super::situation_inputs::{Basis, KnownFacts};
 use crate::engine::context::Context;
+use crate::engine::event::DaemonEvent;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::sync::removal::Inquiry;
 use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::consensus::Consensus;
+use surus_pure::consensus::io::Input;
 use surus_pure::node::situation::{Situation, Sources, compute};
 use surus_pure::operation::Method;
 use surus_pure::view::ReceivedFacts;
@@ -91,6 +94,30 @@ pub fn of(host: &Host, daemon: &Daemon, ctx: &Context, basis: &Basis) -> Situati
         is_returning: basis.is_returning,
     };
     compute(sources, host.guard_has_suspended(ctx))
+}
+
+/// Postpones the removal of a synchronous standby until newer facts confirm it, and requests them.
+/// Returns true if the removal is postponed.
+pub(super) fn confirm_removal(
+    host: &mut Host,
+    ctx: &mut Context,
+    basis: &Basis,
+    situation: &mut Situation,
+) -> bool {
+    let (Some(daemon), step) = (&mut host.daemon, &mut situation.sync.step) else { return false };
+    let had_step = step.is_some();
+    let members = basis.heard.iter().filter(|_| had_step).map(|(_, known)| &*known.facts);
+    let members: Vec<&Facts> = members.collect();
+    for inquiry in
+        daemon.removals.review(step, daemon.core.cluster(), &members, host.polls.sequence)
+    {
+        let event = match inquiry {
+            Inquiry::Poll => DaemonEvent::Fresh { round: 0 },
+            Inquiry::Report(id) => DaemonEvent::Input(Box::new(Input::AskMember { id })),
+        };
+        ctx.for_daemon(host.at, 0, event);
+    }
+    had_step && step.is_none()
 }
 
 /// Returns the simulated wall-clock time at this real time.

@@ -33,10 +33,9 @@ pub fn request(world: &mut World, node: usize, change: impl FnOnce(&mut Operator
     }
 }
 
-/// Stops a daemon and restarts it `ms` later, unless another daemon is already stopped.
+/// Stops a daemon and restarts it `ms` later.
 pub fn stop(world: &mut World, node: usize, ms: Millis) {
-    let away = world.hosts.iter().any(|host| host.is_away);
-    if away || world.hosts[node].daemon.is_none() || world.hosts[node].member.witness {
+    if world.hosts[node].is_away || world.hosts[node].daemon.is_none() {
         return;
     }
     world.hosts[node].is_away = true;

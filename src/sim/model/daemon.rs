@@ -12,6 +12,7 @@ use surus_pure::cluster::pooler::driver::Driver;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::cluster::sync::removal::Removals;
 use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::consensus::Consensus;
 use surus_pure::flow::node::{Node, State};
@@ -135,6 +136,9 @@ pub struct Daemon {
     pub(crate) pooler: Driver,
     pub(crate) pooler_facts: PoolerFacts,
     pub(crate) confirmations: Confirmations,
+    pub(crate) removals: Removals,
+    /// The real time in ms of the last report of a leader that accepted writes, or 0.
+    pub(crate) leader_heard_at: Millis,
     /// Entries to propose after the current event, with their tickets. A `DaemonEvent` can hold
     /// only a released command.
     pub(crate) proposals: Vec<(u64, LogEntry)>,
@@ -166,6 +170,8 @@ impl Daemon {
             pooler: Driver::default(),
             pooler_facts: PoolerFacts::default(),
             confirmations: Confirmations::default(),
+            removals: Removals::default(),
+            leader_heard_at: 0,
             proposals: Vec::new(),
         }
     }

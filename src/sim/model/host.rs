@@ -82,6 +82,8 @@ pub struct Host {
     pub(crate) restore_hangs_until: Millis,
     /// The real time in ms until which every new run of recovery_end_command hangs.
     pub(crate) end_command_hangs_until: Millis,
+    /// Whether the monitoring query fails although PostgreSQL serves its clients.
+    pub(crate) query_fails: bool,
     /// The number of upcoming operations that will fail immediately.
     pub operations_to_fail: u64,
     /// The number of subsequent operations that will hang.
@@ -137,6 +139,7 @@ impl Host {
             replay_delayed_until: 0,
             restore_hangs_until: 0,
             end_command_hangs_until: 0,
+            query_fails: false,
             operations_to_fail: 0,
             operations_to_hang: 0,
             held_back: 0,

@@ -32,8 +32,6 @@ fn killing_all_nodes_loses_no_replicated_write() {
 
 /// Stops all nodes simultaneously while the writers continue, then restarts them.
 fn stop_and_restart_all(cluster: &mut Cluster, writers: crate::harness::writers::Writers) {
-    // Otherwise a standby without the last commits could take over if the old leader starts slowly.
-    cluster.configure(0, &json!({"maximum_lag_on_failover": 0}));
     cluster.nodes.iter().for_each(|node| node.signal(Signal::TERM));
     for node in &mut cluster.nodes {
         assert_eq!(node.wait_exit(60), Some(0), "{} shuts down cleanly", node.name);

@@ -2,6 +2,7 @@
 //! possible data loss is measured.
 use serde::{Deserialize, Serialize};
 
+use super::previous;
 use super::timelines::Timelines;
 use crate::cluster::state::ClusterState;
 use crate::postgres::wal::lsn::Lsn;
@@ -42,13 +43,28 @@ impl LastLeader {
     pub fn optime(&self, cluster: &ClusterState, timelines: &Timelines) -> Lsn {
         let kept = |on, at| timelines.shared_position(on, at).map_or(at, |(_, kept)| kept);
         let status = &cluster.status;
-        kept(self.on, self.at).max(kept(status.timeline, status.optime))
+        let known = kept(self.on, self.at).max(kept(status.timeline, status.optime));
+        if self.on > 0 {
+            return known;
+        }
+        // All daemons have restarted. A release after a failure records no position, but the next
+        // decision does.
+        let ends = previous::recorded(cluster).filter_map(|it| it.end);
+        let ends = ends.filter(|(on, _)| *on >= self.current_timeline(cluster));
+        ends.map(|(_, at)| at).fold(known, Lsn::max)
+    }
+
+    /// Returns the oldest timeline that no later leader or cutover is known to have superseded.
+    pub(crate) fn current_timeline(&self, cluster: &ClusterState) -> u32 {
+        let begun = cluster.timelines.newest().unwrap_or(0).max(cluster.status.timeline);
+        begun.max(self.on).max(cluster.binds_from)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::state::Decision;
 
     /// The leader was partitioned before it could record the switch point of its timeline. The WAL
     /// that it inherited still applies, but the parent's WAL beyond the switch point does not.
@@ -70,6 +86,18 @@ mod tests {
         let mut known = ClusterState::default();
         known.timelines.record(2, &[Switch { timeline: 1, at: Lsn(100) }]);
         assert_eq!(last.timelines(&known).shared_position(2, Lsn(900)), Some((2, Lsn(500))));
+    }
+
+    /// Otherwise a restart of all daemons would make a lagging replica eligible. Promise P2.
+    #[test]
+    fn position_in_decision_outlives_restart_of_all_daemons() {
+        let old = previous::Previous { end: Some((2, Lsn(900))), ..Default::default() };
+        let (verdicts, reason, at) = (vec![old.to_verdict()], String::new(), String::new());
+        let decision = Decision { epoch: 5, winner: None, reason, verdicts, at };
+        let mut cluster = ClusterState { decisions: vec![decision], ..ClusterState::default() };
+        assert_eq!(LastLeader::default().optime(&cluster, &cluster.timelines), Lsn(900));
+        cluster.timelines.record(3, &[Switch { timeline: 2, at: Lsn(500) }]);
+        assert_eq!(LastLeader::default().optime(&cluster, &cluster.timelines), Lsn(0));
     }
 
     /// No member has the abandoned WAL, so requiring it would make every member ineligible.

@@ -151,6 +151,12 @@ pub fn planned_outage(cluster: &ClusterState) -> Option<String> {
     (cluster.lease.is_none() && follows_planned_end(last)).then(|| last.headline())
 }
 
+/// Returns the former primaries in the recent decisions whose WAL still belongs to this cluster.
+pub(crate) fn recorded(cluster: &ClusterState) -> impl Iterator<Item = Previous> {
+    let decisions = cluster.decisions.iter().rev().take_while(|it| !it.is_recovery());
+    decisions.filter_map(Decision::previous).filter(|it| !it.standby)
+}
+
 /// Names the change from the primary `old` to `winner`.
 pub(crate) fn title(old: &Previous, winner: &str) -> String {
     match old.cause {

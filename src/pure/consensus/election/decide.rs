@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
-use crate::cluster::failover::eligibility::{Candidate, Election};
-use crate::cluster::failover::rank::{furthest, rank, rank_after};
+use crate::cluster::failover::backlog::streaming_lag;
+use crate::cluster::failover::eligibility::{Candidate, Election, eligible};
+use crate::cluster::failover::rank::{rank, rank_after};
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::standby::peer::NAMED_BY_OPERATOR;
 use crate::cluster::state::{Decision, Verdict};
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
+use crate::postgres::wal::lsn::Lsn;
 
 /// Returns the best member among the responders, and the decision with its reasons.
 pub fn decide(
@@ -100,7 +102,18 @@ pub(crate) fn has_successor(ctx: &Context, gossip: &Gossip, seen: &LeaderSeen) -
     }
     let candidates = candidates(ctx, |id| gossip.recent(ctx, id), |id| id != ctx.own.id);
     let timelines = seen.last_leader(ctx.cluster).timelines(ctx.cluster);
-    furthest(&election(ctx, seen, &timelines, None), &candidates, candidates.iter()).is_some()
+    let own = gossip.facts_of(ctx.own.id).and_then(|facts| facts.sql.as_ref());
+    // The writes since a streaming standby's report are not lag.
+    let optime_at_report = |standby: &Facts| {
+        let lag = streaming_lag(own?, standby)?;
+        Some(Lsn(standby.sql.as_ref()?.position().0.saturating_add(lag)))
+    };
+    candidates.iter().any(|candidate| {
+        let mut election = election(ctx, seen, &timelines, None);
+        let optime = candidate.fresh.and_then(optime_at_report);
+        election.optime = optime.map_or(election.optime, |at| at.min(election.optime));
+        eligible(&election, &candidates, candidate).is_ok()
+    })
 }
 
 fn candidates<'a>(
@@ -139,7 +152,7 @@ fn election<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::facts::sql::SqlFacts;
+    use crate::cluster::facts::sql::{SqlFacts, Walsender};
     use crate::cluster::failover::cause::Cause;
     use crate::cluster::failover::last_leader::LastLeader;
     use crate::cluster::state::command::Command;
@@ -149,7 +162,6 @@ mod tests {
     use crate::consensus::io::Outbox;
     use crate::consensus::message::Greeting;
     use crate::postgres::state::PgState;
-    use crate::postgres::wal::lsn::Lsn;
     use crate::postgres::wal::timeline_history::Switch;
 
     #[test]
@@ -230,7 +242,7 @@ mod tests {
             let reason = cause.expiry_reason("n2", 6_000);
             let over = Command::LeaseOver { epoch: 4, reason, last: None, judged_at: None };
             let mut seen = LeaderSeen::default();
-            seen.record_lapse(Ending::of(&cluster, &over.clone().into()).and_then(|it| it.lapse()));
+            seen.record_ending(Ending::of(&cluster, &over.clone().into()).map(|it| it.previous()));
             cluster.apply(1, over);
             let (example, mut facts) = (Example::of(cluster), [standby(1), standby(2)]);
             facts[0].sql.iter_mut().for_each(|sql| sql.receive_lsn = ahead);
@@ -329,6 +341,29 @@ mod tests {
             gossip.receive(&ctx, &mut out, facts.into());
         }
         another_can_lead(&ctx, &gossip, &LeaderSeen::default())
+    }
+
+    /// The sessions of a hung postmaster have written 8 MB since the standby's report.
+    #[test]
+    fn writes_since_standbys_report_do_not_prevent_giving_way() {
+        let lease = Some(Lease::new(1, 4, 6_000, Purpose::Lead));
+        let example = Example::of(ClusterState { lease, epoch: 4, ..two_members() });
+        let can_give_way = |flush_lsn: Lsn| {
+            let (ctx, mut gossip, mut out) = (example.at(1), Gossip::new(1), Outbox::default());
+            gossip.on_handshake(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
+            let (application_name, state) = ("n2".into(), "streaming".into());
+            let row = Walsender { application_name, state, flush_lsn, ..Walsender::default() };
+            let (flush_lsn, replication) = (Lsn(8 << 20), vec![row]);
+            let sql = Some(SqlFacts { timeline: 1, flush_lsn, replication, ..SqlFacts::default() });
+            let (mut other, mut seen) = (standby(2), LeaderSeen::default());
+            other.sql.iter_mut().for_each(|sql| sql.replication_state = Some("streaming".into()));
+            for facts in [Facts { sql, ..standby(1) }, other] {
+                seen.observe(&ctx, &facts);
+                gossip.receive(&ctx, &mut out, facts.into());
+            }
+            has_successor(&ctx, &gossip, &seen)
+        };
+        assert_eq!([Lsn(8 << 20), Lsn(0)].map(can_give_way), [true, false]);
     }
 
     #[test]

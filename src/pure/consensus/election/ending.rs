@@ -1,7 +1,8 @@
 //! Determines why a lease ended, and adds that to the arbiter's next decision.
 //!
 //! Every member remembers the last end of a lease that it applied, because any member may be the
-//! arbiter that chooses the successor. The cause affects the choice only in a tie.
+//! arbiter that chooses the successor. The cause breaks a tie, and determines whether the election
+//! waits for the previous primary.
 use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
 use crate::cluster::cutover::{Change, Step, SwitchKind};
@@ -52,12 +53,16 @@ impl Ending {
         let error = error_in(text).or((cause == Cause::Unknown).then_some(text));
         let name = cluster.name_of(lease.holder).or_else(|| last_winner(cluster))?;
         let is_returned = cause == Cause::NotRenewed && matches!(command, Command::Release { .. });
+        let reported = match command {
+            Command::LeaseOver { last, .. } => last.map(|last| (last.on, last.at)),
+            _ => None,
+        };
         let previous = Previous {
             name: name.to_owned(),
             cause,
             error: error.map(str::to_owned),
             ttl_ms: if is_returned { 0 } else { lease.ttl_ms },
-            end: shutdown.map(|end| (end.timeline, end.optime)),
+            end: shutdown.map(|end| (end.timeline, end.optime)).or(reported),
             clean: shutdown.is_some(),
             ..Previous::default()
         };
@@ -76,10 +81,9 @@ impl Ending {
         Some(Ending { epoch: lease.epoch, previous, selected })
     }
 
-    /// Returns the epoch and the holder's name if the lease ended only for lack of renewals.
-    pub(crate) fn lapse(&self) -> Option<(u64, String)> {
-        let is_lapse = matches!(self.previous.cause, Cause::Unreachable | Cause::NotRenewed);
-        is_lapse.then(|| (self.epoch, self.previous.name.clone()))
+    /// Returns the epoch of the lease, and what happened to its holder.
+    pub(crate) fn previous(&self) -> (u64, Previous) {
+        (self.epoch, self.previous.clone())
     }
 }
 
@@ -130,7 +134,7 @@ pub fn explain(
     let last = seen.last_leader(ctx.cluster);
     let reported = (last.epoch == ctx.cluster.epoch && last.on > 0).then_some((last.on, last.at));
     let previous = Previous {
-        end: previous.end.or(reported),
+        end: reported.filter(|_| !previous.clean).or(previous.end),
         requested: ctx.cluster.active_request().is_some(),
         synchronous: decision.winner.as_ref().is_some_and(|name| has_all_commits(ctx, name)),
         standby: ctx.cluster.only_follows(ctx.dynamic),
@@ -156,12 +160,15 @@ fn expiry_cause(ctx: &Context, (gossip, seen): (&Gossip, &LeaderSeen), holder: R
     }
 }
 
-/// Returns the holder of the last lease. If this member received a snapshot instead of the entry
-/// that ended the lease, the decisions since then are the only source.
+/// Returns the holder of the last lease.
 fn previous(cluster: &ClusterState, ending: Option<&Ending>) -> Option<Previous> {
-    if let Some(ending) = ending.filter(|ending| ending.epoch == cluster.epoch) {
-        return Some(ending.previous.clone());
-    }
+    let ending = ending.filter(|ending| ending.epoch == cluster.epoch);
+    ending.map(|ending| ending.previous.clone()).or_else(|| recorded_previous(cluster))
+}
+
+/// Returns the holder of the last lease according to the decisions since then. They are the only
+/// source for a member that received a snapshot instead of the entry that ended the lease.
+pub(super) fn recorded_previous(cluster: &ClusterState) -> Option<Previous> {
     let name = last_winner(cluster)?.to_owned();
     let since = || cluster.decisions.iter().rev().take_while(|decision| decision.winner.is_none());
     let cause = if since().any(Decision::is_recovery) { Cause::Recovery } else { Cause::Unknown };

@@ -1,8 +1,10 @@
 //! Tracks the last leader's highest reported WAL position on every member.
+use super::holder_reports::HolderReports;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::health;
 use crate::cluster::failover::last_leader::LastLeader;
+use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::ClusterState;
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
@@ -25,8 +27,11 @@ pub struct LeaderSeen {
     lease_since: Option<(u64, Millis)>,
     /// The current or last outage of a lease holder whose postmaster kept running.
     outage: Option<Outage>,
-    /// The epoch and the holder's name of the last lease, if it ended only for lack of renewals.
-    lapse: Option<(u64, String)>,
+    /// The epoch of the last lease that ended, and what happened to its holder.
+    ending: Option<(u64, Previous)>,
+    reports: HolderReports,
+    /// Whether this daemon has been running since the cluster was created.
+    saw_creation: bool,
 }
 
 /// A series of reports in which the server of a lease holder did not serve.
@@ -41,6 +46,12 @@ struct Outage {
 }
 
 impl LeaderSeen {
+    /// Returns the state after the entry that created the cluster. `saw_creation` is false if this
+    /// daemon has restarted or joined since then.
+    pub(crate) fn after_creation(saw_creation: bool) -> LeaderSeen {
+        LeaderSeen { saw_creation, ..LeaderSeen::default() }
+    }
+
     /// Returns the newest timeline that any member has been on, or 0 if none is known.
     pub fn timeline(&self, cluster: &ClusterState) -> u32 {
         if self.timeline < cluster.binds_from { 0 } else { self.timeline }
@@ -61,15 +72,36 @@ impl LeaderSeen {
         self.outage.is_some_and(|it| (it.epoch, it.holder) == (cluster.epoch, id) && it.is_long)
     }
 
-    /// Records the epoch and the holder of the last lease if it ended only for lack of renewals.
-    pub(crate) fn record_lapse(&mut self, lapse: Option<(u64, String)>) {
-        self.lapse = lapse;
+    /// Records the epoch of the last lease that ended, and what happened to its holder.
+    pub(crate) fn record_ending(&mut self, ending: Option<(u64, Previous)>) {
+        self.ending = ending;
+    }
+
+    /// Returns the holder of the last lease, if this member has applied the end of that lease.
+    pub(super) fn previous(&self, cluster: &ClusterState) -> Option<&Previous> {
+        self.ending.as_ref().filter(|(epoch, _)| *epoch == cluster.epoch).map(|(_, it)| it)
+    }
+
+    /// Returns true if the last holder announced the shutdown of its daemon.
+    pub(super) fn was_leaving(&self, cluster: &ClusterState) -> bool {
+        self.reports.is_leaving(cluster.epoch)
+    }
+
+    /// Returns true if the last leader's position was lost in a restart of all reachable daemons.
+    pub(super) fn has_no_position(&self, cluster: &ClusterState) -> bool {
+        self.last.epoch == 0 && !self.saw_creation && !self.reports.has_position(cluster.epoch)
+    }
+
+    /// Returns true if the leader may have written for more than `ttl` after its last position.
+    pub(super) fn is_outdated(&self, ctx: &Context) -> bool {
+        self.reports.is_outdated(ctx)
     }
 
     /// Returns the last primary, unless it gave up its lease or its server failed.
     pub(super) fn interrupted_primary(&self, cluster: &ClusterState) -> Option<RaftId> {
-        let (_, name) = self.lapse.as_ref().filter(|(epoch, _)| *epoch == cluster.epoch)?;
-        let (id, _) = cluster.member_named(name)?;
+        let previous = self.previous(cluster)?;
+        let is_lapse = matches!(previous.cause, Cause::Unreachable | Cause::NotRenewed);
+        let (id, _) = cluster.member_named(&previous.name).filter(|_| is_lapse)?;
         let has_hung = self.hang.is_some_and(|(epoch, ..)| epoch == cluster.epoch);
         (!has_hung && !self.failed_to_recover(cluster, id)).then_some(id)
     }
@@ -119,6 +151,7 @@ impl LeaderSeen {
             self.learn(facts.last_leader);
         }
         if ctx.lease_is(facts.raft_id, ctx.cluster.epoch) {
+            self.reports.observe_holder(ctx, facts);
             self.lease_since.take_if(|(epoch, _)| *epoch != ctx.cluster.epoch);
             self.lease_since.get_or_insert((ctx.cluster.epoch, ctx.now));
             if let Some(cause) = health::cause_of(facts) {
@@ -138,6 +171,7 @@ impl LeaderSeen {
                 self.recovering = Some((ctx.cluster.epoch, facts.raft_id));
             }
         }
+        self.observe_standby(ctx, facts);
         let Some(sql) = &facts.sql else { return };
         // A leader that writes may do so because of an entry that this node has not applied yet.
         if ctx.cluster.only_follows(ctx.dynamic) && sql.in_recovery {
@@ -152,6 +186,16 @@ impl LeaderSeen {
             if (before.epoch, before.on) == (self.last.epoch, self.last.on) {
                 self.last.at = self.last.at.max(before.at);
             }
+        }
+    }
+
+    /// Takes the leader's position from its standbys while the leader's monitoring query fails.
+    fn observe_standby(&mut self, ctx: &Context, facts: &Facts) {
+        let leads = ctx.cluster.lease.as_ref().is_some_and(|lease| lease.epoch == self.last.epoch);
+        let sql = facts.sql.as_ref().filter(|sql| leads && sql.streams_on(self.last.on));
+        let Some(sql) = sql.filter(|_| facts.tags.replicatefrom().is_none()) else { return };
+        if self.reports.observe_stream(ctx.now) {
+            self.last.at = self.last.at.max(sql.position()).max(sql.latest_end_lsn);
         }
     }
 

@@ -2,14 +2,16 @@
 //! a single entry that contains the grant, its epoch and a verdict for each member.
 //!
 //! `decide` ranks the collected positions, `leader_seen` tracks the last leader's position,
-//! `starting` waits for a member with more WAL, and `initializer` chooses a member while the
-//! cluster does not exist yet. `ending` records why the previous lease ended, and `handover`
-//! lets a switchover collect the positions early.
+//! `shortfall` finds WAL that the best candidate lacks, `starting` waits for a member that has it,
+//! and `initializer` chooses a member while the cluster does not exist yet. `ending` records why
+//! the previous lease ended, and `handover` lets a switchover collect the positions early.
 mod decide;
 pub(super) mod ending;
 pub(super) mod handover;
+mod holder_reports;
 mod initializer;
 mod leader_seen;
+mod shortfall;
 mod starting;
 pub(crate) mod stopwatch;
 

@@ -1,10 +1,12 @@
-//! Delays a grant while a member with more WAL than the best candidate is starting PostgreSQL.
+//! Delays a grant while a member with more WAL than the best candidate is expected to start.
 //!
 //! Such a member cannot be ranked until PostgreSQL accepts connections. Promoting another member in
-//! the meantime would rewind it and discard its commits, although nothing has failed.
+//! the meantime would rewind it and discard its commits, although nothing has failed. A member
+//! whose daemon is not running is awaited only if the candidate has a [`Shortfall`].
 use super::leader_seen::LeaderSeen;
+use super::shortfall::{self, Shortfall};
 use crate::cluster::facts::{DataDirectory, Facts};
-use crate::cluster::failover::eligibility::{EffectivePosition, may_lead};
+use crate::cluster::failover::eligibility::{EffectivePosition, Ineligible, may_lead};
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::state::{Decision, Member, Status};
 use crate::cluster::{Millis, RaftId};
@@ -15,26 +17,32 @@ use crate::postgres::state::PgState;
 
 /// Time that a running daemon gets to inspect its data directory and launch PostgreSQL.
 const LAUNCH_MS: Millis = 5000;
+/// Time without an eligible candidate after which the wait starts again. It exceeds the longest
+/// interval between two decisions.
+const INTERRUPTION_MS: Millis = 15_000;
 
 /// The wait for starting members within one election.
 #[derive(Default)]
 pub struct StartWait {
-    since: Option<Millis>,
+    /// The times of the first and the last decision that found a member to wait for.
+    period: Option<(Millis, Millis)>,
 }
 
 /// A member that is worth waiting for.
 struct Awaited<'a> {
     name: &'a str,
-    /// True if the member's control file proves it has more WAL. Otherwise only a start can tell.
+    /// True if the member is known to have more WAL. Otherwise only a start can tell.
     is_proven: bool,
+    /// True if the member's daemon is unreachable or is shutting down.
+    is_absent: bool,
     /// The maximum wait for the member, measured from the start of the wait.
     limit_ms: Millis,
 }
 
 impl StartWait {
     /// Returns true if the grant to `winner` must wait, and then rewrites `decision` with the
-    /// reason. An operator request is never delayed, and neither is a standby cluster, which can
-    /// fetch missing WAL again.
+    /// reason. The candidate of a request is never delayed, and neither is a standby cluster, which
+    /// can fetch missing WAL again.
     pub fn delays(
         &mut self,
         ctx: &Context,
@@ -42,23 +50,32 @@ impl StartWait {
         winner: RaftId,
         decision: &mut Decision,
     ) -> bool {
-        if ctx.cluster.active_request().is_some() || ctx.cluster.only_follows(ctx.dynamic) {
+        let named = ctx.cluster.active_request().and_then(|it| it.candidate.as_deref());
+        if named == ctx.name_of(winner) || ctx.cluster.only_follows(ctx.dynamic) {
             return false;
         }
         let Some(best) = Best::new(ctx, gossip, seen, winner) else { return false };
         let others = ctx.cluster.members.iter().filter(|(id, _)| **id != winner);
         let others = others.filter(|(_, member)| ctx.cluster.withheld(&member.name).is_none());
-        let awaited = others.filter_map(|(id, member)| best.awaits(*id, member));
+        let others = others.filter(|(id, member)| best.could_be_chosen(**id, member));
+        let awaited = others.flat_map(|(id, member)| {
+            [best.awaits_for_shortfall(*id, member, decision), best.awaits(*id, member)]
+        });
+        let awaited = awaited.flatten();
         let Some(awaited) = awaited.max_by_key(|it| (it.limit_ms, it.is_proven)) else {
             return false;
         };
         let name = awaited.name;
-        if ctx.now >= *self.since.get_or_insert(ctx.now) + awaited.limit_ms {
+        let period = self.period.filter(|(_, last)| ctx.now < last + INTERRUPTION_MS);
+        let since = period.map_or(ctx.now, |(since, _)| since);
+        self.period = Some((since, ctx.now));
+        if ctx.now >= since + awaited.limit_ms {
             decision.reason.push_str(&format!("; {name} did not start in time"));
             return false;
         }
         let has = if awaited.is_proven { "has" } else { "may have" };
-        let cause = format!("{name}, which {has} more WAL and is starting");
+        let state = if awaited.is_absent { "stopped or unreachable" } else { "starting" };
+        let cause = format!("{name}, which {has} more WAL and is {state}");
         decision.winner = None;
         decision.reason = format!(
             "waiting for {cause}, for at most {} s (primary_start_timeout); `surus ctl failover` \
@@ -81,6 +98,7 @@ struct Best<'a> {
     timelines: Timelines,
     position: EffectivePosition,
     is_last_primary: bool,
+    shortfall: Option<Shortfall>,
 }
 
 impl<'a> Best<'a> {
@@ -94,12 +112,65 @@ impl<'a> Best<'a> {
         let sql = gossip.facts_of(winner)?.sql.as_ref()?;
         let position = timelines.shared_position(sql.timeline, sql.position())?;
         let is_last_primary = last_primary(ctx) == ctx.name_of(winner);
-        Some(Best { ctx, gossip, seen, timelines, position, is_last_primary })
+        let shortfall = shortfall::of(ctx, seen, position);
+        Some(Best { ctx, gossip, seen, timelines, position, is_last_primary, shortfall })
     }
 
+    /// Awaits a member that may make up the candidate's shortfall, until it can be ranked.
+    fn awaits_for_shortfall(
+        &self,
+        id: RaftId,
+        member: &'a Member,
+        decision: &Decision,
+    ) -> Option<Awaited<'a>> {
+        let (ctx, name, shortfall) = (self.ctx, member.name.as_str(), self.shortfall?);
+        let is_known = shortfall == Shortfall::Known;
+        let may_have_it =
+            is_known || shortfall == Shortfall::Unbounded(id) && self.may_lack_commits();
+        let is_absent = match may_lead(member, self.gossip.recent(ctx, id)) {
+            Err(Ineligible::NotHeard | Ineligible::Leaving) if !member.tags.nofailover() => true,
+            Ok(facts) if self.may_turn_out_ahead(facts, decision) => false,
+            _ => return None,
+        };
+        let is_proven = is_known && last_primary(ctx) == Some(name);
+        let limit_ms = ctx.dynamic.primary_start_timeout_ms;
+        may_have_it.then_some(Awaited { name, is_proven, is_absent, limit_ms })
+    }
+
+    /// Returns true if a reachable member may be ahead of the candidate in a later decision.
+    fn may_turn_out_ahead(&self, facts: &Facts, decision: &Decision) -> bool {
+        let is_ahead = |on, at| self.timelines.shared_position(on, at) > Some(self.position);
+        let is_ranked =
+            decision.candidates().any(|it| it.member == facts.name && it.outcome != "refused");
+        match (&facts.sql, &facts.data) {
+            (_, DataDirectory::Present { system_identifier, .. })
+                if self.is_foreign(system_identifier) =>
+            {
+                false
+            }
+            (Some(sql), _) => {
+                sql.end_is_unknown || !is_ranked && is_ahead(sql.timeline, sql.position())
+            }
+            (None, DataDirectory::Unknown) => true,
+            // The control file of a standby does not show the WAL that it has not replayed.
+            (None, DataDirectory::Present { .. }) if self.shortfall == Some(Shortfall::Known) => {
+                true
+            }
+            (None, DataDirectory::Present { timeline, lsn, clean, .. }) => {
+                facts.state != PgState::StartFailed && (!clean || is_ahead(*timeline, *lsn))
+            }
+            (None, _) => false,
+        }
+    }
+
+    fn is_foreign(&self, system_identifier: &str) -> bool {
+        self.ctx.cluster.system_identifier().is_some_and(|ours| ours != system_identifier)
+    }
+
+    /// Awaits a reachable member that is starting PostgreSQL.
     fn awaits(&self, id: RaftId, member: &'a Member) -> Option<Awaited<'a>> {
         let ctx = self.ctx;
-        if !self.gossip.is_reachable(ctx, id) || !self.could_be_chosen(id, member) {
+        if !self.gossip.is_reachable(ctx, id) {
             return None;
         }
         let (name, timeout_ms) = (member.name.as_str(), ctx.dynamic.primary_start_timeout_ms);
@@ -110,6 +181,7 @@ impl<'a> Best<'a> {
             return may_have_more.then_some(Awaited {
                 name,
                 is_proven: false,
+                is_absent: false,
                 limit_ms: launch_ms,
             });
         }
@@ -118,7 +190,7 @@ impl<'a> Best<'a> {
         else {
             return None;
         };
-        if ctx.cluster.system_identifier().is_some_and(|ours| ours != system_identifier.as_str()) {
+        if self.is_foreign(system_identifier) {
             return None;
         }
         let limit_ms = match facts.state {
@@ -131,7 +203,12 @@ impl<'a> Best<'a> {
         let is_exact = *clean || ctx.cluster.status == Status { optime: *lsn, timeline: *timeline };
         let may_be_ahead = last_primary(ctx) == Some(name) || self.is_cold_start();
         let may_have_more = !is_exact && may_be_ahead && self.may_lack_commits();
-        (is_proven || may_have_more).then_some(Awaited { name, is_proven, limit_ms })
+        (is_proven || may_have_more).then_some(Awaited {
+            name,
+            is_proven,
+            is_absent: false,
+            limit_ms,
+        })
     }
 
     /// Returns false for a member that would be rejected once it runs, or whose startup timeout has
@@ -166,5 +243,7 @@ fn last_primary<'a>(ctx: &Context<'a>) -> Option<&'a str> {
     ctx.cluster.decisions.iter().rev().find_map(|decision| decision.winner.as_deref())
 }
 
+#[cfg(test)]
+mod shortfall_tests;
 #[cfg(test)]
 mod tests;

@@ -215,7 +215,7 @@ fn no_lease(snapshot: &Snapshot) -> Outage {
             let forced = forced.map(|command| format!(", or {command}")).unwrap_or_default();
             ("the cluster is paused".into(), format!("run `surus ctl resume`{forced}"))
         }
-        (Some(_), Some(waiting)) => (waiting.reason.clone(), "wait".into()),
+        (Some(_), Some(waiting)) => (waiting.reason.clone(), remedy_for_wait(&contest, forced)),
         (Some(_), None) => ("an election is in progress".into(), "wait".into()),
         (None, _) => ("no member is eligible".into(), remedy(snapshot, &contest, forced)),
     };
@@ -234,6 +234,19 @@ fn other_site_writes(peer: &StandbyCluster) -> (String, String) {
         demotion_command(peer)
     );
     (text, remedy)
+}
+
+/// Lists the ways to end the wait for a member that may have more WAL.
+fn remedy_for_wait(contest: &Contest, forced: Option<String>) -> String {
+    let is_absent = |it: &&Candidate| {
+        matches!(contest.verdict(it), Err(Ineligible::NotHeard | Ineligible::Leaving))
+    };
+    let absent = contest.candidates.iter().filter(is_absent);
+    let names: Vec<&str> = absent.map(|it| it.member.name.as_str()).collect();
+    let first =
+        if names.is_empty() { "wait".into() } else { format!("start {}", names.join(" and ")) };
+    let forced = forced.map(|command| format!(", or accept the loss: {command}"));
+    first + &forced.unwrap_or_default()
 }
 
 /// Lists the actions that would make a member eligible, and then the `forced` failover. The ways

@@ -17,10 +17,18 @@ const GRANT_MS_MAX: Millis = 30_000;
 pub fn grant_is_overdue(world: &mut World) -> Option<String> {
     let (now, next) = (world.ctx.now, next_leader(world));
     let duration = world.checks.duration_of("free lease", next.is_some(), now);
-    let name = next.filter(|_| duration > GRANT_MS_MAX)?;
+    let name = next.filter(|_| duration.saturating_sub(announced_wait_ms(world)) > GRANT_MS_MAX)?;
     Some(format!(
         "{name} is eligible but has not been granted the lease, which has been free for {duration} ms"
     ))
+}
+
+/// Returns the longest wait for a member with more WAL, if the last decision announced one.
+fn announced_wait_ms(world: &World) -> Millis {
+    let Some(state) = &world.checks.state else { return 0 };
+    let decision = state.decisions.last().filter(|decision| decision.winner.is_none());
+    let waits = decision.is_some_and(|it| it.verdicts.iter().any(|it| it.outcome == "eligible"));
+    if waits { state.dynamic().primary_start_timeout_ms } else { 0 }
 }
 
 /// Returns the member that the arbiter would choose from all reachable members' current facts.

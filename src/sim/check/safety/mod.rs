@@ -6,6 +6,7 @@ pub mod health_checks;
 pub mod last_copy;
 pub mod leader_completeness;
 pub mod logical_continuity;
+pub(crate) mod loss_bounds;
 pub(crate) mod no_needless_harm;
 pub mod pause;
 pub(crate) mod rollout;

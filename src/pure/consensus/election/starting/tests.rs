@@ -12,24 +12,27 @@ use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
 /// An election between the running standby n1, at position 500, and n2, which is not running yet.
-struct Case {
-    example: Example,
-    seen: LeaderSeen,
+/// The last primary may also be n3, which is not a member.
+pub(super) struct Case {
+    pub example: Example,
+    pub seen: LeaderSeen,
     election: Election,
-    n2: Facts,
+    pub n2: Facts,
+    pub is_n2_connected: bool,
+    pub n1_at: Lsn,
 }
 
-fn report(raft_id: RaftId, state: PgState) -> Facts {
+pub(super) fn report(raft_id: RaftId, state: PgState) -> Facts {
     let name = format!("n{raft_id}");
     Facts { raft_id, name, round: 1, has_postgres: true, state, ..Facts::default() }
 }
 
 impl Case {
-    fn new(last_primary: &str, lsn: u64, clean: bool) -> Case {
+    pub fn new(last_primary: &str, lsn: u64, clean: bool) -> Case {
         let member = |id: RaftId| (id, Member { name: format!("n{id}"), ..Member::default() });
         let (winner, reason, at) = (Some(last_primary.into()), String::new(), String::new());
         let decisions = vec![Decision { epoch: 4, winner, reason, verdicts: Vec::new(), at }];
-        let members = (1..=3).map(member).collect();
+        let members = (1..=2).map(member).collect();
         let cluster = ClusterState { members, decisions, epoch: 4, ..ClusterState::default() };
         let data = DataDirectory::Present {
             system_identifier: "7".into(),
@@ -40,36 +43,46 @@ impl Case {
         };
         let n2 = Facts { data, ..report(2, PgState::Starting) };
         let (seen, election) = (LeaderSeen::default(), Election::new(0));
-        Case { example: Example::of(cluster), seen, election, n2 }
+        Case {
+            example: Example::of(cluster),
+            seen,
+            election,
+            n2,
+            is_n2_connected: true,
+            n1_at: Lsn(500),
+        }
     }
 
-    fn configured(mut self, config: Value) -> Case {
+    pub fn configured(mut self, config: Value) -> Case {
         self.example.cluster.config = Some(config);
         self.example.dynamic = self.example.cluster.dynamic();
         self
     }
 
     /// Lets the arbiter remember a report that its sender made while it held the lease.
-    fn remembering(mut self, facts: &Facts) -> Case {
+    pub fn remembering(mut self, facts: &Facts) -> Case {
         let lease = Some(Lease::new(facts.raft_id, 4, 6_000, Purpose::Lead));
         let before = Example::of(ClusterState { lease, ..self.example.cluster.clone() });
         self.seen.observe(&before.at(0), facts);
         self
     }
 
-    fn remembering_primary(self, id: RaftId) -> Case {
+    pub fn remembering_primary(self, id: RaftId) -> Case {
         let sql = Some(SqlFacts { timeline: 3, flush_lsn: Lsn(500), ..SqlFacts::default() });
         self.remembering(&Facts { sql, ..report(id, PgState::Running) })
     }
 
-    fn decide(&mut self, now: Millis) -> (Option<RaftId>, Decision) {
+    pub fn decide(&mut self, now: Millis) -> (Option<RaftId>, Decision) {
         let (ctx, mut gossip, mut out) = (self.example.at(now), Gossip::new(1), Outbox::default());
-        gossip.on_handshake(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
+        let n2 = self.is_n2_connected.then(|| self.n2.clone());
+        if n2.is_some() {
+            gossip.on_handshake(&ctx, &mut out, Greeting { id: 2, ..Greeting::default() });
+        }
         self.election.round = 0;
         self.election.ask(&ctx, &mut gossip, &mut out, [1, 2].into());
-        let (in_recovery, receive_lsn) = (true, Lsn(500));
+        let (in_recovery, receive_lsn) = (true, self.n1_at);
         let sql = Some(SqlFacts { in_recovery, timeline: 3, receive_lsn, ..SqlFacts::default() });
-        for facts in [Facts { sql, ..report(1, PgState::Running) }, self.n2.clone()] {
+        for facts in n2.into_iter().chain([Facts { sql, ..report(1, PgState::Running) }]) {
             gossip.receive(&ctx, &mut out, facts.into());
         }
         assert!(self.election.has_collected(&ctx, &mut gossip, &mut out));
@@ -77,7 +90,7 @@ impl Case {
     }
 
     /// Returns the number of seconds until n1 is chosen.
-    fn wait_s(mut self) -> Option<u64> {
+    pub fn wait_s(mut self) -> Option<u64> {
         (0..400).find(|second| self.decide(1_000 + second * 1_000).0 == Some(1))
     }
 }
@@ -119,9 +132,9 @@ fn synchronous_candidate_waits_only_for_proven_wal_of_a_synchronous_member() {
 
 #[test]
 fn member_that_does_not_launch_postgres_is_awaited_briefly() {
-    let mut stopped = Case::new("n2", 501, true);
+    let mut stopped = Case::new("n3", 501, true);
     stopped.n2.state = PgState::Stopped;
-    let mut uninspected = Case::new("n2", 501, true);
+    let mut uninspected = Case::new("n3", 501, true);
     uninspected.n2 = report(2, PgState::Stopped);
     assert_eq!([stopped.wait_s(), uninspected.wait_s()], [Some(5), Some(5)]);
 }

@@ -1,0 +1,191 @@
+//! Tests the wait for a last primary, n2, that is not available for the election.
+use serde_json::json;
+
+use super::tests::{Case, report};
+use super::*;
+use crate::cluster::facts::sql::{SqlFacts, SqlFailure};
+use crate::cluster::failover::cause::Cause;
+use crate::cluster::failover::last_leader::LastLeader;
+use crate::cluster::state::command::Command;
+use crate::cluster::state::{ClusterState, FailoverRequest, Lease, Purpose, Sync};
+use crate::consensus::context::Example;
+use crate::consensus::election::ending::{Ending, explain};
+use crate::postgres::state::Role;
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
+
+fn absent() -> Case {
+    let mut case = Case::new("n2", 0, true);
+    case.is_n2_connected = false;
+    case
+}
+
+/// Ends the lease of `holder` with `command`.
+fn ended(mut case: Case, holder: RaftId, command: Command) -> Case {
+    let cluster = &mut case.example.cluster;
+    cluster.lease = Some(Lease::new(holder, cluster.epoch, 6_000, Purpose::Lead));
+    case.seen.record_ending(Ending::of(cluster, &command.clone().into()).map(|it| it.previous()));
+    cluster.apply(9, command);
+    case
+}
+
+fn release(epoch: u64, cause: Cause, end: Option<u64>) -> Command {
+    let shutdown = end.map(|end| Status { optime: Lsn(end), timeline: 3 });
+    let reason = cause.release_reason("");
+    Command::Release { epoch, reason, shutdown, hand_over_to: None, carried_out: false }
+}
+
+fn stopped_at(end: u64) -> Case {
+    ended(absent(), 2, release(4, Cause::DaemonStopped, Some(end)))
+}
+
+fn expired(case: Case, last: Option<LastLeader>) -> Case {
+    let reason = Cause::Unreachable.expiry_reason("n2", 6_000);
+    ended(case, 2, Command::LeaseOver { epoch: 4, reason, last, judged_at: None })
+}
+
+fn primary_at(position: u64) -> Facts {
+    let sql = Some(SqlFacts { timeline: 3, flush_lsn: Lsn(position), ..SqlFacts::default() });
+    Facts { sql, ..report(2, PgState::Running) }
+}
+
+fn synchronous(case: Case) -> Case {
+    let mut case = case.configured(json!({"synchronous_mode": true}));
+    let sync = Sync { leader: "n2".into(), sync_standby: vec!["n1".into()], ..Sync::default() };
+    case.example.cluster.sync = Some(sync);
+    case
+}
+
+/// Promise P2.
+#[test]
+fn candidate_behind_clean_stop_waits_for_absent_primary() {
+    assert_eq!(stopped_at(548).wait_s(), Some(300));
+    assert_eq!(synchronous(stopped_at(548)).wait_s(), Some(300));
+    let (_, decision) = stopped_at(548).decide(1_000);
+    let cause = "waiting for n2, which has more WAL and is stopped or unreachable";
+    assert!(decision.reason.starts_with(cause), "{}", decision.reason);
+    let mut after_snapshot = stopped_at(548).remembering(&primary_at(500));
+    after_snapshot.seen.record_ending(None);
+    assert_eq!(after_snapshot.wait_s(), Some(300));
+}
+
+#[test]
+fn candidate_that_lacks_no_record_before_shutdown_checkpoint_does_not_wait() {
+    assert_eq!([stopped_at(400).wait_s(), stopped_at(500).wait_s()], [Some(0), Some(0)]);
+    let at_segment = |end| {
+        let mut case = stopped_at(end);
+        case.n1_at = Lsn(16 << 20);
+        case.wait_s()
+    };
+    assert_eq!([40, 48].map(|bytes| at_segment((16 << 20) + bytes)), [Some(0), Some(300)]);
+}
+
+#[test]
+fn ordinary_failover_does_not_wait() {
+    assert_eq!(expired(absent().remembering(&primary_at(900)), None).wait_s(), Some(0));
+    let last = Some(LastLeader { epoch: 4, on: 3, at: Lsn(900), left: None });
+    assert_eq!(expired(absent(), last).wait_s(), Some(0), "all daemons restarted afterwards");
+    assert_eq!(ended(absent(), 2, release(4, Cause::DiskFull, None)).wait_s(), Some(0));
+}
+
+#[test]
+fn wait_continues_until_returning_primary_can_be_ranked() {
+    let wait_s = |change: &dyn Fn(&mut Facts)| {
+        let mut case = stopped_at(548);
+        case.is_n2_connected = true;
+        change(&mut case.n2);
+        case.wait_s()
+    };
+    assert_eq!(wait_s(&|n2| n2.leaving = true), Some(300));
+    assert_eq!(wait_s(&|n2| n2.data = DataDirectory::Unknown), Some(300));
+    assert_eq!(wait_s(&|n2| n2.state = PgState::StartFailed), Some(300));
+    assert_eq!(wait_s(&|n2| n2.data = DataDirectory::Empty), Some(0));
+    assert_eq!(wait_s(&|n2| n2.watchdog_failed = true), Some(0));
+}
+
+#[test]
+fn wal_that_cannot_return_or_is_not_needed_is_not_awaited() {
+    let mut removed = stopped_at(548);
+    removed.example.cluster.members.remove(&2);
+    let mut superseded = stopped_at(548);
+    superseded.example.cluster.timelines.record(4, &[Switch { timeline: 3, at: Lsn(500) }]);
+    let mut follower = stopped_at(548);
+    follower = follower.configured(json!({"standby_cluster": {"host": "remote"}}));
+    assert_eq!([removed, superseded, follower].map(Case::wait_s), [Some(0); 3]);
+}
+
+#[test]
+fn only_named_candidate_skips_the_wait() {
+    let wait_s = |name: &str| {
+        let mut case = stopped_at(548);
+        let request = FailoverRequest { candidate: Some(name.into()), ..Default::default() };
+        case.example.cluster.apply(10, Command::SetFailover { request });
+        case.wait_s()
+    };
+    assert_eq!([wait_s("n1"), wait_s("n3")], [Some(0), Some(300)]);
+}
+
+/// The candidate was stopped for an hour while a witness remained the arbiter.
+#[test]
+fn wait_starts_again_when_candidate_returns() {
+    let mut case = stopped_at(548);
+    assert_eq!([case.decide(1_000).0, case.decide(3_600_000).0], [None, None]);
+}
+
+/// n3 was granted the lease and stopped as a standby, whose control file shows an old checkpoint.
+#[test]
+fn clean_stop_binds_until_a_timeline_begins() {
+    let mut case = stopped_at(548);
+    let (_, decision) = case.decide(1_000);
+    let mut command = Command::NobodyEligible { decision };
+    case.example.cluster.initialize =
+        crate::cluster::state::Initialize::Done { system_identifier: String::new() };
+    let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
+    let before = ClusterState { lease, ..case.example.cluster.clone() };
+    let ending = Ending::of(&before, &release(4, Cause::DaemonStopped, Some(548)).into());
+    explain(&case.example.at(1), (&Gossip::new(1), &case.seen), ending.as_ref(), &mut command);
+    let cluster = &mut case.example.cluster;
+    cluster.apply(10, command);
+    cluster.members.insert(3, Member { name: "n3".into(), ..Member::default() });
+    cluster.epoch = 5;
+    assert_eq!(ended(case, 3, release(5, Cause::DaemonStopped, Some(100))).wait_s(), Some(300));
+}
+
+/// The primary's release reached no majority. Promise P2.
+#[test]
+fn primary_whose_end_is_not_recorded_is_awaited() {
+    assert_eq!(expired(absent(), None).wait_s(), Some(300), "no daemon has heard its position");
+    assert_eq!(synchronous(expired(absent(), None)).wait_s(), Some(0));
+    let leaving = |at| absent().remembering(&Facts { leaving: true, ..primary_at(at) });
+    assert_eq!([900, 500].map(|at| expired(leaving(at), None).wait_s()), [Some(300), Some(0)]);
+}
+
+/// Returns an election after the monitoring query of n2 has failed for `seconds`, while n1 reported
+/// `standby`.
+fn after_failing_query(seconds: u64, standby: &SqlFacts) -> Case {
+    let mut case = absent().remembering(&primary_at(500));
+    let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
+    let before = Example::of(ClusterState { lease, ..case.example.cluster.clone() });
+    let (sql_failure, role) = (Some(SqlFailure::default()), Role::Primary);
+    let n2 = Facts { sql_failure, role, postmaster_alive: true, ..report(2, PgState::Running) };
+    let n1 = Facts { sql: Some(standby.clone()), ..report(1, PgState::Running) };
+    for now in (1..=seconds).map(|second| second * 1_000) {
+        [&n2, &n1].into_iter().for_each(|facts| case.seen.observe(&before.at(now), facts));
+    }
+    expired(case, None)
+}
+
+/// Promise P2.
+#[test]
+fn outdated_position_does_not_bound_the_loss() {
+    let idle = SqlFacts { in_recovery: true, timeline: 3, ..SqlFacts::default() };
+    assert_eq!([2, 60].map(|s| after_failing_query(s, &idle).wait_s()), [Some(0), Some(300)]);
+    let replication_state = Some(String::from("streaming"));
+    let streams = |end| SqlFacts {
+        latest_end_lsn: Lsn(end),
+        replication_state: replication_state.clone(),
+        ..idle.clone()
+    };
+    assert_eq!(after_failing_query(60, &streams(900)).wait_s(), Some(0));
+    assert_eq!(after_failing_query(60, &streams(8 << 20)).wait_s(), None, "n1 lags too much");
+}
