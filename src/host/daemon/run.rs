@@ -13,7 +13,7 @@ use crate::fatal::arm_exit_alarm;
 use crate::guard::watchdog_device;
 use crate::node::api::requests;
 use crate::node::flow_actor::FlowActor;
-use crate::node::health::monitor;
+use crate::node::health::{disk_probe, monitor};
 use crate::node::hooks::callbacks;
 use crate::node::{NodeContext, config_files, ha_loop, pooler};
 use crate::operations::{inspect, propose};
@@ -62,6 +62,7 @@ pub fn run(path: &Path) -> i32 {
         }
     });
     System::try_current().inspect(System::stop);
+    disk_probe::writer::stop_all();
     log::flush();
     // Dropping the runtime would wait for threads that may be blocked on disk I/O.
     std::mem::forget(system);

@@ -6,6 +6,7 @@
 //!
 //! Its standard input is a socket. A request is a path and a NUL byte; the path of a directory ends
 //! with a slash. The response is an error number in decimal, or nothing on success, and a NUL byte.
+use std::cell::RefCell;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, BufRead as _, Write as _};
@@ -14,8 +15,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net;
 use std::path::Path;
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
-use rustix::process::{Gid, Pid, Signal, Uid, kill_process};
+use rustix::process::{Gid, Pid, Signal, Uid, WaitOptions, kill_process, waitpid};
 use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -29,6 +31,23 @@ pub const COMMAND: &str = "disk-probe";
 const BLOCK: [u8; 512] = [0; 512];
 /// A name that does not exist in a tested directory.
 const ABSENT: &str = "surus.absent";
+/// The longest wait for the killed writers. A writer that is blocked on a disk cannot exit.
+const EXIT_TIMEOUT: Duration = Duration::from_millis(200);
+
+thread_local! {
+    /// The processes of the existing [`Writer`] values.
+    static RUNNING: RefCell<Vec<Pid>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Kills the writers and waits for them, so that none outlives the daemon. Blocks briefly.
+pub(crate) fn stop_all() {
+    let (mut running, began) = (RUNNING.take(), Instant::now());
+    running.iter().for_each(|pid| _ = kill_process(*pid, Signal::KILL));
+    while !running.is_empty() && began.elapsed() < EXIT_TIMEOUT {
+        std::thread::sleep(Duration::from_millis(1));
+        running.retain(|pid| matches!(waitpid(Some(*pid), WaitOptions::NOHANG), Ok(None)));
+    }
+}
 
 /// Returns true if the error concerns the whole file system and not only the probe's file.
 pub(in crate::node::health) fn is_fault_of_disk(error: &io::Error) -> bool {
@@ -39,7 +58,18 @@ pub(in crate::node::health) fn is_fault_of_disk(error: &io::Error) -> bool {
 /// A running writer process. Dropping this value kills it.
 pub(in crate::node::health) struct Writer {
     child: Child,
+    pid: Registered,
     socket: BufReader<UnixStream>,
+}
+
+/// An entry of [`RUNNING`], which is removed when this value is dropped.
+struct Registered(Option<Pid>);
+
+impl Drop for Registered {
+    fn drop(&mut self) {
+        // The list may be gone if the thread is ending.
+        _ = RUNNING.try_with(|running| running.borrow_mut().retain(|pid| Some(*pid) != self.0));
+    }
 }
 
 impl Writer {
@@ -59,7 +89,10 @@ impl Writer {
         command.stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::null());
         // A separate process group keeps Ctrl-C from killing the writer during a shutdown.
         command.env_clear().current_dir("/").process_group(0).kill_on_drop(true);
-        Ok(Writer { child: command.spawn()?, socket: BufReader::new(UnixStream::from_std(ours)?) })
+        let (socket, child) = (BufReader::new(UnixStream::from_std(ours)?), command.spawn()?);
+        let pid = child.id().and_then(|pid| Pid::from_raw(pid as i32));
+        RUNNING.with_borrow_mut(|running| running.extend(pid));
+        Ok(Writer { child, pid: Registered(pid), socket })
     }
 
     fn is_running(&mut self) -> bool {
@@ -70,7 +103,7 @@ impl Writer {
     /// waiting for a CPU is not blocked. A stopped writer is not blocked either, and is resumed.
     /// The function must not outlive the writer, whose PID could then be reused.
     pub(in crate::node::health) fn blocked_check(&self) -> impl Fn() -> bool + use<> {
-        let pid = self.child.id().and_then(|pid| Pid::from_raw(pid as i32));
+        let pid = self.pid.0;
         move || {
             let activity = pid.and_then(|pid| Some((pid, Activity::of(pid.as_raw_pid())?)));
             let Some((pid, activity)) = activity else { return false };
@@ -237,9 +270,17 @@ mod tests {
 
     #[tokio::test]
     async fn writer_exits_with_daemon() {
-        let Writer { mut child, socket } = Writer::start(None).expect("the writer starts");
+        let Writer { mut child, socket, .. } = Writer::start(None).expect("the writer starts");
         drop(socket);
         assert!(child.wait().await.expect("the writer exits").success());
+    }
+
+    #[tokio::test]
+    async fn writer_is_killed_before_daemon_exits() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut writer = Writer::start(None).expect("the writer starts");
+        stop_all();
+        assert!(writer.write(&dir.path().join("probe")).await.is_err());
     }
 
     #[tokio::test]
