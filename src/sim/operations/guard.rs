@@ -40,10 +40,14 @@ pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
     Done(Report::Done)
 }
 
-pub fn disarm(host: &mut Host) -> Progress {
+pub fn disarm(host: &mut Host, ctx: &mut Context) -> Progress {
     let promoted = host.postgres.server.as_ref().is_some_and(|server| server.is_promoted);
     if host.postgres.runs_as_primary() || promoted {
         return Progress::failed("PostgreSQL is still running, so the guard stays armed");
+    }
+    // A disarmed guard has no grant of the suspended server's lease, so it kills that server.
+    if host.postgres.is_suspended() {
+        host.end_postgres(false, ctx);
     }
     host.guard.disarm();
     Done(Report::Done)

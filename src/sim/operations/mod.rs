@@ -184,7 +184,7 @@ fn poll_operation(world: &mut World, at: usize, work: &mut Work, operation: Oper
         Operation::PointUpstream { source } => standby::point_upstream(world, at, work, source),
         Operation::StopStreaming => standby::stop_streaming(world, at),
         Operation::ArmGuard { epoch } => guard::arm(host, epoch, ctx),
-        Operation::DisarmGuard => guard::disarm(host),
+        Operation::DisarmGuard => guard::disarm(host, ctx),
         Operation::Propose { command } => propose::propose(world, at, work, command),
         Operation::GiveUpVote => propose::give_up_vote(host, work, ctx),
         Operation::AwaitReceived { member, timeline, lsn } => {
