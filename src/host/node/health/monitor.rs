@@ -178,6 +178,10 @@ fn record_poll(context: &NodeContext, number: u64, result: PollResult) {
             let advice = failure.as_ref().map_or("", health::advice);
             tracing::error!("PostgreSQL rejected Surus's login: {text}; {advice}");
         }
+        // An operation that stops PostgreSQL also ends the session of a poll in progress.
+        Some(Change::Failed(text)) if seen.shown.doing.is_some() => {
+            tracing::info!("Surus's monitoring query was interrupted: {text}");
+        }
         Some(Change::Failed(text)) => {
             tracing::warn!("Surus's monitoring query failed: {text}");
         }
