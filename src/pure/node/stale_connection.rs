@@ -201,7 +201,8 @@ mod tests {
 
     #[test]
     fn harmless_connection_is_kept() {
-        let cases: [(&str, fn(Millis, &mut Moment)); 6] = [
+        type Change = fn(Millis, &mut Moment);
+        let cases: [(&str, Change); 6] = [
             ("slow without an outage", |_, at| at.is_reachable = true),
             ("only the daemons were separated", |now, at| at.received += now / 1_500),
             ("delivers by itself", |now, at| at.received += u64::from(now > 16_000)),
