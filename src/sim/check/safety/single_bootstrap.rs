@@ -1,6 +1,7 @@
 //! Checks P3: a scope forms one Raft cluster and is initialized at most once.
 use crate::check::Checks;
 use crate::engine::world::World;
+use crate::model::cutover::UPGRADED;
 use crate::model::host::Host;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 
@@ -29,14 +30,15 @@ fn moved_vote(hosts: &[Host], at: usize, record: &FoundingRecord) -> Option<Stri
         .then(|| format!("n{at} voted for {before} to form the cluster and now votes for {now}"))
 }
 
-/// Checks that every data directory in a standby cluster is a copy of the other site.
+/// Checks that every data directory in a standby cluster is a copy of the other site, or the result
+/// of a major upgrade after the promotion of the cluster.
 pub fn copies_of_remote(world: &World) -> Option<String> {
     if !world.ctx.plan.standby {
         return None;
     }
     let is_foreign = |host: &&Host| {
-        let cluster = host.postgres.cluster();
-        cluster.is_some_and(|cluster| cluster.system_identifier != world.remote.system_identifier)
+        let identifier = host.postgres.cluster().map(|cluster| cluster.system_identifier);
+        identifier.is_some_and(|it| it != world.remote.system_identifier && it < UPGRADED)
     };
     let host = world.hosts.iter().find(is_foreign)?;
     Some(format!("{} copied a foreign cluster", host.name))
