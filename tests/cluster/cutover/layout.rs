@@ -134,17 +134,20 @@ fn restore_that_could_not_serve_fails_before_switch() {
     let leader = fixture::start(&mut cluster);
     back_up(&cluster, Tool::Script, leader);
     let replica = cluster.others(leader)[0];
+    let hba = cluster.nodes[replica].dir.join("own_hba.conf");
+    let rules = "host all all 127.0.0.1/32 trust\nhost replication all 127.0.0.1/32 trust";
+    append(&cluster, &hba, rules);
+    cluster.edit(replica, &json!({"postgresql": {"parameters": {"hba_file": hba}}}));
+    // PostgreSQL reads `hba_file` only when it starts.
+    assert_eq!(cluster.nodes[replica].stop(60), Some(0));
+    cluster.start(replica);
+    assert_eq!(cluster.wait_settled(60), leader);
     let node = &cluster.nodes[replica];
     let fails = |cause: &str| {
         let output = restore(&cluster, (leader, replica), 1, &["--verify"]);
         assert!(output.contains(cause), "{output}");
     };
 
-    let hba = node.dir.join("own_hba.conf");
-    let rules = "host all all 127.0.0.1/32 trust\nhost replication all 127.0.0.1/32 trust";
-    append(&cluster, &hba, rules);
-    cluster.edit(replica, &json!({"postgresql": {"parameters": {"hba_file": hba}}}));
-    ctl(&cluster, leader, 0, &["reload", "e2e", "--force"]);
     // A running server ignores an invalid file, and only its next start fails.
     append(&cluster, &hba, "host all all nonsense");
     fails("pg_hba.conf is invalid at line 3");
