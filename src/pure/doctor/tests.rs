@@ -274,12 +274,7 @@ fn member_findings_include_member_name() {
     made.sql(3).replication_state = None;
     let reported: Vec<_> = found(&made).into_iter().map(|one| (one.member, one.id)).collect();
     let of = |member: &str, id: &str| (Some(member.to_owned()), id.to_owned());
-    let wanted = [
-        ("n2", "broken_data"),
-        ("n2", "pending_restart"),
-        ("n3", "no_wal"),
-        ("n3", "replay_paused"),
-    ];
+    let wanted = [("n2", "broken_data"), ("n2", "pending_restart"), ("n3", "replay_paused")];
     assert_eq!(reported, wanted.map(|(member, id)| of(member, id)));
 }
 

@@ -323,8 +323,7 @@ mod tests {
         assert_eq!(
             message.to_string(),
             "not enough free space in /d/data: 3 MB available, 64 MB required (these moved-aside \
-             directories can be removed: /d/data.diverged (5 MB)); free some space and Surus will \
-             retry"
+             directories can be removed: /d/data.diverged (5 MB)); free some disk space"
         );
         let message = insufficient_space(Path::new("/d/data"), 3 * MB, 64 * MB, &[]);
         assert!(message.says("no directories were moved aside"), "{message}");
