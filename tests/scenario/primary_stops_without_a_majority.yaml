@@ -1,6 +1,7 @@
 scenario: >-
   The witness loses power, so the replica keeps its vote when it stops. The primary then stops without
   a majority to record its last position. The others return first, and wait for the primary.
+source: promise P2
 cluster: {seed: 3, witnesses: 1, config: {ttl: 3, loop_wait: 1, maximum_lag_on_failover: 960}, heal_at: 83000}
 story:
   - {at_ms: 12000, expect: {leader: n0}}

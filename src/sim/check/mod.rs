@@ -115,9 +115,20 @@ pub struct Checks {
     /// The servers that are down, and those that a rolling restart has stopped.
     pub(crate) lineage: lineage::Lineage,
     pub(crate) rollout: safety::rollout_stops::Stops,
-    pub(crate) lease_end: safety::loss_bounds::LeaseEnd,
+    pub(crate) lease_end: LeaseEnd,
     /// The first violation during the current event.
     found: Option<Violation>,
+}
+
+/// The end of the last lease.
+#[derive(Debug, Default)]
+pub(crate) struct LeaseEnd {
+    /// The real time in ms at which the Raft log ended the lease.
+    pub at: Millis,
+    /// The highest ttl of that lease, in ms.
+    pub ttl_ms: Millis,
+    /// The epoch of the last lease that was released after a clean shutdown, or 0.
+    pub released_cleanly: u64,
 }
 
 impl Checks {

@@ -1,4 +1,6 @@
 //! Simulates the work of the `cutover` flow, and the `bootstrap` flow within a restore.
+mod files;
+
 use surus_pure::cluster::cutover::{Change, Job, Restore, Restored, Step};
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::node::cutover_files::Goal;
@@ -7,7 +9,6 @@ use surus_pure::node::cutover_role::is_isolated;
 use surus_pure::operation::{CutoverWork, Operation, Report};
 use surus_pure::postgres::wal::lsn::Lsn;
 
-use super::cutover_files::arrange;
 use super::propose;
 use crate::engine::world::World;
 use crate::model::cutover::UPGRADED;
@@ -16,6 +17,7 @@ use crate::model::daemon::{Progress, Work};
 use crate::model::host::Host;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::wal::{RECORD_BYTES, lsn_of};
+use files::arrange;
 
 fn runs_isolated(host: &Host) -> bool {
     host.cutover.isolated_in == Some(host.boot)

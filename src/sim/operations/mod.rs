@@ -5,7 +5,6 @@
 //! may change: its host, or the entire simulation if it accesses another host.
 mod bootstrap;
 mod cutover;
-mod cutover_files;
 pub mod data_directory;
 mod guard;
 mod inspect;

@@ -25,6 +25,9 @@ use surus_pure::patroni::health::{self, probe};
 use surus_pure::patroni::{cluster, events, keys, members, metrics, status, why};
 use surus_pure::{doctor, dump};
 
+/// The query parameter that adds the restores and upgrades to the history.
+const WITH_CUTOVERS: &str = "cutovers";
+
 /// How long `/dump` waits for the node before it falls back to the most recently published views.
 const DUMP_WAIT: Duration = Duration::from_secs(3);
 
@@ -64,7 +67,7 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
                 "tokens" => {
                     Reply::json(200, &tokens::body(&snapshot.view.cluster, clock::epoch_s()))
                 }
-                "history" if query.iter().any(|(key, _)| key == "cutovers") => {
+                "history" if query.iter().any(|(key, _)| key == WITH_CUTOVERS) => {
                     Reply::json(200, &surus_pure::patroni::history::with_cutovers(snapshot))
                 }
                 "history" => Reply::json(200, &cluster::history(snapshot)),

@@ -9,21 +9,9 @@ use crate::model::client::Commit;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use crate::postgres::wal::{RECORD_BYTES, Wal};
-use surus_pure::cluster::Millis;
 use surus_pure::cluster::failover::eligibility::{Ineligible, may_lead};
 use surus_pure::cluster::state::{ClusterState, Lease, Purpose};
 use surus_pure::config::{POLL_MS_MAX, SynchronousMode};
-
-/// The end of the last lease.
-#[derive(Debug, Default)]
-pub(crate) struct LeaseEnd {
-    /// The real time in ms at which the Raft log ended the lease.
-    pub at: Millis,
-    /// The highest ttl of that lease, in ms.
-    pub ttl_ms: Millis,
-    /// The epoch of the last lease that was released after a clean shutdown, or 0.
-    pub released_cleanly: u64,
-}
 
 /// Checks an automatic grant of `lease`, which is the newest entry of `state`.
 pub(crate) fn granted(world: &World, state: &ClusterState, lease: &Lease) -> Option<String> {
@@ -94,6 +82,7 @@ mod tests {
     use crate::inject::inject;
     use crate::plan::Plan;
     use crate::testing::run;
+    use surus_pure::cluster::Millis;
 
     fn run_for(world: &mut World, ms: Millis) {
         let until = world.ctx.now + ms;

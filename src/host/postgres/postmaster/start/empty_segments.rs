@@ -12,7 +12,6 @@ use std::io::Read;
 use std::path::Path;
 
 use crate::postgres::Wal;
-use crate::postgres::recovery::timelines;
 use surus_pure::postgres::wal::{self, timeline_history};
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -55,7 +54,7 @@ impl Wal<'_> {
     fn begins_at_switch(&self, path: &Path) -> Result<bool, Problem> {
         let timeline = timeline_of(path).and_then(|text| u32::from_str_radix(text, 16).ok());
         let Some(timeline) = timeline else { return Ok(false) };
-        let history = self.files().read(&timelines::file(&self.wal_dir(), timeline))?;
+        let history = self.files().read(&self.wal_dir().join(format!("{timeline:08X}.history")))?;
         let history = timeline_history::parse(&history.unwrap_or_default()).unwrap_or_default();
         let size = self.files().at(path, || path.metadata());
         let size = size.context(format_args!("could not read {}", path.display()))?.len();

@@ -5,11 +5,11 @@
 use surus_pure::node::cutover_files::{Action, Goal, Move};
 use surus_pure::operation::{REINITIALIZE, Report, WipePermission};
 
-use super::data_directory;
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{Again, Done};
 use crate::model::daemon::{Progress, Work};
 use crate::model::host::Host;
+use crate::operations::data_directory;
 use crate::postgres::data_directory::{Cluster, Data};
 
 /// The duration of one action, in ms.
