@@ -77,7 +77,9 @@ async fn find_pending(context: &Rc<NodeContext>, server: &Server) {
             seen.settings.loaded.clear();
             let text =
                 format!("could not determine which settings are pending a restart: {problem}");
-            if seen.complaints.is_due(&text, Instant::now()) {
+            // A stop of PostgreSQL also ends the session of a query in progress.
+            let is_interrupted = seen.shown.doing.is_some() || !seen.server.postmaster_alive;
+            if !is_interrupted && seen.complaints.is_due(&text, Instant::now()) {
                 tracing::warn!("{text}");
             }
         }
