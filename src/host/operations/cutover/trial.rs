@@ -20,6 +20,7 @@ const DATABASES_QUERY: &str =
     "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2";
 const INVALID_RULE_QUERY: &str = "SELECT 'line ' || line_number || ': ' || error \
     FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL";
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Fails if the running server would not start again with its pg_hba.conf, which a reload only
 /// logs. A server that cannot be queried prevents nothing, because the trial start follows.
@@ -46,6 +47,16 @@ pub(super) async fn start_as_primary(context: &Rc<NodeContext>) -> Result<(), Pr
     start_stop::stop(context, StopMode::Fast).await.map(drop)
 }
 
+/// Surus's own sessions load no `session_preload_libraries`, so a second session has a client's
+/// settings. Only a fault of the host counts there, because a login trigger may reject this role.
+async fn open_session(to: &Connection) -> Result<(), Problem> {
+    Session::open_with_retries(to, "Surus restore").await?;
+    match Session::open_within(to, "Surus restore", LOGIN_TIMEOUT).await {
+        Err(refusal) if refusal.is_fault_of_host() => Err(refusal.into()),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
 /// Opens a session in every database, which needs that database's locale and libraries, and checks
 /// that the tablespaces exist.
 pub(super) async fn open_sessions(server: &Server) -> Result<(), Problem> {
@@ -53,7 +64,7 @@ pub(super) async fn open_sessions(server: &Server) -> Result<(), Problem> {
     for row in session.rows(DATABASES_QUERY).await? {
         let database = row.get(0).unwrap_or_default().to_owned();
         let to = Connection { database, ..server.connection.clone() };
-        let opened = Session::open_with_retries(&to, "Surus restore").await.map_err(Problem::from);
+        let opened = open_session(&to).await;
         opened.context(format_args!("the restored database {} accepts no session", to.database))?;
     }
     let mut obstacles = server.obstacles_of_running().await;
