@@ -131,7 +131,10 @@ impl NewCluster {
                 unlogged::keep(&new)?;
                 local_files::copy(&old, &new)
             };
-            self.old.held.changing(complete).await?
+            self.old.held.changing(complete).await??;
+            // After its own flush, pg_upgrade runs the server once more with `fsync` off. Without
+            // that run's control file and WAL, the new cluster could not start as a standby.
+            self.new.flush().await
         };
         self.unless_disk_fills(work).await
     }
