@@ -6,7 +6,7 @@ use crate::cutover::fixture::{
     self, Tool, assert_no_leftovers, assert_replicas_match, back_up, ctl, progress, run,
 };
 use crate::cutover::upgrade::{link_versions, use_versions};
-use crate::harness::cluster::{major_version, wait_until};
+use crate::harness::cluster::{Spec, major_version, wait_until};
 use crate::harness::http;
 
 /// The node that writes a journal record.
@@ -26,6 +26,11 @@ const SWITCH: [(Writer, &str); 4] = [
 /// The leader's records of an upgrade, each with whether the cluster has switched by then.
 const UPGRADE: [(&str, bool); 3] =
     [("cutover:installing", true), ("cutover:stopping", false), ("cutover:left", true)];
+
+/// The lease must outlast the restart of the leader's daemon in [`Machines::crash_at`].
+fn spec() -> Spec {
+    Spec { ttl_s: Spec::steady().ttl_s, ..durable(3) }
+}
 
 impl Machines {
     /// Restarts a daemon so that it crashes after `record`.
@@ -67,7 +72,7 @@ fn switch_completes_and_can_be_undone_after_power_failure() {
 }
 
 fn cut_switch(writer: Writer, record: &str) {
-    let Some(mut machines) = fixture::plan(Tool::Script, durable(3)).and_then(Machines::of) else {
+    let Some(mut machines) = fixture::plan(Tool::Script, spec()).and_then(Machines::of) else {
         return;
     };
     let old = fixture::start(&mut machines.cluster);
@@ -110,7 +115,7 @@ fn upgrade_completes_or_is_reverted_after_power_failure() {
 }
 
 fn cut_upgrade(record: &str, completes: bool) {
-    let Some(mut machines) = fixture::plan(Tool::Script, durable(3)).and_then(Machines::of) else {
+    let Some(mut machines) = fixture::plan(Tool::Script, spec()).and_then(Machines::of) else {
         return;
     };
     let Some((versions, new)) = link_versions(&machines.cluster) else { return };
