@@ -29,7 +29,7 @@ pub enum Effect {
     Refused(String),
 }
 
-/// The effects of valid changes that do not apply at once, each with the start of its message.
+/// The effects that defer a valid change, and the message prefix for each effect.
 const DEFERRED: [(Effect, &str); 3] = [
     (Effect::RestartSurus, "needs a restart of Surus"),
     (Effect::RestartPostgresql, "needs a restart of PostgreSQL"),

@@ -26,7 +26,8 @@ const SELECTIVE_ATTEMPTS: u32 = 3;
 /// The sessions to terminate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sessions {
-    /// The holders of the awaited lock, or else those with the oldest snapshot or transaction.
+    /// The sessions that hold the lock that replay needs. If there are none, the sessions with the
+    /// oldest snapshot or transaction.
     Blocking,
     /// All sessions that are in a transaction.
     All,

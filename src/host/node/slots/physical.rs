@@ -81,7 +81,7 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
     }
 }
 
-/// Drops the slots whose WAL is about to fill the disk, and warns about those that must stay.
+/// Drops member slots before their WAL fills the disk. Logs a warning for a declared slot instead.
 #[derive(Default)]
 pub(crate) struct WalRelease;
 

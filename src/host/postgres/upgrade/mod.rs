@@ -132,8 +132,8 @@ impl NewCluster {
                 local_files::copy(&old, &new)
             };
             self.old.held.changing(complete).await??;
-            // After its own flush, pg_upgrade runs the server once more with `fsync` off. Without
-            // that run's control file and WAL, the new cluster could not start as a standby.
+            // pg_upgrade syncs the new cluster, and then starts it with `fsync` off to set
+            // `wal_level`. If a power failure loses that change, recovery fails at the next start.
             self.new.flush().await
         };
         self.unless_disk_fills(work).await

@@ -4,7 +4,7 @@ use crate::cluster::state::ClusterState;
 
 /// Appended to the reserve's postgresql.conf, for an operator who starts that server to read it. It
 /// then accepts no TCP connection, follows no other server, and neither reads nor changes the
-/// archive. Surus writes the file anew before its own next start.
+/// archive. Surus rewrites the file before it starts PostgreSQL again.
 pub const SETTINGS: &str = "
 # This member keeps the data from before a cutover.
 listen_addresses = ''

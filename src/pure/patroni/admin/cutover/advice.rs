@@ -1,4 +1,4 @@
-//! Tells the operator what to do in each state of a restore or major upgrade.
+//! Computes the recommended commands for each state of a restore or major upgrade.
 //!
 //! Invariant: every command that the advice names is accepted now, or after the action that
 //! precedes it in the text.
