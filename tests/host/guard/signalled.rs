@@ -186,3 +186,17 @@ async fn guard_enforces_deadline_despite_sigstop() {
     assert!(last <= deadline + allowed_ms, "{} ms late, {allowed_ms} are allowed", last - deadline);
     guard.end();
 }
+
+/// Each SIGSTOP discards a pending SIGCONT of the guard's timers.
+#[tokio::test]
+async fn guard_resumes_after_burst_of_sigstop() {
+    let home = TestDir::new();
+    let guard = guard(home.path());
+    // The burst outlasts the guard's longest sleep, so that the first timer expires during it.
+    let start = Instant::now();
+    while start.elapsed() < ms(1_000) {
+        signal(guard.pid(), Signal::STOP);
+    }
+    guard.end();
+    until("the guard to exit", || !process_exists(guard.pid())).await;
+}
