@@ -48,11 +48,12 @@ pub(super) async fn start_as_primary(context: &Rc<NodeContext>) -> Result<(), Pr
 }
 
 /// Surus's own sessions load no `session_preload_libraries`, so a second session has a client's
-/// settings. Only a fault of the host counts there, because a login trigger may reject this role.
+/// settings. A refusal counts there only for a fault of the host, because a login trigger may
+/// reject this role.
 async fn open_session(to: &Connection) -> Result<(), Problem> {
     Session::open_with_retries(to, "Surus restore").await?;
     match Session::open_within(to, "Surus restore", LOGIN_TIMEOUT).await {
-        Err(refusal) if refusal.is_fault_of_host() => Err(refusal.into()),
+        Err(refusal) if refusal.is_fault_of_host() || !refusal.is_denied() => Err(refusal.into()),
         Ok(_) | Err(_) => Ok(()),
     }
 }
