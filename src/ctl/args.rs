@@ -124,7 +124,7 @@ pub enum Task {
     ShowConfig(Cluster),
     /// Edit the dynamic configuration
     EditConfig(EditConfig),
-    /// Show the timeline history and the reason for each timeline switch
+    /// Show the timeline history with its reasons, the cutovers, and recent actions of a guard
     History(History),
     /// Show operator requests, leader changes and membership changes
     Events(Events),

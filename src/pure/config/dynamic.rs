@@ -306,7 +306,7 @@ fn warn_unknown_top_level_keys(top: &Section) {
     }
     if top.truthy("primary_race_backoff") {
         let message = "is a Patroni setting and has no effect in Surus, because a superseded leader has \
-             already been stopped by its guard";
+             already been suspended or stopped by its guard";
         top.warn("primary_race_backoff", message);
     }
     unknown_keys::check_dynamic(&top.child("postgresql"));
