@@ -104,6 +104,14 @@ impl ClusterState {
         self.cutover().is_some_and(|it| it.stage == Stage::Draining && it.member == name)
     }
 
+    /// Returns the timeline that the leader may start. A restore that began under the same lease has
+    /// reserved the newest timeline, and the leader may not have been promoted yet.
+    pub(crate) fn leader_timeline(&self) -> u32 {
+        let epoch = self.lease.as_ref().map(|lease| lease.epoch);
+        let restore = self.cutover().filter(|it| it.timeline != 0 && it.epoch == epoch);
+        self.timeline - u32::from(restore.is_some_and(|it| it.timeline == self.timeline))
+    }
+
     /// Checks a grant that the arbiter may have proposed before it applied a change of the record.
     pub(crate) fn check_grant_in_cutover(&self, name: &str, timeline: u32) -> Result<(), String> {
         if let Some(why) = self.withheld(name) {

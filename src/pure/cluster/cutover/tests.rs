@@ -223,3 +223,13 @@ fn state_with_field_of_later_version_is_rejected() {
     let error = serde_json::from_value::<ClusterState>(stored).expect_err("the field is unknown");
     assert!(error.to_string().contains("`later`"), "{error}");
 }
+
+/// The restoring member would otherwise take its own data for the restored data, and delete it.
+/// Promise P4.
+#[test]
+fn leader_does_not_start_timeline_of_restore() {
+    let mut state = after(1);
+    assert_eq!((state.timeline, state.leader_timeline()), (2, 1));
+    promote(&mut state, 3, 1);
+    assert_eq!(state.leader_timeline(), 3);
+}

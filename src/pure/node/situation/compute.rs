@@ -113,7 +113,7 @@ fn known_cluster(s: &Sources, lease: &LeaseStatus) -> KnownCluster {
     KnownCluster {
         system_identifier: s.cluster.system_identifier().map(str::to_string),
         config_version: s.cluster.config_version,
-        reserved_timeline: s.cluster.timeline,
+        reserved_timeline: s.cluster.leader_timeline(),
         lease_is_awaited: is_ours && *lease == LeaseStatus::Nobody,
     }
 }
