@@ -21,11 +21,11 @@ use std::time::{Duration, Instant};
 use actix::prelude::*;
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub(crate) use mailbox::ProposeEntry;
 pub use mailbox::{
     CoreInput, GiveUpVote, PeerNotification, Propose, SetMember, SetPki, Tick, WatchdogOpened,
     Written, run_ticker,
 };
+pub(crate) use mailbox::{OtherClusters, ProposeEntry};
 pub use over_rest::{AskOverRest, OverRest, PromiseOverRest};
 
 use crate::consensus::keyring::Keyring;

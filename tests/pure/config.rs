@@ -264,6 +264,7 @@ fn own_address_is_excluded_from_partners_in_any_case() {
     let config = read(&WITNESS.replace("self_addr: 10.0.0.1:2222", raft)).expect("valid");
     let partners: Vec<String> = config.raft.partner_addrs.iter().map(ToString::to_string).collect();
     assert_eq!(partners, ["db2:2222"]);
+    assert!(!config.warnings.iter().any(|it| it.contains("db1:2222")), "{:?}", config.warnings);
 }
 
 /// Any client that can speak the Raft protocol can change everything, so a password is required if

@@ -1,6 +1,7 @@
 //! Messages to the consensus actor, and their handlers.
 //!
 //! Most messages are inputs for the core. The others update the actor's surrounding state.
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -67,6 +68,18 @@ pub struct SetMember(pub surus_pure::cluster::state::Member, pub Option<Access>)
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct SetPki(pub Pki);
+
+/// Requests the addresses at which a node of another cluster responds, each with that cluster's ID.
+#[derive(Message)]
+#[rtype(result = "BTreeMap<String, String>")]
+pub struct OtherClusters;
+
+impl Handler<OtherClusters> for Consensus {
+    type Result = MessageResult<OtherClusters>;
+    fn handle(&mut self, _: OtherClusters, _: &mut Self::Context) -> Self::Result {
+        MessageResult(self.peers.other_clusters())
+    }
+}
 
 impl Handler<Tick> for Consensus {
     type Result = MessageResult<Tick>;

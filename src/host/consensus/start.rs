@@ -39,6 +39,8 @@ pub struct Parts {
     pub id: u64,
     /// The configuration file as read at startup.
     pub config: Arc<Config>,
+    /// The value of `raft.require_all_partners`.
+    pub requires_all_partners: bool,
     /// The open Raft log store.
     pub log: SledLog,
     /// Contents of `log` when it was opened.
@@ -58,7 +60,7 @@ impl Parts {
         let (log, loaded) = SledLog::open(dir).expect("the log opens");
         let (view, words) = (watch::channel(Arc::default()).0, mpsc::unbounded_channel().0);
         let (config, deadline) = (Arc::new(config), SharedDeadline::default());
-        Parts { id, config, log, loaded, view, words, deadline }
+        Parts { id, config, requires_all_partners: false, log, loaded, view, words, deadline }
     }
 }
 
@@ -89,12 +91,16 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
     let record = with_token_issuer(record, access.token(), &scope);
     let hello = hello(&scope, &parts, &member, &record);
     let options = options(&parts, member, record, access.token())?;
-    let core = surus_pure::consensus::Consensus::new(options);
+    let mut core = surus_pure::consensus::Consensus::new(options);
+    if parts.requires_all_partners {
+        surus_pure::consensus::require_all_partners(&mut core);
+    }
     let (peers, events) = Peers::spawn(&config.raft.bind_addr, hello.clone(), access)
         .await
         .map_err(|error| error.to_string())?;
     peers.set_keys(keys);
     peers.set_pki(pki);
+    peers.resolve_own_address(&config.raft.self_addr).await;
     peers.set_known_keys(core.known_keys().clone());
     let (writer, written, kept) = writer(parts.log)?;
     let actor = Consensus {

@@ -82,7 +82,7 @@ pub(super) async fn build_node(node_config: NodeConfig) -> Result<Built, Problem
     let journal = open_journal(&state_dir, loaded.identity.is_none())?;
     let id = loaded.identity.as_ref().map_or_else(random_id, |i| i.raft_id);
     let ConsensusHandles { consensus, view, words, deadline } =
-        start_consensus(id, config.clone(), (log, loaded)).await?;
+        start_consensus(id, &node_config, (log, loaded)).await?;
     let (local, local_out) = watch::channel(Arc::new(LocalView::default()));
     let (dynamic, dynamic_out) = watch::channel(Arc::new(first));
     let (requests_in, requests) = mpsc::channel::<Request>(64);
@@ -142,7 +142,7 @@ struct ConsensusHandles {
 
 async fn start_consensus(
     id: RaftId,
-    config: Arc<Config>,
+    config: &NodeConfig,
     (log, loaded): (SledLog, Loaded),
 ) -> Result<ConsensusHandles, Problem> {
     let (view_in, view) = watch::channel(Arc::new(View::default()));
@@ -150,7 +150,8 @@ async fn start_consensus(
     let deadline: SharedDeadline = Arc::new(Mutex::new(Deadline::default()));
     let parts = start::Parts {
         id,
-        config,
+        config: config.released.clone(),
+        requires_all_partners: config.requires_all_partners,
         log,
         loaded,
         view: view_in,

@@ -15,7 +15,7 @@ use tracing::{debug, warn};
 
 use super::access::{Access, AuthRequirement};
 use super::connection::{self, ConnectionContext, Inbound};
-use super::handshake::{self, Failure, HANDSHAKE_TIMEOUT};
+use super::handshake::{self, Established, Failure, HANDSHAKE_TIMEOUT};
 use super::hello::{self, End};
 use super::{PeerEvent, set_socket_options};
 use crate::daemon::panics::contain;
@@ -221,6 +221,9 @@ async fn serve(
         Err(e) => return Some((from, Failure::Unreachable(e.to_string().into()))),
     };
     state.peer_id.store(live.hello.raft_id, Ordering::Relaxed);
+    if is_member_at_own_address(&live, from.ip(), &context) {
+        context.routes.record_source(&live.hello.raft_addr, live.hello.raft_id, from.ip());
+    }
     context.routes.redial_now(&live.hello.raft_addr);
     let hello = PeerEvent::Hello { hello: live.hello.clone(), confirmed: false };
     context.events.send(hello).await.ok()?;
@@ -228,6 +231,18 @@ async fn serve(
     let why = connection::run_accepted(live, inbound, context).await;
     debug!(%from, %name, "an inbound peer connection was closed: {why}");
     None
+}
+
+/// Returns true if the peer has proved a member's key, and its own host resolves its Raft address
+/// to `source`. A clone of the member's host has the key too, but the name leads to the original.
+/// The clone must not be dialed, because two nodes would then share one vote and one lease.
+fn is_member_at_own_address(
+    live: &Established,
+    source: IpAddr,
+    context: &ConnectionContext,
+) -> bool {
+    context.known.borrow().is_authenticated(live.hello.raft_id, &live.shown.keys)
+        && live.addresses.contains(&source.to_canonical())
 }
 
 /// Reports an inbound connection that was refused or failed its handshake.
@@ -240,7 +255,10 @@ fn report_failure(
     let (text, event) = match failure {
         Failure::Unreachable(_) => return,
         // An inbound peer may be any process that knows the password.
-        Failure::Refused(reason) | Failure::NoPeer(reason) | Failure::Copied(reason) => {
+        Failure::Refused(reason)
+        | Failure::OtherCluster { reason, .. }
+        | Failure::NoPeer(reason)
+        | Failure::Copied(reason) => {
             let addr = from.to_string();
             (reason.to_string(), PeerEvent::Refused { addr, reason, is_partner: false })
         }

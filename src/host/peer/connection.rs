@@ -39,7 +39,7 @@ impl ConnectionContext {
     /// Returns the context of node 1, which has no peers yet.
     pub fn for_tests() -> ConnectionContext {
         let (keys, pki) = Default::default();
-        let own = Own { hello: Hello::new("s", 1, "n1", "n1:1"), keys, pki };
+        let own = Own { hello: Hello::new("s", 1, "n1", "n1:1"), keys, pki, addresses: Vec::new() };
         ConnectionContext {
             own: watch::channel(own).1,
             known: watch::channel(KnownKeys::default()).1,
@@ -113,7 +113,7 @@ async fn run(
     inbound: Option<Inbound>,
     context: ConnectionContext,
 ) -> String {
-    let Established { hello, shown, session, reader, writer, own } = live;
+    let Established { hello, shown, session, reader, writer, own, .. } = live;
     let context = ConnectionContext { own: own.clone(), ..context };
     let sent = (hello.version >= report_delta::VERSION_MIN).then(LastReport::default);
     let peer = Peer { hello, shown, session };

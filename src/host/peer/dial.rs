@@ -74,6 +74,11 @@ pub async fn dial_loop(dial: Dial, mut back_off: Duration, mut stop: oneshot::Re
                 outcome.unwrap_or_else(|| Err(Failure::Unreachable(PANICKED.into())))
             }
         };
+        let other_cluster = match &outcome {
+            Err(Failure::OtherCluster { cluster_id, .. }) => Some(cluster_id.as_str()),
+            _ => None,
+        };
+        dial.around.routes.set_other_cluster(&dial.addr, other_cluster);
         match outcome {
             Ok((link, access)) => {
                 let (since, address) = (Instant::now(), link.socket.address);
@@ -135,22 +140,37 @@ fn next_back_off(back_off: Duration) -> Duration {
     (back_off * 2).min(BACK_OFF_MAX)
 }
 
-/// Opens a TCP connection. Resolves the host each time, as its addresses may change.
+/// Opens a TCP connection. Resolves the host each time, as its addresses may change. An address from
+/// which the member has recently connected comes first, because a resolver may cache an earlier one.
 async fn connect(dial: &Dial) -> Result<TcpStream, Failure> {
     let HostPort { host, port } = &dial.addr;
+    let source = dial.around.routes.recent_source(&dial.addr);
+    let source = source.map(|source| SocketAddr::new(source.ip, *port));
+    let mut last_error = "the host name has no address".to_owned();
+    if let Some(address) = source {
+        match connect_to(address).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => last_error = error,
+        }
+    }
     let addresses = timeout(CONNECT_TIMEOUT * 3, tokio::net::lookup_host((host.as_str(), *port)))
         .await
         .map_err(|_| Failure::Unreachable("timed out resolving the host name".into()))?
         .map_err(|e| Failure::Unreachable(problem!("could not resolve the host name: {e}")))?;
-    let mut last_error = "the host name has no address".to_owned();
-    for address in addresses {
-        match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(e)) => last_error = format!("could not connect: {e}"),
-            Err(_) => last_error = "could not connect: timed out".to_owned(),
+    for address in addresses.filter(|address| Some(*address) != source) {
+        match connect_to(address).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => last_error = error,
         }
     }
     Err(Failure::Unreachable(last_error.into()))
+}
+
+async fn connect_to(address: SocketAddr) -> Result<TcpStream, String> {
+    match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+        Ok(connected) => connected.map_err(|e| format!("could not connect: {e}")),
+        Err(_) => Err("could not connect: timed out".to_owned()),
+    }
 }
 
 /// Performs the handshake on a new TCP connection.
@@ -231,6 +251,9 @@ async fn run(dial: &Dial, mut link: Link, access: &Access, peer: &str) -> String
             why = connection::run_dialled(live, dial.queue.clone(), dial.around.clone()) => {
                 return why;
             }
+            () = found_elsewhere(dial, raft_id, socket.address) => {
+                return "the member with that address has connected from another host".to_owned();
+            }
             next = replacement(dial, &socket, access) => next,
         };
         socket.discard_unsent();
@@ -239,6 +262,18 @@ async fn run(dial: &Dial, mut link: Link, access: &Access, peer: &str) -> String
         }
         info!("reconnected to {peer} after a network outage");
         announce(dial, &link).await;
+    }
+}
+
+/// Returns when the target's member connects from elsewhere while the node `raft_id` responds at
+/// `address`. That node has been assigned the member's former IP address.
+async fn found_elsewhere(dial: &Dial, raft_id: u64, address: SocketAddr) {
+    loop {
+        dial.redial.notified().await;
+        let source = dial.around.routes.recent_source(&dial.addr);
+        if source.is_some_and(|source| source.raft_id != raft_id && source.ip != address.ip()) {
+            return;
+        }
     }
 }
 
@@ -289,7 +324,7 @@ impl LastLogged {
 
 /// Reports a failure. Every refusal becomes an event, while log lines are rate-limited.
 async fn report_failure(dial: &Dial, failure: Failure, last: &mut LastLogged) {
-    let is_partner = matches!(failure, Failure::Refused(_));
+    let is_partner = matches!(failure, Failure::Refused(_) | Failure::OtherCluster { .. });
     let (text, event) = match failure {
         Failure::Unreachable(why) => {
             if last.is_due(why.to_string(), false) {
@@ -299,7 +334,9 @@ async fn report_failure(dial: &Dial, failure: Failure, last: &mut LastLogged) {
             }
             return;
         }
-        Failure::Refused(reason) | Failure::NoPeer(reason) => {
+        Failure::Refused(reason)
+        | Failure::OtherCluster { reason, .. }
+        | Failure::NoPeer(reason) => {
             let addr = dial.addr.to_string();
             (reason.to_string(), PeerEvent::Refused { addr, reason, is_partner })
         }

@@ -46,7 +46,7 @@ pub fn handshake(bytes: &[u8]) {
     let demand = demand.expect("both policies allow the handshake to start");
     let keys = OwnKeys::new(&[PrivateKey([1; 32])]).expect("any bytes form a valid key");
     let hello = Hello::new("/service/batman", 1, "n1", "n1:2380");
-    let own = Own { hello, keys, pki: Pki::default() };
+    let own = Own { hello, keys, pki: Pki::default(), addresses: Vec::new() };
     let (_own, own) = watch::channel(own);
     let (_known, known) = watch::channel(state.known_keys());
     let end = if dials { End::Dialled } else { End::Accepted };

@@ -21,6 +21,7 @@
 mod trust;
 
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use rustix::rand::{GetRandomFlags, getrandom};
@@ -50,6 +51,8 @@ pub struct Established {
     pub hello: Hello,
     /// The credentials that the peer has proved, including its keys.
     pub shown: PeerCredentials,
+    /// The addresses to which the peer's `raft.self_addr` resolves on its own host.
+    pub addresses: Vec<IpAddr>,
     /// The session to which later proofs are bound when a key changes.
     pub session: Session,
     /// The receiving half, which now accepts full-size frames.
@@ -75,6 +78,9 @@ pub(crate) struct HelloFrame {
     /// Proof of the sender's join token. Absent unless the sender is joining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     token: Option<Proof>,
+    /// See [`Own::addresses`]. Absent before version 5 of the protocol.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    addresses: Vec<IpAddr>,
 }
 
 /// The part of the first frame that is sent again whenever it changes.
@@ -97,6 +103,8 @@ impl HelloUpdate {
 pub enum Failure {
     /// One side refused the other. The message names the side and the reason.
     Refused(Problem),
+    /// The peer has this node's scope and password, but belongs to the cluster `cluster_id`.
+    OtherCluster { cluster_id: String, reason: Problem },
     /// No other node responded: no `Hello` arrived in time, or it came from this node itself.
     NoPeer(Problem),
     /// Node `by`, which proved the password, rejects this node's claim to be a certain member.
@@ -134,24 +142,25 @@ pub async fn perform(
         side.check_issuer(shown).map_err(Failure::Refused)?;
         let (mut reader, mut writer) = split(stream);
         let session = Session { end, binding };
-        let (hello, shown) = negotiate(&mut reader, &mut writer, &side, session).await?;
-        Ok((hello, shown, session, reader, writer))
+        let (peer, shown) = negotiate(&mut reader, &mut writer, &side, session).await?;
+        Ok((peer, shown, session, reader, writer))
     };
     let outcome = timeout(limit, steps).await.unwrap_or_else(|_| {
         Err(Failure::NoPeer(problem!("the peer did not complete the handshake within {limit:?}")))
     });
-    let (hello, shown, session, mut reader, writer) = outcome?;
+    let (peer, shown, session, mut reader, writer) = outcome?;
     reader.admit_large();
-    Ok(Established { hello, shown, session, reader, writer, own })
+    let (hello, addresses) = (peer.card.hello, peer.addresses);
+    Ok(Established { hello, shown, addresses, session, reader, writer, own })
 }
 
-/// Runs the handshake steps. Returns the peer's `Hello` and its proved credentials.
+/// Runs the handshake steps. Returns the peer's first frame and its proved credentials.
 async fn negotiate(
     reader: &mut Reader,
     writer: &mut Writer,
     side: &Side<'_>,
     session: Session,
-) -> Result<(Hello, PeerCredentials), Failure> {
+) -> Result<(HelloFrame, PeerCredentials), Failure> {
     let (ours, theirs, peer) = exchange_hellos(reader, writer, side, session).await?;
     let validated = side.check_token_scope(&peer.card.hello);
     let validated =
@@ -174,7 +183,7 @@ async fn negotiate(
     let certificate =
         exchange_certificates(reader, writer, side, session, peer.asks_certificate).await?;
     let shown = PeerCredentials { certificate, ..shown };
-    let hello = peer.card.hello;
+    let hello = peer.card.hello.clone();
     // These checks come last, so that an unauthenticated peer learns nothing about the members and
     // cannot make one exit.
     let own = &side.own.hello;
@@ -192,11 +201,15 @@ async fn negotiate(
     let is_proved = side.known.borrow().is_authenticated(hello.raft_id, &shown.keys);
     if let Err(reason) = known.and(certified) {
         let refused = refuse(reader, writer, reason.clone()).await;
+        if shown.is_trusted && hello::is_other_cluster(own, &hello) {
+            let cluster_id = hello::clip(&hello.cluster_id.unwrap_or_default());
+            return Err(Failure::OtherCluster { cluster_id, reason });
+        }
         let member = signer.or(is_proved.then_some(hello.raft_id));
         return Err(if is_superseded { Failure::LeftBehind { member, reason } } else { refused });
     }
     exchange_welcomes(reader, writer, hello.raft_id).await?;
-    Ok((hello, shown))
+    Ok((peer, shown))
 }
 
 /// Accepts node `by` and waits for it to accept or refuse this node.
@@ -293,8 +306,15 @@ async fn exchange_hellos(
     let token = side.token().map(OwnKeys::of_token).transpose().map_err(Failure::Refused)?;
     let token = token.and_then(|key| session.prove(&key).pop());
     let asks_certificate = side.own.pki.requires_certificate();
-    let hello_frame =
-        HelloFrame { card, nonce: nonce.clone(), password, tls: true, asks_certificate, token };
+    let hello_frame = HelloFrame {
+        card,
+        nonce: nonce.clone(),
+        password,
+        tls: true,
+        asks_certificate,
+        token,
+        addresses: side.own.addresses.clone(),
+    };
     let bytes = serde_json::to_vec(&hello_frame).expect("a Hello can be serialized");
     if side.end == End::Dialled {
         writer.send(&Wire::Hello(bytes.clone())).await.map_err(connection_lost)?;

@@ -14,7 +14,7 @@ use surus_pure::problem::{Problem, problem};
 /// Magic string at the start of every `Hello`.
 pub const MAGIC: &str = "surus";
 /// Newest supported peer protocol version. Two nodes use the newest version that both support.
-pub const VERSION: u32 = 4;
+pub const VERSION: u32 = 5;
 /// Oldest supported version: that of Surus 0.2.0 and 0.3.0, which allows rolling upgrades.
 const VERSION_OLDEST: u32 = 3;
 const PROOF_BYTES: usize = 32;
@@ -149,6 +149,13 @@ pub fn left_behind_text(member: Option<u64>, reason: &Problem) -> String {
                 .to_owned()
         }
     }
+}
+
+/// Returns true if both nodes belong to different clusters, and neither cluster has superseded the
+/// other.
+pub fn is_other_cluster(own: &Hello, peer: &Hello) -> bool {
+    let (Some(ours), Some(theirs)) = (&own.cluster_id, &peer.cluster_id) else { return false };
+    ours != theirs && !is_left_behind(own, peer) && !is_left_behind(peer, own)
 }
 
 /// Checks that two nodes belong to the same cluster, or that one of them has no cluster yet. The

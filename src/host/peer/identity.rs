@@ -7,6 +7,7 @@
 //! A node also proves its earlier keys, because a member that was offline during a key rotation
 //! knows only the old key. A node that started a new cluster from a snapshot also proves that
 //! snapshot's key.
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -105,6 +106,8 @@ pub struct Own {
     pub hello: Hello,
     pub keys: OwnKeys,
     pub pki: Pki,
+    /// The addresses to which `raft.self_addr` resolved on this host when the daemon started.
+    pub addresses: Vec<IpAddr>,
 }
 
 /// A public key with a proof that the sender has the private key.

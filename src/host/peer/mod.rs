@@ -11,10 +11,10 @@
 //! (SEC-11). A connection is closed as soon as a key no longer matches.
 mod accept;
 mod access;
-#[cfg(test)]
-mod backoff_tests;
 mod connection;
 mod dial;
+#[cfg(test)]
+mod dial_tests;
 pub mod frame;
 #[cfg(feature = "testing")]
 pub(super) mod fuzz;
@@ -31,6 +31,7 @@ mod routes;
 mod tls;
 pub(super) mod wire;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -41,6 +42,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::AbortHandle;
+use tokio::time::timeout;
 use tracing::debug;
 
 pub use accept::{INBOUND_MAX, UNKNOWN_CLIENTS_MAX};
@@ -63,6 +65,10 @@ use surus_pure::problem::Problem;
 
 /// Capacity of the event channel. Reading from peers blocks while it is full.
 const EVENTS_MAX: usize = 1024;
+/// Maximum time for which a slow resolver delays the start of the daemon.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of this node's addresses in a handshake, whose size is limited.
+const OWN_ADDRESSES_MAX: usize = 4;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum PeerEvent {
@@ -122,7 +128,8 @@ impl Peers {
             io::Error::new(e.kind(), message)
         })?;
         let local_addr = listener.local_addr()?;
-        let own = Own { hello, keys: OwnKeys::default(), pki: Pki::default() };
+        let own =
+            Own { hello, keys: OwnKeys::default(), pki: Pki::default(), addresses: Vec::new() };
         let (own, watched) = watch::channel(own);
         let (known, is_known_member) = watch::channel(KnownKeys::default());
         let (events, received) = mpsc::channel(EVENTS_MAX);
@@ -168,6 +175,20 @@ impl Peers {
     /// authorities. Connections whose peer has no certificate from them are closed.
     pub fn set_pki(&self, pki: Pki) {
         self.own.send_modify(|own| own.pki = pki);
+    }
+
+    /// Resolves this node's own address for later handshakes. With the result, the other members can
+    /// reach this node while their resolvers still return its former IP address.
+    pub(crate) async fn resolve_own_address(&self, own: &HostPort) {
+        let lookup = tokio::net::lookup_host((own.host.as_str(), own.port));
+        let found = timeout(RESOLVE_TIMEOUT, lookup).await.into_iter().flatten().flatten();
+        let addresses = found.map(|address| address.ip()).take(OWN_ADDRESSES_MAX).collect();
+        self.own.send_modify(|own| own.addresses = addresses);
+    }
+
+    /// Returns the targets at which a node of another cluster responds, each with that cluster's ID.
+    pub(crate) fn other_clusters(&self) -> BTreeMap<String, String> {
+        self.routes.other_clusters()
     }
 
     /// Returns the last second (Unix time) at which this node's certificate, if any, is valid.

@@ -3,12 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, oneshot};
 
 use super::queue::Queue;
 use crate::peer::frame::Frame;
 use surus_pure::config::HostPort;
+
+/// Time for which the source of a member's connection is preferred to the result of resolving its
+/// name. Kubernetes caches DNS responses for 30 s.
+const SOURCE_VALID_FOR: Duration = Duration::from_secs(60);
+
+/// The address from which a member has connected to this node.
+#[derive(Clone, Copy)]
+pub struct Source {
+    pub raft_id: u64,
+    pub ip: IpAddr,
+    at: Instant,
+}
 
 pub struct Target {
     /// Frames to send to that address.
@@ -24,6 +37,10 @@ struct Inner {
     targets: BTreeMap<String, Target>,
     /// IP addresses that have been dialed. Inbound connections from them use separate slots.
     dialled: BTreeSet<IpAddr>,
+    /// The last source of the member at each target.
+    sources: BTreeMap<String, Source>,
+    /// The targets at which the last attempt found a node of another cluster, with its cluster ID.
+    other_clusters: BTreeMap<String, String>,
 }
 
 /// The routing table, shared by all connections of a node.
@@ -33,8 +50,10 @@ pub struct Routes(Arc<Mutex<Inner>>);
 impl Routes {
     /// Sets the target addresses: keeps existing targets, adds missing ones and removes the rest.
     pub fn set(&self, addrs: Vec<HostPort>, dial: impl Fn(HostPort) -> Target) {
-        let targets = &mut self.lock().targets;
+        let Inner { targets, sources, other_clusters, .. } = &mut *self.lock();
         targets.retain(|key, _| addrs.iter().any(|addr| addr.to_string() == *key));
+        sources.retain(|key, _| targets.contains_key(key));
+        other_clusters.retain(|key, _| targets.contains_key(key));
         for addr in addrs {
             targets.entry(addr.to_string()).or_insert_with(|| dial(addr));
         }
@@ -71,6 +90,34 @@ impl Routes {
         if let Some(target) = self.lock().targets.get(addr) {
             target.redial.notify_one();
         }
+    }
+
+    /// Records that the member whose Raft address is `addr` has connected from `ip`.
+    pub fn record_source(&self, addr: &str, raft_id: u64, ip: IpAddr) {
+        let mut inner = self.lock();
+        if inner.targets.contains_key(addr) {
+            let source = Source { raft_id, ip: ip.to_canonical(), at: Instant::now() };
+            inner.sources.insert(addr.to_owned(), source);
+        }
+    }
+
+    /// Returns the address from which the member at `addr` has recently connected.
+    pub fn recent_source(&self, addr: &HostPort) -> Option<Source> {
+        let source = self.lock().sources.get(&addr.to_string()).copied();
+        source.filter(|source| source.at.elapsed() < SOURCE_VALID_FOR)
+    }
+
+    /// Records the other cluster that the last connection attempt found at `addr`, if any.
+    pub fn set_other_cluster(&self, addr: &HostPort, cluster_id: Option<&str>) {
+        let other_clusters = &mut self.lock().other_clusters;
+        match cluster_id {
+            Some(id) => other_clusters.insert(addr.to_string(), id.to_owned()),
+            None => other_clusters.remove(&addr.to_string()),
+        };
+    }
+
+    pub fn other_clusters(&self) -> BTreeMap<String, String> {
+        self.lock().other_clusters.clone()
     }
 
     pub fn dialled(&self, ip: IpAddr) {

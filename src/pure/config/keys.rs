@@ -151,6 +151,7 @@ section! { ADDED, compare_added(NodeConfig except released), "";
     restore_check: Now "restore.check";
     on_cutover: Now "postgresql.callbacks.on_cutover";
     cutover_task_timeout_s: Now "postgresql.cutover_task_timeout";
+    requires_all_partners: RestartSurus "raft.require_all_partners";
 }
 
 section! { TOP, compare_top(Config except path warnings), "";

@@ -33,6 +33,8 @@ pub struct NodeConfig {
     /// `postgresql.cutover_task_timeout`: the time limit of `on_cutover`, and of collecting
     /// statistics after a major upgrade.
     pub cutover_task_timeout_s: u64,
+    /// `raft.require_all_partners`: whether a new cluster forms only while every partner responds.
+    pub requires_all_partners: bool,
 }
 
 impl NodeConfig {
@@ -50,6 +52,7 @@ impl NodeConfig {
                 .child("postgresql")
                 .integer("cutover_task_timeout", Some("s"), 1)
                 .map_or(CUTOVER_TASK_TIMEOUT_S, i64::unsigned_abs),
+            requires_all_partners: top.child("raft").flag("require_all_partners").unwrap_or(false),
             released,
         }
     }

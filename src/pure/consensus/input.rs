@@ -25,6 +25,11 @@ pub fn propose_entry(core: &mut Consensus, now: Millis, ticket: u64, entry: LogE
     core.step(now, |core| core.propose(ticket, entry))
 }
 
+/// Applies `raft.require_all_partners`. Call this before the first input.
+pub fn require_all_partners(core: &mut Consensus) {
+    core.joining.require_all_partners();
+}
+
 impl Consensus {
     /// Handles one input. The resulting outputs are returned in order by [`Step::persist`].
     pub fn handle(&mut self, now: Millis, input: Input) -> Step {

@@ -23,7 +23,7 @@ pub mod recovery;
 pub mod tick_schedule;
 mod view;
 
-pub use input::propose_entry;
+pub use input::{propose_entry, require_all_partners};
 
 use std::collections::BTreeMap;
 

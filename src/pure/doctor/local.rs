@@ -15,6 +15,18 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     found.map(|finding| finding.of(&snapshot.config.name)).collect()
 }
 
+/// Returns the finding for a partner or member address at which a node of another cluster responds.
+/// That node has the same scope and password, so clients may take its primary for this cluster's.
+pub fn other_cluster(addr: &str, cluster_id: &str) -> Finding {
+    let text = format!(
+        "the node at {addr} belongs to another cluster with the same name (ID {cluster_id}), so \
+         there may be two primaries with different data"
+    );
+    let remedy = "find out which cluster has your data, and stop the nodes of the other one; on each \
+                  of them, move the data directory and raft.data_dir aside, and start it again";
+    critical("other_cluster", text, remedy)
+}
+
 /// Reports authentication rules that block Surus's login or other members' replication.
 fn blocking_rules(snapshot: &Snapshot) -> Vec<Finding> {
     let found = hba_check::blocked_logins(snapshot, snapshot.dynamic);

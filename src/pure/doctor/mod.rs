@@ -36,6 +36,7 @@ pub mod wal;
 
 pub use self::guard::GuardFacts;
 pub use self::host::{Disk, HostFacts, Postmaster, Service};
+pub use self::local::other_cluster;
 pub use self::memory::Memory;
 pub use self::merge::{merged, query_failed};
 pub use self::order::arrange;

@@ -8,6 +8,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 use crate::config::{check_prerequisites, exposures};
+use crate::consensus::OtherClusters;
 use crate::guard::suspension::cannot_suspend;
 use crate::node::NodeContext;
 use crate::node::diagnostics::certificate_files::{self, SERVER_CERTIFICATE};
@@ -22,7 +23,7 @@ use crate::tls::libpq::certificates;
 use surus_pure::config::{Config, Postgresql};
 use surus_pure::doctor::disk::{DATA, RAFT, WAL};
 use surus_pure::doctor::next_start::unchecked;
-use surus_pure::doctor::{Disk, Finding, HostFacts, Postmaster};
+use surus_pure::doctor::{Disk, Finding, HostFacts, Postmaster, other_cluster};
 use surus_pure::flow::replica_build::BASEBACKUP;
 
 /// Timeout for a response from PostgreSQL.
@@ -61,6 +62,9 @@ pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
     found.extend(super::failures::findings(context, from_server.has_restarted));
     found.extend([obstacles, next_start, certificates.findings, from_server.findings].concat());
     found.extend(of_service);
+    // The request fails only while the daemon exits.
+    let others = context.consensus.send(OtherClusters).await.unwrap_or_default();
+    found.extend(others.iter().map(|(addr, cluster_id)| other_cluster(addr, cluster_id)));
     let is_stop_only = context.guarding.process.borrow().iter().any(|it| cannot_suspend(it));
     found.extend(is_stop_only.then(surus_pure::doctor::guard::cannot_suspend));
     let verdict = context.seen.borrow().settings.verdict.clone();

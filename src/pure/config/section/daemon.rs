@@ -183,10 +183,7 @@ fn partners(section: &Section, self_addr: &HostPort) -> Vec<HostPort> {
     let mut partners: Vec<HostPort> = Vec::new();
     for text in section.texts("partner_addrs").unwrap_or_default() {
         match section.parsed_address("partner_addrs", &text, RAFT_PORT) {
-            Some(address) if address.is_same(self_addr) => section.warn(
-                "partner_addrs",
-                format!("`{text}` is this node itself (self_addr) and is ignored; remove it"),
-            ),
+            Some(address) if address.is_same(self_addr) => {}
             Some(address) if !partners.iter().any(|known| known.is_same(&address)) => {
                 partners.push(address);
             }

@@ -73,6 +73,8 @@ pub struct Founding {
     member: Member,
     /// All configured addresses, including this node's, sorted.
     configured: Vec<String>,
+    /// True if a majority of the configured nodes is not sufficient to form the cluster.
+    pub(super) requires_all: bool,
     founding_record: FoundingRecord,
     peers: BTreeMap<RaftId, Greeting>,
     /// A configured partner address that leads another node to this node.
@@ -112,6 +114,7 @@ impl Founding {
             own: options.id,
             member: options.member.clone(),
             configured,
+            requires_all: false,
             founding_record: options.founding_record.clone(),
             peers: BTreeMap::new(),
             shared: None,
@@ -200,6 +203,10 @@ impl Founding {
         let misnamed = self.name_collision().or_else(|| self.shared_address());
         if let Some(obstacle) = misnamed.or_else(|| self.possible_cluster()) {
             self.waits = Waiting { what: obstacle, is_blocked: true };
+            return Vec::new();
+        }
+        if let Some(partners) = self.absent_required_partners() {
+            self.waits.what = partners;
             return Vec::new();
         }
         self.release_obsolete_vote();

@@ -31,6 +31,11 @@ impl Joining {
         }
     }
 
+    /// Lets a new cluster form only while a node responds at every configured address.
+    pub(crate) fn require_all_partners(&mut self) {
+        self.founding.iter_mut().for_each(|founding| founding.requires_all = true);
+    }
+
     pub fn record(&self) -> &FoundingRecord {
         &self.record
     }

@@ -27,6 +27,18 @@ impl Founding {
         missing.collect::<Vec<_>>().join(", ")
     }
 
+    /// Describes the partners that must respond before this node votes. Nodes that have lost all
+    /// their files have no other evidence that an unreachable partner has the cluster's data.
+    pub(super) fn absent_required_partners(&self) -> Option<String> {
+        (self.requires_all && !self.all_visible()).then(|| {
+            format!(
+                "all partners to respond (raft.require_all_partners), because one may have the \
+                 data of an earlier cluster: {}",
+                self.missing()
+            )
+        })
+    }
+
     /// Records that the node at this address responded, but one side rejected the handshake.
     pub fn refused_at(&mut self, addr: String, reason: Problem) {
         if self.configured.contains(&addr) {

@@ -398,3 +398,36 @@ fn founder_that_yielded_discards_earlier_votes() {
     node.on_disconnect(0);
     assert!(!begins(&node.advance(5_000, Traces::None)), "the node requests votes again");
 }
+
+/// Two nodes with empty disks must not replace the cluster of an unreachable third. Promise P3.
+#[test]
+fn required_partner_prevents_founding_until_it_responds() {
+    let asks = |node: &mut Founding, now| !node.advance(now, Traces::None).is_empty();
+    let mut founder = node(0, "a:1", PARTNERS);
+    founder.requires_all = true;
+    founder.on_handshake(greeting(1, "b:1"));
+    assert!(!asks(&mut founder, 100 * GRACE_MS));
+    assert!(founder.waits_for().ends_with("an earlier cluster: c:1"), "{}", founder.waits_for());
+    founder.on_handshake(greeting(2, "c:1"));
+    assert!(asks(&mut founder, 101 * GRACE_MS));
+
+    // The founder's file may lack the key.
+    let request = || PeerMessage::FoundingVoteRequest { founder: 0, at: None };
+    let mut voter = middle();
+    voter.requires_all = true;
+    voter.on_disconnect(2);
+    assert_eq!(voter.received(0, "a:1", request()), []);
+    voter.on_handshake(greeting(2, "c:1"));
+    assert_ne!(voter.received(0, "a:1", request()), []);
+}
+
+/// A replacement for one lost node must not wait for another lost node.
+#[test]
+fn required_partner_does_not_prevent_joining() {
+    let mut node = node(0, "a:1", PARTNERS);
+    node.requires_all = true;
+    let standing = FoundingStatus { cluster_id: Some("c".into()), ..FoundingStatus::default() };
+    node.on_handshake(Greeting { standing, ..greeting(1, "b:1") });
+    let outputs = node.advance(0, Traces::None);
+    assert!(matches!(outputs.last(), Some(FoundingOutput::JoinAt { .. })), "{outputs:?}");
+}

@@ -40,7 +40,8 @@ impl Founding {
     }
 
     fn on_vote_request(&mut self, founder: RaftId, addr: &str) -> Vec<FoundingOutput> {
-        if self.shared_address().or_else(|| self.possible_cluster()).is_some() {
+        let obstacle = self.shared_address().or_else(|| self.possible_cluster());
+        if obstacle.or_else(|| self.absent_required_partners()).is_some() {
             return Vec::new();
         }
         self.release_obsolete_vote();
