@@ -6,7 +6,7 @@ use clap_complete::Shell;
 
 use crate::ctl::command::{chart, dump, replay, view};
 use crate::ctl::config_file::{ConfigOption, DaemonConfig};
-use crate::tools::{barman, from_patroni, init, quorum_loss, rejoin, snapshot, wale};
+use crate::tools::{barman, from_patroni, init, kubernetes, quorum_loss, rejoin, snapshot, wale};
 use crate::{ctl, demo};
 
 /// High availability for PostgreSQL, with Patroni's interfaces and embedded Raft
@@ -82,6 +82,8 @@ pub(super) enum Task {
     WhatIf(surus_sim::what_if::WhatIfArgs),
     /// Run a three-node demo cluster on this machine
     Demo(demo::DemoArgs),
+    /// Keep the Services of the Helm chart up to date; this runs as a sidecar of each member
+    Kubernetes(kubernetes::KubernetesArgs),
     /// Restore the latest WAL-E backup, unless too much WAL has been written since
     WaleRestore(wale::WaleArgs),
     /// Make a Barman server restore a backup or switch its configuration model

@@ -14,7 +14,7 @@ pub(crate) mod render;
 mod schedule_time;
 mod select;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 
 use std::ffi::OsString;
 use std::iter;

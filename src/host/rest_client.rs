@@ -17,6 +17,7 @@ mod tcp;
 mod tls;
 
 use std::net::{TcpStream, ToSocketAddrs};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ use self::pinning::Pins;
 use self::tcp::Tcp;
 use self::tls::Encrypting;
 use super::rest::server::unix_socket;
-use surus_pure::config::Config;
+use surus_pure::config::{ClientTls, Config};
 use surus_pure::patroni::auth::{basic, roles};
 use surus_pure::patroni::format::python_json;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -267,6 +268,13 @@ pub fn is_listening(endpoint: &str) -> bool {
 /// Returns an agent for another program's HTTP API. It uses TCP keepalives and has no TLS.
 pub fn plain_agent(config: ureq::config::Config) -> Agent {
     let connector = ().chain(ConnectProxyConnector::default()).chain(Tcp);
+    Agent::with_parts(config, connector, DefaultResolver::default())
+}
+
+/// Returns an agent for another program's HTTPS API, whose certificate the CAs in `cacert` sign.
+pub fn verifying_agent(config: ureq::config::Config, cacert: PathBuf) -> Agent {
+    let tls = ClientTls { cacert: Some(cacert), ..ClientTls::default() };
+    let connector = ().chain(Tcp).chain(Encrypting { tls, own: None, pins: Arc::default() });
     Agent::with_parts(config, connector, DefaultResolver::default())
 }
 

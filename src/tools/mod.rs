@@ -1,8 +1,10 @@
 //! Auxiliary tools: replica creation methods and callbacks for third-party backup tools, recovery
-//! from quorum loss, snapshots of the cluster state, and the check before a migration.
+//! from quorum loss, snapshots of the cluster state, the check before a migration, and the sidecar
+//! for Kubernetes.
 pub mod barman;
 pub(crate) mod from_patroni;
 pub mod init;
+pub(crate) mod kubernetes;
 pub mod patroni;
 pub mod quorum_loss;
 pub mod rejoin;

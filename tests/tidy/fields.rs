@@ -7,7 +7,6 @@ use super::source::{Modules, is_within, modules, parse};
 
 /// Fields that only methods of the configuration read.
 const READ_BY_METHODS: &[&str] = &[
-    "namespace",               // Config::qualified_scope
     "primary_stop_timeout_ms", // Dynamic::fast_stop_ms
     "restore_args",            // restore::method
     "restore_method",          // restore::method

@@ -146,6 +146,7 @@ const COMMANDS: Rows = &[
          host/state_files \
          host/storage/decommission host/storage/journal host/storage/load host/storage/raft_log",
     ),
+    ("tools/kubernetes", "pure ctl host/os/clock host/rest_client"),
 ];
 
 /// Returns true if `rows` lets `module` import `path`. Both are relative to the rows' directory.

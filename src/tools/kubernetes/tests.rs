@@ -1,0 +1,204 @@
+//! Tests the sidecar against one fake server, which acts as the member and as the API server.
+use std::io::Write;
+use std::net::TcpListener;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::*;
+
+const SERVICE: &str = "/api/v1/namespaces/db/services/main-rw";
+const POD: &str = "/api/v1/namespaces/db/pods/main-0";
+const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+
+#[derive(Default)]
+struct World {
+    /// The member's role and the health check that it passes. `None` if it does not respond.
+    member: Option<(&'static str, &'static str)>,
+    selected: Option<String>,
+    label: Option<String>,
+    version: u64,
+    token: &'static str,
+    /// The status of every response of the API server.
+    refusal: Option<u16>,
+    /// Runs once, after the next read of an object.
+    after_read: Option<fn(&mut World)>,
+    reads: usize,
+}
+
+impl World {
+    fn respond(&mut self, request: &str) -> Option<(u16, Value)> {
+        let mut words = request.split([' ', '?']);
+        let (method, path) = (words.next()?, words.next()?);
+        if ![SERVICE, POD].contains(&path) {
+            let (role, passes) = self.member?;
+            return Some((if path == passes { 200 } else { 503 }, json!({"role": role})));
+        }
+        let is_known = request.contains(&format!(": Bearer {}\r\n", self.token));
+        if let Some(code) = self.refusal.or((!is_known).then_some(401)) {
+            return Some((code, json!({"message": "refused"})));
+        }
+        if method == "GET" {
+            let metadata = json!({
+                "resourceVersion": self.version.to_string(), "labels": {"surus/role": self.label},
+            });
+            let body =
+                json!({"metadata": metadata, "spec": {"selector": {POD_NAME: self.selected}}});
+            self.reads += 1;
+            self.after_read.take().into_iter().for_each(|event| event(self));
+            return Some((200, body));
+        }
+        let patch: Value = serde_json::from_str(request.split_once("\r\n\r\n")?.1).ok()?;
+        let version = patch["metadata"]["resourceVersion"].as_str();
+        if version.is_some_and(|version| version != self.version.to_string()) {
+            return Some((409, json!({})));
+        }
+        let text = |value: &Value| value.as_str().map(str::to_owned);
+        match path {
+            SERVICE => self.selected = text(&patch["spec"]["selector"][POD_NAME]),
+            _ => self.label = text(&patch["metadata"]["labels"]["surus/role"]),
+        }
+        self.version += 1;
+        Some((200, json!({})))
+    }
+}
+
+struct Fixture {
+    world: Arc<Mutex<World>>,
+    credentials: TempDir,
+    member: Member,
+    api: Api,
+    selector: Selector,
+}
+
+const PRIMARY: Option<(&str, &str)> = Some(("primary", "/primary"));
+const REPLICA: Option<(&str, &str)> = Some(("replica", "/replica"));
+
+impl Fixture {
+    fn new(member: Option<(&'static str, &'static str)>, selected: Option<&str>) -> Fixture {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("the listener is bound").to_string();
+        let selected = selected.map(str::to_owned);
+        let world =
+            Arc::new(Mutex::new(World { member, selected, token: "one", ..World::default() }));
+        let shared = world.clone();
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let request = crate::ctl::testing::request(&mut stream);
+                let response = shared.lock().expect("no panic").respond(&request);
+                let Some((code, body)) = response else { continue };
+                write!(stream, "HTTP/1.1 {code} X\r\nConnection: close\r\n\r\n{body}").ok();
+            }
+        });
+        let credentials = TempDir::new().expect("a directory");
+        std::fs::write(credentials.path().join("token"), "one\n").expect("written");
+        let api = Api::new(&format!("http://{address}"), credentials.path(), "db");
+        let selector = Selector { service: Object::service("main-rw"), pod: "main-0".into() };
+        Fixture { world, credentials, member: Member::at(&address), api, selector }
+    }
+
+    fn world(&self) -> MutexGuard<'_, World> {
+        self.world.lock().expect("no panic")
+    }
+
+    fn follower(&self) -> Follower<'_, Selector> {
+        Follower::new(&self.selector, &self.member, &self.api)
+    }
+
+    fn selected(&self) -> Option<String> {
+        self.world().selected.clone()
+    }
+}
+
+#[test]
+fn selector_follows_role() {
+    let cases = [
+        (PRIMARY, None, Some("main-0")),
+        (PRIMARY, Some("main-1"), Some("main-0")),
+        (Some(("standby_leader", "/standby-leader")), Some("none"), Some("main-0")),
+        (REPLICA, Some("main-0"), Some("none")),
+        (Some(("uninitialized", "")), Some("main-0"), Some("none")),
+        (REPLICA, Some("main-1"), Some("main-1")),
+        // A suspended primary and a frozen daemon may continue. A second primary gets no clients.
+        (Some(("primary", "")), Some("main-0"), Some("main-0")),
+        (None, Some("main-0"), Some("main-0")),
+        (Some(("primary", "")), Some("main-1"), Some("main-1")),
+        (Some(("standby_leader", "")), Some("main-1"), Some("main-1")),
+    ];
+    for (member, before, after) in cases {
+        let fixture = Fixture::new(member, before);
+        fixture.follower().round(Instant::now());
+        assert_eq!(fixture.selected().as_deref(), after, "{member:?} with {before:?}");
+    }
+}
+
+#[test]
+fn former_primary_does_not_take_service_back() {
+    let demoted: fn(&mut World) = |world| world.member = REPLICA;
+    let overtaken: fn(&mut World) = |world| world.version += 1;
+    for event in [demoted, overtaken] {
+        let fixture = Fixture::new(PRIMARY, Some("main-1"));
+        fixture.world().after_read = Some(event);
+        let (mut follower, now) = (fixture.follower(), Instant::now());
+        follower.round(now);
+        assert_eq!((fixture.selected().as_deref(), &follower.error), (Some("main-1"), &None));
+        fixture.world().member = PRIMARY;
+        follower.round(now);
+        assert_eq!(fixture.selected().as_deref(), Some("main-0"), "the next round tries again");
+    }
+}
+
+#[test]
+fn unchanged_role_is_compared_periodically_with_current_token() {
+    let fixture = Fixture::new(PRIMARY, Some("main-0"));
+    let (mut follower, now) = (fixture.follower(), Instant::now());
+    follower.round(now);
+    fixture.world().selected = None;
+    follower.round(now + POLL_INTERVAL);
+    assert_eq!(fixture.world().reads, 1);
+    fixture.world().token = "two";
+    std::fs::write(fixture.credentials.path().join("token"), "two").expect("written");
+    follower.round(now + COMPARE_INTERVAL);
+    assert_eq!(fixture.selected().as_deref(), Some("main-0"));
+}
+
+#[test]
+fn refusal_is_reported_with_remedy_until_it_ends() {
+    let fixture = Fixture::new(PRIMARY, None);
+    let mut follower = fixture.follower();
+    let cases =
+        [(401, "new token"), (403, "RoleBinding"), (404, "create it"), (500, "500: refused")];
+    for (code, remedy) in cases {
+        fixture.world().refusal = Some(code);
+        assert_eq!(follower.round(Instant::now()), RETRY_INTERVAL);
+        let error = follower.error.clone().unwrap_or_default();
+        assert!(error.contains("Service main-rw") && error.contains(remedy), "{error}");
+    }
+    fixture.world().refusal = None;
+    follower.round(Instant::now());
+    assert_eq!((fixture.selected().as_deref(), follower.error), (Some("main-0"), None));
+}
+
+#[test]
+fn invalid_token_is_not_logged() {
+    let fixture = Fixture::new(PRIMARY, None);
+    std::fs::write(fixture.credentials.path().join("token"), "zebra\n1").expect("written");
+    let mut follower = fixture.follower();
+    follower.round(Instant::now());
+    let error = follower.error.unwrap_or_default();
+    assert!(error.contains("does not contain a token") && !error.contains("zebra"), "{error}");
+}
+
+#[test]
+fn pod_has_label_while_member_is_replica() {
+    let fixture = Fixture::new(None, None);
+    let label = ReplicaLabel { pod: Object::pod("main-0") };
+    let mut follower = Follower::new(&label, &fixture.member, &fixture.api);
+    for (member, expected) in [(REPLICA, Some("replica")), (None, Some("replica")), (PRIMARY, None)]
+    {
+        fixture.world().member = member;
+        follower.round(Instant::now());
+        assert_eq!(fixture.world().label.as_deref(), expected, "{member:?}");
+    }
+}
