@@ -37,8 +37,20 @@ async fn diverged_servers(fixture: &mut Fixture) -> (Server, Server) {
     (one, two)
 }
 
+/// PostgreSQL would archive such a segment after a promotion, although its end has diverged.
+fn abandoned_segments_without_status(server: &Server) -> Vec<String> {
+    let wal = server.data_dir.join("pg_wal");
+    let entries = std::fs::read_dir(&wal).expect("pg_wal is readable").flatten();
+    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    let has_status = |name: &String| {
+        ["done", "ready"].iter().any(|it| wal.join(format!("archive_status/{name}.{it}")).exists())
+    };
+    names.filter(|it| it.len() == 24 && it.starts_with("00000001") && !has_status(it)).collect()
+}
+
 async fn rewind_and_verify(server: &Server, leader: &Server) {
     server.rewind(&remote(leader, "rewinder"), &[], LONG).await.expect("rewound");
+    assert_eq!(abandoned_segments_without_status(server), [""; 0]);
     server.write_passfile(&remote(leader, "replicator").passfile).await.expect("passfile");
     server.start(&files(server, Some(leader)), LONG, Ready::Accepting).await.expect("start");
     facts_when(server, |facts| is_streaming(facts) && facts.timeline == 2).await;

@@ -98,6 +98,11 @@ impl Server {
                  {restore_max:?}"
             )),
         };
+        if result.is_ok()
+            && let Err(problem) = self.exclude_abandoned_wal_from_archive().await
+        {
+            tracing::warn!(%problem, "could not exclude the abandoned WAL from archiving");
+        }
         if uses_syncfs && result.is_ok() {
             result = self.flush().await;
         }

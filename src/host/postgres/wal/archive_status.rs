@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::postgres::Server;
+use surus_pure::postgres::wal;
 use surus_pure::problem::{Problem, ResultExt};
 
 impl Server {
@@ -35,6 +36,32 @@ impl Server {
         };
         let names = all.iter().filter_map(|path| path.file_name()?.to_str());
         Ok(names.filter(|name| is_lost(name)).map(str::to_owned).collect())
+    }
+
+    /// Creates a `.done` file for each segment of an earlier timeline that has no status file.
+    ///
+    /// pg_rewind keeps the segment in which the local WAL diverged. After a promotion, a checkpoint
+    /// would archive that segment. If the archive has another member's version of it, the archiver
+    /// would then fail on this file forever, and would archive no later segment.
+    pub(crate) async fn exclude_abandoned_wal_from_archive(&self) -> Result<(), Problem> {
+        // pg_rewind sets this field to the source's timeline.
+        let timeline = format!("{:08X}", self.control().await?.min_recovery_timeline);
+        let server = self.clone();
+        let mark = move || {
+            let (files, dir) = (server.files(), server.wal().status_dir());
+            files.make_dir(&dir).context(dir.display())?;
+            for path in files.entries(&server.data_dir.join("pg_wal"))? {
+                let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+                let is_earlier =
+                    name.len() == 24 && wal::is_file_name(name) && name < timeline.as_str();
+                let [ready, done] = ["ready", "done"].map(|it| dir.join(format!("{name}.{it}")));
+                if is_earlier && !files.exists(&done)? && !files.exists(&ready)? {
+                    files.write(&done, "")?;
+                }
+            }
+            files.sync_dir(&dir)
+        };
+        self.held.changing(mark).await?
     }
 
     /// Creates a `.ready` file for each segment, as PostgreSQL does. This call blocks.
