@@ -99,6 +99,11 @@ impl Guard {
         self.has_suspended() || self.page.suspension.resumed_at.load(SeqCst) >= time
     }
 
+    /// Returns true if the guard has begun to stop PostgreSQL since it was last armed.
+    pub(crate) fn is_stopping_server(&self) -> bool {
+        self.page.suspension.state() == State::Stopping
+    }
+
     /// Makes the guard stop PostgreSQL once the deadline has passed, until it is armed again.
     pub(crate) fn forbid_suspension(&self) {
         self.page.suspension.give(Order::Stop(StopReason::Requested));

@@ -188,6 +188,10 @@ fn primary_is_suspended_with_ptrace() {
     wait_until("the event", 30, || {
         history(&cluster, leader).contains("stopped PostgreSQL because")
     });
+    for node in &cluster.nodes {
+        let log = std::fs::read_to_string(node.log()).expect("the log is readable");
+        assert!(!log.contains("PostgreSQL exited unexpectedly"), "{log}");
+    }
 
     server_never_runs_after_guard_dies(&cluster, leader);
 }

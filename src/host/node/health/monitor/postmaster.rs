@@ -90,7 +90,9 @@ fn died(context: &Rc<NodeContext>, node: &Recipient<PostgresDied>) {
         seen.server.died_at = (!expected).then(tokio::time::Instant::now);
         expected
     };
-    if !expected {
+    // The guard's report names the cause of its own stop.
+    let is_fenced = context.guarding.process.borrow().iter().any(|it| it.is_stopping_server());
+    if !expected && !is_fenced {
         report_crash(context);
     }
     node.do_send(PostgresDied);
