@@ -32,11 +32,22 @@ install -d -o postgres -g postgres -m 1777 /var/lib/postgresql
 install -d -o postgres -g postgres -m 3777 /run/postgresql
 localedef -i en_US -f UTF-8 en_US.UTF-8
 """
+# Runs outside the tree. A local directory stands in for the repositories of the official image.
+MIRROR = """
+set -e
+cd "$1"
+rm -f var/cache/apt/archives/*.deb
+APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get install -qq --yes --download-only pgbackrest ca-certificates
+mkdir srv/mirror
+mv var/cache/apt/archives/*.deb srv/mirror
+cd srv/mirror && apt-ftparchive packages . >Packages
+"""
 BOOTSTRAP = [
     f"--essential-hook=chroot \"$1\" sh -ec '{PREPARE}'",
     "--skip=cleanup/run",
     "--include=postgresql libnss-wrapper locales",
     f"--customize-hook=chroot \"$1\" sh -ec '{FINISH}'",
+    f"--customize-hook={MIRROR}",
 ]
 
 
@@ -47,7 +58,7 @@ def buildah(*arguments: str | Path) -> str:
 
 def base_image() -> str:
     """Stores the stand-in as `postgres:MAJOR` unless it is up to date, and returns the major version."""
-    install_tools({"buildah": "buildah", "mmdebstrap": "mmdebstrap"})
+    install_tools({"buildah": "buildah", "mmdebstrap": "mmdebstrap", "apt-ftparchive": "apt-utils"})
     recipe = hashlib.sha256("".join(BOOTSTRAP).encode()).hexdigest()[:8]
     record = STORAGE / f"{suite()}-{recipe}"
     if record.exists():
@@ -58,6 +69,7 @@ def base_image() -> str:
     try:
         tree = Path(buildah("mount", container))
         bootstrap(tree, *BOOTSTRAP)
+        (tree / "etc/apt/sources.list").write_text("deb [trusted=yes] file:/srv/mirror ./\n")
         (major,) = os.listdir(tree / "usr/lib/postgresql")
         environment = [
             "LANG=en_US.utf8",

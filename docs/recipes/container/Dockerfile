@@ -2,6 +2,12 @@
 ARG POSTGRES_VERSION=18
 FROM postgres:${POSTGRES_VERSION}
 
+# Add extensions here, or a second major version such as `postgresql-18` for an upgrade.
+ARG PACKAGES="pgbackrest ca-certificates"
+RUN apt-get update && \
+    DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends ${PACKAGES} && \
+    rm -rf /var/lib/apt/lists/*
+
 # The configuration contains no secret, and must be readable under any UID.
 RUN --mount=type=bind,target=/context \
     install -D -m 644 /context/surus.yml /etc/surus/surus.yml && \
