@@ -56,6 +56,7 @@ jobs:
           - patroni
           - package
           - backup
+          - kubernetes
           - mutations
           - builds
     steps:

@@ -74,14 +74,17 @@ lint() {
     wait "$installer" || { cat "$target/install.log" >&2; exit 1; }
     check shellcheck .ci/run .github/run-in-debian scripts/{benchmark,build-release,package,test,unpack-package} \
         scripts/install-{conda,patroni,test-programs} scripts/test-runner scripts/tiers/*.sh \
-        packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh
-    check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/{backup,patroni/migration} benches/{copy,pooler}
+        packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh \
+        packaging/helm/scripts/*.sh tests/kubernetes/node.sh
+    check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/{backup,kubernetes,patroni/migration} \
+        benches/{copy,pooler}
     check "${mypy[@]}" "${python[@]}"
     check "${mypy[@]}" benches/copy
     MYPYPATH=tests/package check "${mypy[@]}" tests/backup
     MYPYPATH=tests/patroni/migration check "${mypy[@]}" --follow-imports silent benches/pooler
     NODE_PATH=$node_modules check "$node_modules/.bin/eslint" --config .config/eslint.cjs src/host/rest/ui/assets
     check "$node_modules/.bin/tsc" --project .config/tsconfig.json
+    ! wants helm || check "$target/lint/bin/python" tests/kubernetes/chart.py
     if [ -d "$advisories" ]; then
         check scripts/audit --no-fetch --db "$advisories"
     else
