@@ -23,22 +23,22 @@ echo force-unsafe-io >etc/dpkg/dpkg.cfg.d/lab
 """
 
 
-def tree() -> Path:
+def tree(suite: str = SUITE, packages: str = PACKAGES) -> Path:
     """Returns the tree, which is built once for each version of the recipe."""
     install_tools(TOOLS)
-    recipe = hashlib.sha256((PACKAGES + PREPARE + CUSTOMIZE).encode()).hexdigest()[:8]
-    path = TARGET / "debian-trees" / f"{SUITE}-backup-{recipe}"
+    recipe = hashlib.sha256((packages + PREPARE + CUSTOMIZE).encode()).hexdigest()[:8]
+    path = TARGET / "debian-trees" / f"{suite}-backup-{recipe}"
     if not path.exists():
         print(f"Building a Debian tree in {path}", flush=True)
         partial = path.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
         partial.mkdir(parents=True)
-        bootstrap(partial)
+        bootstrap(partial, suite, packages)
         partial.rename(path)
     return path
 
 
-def bootstrap(path: Path) -> None:
+def bootstrap(path: Path, suite: str, packages: str) -> None:
     """Downloads the packages with this machine's apt settings."""
     mirrors = output("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian", "Identifier: Packages")
     if not mirrors:
@@ -47,9 +47,9 @@ def bootstrap(path: Path) -> None:
     options = [f"--aptopt={setting}" for setting in settings if "Proxy" in setting or "::Check-" in setting]
     # In a mount namespace, an interrupted build cannot leave /dev or /proc mounted in the tree.
     output(
-        *["unshare", "--mount", "mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", f"--include={PACKAGES}"],
+        *["unshare", "--mount", "mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", f"--include={packages}"],
         *[f"--setup-hook={PREPARE}", f"--customize-hook={CUSTOMIZE}", *options],
-        *[SUITE, str(path), f"deb {mirrors.split()[0]} {SUITE} main"],
+        *[suite, str(path), f"deb {mirrors.split()[0]} {suite} main"],
     )
     (path / "etc/apt/apt.conf.d/99mmdebstrap").unlink(missing_ok=True)
     (path / "etc/resolv.conf").write_text("")

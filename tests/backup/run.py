@@ -35,9 +35,9 @@ def step(description: str) -> None:
     print(f"\n== {description} (at {time.monotonic() - START:.0f} s)", flush=True)
 
 
-def blocks(title: str) -> list[str]:
+def blocks(title: str, page: str = PAGE) -> list[str]:
     """Returns the code blocks of a section. Of a `console` block, only the commands are returned."""
-    section = PAGE.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+    section = page.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
     found = re.findall(r"^ *```(\w+)\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL)
     texts = [(language, textwrap.dedent(text)) for language, text in found]
     return [
@@ -61,22 +61,22 @@ def edit_config(host: Host, pattern: str, replacement: str) -> None:
 
 
 class Cluster(Lab):
-    def __init__(self) -> None:
-        super().__init__(TARGET / "backup-test")
+    def __init__(self, directory: Path = TARGET / "backup-test") -> None:
+        super().__init__(directory)
         self.members = [self.hosts[name] for name in DATABASE_HOSTS]
 
     def boot(self, package: Path) -> None:
         """Creates the cluster of docs/first-cluster.md."""
-        tree = root.tree()
-        (self.directory / "shared").mkdir(parents=True)
-        (self.directory / "tree").symlink_to(tree)
-        output("ip", "netns", "add", self.switch)
-        output("ip", "-n", self.switch, "link", "add", "bridge0", "up", "type", "bridge")
+        self.create(root.tree())
         for host in self.members:
             host.create(None)
             host.power_on()
             host.upload(package)
             host.run(f"sudo dpkg --install {package.name}")
+        self.initialize()
+
+    def initialize(self) -> None:
+        """Configures and starts Surus, which must be installed."""
         nodes = " ".join(f"{host.name}={host.address}" for host in self.members)
         self.members[0].run(f"cd /srv/shared && sudo surus init {nodes}")
         for host in self.members:

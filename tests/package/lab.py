@@ -193,11 +193,11 @@ class Lab:
         self.switch = "surus-" + hashlib.sha256(bytes(self.directory)).hexdigest()[:8]
         self.hosts = {name: Host(name, self.directory, self.switch) for name in ADDRESSES}
 
-    def create(self) -> None:
-        """Creates the directory and the network, but no host."""
+    def create(self, tree: Path | None = None) -> None:
+        """Creates the directory and the network, but no host. The hosts boot from `tree`, by default the bare tree."""
         if self.directory.exists():
             raise SystemExit(f"{self.directory} exists; remove an earlier lab with `down`")
-        tree = bare_tree()
+        tree = tree or bare_tree()
         (self.directory / "shared").mkdir(parents=True)
         (self.directory / "tree").symlink_to(tree)
         output("ip", "netns", "add", self.switch)
