@@ -57,6 +57,7 @@ jobs:
           - package
           - backup
           - kubernetes
+          - soak
           - mutations
           - builds
     steps:

@@ -3,7 +3,7 @@
 
 readonly PARTS=(
     lint core pg13 pg14 pg15 pg16 pg17 pg18 exhaustive-sim exhaustive-disk exhaustive-crash differential
-    upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 patroni package backup kubernetes mutations builds
+    upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 patroni package backup kubernetes soak mutations builds
 )
 declare -rA RELEASES=([0.2.0]=f9640382 [0.4.0]=1d673039 [0.5.0]=3e23f449)
 results=$target/test-parts
@@ -45,6 +45,7 @@ run_part() {
         package) ! wants containers || check tests/package/run.py --release ;;
         backup) ! wants containers || check tests/backup/run.py ;;
         kubernetes) ! wants containers || check tests/kubernetes/run.py ;;
+        soak) ! wants containers || check tests/soak/main.py --seed "$PROPTEST_RNG_SEED" ;;
         mutations)
             install_programs
             check scripts/mutations

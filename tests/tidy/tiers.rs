@@ -19,7 +19,8 @@ impl Checkout {
                      scripts/install-conda scripts/install-patroni scripts/install-postgresql \
                      scripts/install-test-programs scripts/mutations tests/package/run.py \
                      packaging/licenses.py \
-                     tests/backup/run.py tests/kubernetes/run.py target/lint/bin/python \
+                     tests/backup/run.py tests/kubernetes/run.py tests/soak/main.py \
+                     target/lint/bin/python \
                      target/conda/actionlint/bin/actionlint target/conda/rust-1.0/bin/cargo \
                      target/lint/bin/mypy target/lint/bin/ruff target/patroni/bin/python \
                      target/lint-js/node_modules/.bin/eslint target/lint-js/node_modules/.bin/tsc";
