@@ -44,10 +44,11 @@ class Error:
 
 
 def addresses(deployment: Deployment) -> list[tuple[Route, str]]:
-    """Returns the connection strings of the three poolers and of HAProxy's two ports."""
+    """Returns the connection strings of the three poolers and of HAProxy's ports."""
     proxy = deployment.app.address
     return [
         *[(Route.POOLER, f"host={host.address} port=6432") for host in deployment.members],
+        (Route.POOLER, f"host={proxy} port=5002"),
         (Route.PRIMARY, f"host={proxy} port=5000 target_session_attrs=read-write"),
         (Route.REPLICAS, f"host={proxy} port=5001"),
     ]
@@ -144,7 +145,7 @@ class Workload:
         self.clients = [
             Client(self, route, address, options)
             for route, address in addresses(deployment)
-            for options in (PERSISTENT, RECONNECTING if route is Route.POOLER else PERSISTENT)
+            for options in (PERSISTENT, RECONNECTING if "port=6432" in address else PERSISTENT)
         ]
 
     def start(self) -> None:
