@@ -56,7 +56,7 @@ bootstrap:
 
 {{- define "surus.pgbackrest" -}}
 [global]
-{{- $defaults := dict "repo1-path" (printf "/%s/%s" .Release.Namespace (include "surus.name" .)) "expire-auto" "n" "start-fast" "y" "log-level-file" "off" }}
+{{- $defaults := dict "repo1-path" (printf "/%s/%s" .Release.Namespace (include "surus.name" .)) "expire-auto" "n" "start-fast" "y" "log-level-file" "off" "spool-path" "/tmp/spool" }}
 {{- range $option, $value := mergeOverwrite $defaults .Values.backup.options }}
 {{ $option }}={{ if kindIs "float64" $value }}{{ int64 $value }}{{ else }}{{ $value }}{{ end }}
 {{- end }}
