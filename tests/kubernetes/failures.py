@@ -147,7 +147,10 @@ def lose_two_volumes(release):
     wait_until("main-2 has all rows", lambda: release.query(last, f"host=main-2.main-pods.{DOMAIN} user=app") == "1")
     node = node_of("main-2")
     node.disconnect()
+    # A new pod that met the other old pod would know that a cluster exists.
+    admin("cordon", *(it.name for it in NODES))
     run("kubectl delete pvc data-main-0 data-main-1 --wait=false && kubectl delete pod main-0 main-1")
+    admin("uncordon", *(it.name for it in NODES))
     for pod, other in (("main-0", "main-1"), ("main-1", "main-0")):
         wait_until(f"{pod} reaches {other}", lambda pod=pod, other=other: f"connected to {other}" in log(pod))
     # Without `raft.require_all_partners`, the two members would create a cluster after 3 s.
