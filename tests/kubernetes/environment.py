@@ -265,7 +265,11 @@ def start_s3():
 
 
 def wait_for_nodes():
-    wait_until("all nodes are ready", lambda: time.sleep(1) or admin("get", "nodes", "--ignore-not-found").count(" Ready") == len(NODES), 600)
+    wait_until(
+        "all nodes are ready",
+        lambda: time.sleep(1) or admin("get", "nodes", "--ignore-not-found").count(" Ready") == len(NODES),
+        600,
+    )
 
 
 def start_kubernetes():

@@ -77,6 +77,9 @@ def scale(release):
     for replicas in (4, 5):
         with release.step(f"Scale to {replicas} members"):
             release.upgrade(replicas=replicas)
+    updated = "kubectl exec main-0 -- grep main-4 /usr/local/lib/surus/surus.yml"
+    wait_until("the kubelet has updated the ConfigMap", lambda: time.sleep(2) or attempt(updated).returncode == 0)
+    check_doctor()
     for replicas in (4, 3):
         with release.step(f"Scale to {replicas} members"):
             release.set(replicas=replicas)

@@ -32,7 +32,7 @@ postgresql:
     keep_data: true
     no_params: true
   callbacks:
-    on_cutover: bash /etc/surus/backup.sh
+    on_cutover: bash /usr/local/lib/surus/backup.sh
 restore:
   args: --type={type} --target={target} --target-timeline={timeline} --set={backup}
 {{- end }}
@@ -50,7 +50,7 @@ bootstrap:
   dcs:
     {{- toYaml .Values.config | nindent 4 }}
   {{- if .Values.database.name }}
-  post_bootstrap: bash /etc/surus/create-database.sh {{ .Values.database.name }} {{ .Values.database.owner }}
+  post_bootstrap: bash /usr/local/lib/surus/create-database.sh {{ .Values.database.name }} {{ .Values.database.owner }}
   {{- end }}
 {{- end }}
 

@@ -48,7 +48,9 @@ securityContext:
 {{/* The mounts that the containers `postgres` and `backup` share. */}}
 {{- define "surus.serverMounts" -}}
 - {name: data, mountPath: /var/lib/postgresql}
-- {name: config, mountPath: /etc/surus}
+# With `subPath`, a running member keeps its file. A new list of partners would otherwise ask for a restart.
+- {name: config, mountPath: /etc/surus/surus.yml, subPath: surus.yml}
+- {name: config, mountPath: /usr/local/lib/surus}
 - {name: sockets, mountPath: /run/postgresql}
 - {name: tmp, mountPath: /tmp}
 {{- if .Values.backup.enabled }}

@@ -39,7 +39,7 @@ spec:
         # There is no liveness probe, because a restart would end the sessions that a stall spares.
         - name: postgres
           {{- include "surus.container" . | nindent 10 }}
-          command: [bash, /etc/surus/start.sh]
+          command: [bash, /usr/local/lib/surus/start.sh]
           resources: {{ toJson .Values.resources }}
           env:
             - {name: PATRONI_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -75,7 +75,7 @@ spec:
         {{- if .Values.backup.enabled }}
         - name: backup
           {{- include "surus.container" . | nindent 10 }}
-          command: [bash, /etc/surus/backup.sh, schedule, "{{ .Values.backup.intervalHours }}", "{{ .Values.backup.fullIntervalHours }}"]
+          command: [bash, /usr/local/lib/surus/backup.sh, schedule, "{{ .Values.backup.intervalHours }}", "{{ .Values.backup.fullIntervalHours }}"]
           resources: {{ toJson .Values.sidecarResources }}
           env: {{ toJson .Values.env }}
           volumeMounts:
