@@ -188,3 +188,42 @@ fn two_nodes_rejected_by_third_form_no_second_cluster() {
     std::thread::sleep(std::time::Duration::from_secs(6));
     assert_eq!(formed_count(&cluster), before, "a second cluster was formed");
 }
+
+/// P3. Two nodes with empty disks have no evidence of the unreachable third's cluster.
+#[test]
+fn second_cluster_is_prevented_by_required_partners_or_else_reported() {
+    let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 2, ..Spec::default() }) else {
+        return;
+    };
+    let leader = cluster.leader();
+    let (emptied, identity) = (cluster.others(leader), cluster.system_identifier(leader));
+    cluster.numbers().into_iter().for_each(|k| cluster.nodes[k].kill());
+    for k in emptied.iter().copied() {
+        fs::remove_dir_all(cluster.nodes[k].state()).expect("the state directory exists");
+        cluster.nodes[k].wipe_data();
+        cluster.edit(k, &json!({"raft": {"require_all_partners": true}}));
+        cluster.start(k);
+    }
+    wait_until("the message", 60, || {
+        emptied.iter().all(|k| cluster.nodes[*k].log_count("all partners to respond") > 0)
+    });
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    assert!(emptied.iter().all(|k| !cluster.nodes[*k].data().join("PG_VERSION").exists()));
+
+    for k in emptied.iter().copied() {
+        cluster.nodes[k].kill();
+        cluster.edit(k, &json!({"raft": {"require_all_partners": false}}));
+        cluster.start(k);
+    }
+    assert_ne!(cluster.system_identifier(cluster.wait_writable(90)), identity);
+    cluster.start(leader);
+    let is_reported = |k: usize| {
+        let (_, body) = http::get(&cluster.nodes[k].rest(), "/doctor").unwrap_or_default();
+        let body: Value = serde_json::from_str(&body).unwrap_or_default();
+        let mut findings = body["findings"].as_array().into_iter().flatten();
+        findings.any(|it| it["id"] == "other_cluster" && it["severity"] == "critical")
+    };
+    wait_until("the finding in both clusters", 60, || {
+        cluster.numbers().into_iter().all(is_reported)
+    });
+}
