@@ -61,8 +61,12 @@ fn switched(
 /// Checks that every server that can commit descends from the data of the last switch.
 pub(crate) fn older_data_leads(world: &World) -> Option<String> {
     let origin = world.checks.lineage.origin.as_ref()?;
-    let mut writers = world.hosts.iter().filter(|host| host.postgres.is_writable());
-    let older = writers.find(|host| {
+    let writers = world.hosts.iter().filter(|host| host.postgres.is_writable());
+    // Surus does not stop another cluster's server that it has never adopted.
+    let mut managed = writers.filter(|host| {
+        world.is_of_this_cluster(host) || host.postgres.server.iter().any(|it| !it.unmanaged)
+    });
+    let older = managed.find(|host| {
         let own = host.postgres.cluster();
         !world.is_of_this_cluster(host) || own.is_some_and(|it| !origin.wal.is_prefix_of(&it.wal))
     });
