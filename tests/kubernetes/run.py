@@ -52,6 +52,7 @@ def upgrades():
 
 def pod_failures():
     release = Release("all")
+    check_doctor()
     failures.drain(release)
     failures.restart_replica(release)
     failures.delete_volume(release)
@@ -66,6 +67,7 @@ def pod_failures():
 
 def node_failures():
     release = Release("all")
+    check_doctor()
     failures.lose_node(release, "Partition the primary's node", Node.disconnect, Node.connect)
     failures.lose_node(release, "Power off the primary's node", Node.power_off, Node.power_on)
     failures.partition_without_api_server(release)
