@@ -281,7 +281,7 @@ fn interrupted_replica_build_is_finished() {
 }
 
 /// The primary is upgraded first, under the guard of the release. Its new guard then suspends it
-/// while the members of the release are frozen.
+/// while the other members are frozen.
 #[test]
 fn guard_of_the_release_is_adopted_or_replaced() {
     let Some(release) = Release::from_environment() else { return };
@@ -296,6 +296,12 @@ fn guard_of_the_release_is_adopted_or_replaced() {
     start_with_program(&mut cluster, &Node::program(), &[leader]);
     let writers = cluster.writers();
     wait_until("writes after the old deadline", 60, || writers.acked_since(last_deadline) > 50);
+    // An arbiter of the release counts the time in which it was frozen, and would end the lease.
+    for k in cluster.others(leader) {
+        cluster.nodes[k].kill_daemon();
+        start_with_program(&mut cluster, &Node::program(), &[k]);
+        assert_eq!(cluster.wait_settled(120), leader);
+    }
     signal_others(&cluster, leader, Signal::STOP);
     wait_until("the suspension", 30, || is_suspended(&cluster, leader));
     signal_others(&cluster, leader, Signal::CONT);
