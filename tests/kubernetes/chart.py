@@ -97,7 +97,7 @@ class ChartTest(unittest.TestCase):
     def test_node_file_lists_and_requires_all_partners(self):
         raft = node_file(render(clusterDomain="k8s.test", nodeConfig={"raft": {"voters_max": 3}}))["raft"]
         self.assertEqual(raft["partner_addrs"], [f"main-{n}.main-pods.db.svc.k8s.test:2380" for n in range(3)])
-        self.assertEqual((raft["require_all_partners"], raft["voters_max"]), (True, 3))
+        self.assertEqual((raft["require_all_partners"], raft["dynamic_address"], raft["voters_max"]), (True, True, 3))
 
     def test_only_settings_of_running_member_replace_pods(self):
         default = pod(render())

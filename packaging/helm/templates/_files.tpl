@@ -10,6 +10,7 @@ raft:
   bind_addr: "*:2380"
   password_file: /run/secrets/passwords/raft
   require_all_partners: true
+  dynamic_address: true
 watchdog: {mode: "off"}
 postgresql:
   listen: "*:5432"

@@ -41,6 +41,8 @@ pub struct Parts {
     pub config: Arc<Config>,
     /// The value of `raft.require_all_partners`.
     pub requires_all_partners: bool,
+    /// The value of `raft.dynamic_address`.
+    pub has_dynamic_address: bool,
     /// The open Raft log store.
     pub log: SledLog,
     /// Contents of `log` when it was opened.
@@ -60,7 +62,17 @@ impl Parts {
         let (log, loaded) = SledLog::open(dir).expect("the log opens");
         let (view, words) = (watch::channel(Arc::default()).0, mpsc::unbounded_channel().0);
         let (config, deadline) = (Arc::new(config), SharedDeadline::default());
-        Parts { id, config, requires_all_partners: false, log, loaded, view, words, deadline }
+        Parts {
+            id,
+            config,
+            requires_all_partners: false,
+            has_dynamic_address: false,
+            log,
+            loaded,
+            view,
+            words,
+            deadline,
+        }
     }
 }
 
@@ -100,7 +112,9 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
         .map_err(|error| error.to_string())?;
     peers.set_keys(keys);
     peers.set_pki(pki);
-    peers.resolve_own_address(&config.raft.self_addr).await;
+    if parts.has_dynamic_address {
+        peers.resolve_own_address(&config.raft.self_addr).await;
+    }
     peers.set_known_keys(core.known_keys().clone());
     let (writer, written, kept) = writer(parts.log)?;
     let actor = Consensus {

@@ -152,6 +152,7 @@ async fn start_consensus(
         id,
         config: config.released.clone(),
         requires_all_partners: config.requires_all_partners,
+        has_dynamic_address: config.has_dynamic_address,
         log,
         loaded,
         view: view_in,

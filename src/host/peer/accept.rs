@@ -233,9 +233,11 @@ async fn serve(
     None
 }
 
-/// Returns true if the peer has proved a member's key, and its own host resolves its Raft address
-/// to `source`. A clone of the member's host has the key too, but the name leads to the original.
-/// The clone must not be dialed, because two nodes would then share one vote and one lease.
+/// Returns true if the peer has proved a member's key, and has announced `source` as its address.
+///
+/// A clone of the member's host has the key too, and may resolve the member's name to itself. Two
+/// nodes would share one vote and one lease if the clone were dialed, so a node announces an address
+/// only with `raft.dynamic_address`.
 fn is_member_at_own_address(
     live: &Established,
     source: IpAddr,

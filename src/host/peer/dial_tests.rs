@@ -112,21 +112,25 @@ async fn member_is_dialed_although_another_node_has_its_former_address() {
     a.expect(|event| matches!(event, PeerEvent::Up { hello, .. } if hello.raft_id == 2)).await;
 }
 
-/// A clone of a member's host resolves the member's name to the original. A node that only knows
-/// the password must not take over a member's address. Promise P1.
+/// A clone of a member's host announces no address or the original's. A node that only knows the
+/// password must not take over a member's address. Promise P1.
 /// Spec: SEC-9.
 #[tokio::test]
 async fn clone_or_node_without_member_key_is_not_dialed_at_its_source() {
-    for is_clone in [true, false] {
+    for case in ["no address", "other address", "no member"] {
         let (mut a, b) = (Node::start(1, "c").await, Node::start(2, "c").await);
         let former = know_by_former_address(&a, &b, b.addr.port);
-        b.peers.resolve_own_address(if is_clone { &former } else { &b.addr }).await;
-        if !is_clone {
-            a.peers.set_known_keys(KnownKeys::default());
+        match case {
+            "no address" => {}
+            "other address" => b.peers.resolve_own_address(&former).await,
+            _ => {
+                b.peers.resolve_own_address(&b.addr).await;
+                a.peers.set_known_keys(KnownKeys::default());
+            }
         }
         b.peers.set_targets(vec![a.addr.clone()]);
         a.expect(|event| matches!(event, PeerEvent::Hello { .. })).await;
-        assert!(a.peers.routes.recent_source(&former).is_none(), "is_clone: {is_clone}");
+        assert!(a.peers.routes.recent_source(&former).is_none(), "{case}");
     }
 }
 

@@ -107,6 +107,7 @@ pub struct Own {
     pub keys: OwnKeys,
     pub pki: Pki,
     /// The addresses to which `raft.self_addr` resolved on this host when the daemon started.
+    /// Empty without `raft.dynamic_address`.
     pub addresses: Vec<IpAddr>,
 }
 

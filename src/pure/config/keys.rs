@@ -152,6 +152,7 @@ section! { ADDED, compare_added(NodeConfig except released), "";
     on_cutover: Now "postgresql.callbacks.on_cutover";
     cutover_task_timeout_s: Now "postgresql.cutover_task_timeout";
     requires_all_partners: RestartSurus "raft.require_all_partners";
+    has_dynamic_address: RestartSurus "raft.dynamic_address";
 }
 
 section! { TOP, compare_top(Config except path warnings), "";

@@ -35,6 +35,9 @@ pub struct NodeConfig {
     pub cutover_task_timeout_s: u64,
     /// `raft.require_all_partners`: whether a new cluster forms only while every partner responds.
     pub requires_all_partners: bool,
+    /// `raft.dynamic_address`: whether the other members may dial this node at the address from
+    /// which it connects.
+    pub has_dynamic_address: bool,
 }
 
 impl NodeConfig {
@@ -53,6 +56,7 @@ impl NodeConfig {
                 .integer("cutover_task_timeout", Some("s"), 1)
                 .map_or(CUTOVER_TASK_TIMEOUT_S, i64::unsigned_abs),
             requires_all_partners: top.child("raft").flag("require_all_partners").unwrap_or(false),
+            has_dynamic_address: top.child("raft").flag("dynamic_address").unwrap_or(false),
             released,
         }
     }
