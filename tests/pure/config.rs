@@ -56,14 +56,12 @@ fn ineffective_settings_warn_with_line_number() {
     let warnings = read(SAMPLE).expect("the sample is valid").warnings;
     let expected = [
         ("traceback_level", "log.traceback_level"),
-        ("- 10.0.0.10:2222", "raft.partner_addrs"),
         ("password: raft-geheim", "raft.password"),
         ("max_connections: 50", "postgresql.parameters.max_connections"),
     ];
     assert_eq!(warnings.len(), expected.len(), "{warnings:#?}");
     for (warning, (needle, key)) in warnings.iter().zip(expected) {
-        let line =
-            if key == "raft.partner_addrs" { line_of("partner_addrs") } else { line_of(needle) };
+        let line = line_of(needle);
         assert!(warning.starts_with(&format!("surus.yml:{line}: {key}: ")), "{warning}");
     }
 }
