@@ -36,7 +36,8 @@ pub(super) async fn log_overrides(
 ) {
     used.insert(DATA_DIRECTORY.into(), server.data_dir.display().to_string());
     let files = read(context, server).await.unwrap_or_else(|problem| {
-        context.warn_once(&format!("could not check for overridden settings: {problem}"));
+        context
+            .warn_of_failed_query(&format!("could not check for overridden settings: {problem}"));
         Vec::new()
     });
     for found in overrides(&used, settings, &files) {

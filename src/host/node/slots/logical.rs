@@ -256,7 +256,9 @@ pub async fn install(context: &NodeContext, server: &Server, files: &ConfFiles) 
     match work.and_then(|installed| installed) {
         Ok(names) if names.is_empty() => {}
         Ok(names) => tracing::info!("copied logical slots from the leader: {}", names.join(", ")),
-        Err(problem) => context.warn_once(&format!("could not copy logical slots: {problem}")),
+        Err(problem) => {
+            context.warn_of_failed_query(&format!("could not copy logical slots: {problem}"))
+        }
     }
     synchronization::set_synced_flags(context, server).await;
 }

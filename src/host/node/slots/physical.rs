@@ -56,7 +56,9 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
     match server.change_slots(&slots.steps, &drop).await {
         Ok(changes) => {
             for problem in &changes.problems {
-                context.warn_once(&format!("could not update a replication slot: {problem}"));
+                context.warn_of_failed_query(&format!(
+                    "could not update a replication slot: {problem}"
+                ));
             }
             for (done, names) in [("created", &changes.created), ("dropped", &changes.dropped)] {
                 if !names.is_empty() {
@@ -67,13 +69,12 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
                 monitor::poll(context, 0).await;
             }
         }
-        Err(problem) => {
-            context.warn_once(&format!("could not update the replication slots: {problem}"))
-        }
+        Err(problem) => context
+            .warn_of_failed_query(&format!("could not update the replication slots: {problem}")),
     }
     for name in with_needless_xmin {
         if let Err(problem) = server.clear_xmin(&name).await {
-            context.warn_once(&format!(
+            context.warn_of_failed_query(&format!(
                 "could not clear the xmin of the unused replication slot {name}, which holds back \
                  VACUUM: {problem}"
             ));
@@ -190,7 +191,20 @@ mod tests {
     use surus_pure::cluster::facts::Facts;
     use surus_pure::cluster::slots::Orphans;
     use surus_pure::cluster::state::Pause;
+    use surus_pure::postgres::state::PgState;
     use surus_pure::postgres::wal::lsn::Lsn;
+
+    /// An operator who alerts on warnings must not be woken by a planned stop.
+    #[actix::test]
+    async fn failed_query_is_no_warning_while_server_stops() {
+        let node = FakeNode::new("");
+        let stopping = node.context.override_state(PgState::Stopping);
+        node.context.warn_of_failed_query("connection closed");
+        assert_eq!(node.context.seen.borrow().warned, "");
+        drop(stopping);
+        node.context.warn_of_failed_query("connection closed");
+        assert_eq!(node.context.seen.borrow().warned, "connection closed");
+    }
 
     /// The operator manages the slots.
     #[actix::test]

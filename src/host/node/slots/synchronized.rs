@@ -28,7 +28,7 @@ pub async fn update_awaited_slots(context: &NodeContext) {
         // The next periodic maintenance retries.
         Err(problem) => {
             context.seen.borrow_mut().settings.awaited_slots = before;
-            context.warn_once(&format!("could not set {AWAITED_SLOTS}: {problem}"));
+            context.warn_of_failed_query(&format!("could not set {AWAITED_SLOTS}: {problem}"));
         }
     }
 }

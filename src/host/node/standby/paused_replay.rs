@@ -16,7 +16,8 @@ pub async fn check_paused_replay(context: &Rc<NodeContext>) {
         seen.server.sql.as_ref().is_some_and(|sql| needs_check(sql, seen.phase(), pause))
     };
     if is_due && let Err(problem) = resume_if_settings_too_low(context).await {
-        context.warn_once(&format!("could not determine why replay is paused: {problem}"));
+        context
+            .warn_of_failed_query(&format!("could not determine why replay is paused: {problem}"));
     }
 }
 

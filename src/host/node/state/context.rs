@@ -305,6 +305,19 @@ impl NodeContext {
         seen.warned = message.to_owned();
     }
 
+    /// Like [`NodeContext::warn_once`], for a failed query that is repeated later. A stop of
+    /// PostgreSQL also ends the query's session, which needs no warning.
+    pub(crate) fn warn_of_failed_query(&self, message: &str) {
+        let is_stopping = matches!(
+            self.seen.borrow().shown.doing,
+            Some((_, PgState::Stopping | PgState::Restarting))
+        );
+        match is_stopping {
+            true => tracing::debug!("{message}"),
+            false => self.warn_once(message),
+        }
+    }
+
     /// Reports `state` as PostgreSQL's state until the returned value is dropped.
     pub fn override_state(self: &Rc<Self>, state: PgState) -> StateOverride {
         let number = random_id();
