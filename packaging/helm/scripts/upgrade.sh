@@ -9,7 +9,8 @@ refuse() {
 }
 
 # The ConfigMap still lists the present members.
-current=$(grep -c -- "^ *- $CLUSTER-[0-9]*\.$CLUSTER-pods\..*:2380\$" /etc/surus/surus.yml)
+current=$(grep -c -- "^ *- $CLUSTER-[0-9]*\.$CLUSTER-pods\..*:2380\$" /etc/surus/surus.yml) ||
+    refuse "raft.partner_addrs lists no pod of $CLUSTER; remove that key from the value \`nodeConfig\`"
 if [ "$current" -gt $((REPLICAS + 1)) ]; then
     refuse "the number of members cannot go from $current to $REPLICAS in one step; remove one member at a time"
 elif [ "$current" -gt "$REPLICAS" ]; then
