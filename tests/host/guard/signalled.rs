@@ -187,16 +187,19 @@ async fn guard_enforces_deadline_despite_sigstop() {
     guard.end();
 }
 
-/// Each SIGSTOP discards a pending SIGCONT of the guard's timers.
+/// A SIGSTOP discards the pending SIGCONT of a guard that has not been scheduled yet.
 #[tokio::test]
-async fn guard_resumes_after_burst_of_sigstop() {
+async fn guard_resumes_after_sigstop_discards_its_sigcont() {
+    if !crate::prerequisite::has_ptrace() {
+        return;
+    }
     let home = TestDir::new();
     let guard = guard(home.path());
-    // The burst outlasts the guard's longest sleep, so that the first timer expires during it.
-    let start = Instant::now();
-    while start.elapsed() < ms(1_000) {
-        signal(guard.pid(), Signal::STOP);
-    }
+    // A traced guard receives no signal. Its first timer expires after at most 550 ms.
+    let traced = Traced::stop(guard.pid().cast_signed());
+    sleep(ms(700)).await;
+    signal(guard.pid(), Signal::STOP);
+    drop(traced);
     guard.end();
     until("the guard to exit", || !process_exists(guard.pid())).await;
 }
