@@ -1,7 +1,7 @@
 //! Diagnoses why a replica is not streaming. PostgreSQL writes the reason only to its own log,
 //! where a rejected replication login is easy to miss.
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::node::NodeContext;
 use crate::node::source;
@@ -14,6 +14,9 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Duration after which a run of restore_command is reported as hung and, if possible, bypassed.
 const RESTORE_MAX: Duration = Duration::from_millis(RUNNING_RESTORE_MS_MAX);
+/// Duration for which the login must fail before a warning. A replica can learn of a planned stop
+/// of its upstream, or of a new leader, after the first refused connection.
+const LOGIN_FAILURE_MIN: Duration = Duration::from_secs(5);
 /// The restore_command timeout in seconds that operators are advised to set. With it, PostgreSQL
 /// continues on its own before Surus would restart it.
 pub const ADVISED_LIMIT_S: u64 = 15;
@@ -22,8 +25,8 @@ pub const ADVISED_LIMIT_S: u64 = 15;
 /// about a rejected login or a hanging restore_command.
 #[derive(Default)]
 pub(crate) struct StreamingCheck {
-    /// True if the reported failure is that of the login.
-    login_failed: bool,
+    /// The member that has refused every login since that time. This is the reported failure.
+    login_failure: Option<(String, Instant)>,
 }
 
 impl Task for StreamingCheck {
@@ -39,13 +42,18 @@ impl Task for StreamingCheck {
                 .find_reason(context, &source, RESTORE_MAX)
                 .await
                 .context(format_args!("this replica is not streaming from {}", source.member)),
-            None => Ok(()),
+            None => {
+                self.login_failure = None;
+                Ok(())
+            }
         };
         context.seen.borrow_mut().server.failures.streaming = found.clone().err().map(String::from);
         // An upstream that has stopped or has been replaced explains the failure.
         let is_news =
             stalled_upstream(context).is_some_and(|it| !context.is_known_down(&it.member));
-        if is_news { found } else { Ok(()) }
+        let is_brief =
+            self.login_failure.as_ref().is_some_and(|it| it.1.elapsed() < LOGIN_FAILURE_MIN);
+        if is_news && !is_brief { found } else { Ok(()) }
     }
 }
 
@@ -80,9 +88,13 @@ impl StreamingCheck {
         source: &Source,
         at_most: Duration,
     ) -> Result<(), Problem> {
-        login(context, source).await.inspect_err(|_| self.login_failed = true)?;
+        let began = Instant::now();
+        login(context, source).await.inspect_err(|_| {
+            self.login_failure.take_if(|(member, _)| *member != source.member);
+            self.login_failure.get_or_insert_with(|| (source.member.clone(), began));
+        })?;
         // The next check takes long, and the failed login may have been to a former primary.
-        if std::mem::take(&mut self.login_failed) {
+        if self.login_failure.take().is_some() {
             context.seen.borrow_mut().server.failures.streaming = None;
         }
         let restored = restores_in_time(context, at_most).await;
@@ -148,8 +160,14 @@ mod tests {
         assert_eq!((stalled(true, Some("streaming")), stalled(false, None)), (None, None));
         login(&node.context, &leader).await.expect_err("nothing listens there");
         assert_eq!(stalled(true, None), Some(leader.clone()));
-        let warned =
-            StreamingCheck::default().run(&node.context).await.expect_err("it fails").to_string();
+        let long_ago = Instant::now() - LOGIN_FAILURE_MIN;
+        let refused_by =
+            |name: &str| StreamingCheck { login_failure: Some((name.into(), long_ago)) };
+        for mut check in [StreamingCheck::default(), refused_by("n3")] {
+            assert_eq!(check.run(&node.context).await, Ok(()), "the upstream may be stopping");
+            assert!(node.context.seen.borrow().server.failures.streaming.is_some());
+        }
+        let warned = refused_by("n2").run(&node.context).await.expect_err("it fails").to_string();
         assert!(warned.starts_with("this replica is not streaming from n2: "), "{warned}");
         node.follow(&Source::remote("10.1.0.1", 5432, None));
         assert_eq!(stalled(true, None), None, "a remote is monitored by the standby leader");
@@ -216,7 +234,8 @@ mod tests {
         fs::write(server.data_dir.join("standby.signal"), "").expect("written");
         let title = "postgres: startup recovering 000000010000000000000003";
         let startup = Process::start(&server, title, "sleep 60 &");
-        let (mut result, mut check) = (Ok(()), StreamingCheck { login_failed: true });
+        let login_failure = Some(("n1".into(), Instant::now()));
+        let (mut result, mut check) = (Ok(()), StreamingCheck { login_failure });
         node.context.seen.borrow_mut().server.failures.streaming = Some("n1 is down".into());
         // On a busy host the time limit may expire between two checks.
         for _ in 0..5 {
