@@ -126,7 +126,7 @@ pub enum Task {
     EditConfig(EditConfig),
     /// Show the timeline history with its reasons, the cutovers, and recent actions of a guard
     History(History),
-    /// Show operator requests, leader changes and membership changes
+    /// Show operator requests, leader and membership changes, and the guard's actions
     Events(Events),
     /// Print a member's PostgreSQL connection string
     Dsn(Dsn),
