@@ -34,16 +34,15 @@ pub fn while_idle(clusters: &[&Cluster]) -> Vec<Cost> {
 }
 
 fn during(clusters: &[&Cluster], activity: impl FnOnce()) -> Vec<Cost> {
-    let before: Vec<_> = clusters.iter().copied().map(cpu_ticks).collect();
+    let before: Vec<_> = clusters.iter().copied().map(cpu_seconds).collect();
     let started = Instant::now();
     activity();
     let seconds = started.elapsed().as_secs_f64();
-    let cost = |(cluster, before): (&&Cluster, Vec<u64>)| {
-        let ticks = cpu_ticks(cluster).into_iter().zip(before);
+    let cost = |(cluster, before): (&&Cluster, Vec<f64>)| {
+        let used = cpu_seconds(cluster).into_iter().zip(before);
         let kib = |k| manager_processes(cluster, k).into_iter().map(pss_kib).sum::<u64>();
         Cost {
-            // A tick is a hundredth of a second.
-            percent: ticks.map(|(after, before)| (after - before) as f64 / seconds).collect(),
+            percent: used.map(|(after, before)| 100.0 * (after - before) / seconds).collect(),
             mebibytes: cluster.numbers().into_iter().map(|k| kib(k) as f64 / 1024.0).collect(),
         }
     };
@@ -114,11 +113,24 @@ fn stat_numbers(pid: i32) -> Vec<i64> {
     stat.rsplit(')').next().unwrap_or_default().split(' ').flat_map(str::parse).collect()
 }
 
-fn cpu_ticks(cluster: &Cluster) -> Vec<u64> {
+/// Returns the CPU time of a process. The ticks in /proc are too coarse for an idle daemon.
+fn process_seconds(pid: i32) -> f64 {
+    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    // SAFETY: Both pointers refer to local variables.
+    let is_read = unsafe {
+        libc::clock_getcpuclockid(pid, &raw mut clock) == 0
+            && libc::clock_gettime(clock, &raw mut time) == 0
+    };
+    // A child that has exited is counted with its parent.
+    if is_read { time.tv_sec as f64 + time.tv_nsec as f64 / 1e9 } else { 0.0 }
+}
+
+fn cpu_seconds(cluster: &Cluster) -> Vec<f64> {
     let of = |pid: i32| {
-        // Fields 14 to 17 in proc(5) are the user and system time of the process and of its
-        // finished children. Ten numeric fields precede them here.
-        stat_numbers(pid).iter().skip(10).take(4).sum::<i64>() as u64
+        // Fields 16 and 17 in proc(5) are the user and system time of the finished children, in
+        // hundredths of a second. Twelve numeric fields precede them here.
+        let children: i64 = stat_numbers(pid).iter().skip(12).take(2).sum();
+        process_seconds(pid) + children as f64 / 100.0
     };
     cluster
         .numbers()
