@@ -49,8 +49,9 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
     println!("| Measure | Surus |{baseline} Patroni | Patroni ÷ Surus |");
     println!("{}|", "|---".repeat(programs.len() + 2));
     if arguments.loaded {
-        let mut sides = Vec::from_iter(programs.iter().map(|program| start(arguments, *program).0));
-        return loaded_switchovers(&mut sides, runs);
+        let mut sides = Vec::from_iter(programs.iter().map(|it| start_large(arguments, *it)));
+        switchovers("Switchover without load", &mut sides, runs, switchover);
+        return switchovers("Switchover under pgbench", &mut sides, runs, loaded_switchover);
     }
     let (mut sides, mut start_s) = (Vec::new(), vec![Vec::new(); programs.len()]);
     for _ in 0..runs {
@@ -85,32 +86,39 @@ pub fn programs<'a>(arguments: &'a Arguments, peer_dir: &'a Path) -> Vec<Program
     programs
 }
 
-fn loaded_switchovers(sides: &mut [Side], runs: usize) {
-    for side in sides.iter_mut() {
-        let created = pgbench(&side.cluster).args(["--initialize", "--scale=20"]).output();
-        let created = created.expect("pgbench runs");
-        assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
-        set_shortest_timings(side);
-    }
-    switchovers("Switchover under pgbench at the shortest `ttl`", sides, runs, loaded_switchover);
+/// Creates a cluster with 1 GB of `shared_buffers` and pgbench's tables at scale 100.
+fn start_large(arguments: &Arguments, program: Program) -> Side {
+    let cluster = super::plan(arguments).expect("PostgreSQL is installed");
+    let parameters = json!({"shared_buffers": "1GB", "max_wal_size": "1GB"});
+    let file = json!({"bootstrap": {"dcs": {"postgresql": {"parameters": parameters}}}});
+    (0..3).for_each(|k| cluster.edit(k, &file));
+    let (side, _) = start_planned(cluster, program);
+    let created = pgbench(&side.cluster).args(["--initialize", "--scale=100"]).output();
+    let created = created.expect("pgbench runs");
+    assert!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
+    // The kernel would otherwise write the tables during the first measurements.
+    rustix::fs::sync();
+    side
 }
 
-/// Prints the write pauses of switchovers. A second row has PostgreSQL's own time on the first side.
+/// Prints the write pauses of switchovers. Two more rows have PostgreSQL's own time under Surus.
 fn switchovers(title: &str, sides: &mut [Side], runs: usize, switch: fn(&mut Side) -> Duration) {
-    let (first, mut shares) = (sides[0].cluster.root(), Vec::new());
+    let mut phases = Vec::new();
     let measure = |side: &mut Side| {
         let old = side.cluster.leader();
         let pause = switch(side);
-        if side.cluster.root() == first {
-            let [shutdown, promotion, _] =
-                latency::phases(&side.cluster, old, side.cluster.leader());
-            shares.push((shutdown + promotion) / 1000.0);
+        if side.is_surus {
+            phases.push(latency::phases(&side.cluster, old, side.cluster.leader()));
         }
         pause
     };
     row(&format!("{title}, write pause (s)"), repeat(sides, runs, measure));
-    let empty = " – |".repeat(sides.len());
-    println!("| The same, PostgreSQL's shutdown and promotion (s) | {} |{empty}", cell(shares).1);
+    let columns = sides.len() - 1;
+    for (k, name) in ["shutdown", "promotion"].into_iter().enumerate() {
+        let of = |column| phases.iter().skip(column).step_by(columns).map(|ms| ms[k] / 1000.0);
+        let cells = Vec::from_iter((0..columns).map(|column| cell(of(column).collect()).1));
+        println!("| Of which PostgreSQL's {name} (s) | {} | – | – |", cells.join(" | "));
+    }
 }
 
 /// Creates a cluster and returns it with the seconds that it took until all replicas streamed.

@@ -71,7 +71,7 @@ struct Arguments {
     /// With --patroni, compare only the memory and CPU time of idle clusters
     #[arg(long, requires = "patroni")]
     idle: bool,
-    /// With --patroni, compare only switchovers under pgbench
+    /// With --patroni, compare only switchovers of a large database, with and without pgbench
     #[arg(long, requires = "patroni", conflicts_with = "idle")]
     loaded: bool,
     /// With --patroni, compare only the longest tolerated stalls; requires root
