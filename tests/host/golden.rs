@@ -26,7 +26,7 @@ use tempfile::TempDir;
 use crate::consensus::peers::{hello, node_with};
 use crate::ports::free_ports;
 
-const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.4.0", "0.5.0"];
+const RELEASES: [&str; 5] = ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0"];
 const NODES: [&str; 3] = ["n1", "n2", "witness"];
 /// Frame types.
 const HELLO: u8 = 1;
@@ -78,7 +78,7 @@ impl StateDir {
 /// A different digest would split a cluster during its rolling upgrade.
 #[test]
 fn state_has_the_digest_that_its_release_reported() {
-    for release in ["0.2.0", "0.1.0-then-0.2.0", "0.4.0", "0.5.0"] {
+    for release in ["0.2.0", "0.1.0-then-0.2.0", "0.4.0", "0.5.0", "0.6.0"] {
         let digests = read_json(&sample(release, "digests.json"));
         for node in NODES {
             let state = StateDir::unpack(release, node).replay();
@@ -129,8 +129,8 @@ fn dumps_of_all_releases_can_be_replayed() {
 
 #[test]
 fn saved_snapshots_are_read_without_loss() {
-    let saved = ["0.2.0", "0.4.0", "0.5.0"].map(|release| sample(release, "saved-snapshot.json"));
-    for path in saved.into_iter().chain([sample("0.5.0", "markers/daily-snapshot.json")]) {
+    let saved = RELEASES[1..].iter().map(|release| sample(release, "saved-snapshot.json"));
+    for path in saved.chain([sample("0.5.0", "markers/daily-snapshot.json")]) {
         let text = fs::read_to_string(&path).expect("the file exists");
         assert_eq!(Saved::read(&text).expect("a valid snapshot").sealed(), read_json(&path));
     }
@@ -194,6 +194,14 @@ fn cutover_of_0_5_0_is_read_in_every_stage() {
     assert_eq!(stages.len(), 9);
 }
 
+#[test]
+fn switches_of_0_6_0_are_read() {
+    for node in NODES {
+        let state = StateDir::unpack("0.6.0", node).replay();
+        assert_eq!(state.feature_level(), "0.6.0", "{node}");
+    }
+}
+
 /// Asserts that `now` has each field of `before` with its value. Sentences may be reworded or added.
 #[track_caller]
 fn assert_has_values(before: &Value, now: &Value, sentences: &[&str], name: &str) {
@@ -247,7 +255,7 @@ fn frames(release: &str, kind: u8) -> Vec<Vec<u8>> {
 
 #[test]
 fn handshakes_of_all_releases_are_parsed() {
-    for (release, protocol) in [("0.1.0", 1), ("0.2.0", 3), ("0.4.0", 4)] {
+    for (release, protocol) in [("0.1.0", 1), ("0.2.0", 3), ("0.4.0", 4), ("0.6.0", 5)] {
         let hello: Hello = serde_json::from_slice(&frames(release, HELLO)[0]).expect("a handshake");
         assert_eq!((hello.magic.as_str(), hello.version), ("surus", protocol));
     }

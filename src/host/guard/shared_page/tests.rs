@@ -57,12 +57,15 @@ fn overlong_path_is_rejected() {
 
 #[test]
 fn pages_of_earlier_releases_are_read() {
-    for release in ["0.2.0", "0.4.0"].map(crate::testing::golden) {
+    let earlier = "/tmp/golden/c/node1/pg/data";
+    let samples = [("0.2.0", earlier), ("0.4.0", earlier), ("0.6.0", "/tmp/golden/n1/data")];
+    for (release, data_dir) in samples {
+        let release = crate::testing::golden(release);
         let sample = std::fs::read(release.join("guard.page")).expect("the file exists");
         let fd = memfd_create(c"surus-guard", MemfdFlags::CLOEXEC).expect("a memfd");
         rustix::io::write(&fd, &sample).expect("written");
         let page = Memory::open_any(&fd).expect("a known layout");
-        assert_eq!(page.path(), b"/tmp/golden/c/node1/pg/data");
+        assert_eq!(page.path(), data_dir.as_bytes());
         assert!(page.grant().is_of(page.epoch.load(SeqCst)));
         assert_eq!(page.server().0, page.postmaster_pid.load(SeqCst));
         let pid_file = std::fs::read_to_string(release.join("markers/guard.pid")).expect("read");

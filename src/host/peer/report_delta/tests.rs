@@ -195,11 +195,16 @@ async fn older_peer_receives_full_reports() {
 }
 
 #[test]
-fn stream_of_0_4_0_is_decoded_and_accepted() {
+fn streams_of_releases_are_decoded_and_accepted() {
+    assert_eq!(count_deltas("0.4.0", 676_359_873_732_956_406, 9_113_300_211_223_842_194), 24);
+    assert_eq!(count_deltas("0.6.0", 9_084_470_429_004_136_747, 3_752_155_352_834_068_649), 15);
+}
+
+/// Decodes and checks the recorded stream of a release, and returns its number of report deltas.
+fn count_deltas(release: &str, sender: u64, receiver: u64) -> usize {
     use crate::peer::frame::{check_peer_message, check_raft_message};
-    const SENDER: u64 = 676_359_873_732_956_406;
-    const RECEIVER: u64 = 9_113_300_211_223_842_194;
-    let bytes = std::fs::read(crate::testing::golden("0.4.0/frames.bin")).expect("the file exists");
+    let path = crate::testing::golden(release).join("frames.bin");
+    let bytes = std::fs::read(path).expect("the file exists");
     let (mut rest, mut last, mut deltas) = (&bytes[..], LastReport::default(), 0);
     while let Some((length, tail)) = rest.split_first_chunk() {
         let (frame, tail) = tail.split_at(u32::from_be_bytes(*length) as usize);
@@ -207,14 +212,14 @@ fn stream_of_0_4_0_is_decoded_and_accepted() {
         deltas += usize::from(matches!(wire, Wire::ReportDelta(_)));
         match last.decode(wire).expect("the delta fits the last report") {
             Wire::Payload(Frame::Raft(it)) => {
-                check_raft_message(&it, SENDER, RECEIVER).expect("a valid Raft message");
+                check_raft_message(&it, sender, receiver).expect("a valid Raft message");
             }
             Wire::Payload(Frame::Peer(it)) => {
-                check_peer_message(&it, SENDER).expect("a valid peer message");
+                check_peer_message(&it, sender).expect("a valid peer message");
             }
             _ => {}
         }
         rest = tail;
     }
-    assert_eq!(deltas, 24);
+    deltas
 }

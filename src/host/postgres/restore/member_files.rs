@@ -189,6 +189,23 @@ mod tests {
         assert_eq!(exists, [true, false, false]);
     }
 
+    #[test]
+    fn files_saved_by_0_6_0_are_applied() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (server, sample) =
+            (Server::example(dir.path()), crate::testing::golden("0.6.0/markers"));
+        let read = |path: PathBuf| fs::read_to_string(path).expect("the file exists");
+        for entry in fs::read_dir(sample.join(MEMBER_FILES)).expect("the samples").flatten() {
+            let name = format!("{MEMBER_FILES}/{}", entry.file_name().display());
+            write(&server.state_dir, &[(&name, &read(entry.path()))]);
+        }
+        write(&server.data_dir, &[("pg_hba.conf", "backup")]);
+        server.apply_member_configuration().expect("applied");
+        let own = read(sample.join(MEMBER_FILES).join("pg_hba.conf"));
+        assert_eq!(read(server.data_dir.join("pg_hba.conf")), own);
+        assert_eq!(server.member_waldir(), Ok(None));
+    }
+
     /// The operator may have renamed the data directory, whose link still leads there (P4).
     #[test]
     fn wal_of_another_data_directory_is_kept() {
