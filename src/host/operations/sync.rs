@@ -17,6 +17,9 @@ use surus_pure::cluster::sync::{
 use surus_pure::operation::Report;
 use surus_pure::problem::Problem;
 
+/// Begins with Patroni's message, which alerts match.
+pub(crate) const NO_STANDBY_IN_STRICT_MODE: &str = "No active replication connections from Patroni \
+    members and synchronous_mode_strict is requested: commits wait until a standby is available";
 const SETTING: &str = "synchronous_standby_names";
 /// Timeout for the value to take effect. The next HA loop iteration retries.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,12 +39,7 @@ pub async fn set_names(context: &Rc<NodeContext>, value: String) -> Result<Repor
     if context.seen.borrow().server.sql.as_ref().is_some_and(waits_for_absent_standbys) {
         // The standbys of a new primary connect late. `status_log` warns if they do not.
         let is_new = context.since_last_transition() < PLANNED_OUTAGE_MS;
-        // This is Patroni's message, which alerts match.
-        log::emit!(
-            if is_new { Level::INFO } else { Level::WARN },
-            "No active replication connections from Patroni members and synchronous_mode_strict is \
-             requested: commits wait until a standby is available"
-        );
+        log::emit!(if is_new { Level::INFO } else { Level::WARN }, "{NO_STANDBY_IN_STRICT_MODE}");
     }
     done.map(|()| Report::Done)
 }

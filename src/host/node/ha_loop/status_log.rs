@@ -7,6 +7,7 @@ use tracing::Level;
 use crate::log::{self, PLANNED_OUTAGE_MS};
 use crate::node::NodeContext;
 use crate::node::standby::streaming_check;
+use crate::operations::sync::NO_STANDBY_IN_STRICT_MODE;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::failover::previous::planned_outage;
 use surus_pure::cluster::sync::waits_for_absent_standbys;
@@ -57,6 +58,7 @@ fn outage(context: &NodeContext, view: &View) -> Option<String> {
     let seen = context.seen.borrow();
     let primary = seen.server.sql.as_ref().filter(|sql| !sql.in_recovery);
     match primary.is_some_and(waits_for_absent_standbys) {
+        true if context.dynamic().synchronous_mode_strict => Some(NO_STANDBY_IN_STRICT_MODE.into()),
         true => Some("commits are waiting, because no synchronous standby is connected".into()),
         false => planned_outage(&view.cluster),
     }
@@ -129,6 +131,7 @@ impl Logged {
 mod tests {
     use super::*;
     use crate::node::testing::FakeNode;
+    use surus_pure::cluster::facts::sql::SqlFacts;
 
     #[test]
     fn quorum_is_logged_when_lost_and_regained() {
@@ -149,6 +152,21 @@ mod tests {
         let mut warns = |is_out: bool, now| logged.outage(is_out.then(String::new), now).is_some();
         assert!(!warns(true, 0) && !warns(false, 1000) && !warns(true, 15_000));
         assert!(warns(true, 30_000) && !warns(true, 60_000));
+    }
+
+    /// Directly after a promotion, this is the only warning that an alert can match.
+    #[actix::test]
+    async fn lasting_wait_in_strict_mode_has_message_of_patroni() {
+        let node = FakeNode::new("");
+        node.set_sql_facts(SqlFacts {
+            synchronous_standby_names: "n2".into(),
+            ..SqlFacts::default()
+        });
+        for is_strict in [false, true] {
+            node.configure(&serde_json::json!({"synchronous_mode_strict": is_strict}));
+            let text = outage(&node.context, &node.context.view()).expect("commits wait");
+            assert_eq!(text.starts_with("No active replication connections"), is_strict, "{text}");
+        }
     }
 
     #[actix::test]
