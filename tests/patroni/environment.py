@@ -100,6 +100,8 @@ def rewrite(path, raft):
     with open(path) as file:
         config = yaml.safe_load(file)
     config['raft'] = raft(config['scope'])
+    if 'dcs' in config.get('bootstrap', {}):
+        config['bootstrap']['dcs']['primary_suspend_timeout'] = 5
     with open(path, 'w') as file:
         yaml.safe_dump(config, file)
 
