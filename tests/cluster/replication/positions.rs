@@ -62,13 +62,14 @@ fn write_and_replicate(cluster: &Cluster, leader: usize) {
     });
 }
 
-/// Received WAL ranks the same as replayed WAL, and of two equal replicas the first by name becomes
-/// leader. For a switchover it is likewise sufficient that the candidate has received all WAL.
+/// Received WAL ranks the same as replayed WAL, so the delayed replica wins by its priority. For a
+/// switchover it is likewise sufficient that the candidate has received all WAL.
 #[test]
 fn delayed_replica_takes_over_with_every_row() {
     let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
     let old = cluster.wait_settled(30);
     let [first, second] = [0, 1].map(|nth| cluster.others(old)[nth]);
+    cluster.edit(first, &json!({"tags": {"failover_priority": 2}}));
     delay_replay(&cluster, first, "0");
     write_and_replicate(&cluster, old);
     wait_until("the rows on the standby without delay", 30, || rows(&cluster, second) == "500");
