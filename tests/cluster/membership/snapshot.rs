@@ -98,7 +98,7 @@ fn cluster_is_restored_from_snapshot_after_losing_all_raft_state() {
 /// Spec: CON-14.
 #[test]
 fn old_quorum_exits_on_contact_with_restored_cluster() {
-    // After a crash of all nodes, the others wait this long for the primary and its WAL.
+    // After all nodes have crashed, this timeout limits the wait for the former primary.
     let file = serde_json::json!({"bootstrap": {"dcs": {"primary_start_timeout": 10}}});
     let Some(mut cluster) = Cluster::start_all(Spec { file, ..Spec::default() }) else { return };
     let first = cluster.leader();
