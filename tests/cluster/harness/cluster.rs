@@ -434,16 +434,21 @@ impl Cluster {
         wait_until("replay to pause", 20, || self.nodes[k].sql(is_paused).is_some());
     }
 
-    /// Returns the row IDs stored in this node's PostgreSQL.
+    /// Returns the row IDs stored in this node's PostgreSQL, or none if the query fails.
     pub fn stored(&self, k: usize) -> BTreeSet<u64> {
-        let rows = self.nodes[k].column("SELECT id FROM acked").unwrap_or_default();
-        rows.iter().flatten().filter_map(|id| id.parse().ok()).collect()
+        self.read_rows(k).unwrap_or_default()
+    }
+
+    fn read_rows(&self, k: usize) -> Option<BTreeSet<u64>> {
+        let rows = self.nodes[k].column("SELECT id FROM acked")?;
+        Some(rows.iter().flatten().filter_map(|id| id.parse().ok()).collect())
     }
 
     /// Fails if the node lacks any of `wanted`.
     #[track_caller]
     pub fn assert_has_rows(&self, k: usize, wanted: &BTreeSet<u64>) {
-        let missing: Vec<u64> = wanted.difference(&self.stored(k)).copied().collect();
+        let Some(stored) = self.read_rows(k) else { panic!("could not read the rows of {k}") };
+        let missing: Vec<u64> = wanted.difference(&stored).copied().collect();
         assert!(!wanted.is_empty(), "nothing was written");
         assert!(missing.is_empty(), "{} lost {} acknowledged rows: {missing:?}", k, missing.len());
     }

@@ -10,13 +10,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 use surus::pure::random;
 
 use crate::admin::single_node::{leads, single_node_spec};
 use crate::failing_disk::{FailingDisk, How};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
+use crate::harness::node::Node;
 use crate::harness::writers::Writers;
 use crate::replication::sync::synchronous;
 
@@ -353,7 +354,10 @@ impl FaultyCluster {
         let (calls, what) = self.wait_for_phase(both[of], phase, (at, how), is_done);
         let others = self.disks[both[1 - of]].call_count();
 
-        self.assert_recovers(both[of], &what, |cluster| cluster.settled().is_some());
+        // The request outlives a daemon that exits, and the switchover then follows its restart.
+        self.assert_recovers(both[of], &what, |cluster| {
+            cluster.nodes.iter().all(has_no_switchover_request) && cluster.settled().is_some()
+        });
         let back = Instant::now();
         wait_until(&format!("writes after {what}"), 30, || writers.acked_since(back) > 20);
         let write_log = writers.stop();
@@ -362,6 +366,10 @@ impl FaultyCluster {
         self.cluster.wait_rows_on_all_nodes(&self.acked);
         if of == 0 { [calls, others] } else { [others, calls] }
     }
+}
+
+fn has_no_switchover_request(node: &Node) -> bool {
+    node.dump().is_some_and(|dump| dump["cluster"].get("failover").is_some_and(Value::is_null))
 }
 
 /// Enables fault injection for this daemon's system calls on files in its directory.
