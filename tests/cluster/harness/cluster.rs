@@ -393,10 +393,10 @@ impl Cluster {
         let all = self.streaming_from(leader).len() + 1 == running().count();
         // The leader may still report the state that a node had before it was killed and restarted.
         let all_respond = || running().all(|node| node.sql("SELECT 1").is_some());
-        // A new replica streams shortly before its build ends, and accepts no request until then.
+        // A new server runs before its bootstrap or build ends, and accepts no request until then.
         let is_building = |node: &Node| {
-            let status = http::get_json(&node.rest(), "/patroni");
-            status.is_some_and(|status| status["surus"]["node_state"] == "building")
+            let status = http::get_json(&node.rest(), "/patroni").unwrap_or_default();
+            matches!(status["surus"]["node_state"].as_str(), Some("initialising" | "building"))
         };
         let is_settled = all && self.rest_agrees(leader) && all_respond();
         (is_settled && !running().any(is_building)).then_some(leader)
