@@ -96,6 +96,9 @@ fn blocked_log_causes_one_failover_and_only_without_commits() {
     let first = cluster.wait_settled(120);
     cluster.make_table();
     let code = |k: usize, path| http::get(&cluster.nodes[k].rest(), path).map(|(code, _)| code);
+    // A restart ends this fault. Without the tag, a quick restart could win the election.
+    cluster.edit(first, &json!({"tags": {"nofailover": true}}));
+    cluster.nodes[first].signal(Signal::HUP);
 
     let writers = cluster.writers();
     wait_until("some writes", 30, || writers.acked().len() > 10);
