@@ -23,11 +23,12 @@ pub fn grant_is_overdue(world: &mut World) -> Option<String> {
     ))
 }
 
-/// Returns the longest wait for a member with more WAL, if the last decision announced one.
+/// Returns the longest wait for a member with more WAL, if a decision of this election announced
+/// one. The wait continues through decisions in which the candidate responds too late.
 fn announced_wait_ms(world: &World) -> Millis {
     let Some(state) = &world.checks.state else { return 0 };
-    let decision = state.decisions.last().filter(|decision| decision.winner.is_none());
-    let waits = decision.is_some_and(|it| it.verdicts.iter().any(|it| it.outcome == "eligible"));
+    let election = state.decisions.iter().rev().take_while(|decision| decision.winner.is_none());
+    let waits = election.flat_map(|it| &it.verdicts).any(|it| it.outcome == "eligible");
     if waits { state.dynamic().primary_start_timeout_ms } else { 0 }
 }
 
