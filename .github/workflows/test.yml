@@ -53,6 +53,7 @@ jobs:
           - upgrade-0.2.0
           - upgrade-0.4.0
           - upgrade-0.5.0
+          - upgrade-0.6.0
           - patroni
           - package
           - backup
