@@ -16,6 +16,7 @@ pub mod operations;
 pub mod os;
 pub mod peer;
 pub mod postgres;
+pub mod progress;
 pub mod rest;
 pub mod rest_client;
 pub mod state_files;

@@ -23,6 +23,7 @@ const SHARED: &[&str] = &[
     "pure/problem",
     "host/log",
     "host/os",
+    "host/progress",
     "host/tls",
     "host/state_files",
     "host/node/state",

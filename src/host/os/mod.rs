@@ -1,5 +1,6 @@
 //! Operating system services: files, processes, OS users, clocks, sockets and systemd.
 pub mod account;
+pub mod activity;
 pub(crate) mod allocator;
 pub mod clock;
 pub(crate) mod debian;

@@ -4,6 +4,7 @@ pub mod facts;
 pub mod failover;
 pub mod membership;
 pub mod pooler;
+pub mod progress;
 pub mod rollout;
 mod sites;
 pub mod slots;

@@ -1,0 +1,85 @@
+//! Tracks the long steps that are running, so that the node reports the measure that decides whether
+//! they continue. The rule is in [`surus_pure::cluster::progress`].
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use crate::os::clock;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::progress::{Measure, Progress, Step, StepReport};
+use surus_pure::problem::Problem;
+
+/// The steps of this process, the newest last.
+static STEPS: Mutex<Vec<Weak<Mutex<Progress>>>> = Mutex::new(Vec::new());
+
+/// A step that the node reports until every clone of this value is dropped.
+#[derive(Clone, Debug)]
+pub struct RunningStep(Arc<Mutex<Progress>>);
+
+impl RunningStep {
+    pub fn begin(step: Step) -> RunningStep {
+        let progress = Arc::new(Mutex::new(Progress::begin(step, clock::now())));
+        let mut steps = lock(&STEPS);
+        steps.retain(|step| step.strong_count() > 0);
+        steps.push(Arc::downgrade(&progress));
+        RunningStep(progress)
+    }
+
+    pub fn observe(&self, measure: Measure) {
+        lock(&self.0).observe(measure, clock::now());
+    }
+
+    /// Checks that the step has made progress within the last `standstill`.
+    ///
+    /// # Errors
+    /// Returns an error that names the step and the duration of its standstill.
+    pub fn check(&self, standstill: Duration) -> Result<(), Problem> {
+        let standstill_ms = Millis::try_from(standstill.as_millis()).unwrap_or(Millis::MAX);
+        lock(&self.0).check(standstill_ms, clock::now())
+    }
+
+    /// Awaits `work`, and calls `measure` after every `interval`. A measurement that blocks delays
+    /// neither `work` nor the detection of a standstill.
+    ///
+    /// # Errors
+    /// Drops `work` and returns an error if the step makes no progress for `standstill`.
+    pub async fn supervise<T>(
+        &self,
+        (interval, standstill): (Duration, Duration),
+        mut measure: impl AsyncFnMut() -> Measure,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Problem> {
+        let measuring = async {
+            loop {
+                tokio::time::sleep(interval).await;
+                self.observe(measure().await);
+            }
+        };
+        let stalled = async {
+            // A second check lets the step be measured after the whole host was frozen.
+            let mut was_stalled = false;
+            loop {
+                tokio::time::sleep(interval).await;
+                match self.check(standstill) {
+                    Err(problem) if was_stalled => return problem,
+                    result => was_stalled = result.is_err(),
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            result = work => Ok(result),
+            problem = measuring => Err(problem),
+            problem = stalled => Err(problem),
+        }
+    }
+}
+
+/// Returns the report of the newest step that is running.
+pub fn current() -> Option<StepReport> {
+    let newest = lock(&STEPS).iter().rev().find_map(Weak::upgrade)?;
+    Some(lock(&newest).report(clock::now()))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,200 @@
+//! The rule for steps whose duration depends on the data, the sessions or the network (P9).
+//!
+//! Such a step has no time limit. It has a measure of progress, and it fails when that measure has
+//! not changed for a stated time. Operators see the same measure.
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::Millis;
+use crate::problem::{Problem, problem};
+
+/// A step that can take arbitrarily long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Step {
+    /// The replay of WAL until a starting server accepts connections.
+    Recovery,
+    /// The replay of WAL before a promotion, and the promotion itself.
+    Promotion,
+    /// A checkpoint or restartpoint while the server serves clients.
+    Checkpoint,
+    /// A fast shutdown, including its checkpoint.
+    Shutdown,
+    Rewind,
+    /// The archiving of WAL that a former primary has left.
+    Archiving,
+    BaseBackup,
+    Restore,
+    Upgrade,
+    /// A step that only a later version knows.
+    #[serde(other)]
+    Unknown,
+}
+
+impl Step {
+    /// Returns the step's name in messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Step::Recovery => "recovery",
+            Step::Promotion => "replay before promotion",
+            Step::Checkpoint => "checkpoint",
+            Step::Shutdown => "shutdown",
+            Step::Rewind => "pg_rewind",
+            Step::Archiving => "archiving of pending WAL",
+            Step::BaseBackup => "base backup",
+            Step::Restore => "restore",
+            Step::Upgrade => "pg_upgrade",
+            Step::Unknown => "unknown step",
+        }
+    }
+}
+
+/// The finished part of a step whose total is known. Both numbers have the same unit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    pub done: u64,
+    pub total: u64,
+}
+
+/// One observation of a step. A value that could not be observed is `None`, and is not progress.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Measure {
+    /// A number that changes only while the step works, such as the bytes that it has written.
+    pub work: Option<u64>,
+    pub share: Option<Share>,
+}
+
+impl Measure {
+    pub fn of_work(work: u64) -> Measure {
+        Measure { work: Some(work), share: None }
+    }
+
+    pub fn of_share(done: u64, total: u64) -> Measure {
+        Measure { work: None, share: Some(Share { done, total }) }
+    }
+}
+
+/// The progress of one running step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Progress {
+    step: Step,
+    began: Millis,
+    advanced_at: Millis,
+    last: Measure,
+    /// The time and the finished amount from which the estimate is extrapolated.
+    origin: Option<(Millis, u64)>,
+}
+
+impl Progress {
+    pub fn begin(step: Step, now: Millis) -> Progress {
+        Progress { step, began: now, advanced_at: now, last: Measure::default(), origin: None }
+    }
+
+    /// Records an observation. Any change of `work` or of the finished amount is progress.
+    pub fn observe(&mut self, measure: Measure, now: Millis) {
+        let done = |measure: Measure| measure.share.map(|share| share.done);
+        let has_changed = |new: Option<u64>, old: Option<u64>| new.is_some() && new != old;
+        if has_changed(measure.work, self.last.work) || has_changed(done(measure), done(self.last))
+        {
+            self.advanced_at = now;
+        }
+        // An amount that decreases belongs to a new phase of the step.
+        if let Some(done) = done(measure)
+            && self.last.share.is_none_or(|last| done < last.done)
+        {
+            self.origin = Some((now, done));
+        }
+        self.last.work = measure.work.or(self.last.work);
+        self.last.share = measure.share.or(self.last.share);
+    }
+
+    /// Returns the time in ms for which the step has made no progress.
+    pub fn idle_ms(&self, now: Millis) -> Millis {
+        now.saturating_sub(self.advanced_at)
+    }
+
+    /// Checks that the step has made progress within the last `standstill_ms`.
+    ///
+    /// # Errors
+    /// Returns an error that names the step and the duration of its standstill.
+    pub fn check(&self, standstill_ms: Millis, now: Millis) -> Result<(), Problem> {
+        let idle_ms = self.idle_ms(now);
+        if idle_ms < standstill_ms {
+            return Ok(());
+        }
+        Err(problem!("the {} has made no progress for {} s", self.step.name(), idle_ms / 1000))
+    }
+
+    pub fn report(&self, now: Millis) -> StepReport {
+        let share = self.last.share.filter(|share| share.total > 0);
+        let remaining_ms = share.zip(self.origin).and_then(|(share, (since, first))| {
+            let left = u128::from(share.total.checked_sub(share.done).filter(|left| *left > 0)?);
+            let elapsed_ms = u128::from(now.saturating_sub(since));
+            (left * elapsed_ms).checked_div(share.done.saturating_sub(first).into())
+        });
+        StepReport {
+            step: self.step,
+            elapsed_s: now.saturating_sub(self.began) / 1000,
+            idle_s: self.idle_ms(now) / 1000,
+            share,
+            remaining_s: remaining_ms.and_then(|ms| u64::try_from(ms.div_ceil(1000)).ok()),
+        }
+    }
+}
+
+/// What a member reports about its running step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepReport {
+    pub step: Step,
+    pub elapsed_s: u64,
+    /// The time since the step last made progress.
+    pub idle_s: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share: Option<Share>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remaining_s: Option<u64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Promise P9.
+    #[test]
+    fn step_fails_only_when_its_measure_stands_still() {
+        let mut progress = Progress::begin(Step::Shutdown, 0);
+        for minute in 1..=600 {
+            let measure = match minute % 2 {
+                0 => Measure::of_work(minute),
+                _ => Measure::of_share(minute, 1_000),
+            };
+            progress.observe(measure, minute * 60_000);
+            assert_eq!(progress.check(45_000, minute * 60_000 + 44_999), Ok(()));
+        }
+        let last = 600 * 60_000;
+        for unchanged in [Measure::default(), Measure::of_work(600), Measure::of_share(599, 2_000)]
+        {
+            progress.observe(unchanged, last + 40_000);
+        }
+        let failure = progress.check(45_000, last + 45_000).expect_err("the step stands still");
+        assert_eq!(failure.to_string(), "the shutdown has made no progress for 45 s");
+    }
+
+    #[test]
+    fn estimate_is_extrapolated_from_current_phase() {
+        let mut progress = Progress::begin(Step::Recovery, 0);
+        let mut remaining_s = |done, total, now| {
+            progress.observe(Measure::of_share(done, total), now);
+            progress.report(now).remaining_s
+        };
+        assert_eq!(remaining_s(100, 500, 60_000), None, "there is no rate yet");
+        assert_eq!(remaining_s(200, 500, 70_000), Some(30));
+        assert_eq!(remaining_s(500, 500, 80_000), None, "the rest of the step has no total");
+        assert_eq!(remaining_s(0, 10, 90_000), None);
+        assert_eq!(remaining_s(5, 10, 91_000), Some(1));
+    }
+
+    #[test]
+    fn step_of_later_version_is_read() {
+        assert_eq!(serde_json::from_str::<Step>("\"vacuum\"").ok(), Some(Step::Unknown));
+    }
+}
