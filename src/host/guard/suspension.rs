@@ -12,7 +12,8 @@ use surus_pure::cluster::Millis;
 use surus_pure::consensus::Consensus;
 use surus_pure::consensus::lease::arithmetic::renew_every;
 use surus_pure::suspension::episode::{Episode, Totals};
-use surus_pure::suspension::{Order, StopReason, order};
+use surus_pure::suspension::order::order;
+use surus_pure::suspension::{Order, StopReason};
 
 /// Maximum time for which the daemon waits for the guard to act on a deadline. After that, the
 /// daemon stops PostgreSQL itself, in what remains of the lease's margin.

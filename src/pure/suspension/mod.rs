@@ -6,10 +6,9 @@
 //!
 //! The daemon's [`Order`] has no effect on P1. It only chooses between two ways to prevent commits.
 pub mod episode;
+pub mod order;
 
 use crate::cluster::Millis;
-use crate::cluster::facts::Phase;
-use crate::consensus::Consensus;
 use crate::guard::Grant;
 
 /// The time in ms for which a suspended server waits for an exited daemon to be restarted.
@@ -90,29 +89,6 @@ impl Order {
     pub fn followed_by(self, next: Order) -> Order {
         if self == Order::Stop(StopReason::Requested) { self } else { next }
     }
-}
-
-/// Returns the order for a guard that is armed for `epoch`, or `None` if the previous order still
-/// applies. A restarted daemon therefore leaves a suspended server alone until it knows more.
-pub fn order(core: &Consensus, epoch: u64) -> Option<Order> {
-    let cluster = core.cluster();
-    if cluster.epoch < epoch {
-        return None;
-    }
-    let lease = cluster.lease.as_ref();
-    if !lease.is_some_and(|lease| lease.holder == core.id() && lease.epoch == epoch) {
-        return Some(Order::Stop(StopReason::LeaseEnded));
-    }
-    if core.is_yielding() {
-        return Some(Order::Stop(StopReason::GaveWay));
-    }
-    let own = core.received_facts().get(&core.id())?;
-    (own.facts.phase == Phase::Leading).then_some(
-        match core.dynamic_additions().primary_suspend_timeout_ms {
-            0 => Order::Stop(StopReason::Disabled),
-            limit_ms => Order::Suspend { limit_ms },
-        },
-    )
 }
 
 /// A suspension in progress.

@@ -3,7 +3,8 @@ use super::Host;
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use surus_pure::cluster::Millis;
-use surus_pure::suspension::{self, Action, Order, Poll, StopReason, Suspension};
+use surus_pure::suspension::order::order;
+use surus_pure::suspension::{Action, Order, Poll, StopReason, Suspension};
 
 /// The interval at which the guard polls during a suspension, in ms.
 const POLL_MS: Millis = 100;
@@ -75,7 +76,7 @@ impl Host {
         };
         let (Some(daemon), local) = (&self.daemon, self.local(ctx)) else { return };
         let guard = &mut self.guard;
-        if let Some(order) = suspension::order(&daemon.core, epoch) {
+        if let Some(order) = order(&daemon.core, epoch) {
             (guard.order, guard.is_instructed) = (guard.order.followed_by(order), true);
         }
         guard.instructed_at = local;

@@ -1,0 +1,27 @@
+//! Derives the daemon's order for the guard from what consensus knows.
+use super::{Order, StopReason};
+use crate::cluster::facts::Phase;
+use crate::consensus::Consensus;
+
+/// Returns the order for a guard that is armed for `epoch`, or `None` if the previous order still
+/// applies. A restarted daemon therefore leaves a suspended server alone until it knows more.
+pub fn order(core: &Consensus, epoch: u64) -> Option<Order> {
+    let cluster = core.cluster();
+    if cluster.epoch < epoch {
+        return None;
+    }
+    let lease = cluster.lease.as_ref();
+    if !lease.is_some_and(|lease| lease.holder == core.id() && lease.epoch == epoch) {
+        return Some(Order::Stop(StopReason::LeaseEnded));
+    }
+    if core.is_yielding() {
+        return Some(Order::Stop(StopReason::GaveWay));
+    }
+    let own = core.received_facts().get(&core.id())?;
+    (own.facts.phase == Phase::Leading).then_some(
+        match core.dynamic_additions().primary_suspend_timeout_ms {
+            0 => Order::Stop(StopReason::Disabled),
+            limit_ms => Order::Suspend { limit_ms },
+        },
+    )
+}
