@@ -139,7 +139,7 @@ dynamic! {
     "postgresql" => Object;
     added:
     peer_cluster: "peer_cluster" => Object;
-    primary_suspend_timeout_ms: "primary_suspend_timeout" => Seconds { min: 0, default: 120 };
+    primary_suspend_timeout_ms: "primary_suspend_timeout" => Seconds { min: 0, default: 30 };
 }
 
 const _: () = assert!(RELEASED_DYNAMIC.len() == 28, "declare a new dynamic key after `added:`");

@@ -15,8 +15,9 @@ use super::sql::Sql;
 
 /// The `ttl` during the stalls, in ms. The primary alone may stall for 2 s less.
 const TTL_MS: u64 = 5_000;
-/// The longest stall of all members that the manual promises to tolerate, in ms.
-const ALL_MS_MAX: u64 = 60_000;
+/// The longest stall of all members, in ms. The rest of the default `primary_suspend_timeout` is
+/// left for the renewal of the lease on a busy machine.
+const ALL_MS_MAX: u64 = 25_000;
 /// The limit for a statement after a stall. It is long because the machine is busy.
 const LIMIT: Duration = Duration::from_secs(20);
 
