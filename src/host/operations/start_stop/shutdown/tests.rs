@@ -1,0 +1,190 @@
+use serde_json::json;
+
+use super::*;
+use crate::guard::Guard;
+use crate::guard::deadline::lock;
+use crate::node::testing::FakeNode;
+use crate::operations::promote::restart::restart_with_archive;
+use crate::os::clock;
+use crate::postgres::testing::{Process, server_with_row};
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::config::FAST_STOP_MS_MAX;
+
+/// In synchronous mode, the commits that the primary acknowledged are already on a standby.
+#[actix::test]
+async fn primary_stop_timeout_applies_to_demoted_synchronous_primary() {
+    let node = FakeNode::new("");
+    node.configure(&json!({"synchronous_mode": true, "primary_stop_timeout": 7}));
+    let limited = |role: Role, state: State| {
+        node.context.seen.borrow_mut().shown.role = role;
+        node.context.seen.borrow_mut().node_state = Some(state);
+        limit(&node.context)
+    };
+    assert_eq!(limited(Role::Primary, State::Demoting), Duration::from_secs(7));
+    let usual = Duration::from_millis(FAST_STOP_MS_MAX);
+    assert_eq!(limited(Role::Primary, State::SwitchingOver), Duration::from_secs(7));
+    assert_eq!(limited(Role::Replica, State::Demoting), usual);
+}
+
+/// Load balancers rely on the role, and the next leader is chosen by LSN.
+#[actix::test]
+async fn stopped_primary_is_reported_as_demoted() {
+    let node = FakeNode::new("");
+    node.install_programs();
+    node.set_sql_facts(SqlFacts::default());
+    node.context.seen.borrow_mut().shown.role = Role::Primary;
+    node.context.seen.borrow_mut().shown.rest = PgState::Crashed;
+    stop(&node.context, StopMode::Fast).await.expect("no server is running");
+    let reported = node.context.facts(0);
+    assert_eq!(
+        (reported.role, reported.state, reported.sql),
+        (Role::Demoted, PgState::Stopped, None)
+    );
+    assert!(
+        !node.context.seen.borrow().called.stop,
+        "on_stop does not run if no server was stopped"
+    );
+}
+
+/// Otherwise load balancers would route clients to the server until it is gone. During bootstrap
+/// there are no clients.
+#[actix::test]
+async fn before_stop_runs_before_requested_stop() {
+    let runs = async |exists: bool| {
+        let node = FakeNode::new("  before_stop: sh -c 'echo > DIR/ran'\n");
+        node.install_programs();
+        if exists {
+            node.lease(2);
+        }
+        let server = node.context.server().expect("the node has a server");
+        let _running = Process::start(&server, "postgres", "");
+        stop(&node.context, StopMode::Fast).await.expect("the server stops");
+        node.dir.path().join("ran").exists()
+    };
+    assert!(runs(true).await && !runs(false).await);
+}
+
+/// Otherwise a restore from the archive would end before this shutdown checkpoint.
+#[actix::test]
+async fn ship_wal_fails_if_archive_command_fails() {
+    let node = FakeNode::new("");
+    node.install_programs();
+    let is_shipped = async |command: &str| {
+        let settings = format!("case $2 in archive_mode) echo on;; *) echo {command};; esac");
+        node.install("postgres", &settings);
+        ship_wal(&node.context, 1, Lsn(7)).await.is_ok()
+    };
+    assert!(is_shipped("true").await && !is_shipped("false").await);
+    assert!(is_shipped("").await, "archiving is suspended, so a switchover does not wait");
+}
+
+/// Starts a server that writes the file `stops` on a stop signal, and exits once `over` exists.
+async fn slow_to_stop(server: &Server) -> Process {
+    let stops = "trap 'echo > stops; until test -e over; do sleep 0.01; done; exit' INT";
+    let script = format!("{stops}; echo > ready; while :; do sleep 0.01; done");
+    let running = Process::start(server, "postgres", &script);
+    has_written(server, "ready").await;
+    running
+}
+
+async fn has_written(server: &Server, name: &str) {
+    while !server.data_dir.join(name).exists() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Otherwise load balancers would route clients to the server for minutes of shutdown checkpoint.
+#[actix::test]
+async fn server_is_reported_as_stopping_until_exit() {
+    let node = FakeNode::new("");
+    node.install_programs();
+    let server = node.context.server().expect("the node has a server");
+    let _running = slow_to_stop(&server).await;
+    let observer = async {
+        has_written(&server, "stops").await;
+        let shown = node.context.pg_state();
+        std::fs::write(server.data_dir.join("over"), "").expect("written");
+        shown
+    };
+    let (stopped, shown) = tokio::join!(stop(&node.context, StopMode::Fast), observer);
+    assert_eq!((stopped.is_ok(), shown), (true, PgState::Stopping));
+    assert_eq!(node.context.pg_state(), PgState::Stopped);
+}
+
+/// A callback that manages the leader's address releases it based on the role. As in Patroni, a
+/// standby leader is passed its own role, even if another member leads by now.
+#[actix::test]
+async fn on_stop_callback_receives_previous_role() {
+    let (primary, replica) = (Role::Primary, Role::Replica);
+    let cases = [(primary, primary), (replica, Role::StandbyLeader), (replica, replica)];
+    for (shown, last_callback_role) in cases {
+        let script = "sh -c 'echo $2 > DIR/told' script";
+        let node = FakeNode::new(&format!("  callbacks: {{on_stop: \"{script}\"}}\n"));
+        node.install_programs();
+        node.lease(2);
+        node.context.seen.borrow_mut().shown.role = shown;
+        node.context.seen.borrow_mut().called.role = Some(last_callback_role);
+        let server = node.context.server().expect("the node has a server");
+        let _running = Process::start(&server, "postgres", "");
+        stop(&node.context, StopMode::Fast).await.expect("the server stops");
+        callbacks::finish(&node.context).await;
+        let reported =
+            std::fs::read_to_string(node.dir.path().join("told")).expect("the callback ran");
+        assert_eq!(reported.trim(), last_callback_role.text());
+    }
+}
+
+/// A shutdown takes time, and another node may hold the lease when it finishes (P1).
+#[actix::test]
+async fn restart_is_refused_if_guard_expires_during_stop() {
+    let node = FakeNode::new("");
+    node.install_programs();
+    let armed = Rc::new(Guard::without_process(3, clock::now() + 60_000));
+    *node.context.guarding.process.borrow_mut() = Some(armed.clone());
+    lock(&node.context.guarding.deadline).epoch = 3;
+    let server = node.context.server().expect("the node has a server");
+    let _running = slow_to_stop(&server).await;
+    let lease_ends = async {
+        has_written(&server, "stops").await;
+        assert!(armed.set_deadline(3, 1), "the guard was armed until now");
+        std::fs::write(server.data_dir.join("over"), "").expect("written");
+    };
+    let (restarted, ()) = tokio::join!(restart_with_archive(&node.context), lease_ends);
+    let refused = restarted.expect_err("the guard's deadline has passed");
+    assert!(refused.says("the guard is not armed"), "{refused}");
+
+    node.lease(1);
+    let refused = restart_with_archive(&node.context)
+        .await
+        .expect_err("the data belongs to a different cluster");
+    assert!(refused.says("refusing to start it"), "{refused}");
+}
+
+/// Returns the number of checkpoints requested from a server that takes `ms` milliseconds for each.
+async fn checkpoints_of(ms: u64) -> usize {
+    let node = FakeNode::new("");
+    node.install_programs();
+    let (query_sender, queries) = std::sync::mpsc::channel();
+    let login = server_with_row(move |query| {
+        if query.contains("CHECKPOINT") {
+            std::thread::sleep(Duration::from_millis(ms));
+            query_sender.send(()).ok();
+        }
+        vec![String::new()]
+    });
+    node.runs_at(login.await);
+    checkpoint(&node.context).await.expect("the checkpoints succeed");
+    queries.try_iter().count()
+}
+
+/// Otherwise the leader would flush for minutes during shutdown, while no member accepts writes.
+#[actix::test]
+async fn checkpoint_is_written_before_it_is_reported() {
+    assert!(checkpoints_of(0).await > 0);
+}
+
+/// Otherwise the changes made during the checkpoint would be flushed while clients are waiting.
+#[actix::test]
+async fn long_checkpoint_is_repeated() {
+    assert!(checkpoints_of(250).await > 1);
+}
