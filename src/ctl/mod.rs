@@ -13,6 +13,7 @@ pub(crate) mod prompt;
 pub(crate) mod render;
 mod schedule_time;
 mod select;
+mod steps;
 #[cfg(test)]
 pub(crate) mod testing;
 

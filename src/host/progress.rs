@@ -83,3 +83,34 @@ pub fn current() -> Option<StepReport> {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use super::*;
+
+    const LIMITS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(50));
+
+    /// Promise P9.
+    #[tokio::test]
+    async fn supervised_work_outlasts_standstill_limit_while_it_progresses() {
+        let (step, mut count) = (RunningStep::begin(Step::Rewind), 0);
+        let measure = async || {
+            count += 1;
+            Measure::of_work(count)
+        };
+        assert_eq!(step.supervise(LIMITS, measure, tokio::time::sleep(LIMITS.1 * 4)).await, Ok(()));
+    }
+
+    #[tokio::test]
+    async fn supervised_work_fails_if_measure_is_constant_or_blocks() {
+        let step = RunningStep::begin(Step::Rewind);
+        let constant = step.supervise(LIMITS, async || Measure::of_work(1), pending::<()>()).await;
+        let step = RunningStep::begin(Step::Rewind);
+        let blocked = step.supervise(LIMITS, async || pending().await, pending::<()>()).await;
+        for result in [constant, blocked] {
+            assert!(result.is_err_and(|problem| problem.to_string().contains("no progress")));
+        }
+    }
+}

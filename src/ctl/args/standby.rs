@@ -12,9 +12,10 @@ pub struct PromoteCluster {
     /// Promote even if the remote primary accepts, or might accept, writes
     #[arg(long)]
     pub even_if_remote_writes: bool,
-    /// How long to wait for the result, in seconds or with a unit
-    #[arg(long, default_value = "60")]
-    pub timeout: String,
+    /// How long to wait for the result, in seconds or with a unit; default: until no long step has
+    /// made progress for 60 s
+    #[arg(long)]
+    pub timeout: Option<String>,
     /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
@@ -42,9 +43,10 @@ pub struct DemoteCluster {
     /// Demote even if the other site does not respond or is too far behind
     #[arg(long)]
     pub skip_check: bool,
-    /// How long to wait for the result, in seconds or with a unit
-    #[arg(long, default_value = "60")]
-    pub timeout: String,
+    /// How long to wait for the result, in seconds or with a unit; default: until no long step has
+    /// made progress for 60 s
+    #[arg(long)]
+    pub timeout: Option<String>,
     /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,

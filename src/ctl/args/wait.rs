@@ -23,9 +23,10 @@ pub struct Wait {
     /// synchronous_mode_strict keeps a standby.
     #[arg(required = true, value_name = "CONDITION")]
     pub conditions: Vec<Condition>,
-    /// Give up after this many seconds; 0 checks once
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    pub timeout: u64,
+    /// Give up after this many seconds; 0 checks once; default: after 60 s in which no long step
+    /// makes progress
+    #[arg(long, value_name = "SECONDS")]
+    pub timeout: Option<u64>,
     /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     pub format: Format,

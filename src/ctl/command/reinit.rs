@@ -8,13 +8,15 @@ use serde_json::{Value, json};
 use super::restart::failed;
 use super::why;
 use crate::ctl::args::Reinit;
-use crate::ctl::client::{ACTION_WAIT, Client, OutageTimer, Response, decode, parse};
+use crate::ctl::client::{ACTION_WAIT, Client, OutageTimer, Response, decode, listing, parse};
 use crate::ctl::failure_output::for_build;
 use crate::ctl::render::progress;
 use crate::ctl::render::table::{self, line};
 use crate::ctl::select::{self, Member};
+use crate::ctl::steps::StepWatch;
 use crate::ctl::{Outcome, Stop, prompt};
 use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::cluster::progress::StepReport;
 use surus_pure::doctor::preflight::Report;
 use surus_pure::problem::Problem;
 
@@ -200,16 +202,21 @@ fn wait(client: &Client, member: &Member, before: Option<Value>) -> Outcome<bool
     bar.set_prefix(member.name.clone());
     let requested_at = Instant::now();
     let mut has_started = false;
-    let mut outage = OutageTimer::default();
+    let (mut outage, mut steps) = (OutageTimer::default(), StepWatch::begin());
     loop {
         let build = outage.tolerate(build_of(client, member));
         if let Some(build) = build.inspect_err(|_| bar.finish_and_clear())? {
-            show(&bar, progress_in(&build));
             let stage = stage(&build, before.as_ref(), has_started);
             has_started |= stage == Stage::Running;
             if let Some(succeeded) = report_if_finished(member, &stage, requested_at) {
                 bar.finish_and_clear();
                 return Ok(succeeded);
+            }
+            let cluster = listing(client).unwrap_or_default();
+            let step = cluster.surus.members.get(&member.name).and_then(|it| it.step);
+            match bar.is_hidden() {
+                true => steps.observe_members(&cluster, |name| name == member.name),
+                false => show(&bar, progress_in(&build), step),
             }
         }
         thread::sleep(POLL);
@@ -233,12 +240,12 @@ fn report_if_finished(member: &Member, stage: &Stage, requested_at: Instant) -> 
     Some(succeeded)
 }
 
-/// Updates the progress display: a bar once the total size is known, and only text before that.
 fn progress_in(body: &Value) -> Option<BuildProgress> {
     decode(body["build"].clone()).ok()
 }
 
-fn show(bar: &ProgressBar, build: Option<BuildProgress>) {
+/// Updates the progress display: a bar once the total size is known, and only text before that.
+fn show(bar: &ProgressBar, build: Option<BuildProgress>, step: Option<StepReport>) {
     let (done, total) = build.as_ref().map_or((0, 0), |it| (it.bytes_done, it.bytes_total));
     let known = total > 0;
     let template = if known { "{prefix}: [{bar:30}] {msg}" } else { "{prefix}: {spinner} {msg}" };
@@ -247,7 +254,9 @@ fn show(bar: &ProgressBar, build: Option<BuildProgress>) {
     }
     bar.set_length(total);
     bar.set_position(done);
-    bar.set_message(build.as_ref().map_or_else(|| "waiting".to_owned(), progress::line));
+    let mut text = build.as_ref().map_or_else(|| "waiting".to_owned(), progress::line);
+    text.extend(step.map(|step| format!(", {}", step.text_in_build())));
+    bar.set_message(text);
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::ctl::args::Restart;
 use crate::ctl::client::{Client, OutageTimer, Response, listing};
 use crate::ctl::render::table::line;
+use crate::ctl::steps::StepWatch;
 use crate::ctl::{Outcome, prompt, schedule_time, select};
 use surus_pure::patroni::bodies::cluster::Rollout;
 
@@ -102,8 +103,10 @@ fn watch(client: &Client, previous: u64) -> Outcome {
     let (started, mut outage) = (Instant::now(), OutageTimer::default());
     let report = |text: &str| line(&format!("{:6.1} s  {text}", started.elapsed().as_secs_f64()));
     let (mut printed, mut printed_at) = (None, started);
+    let mut steps = StepWatch::begin();
     loop {
         let cluster = outage.tolerate(listing(client))?.unwrap_or_default();
+        steps.observe(&cluster);
         // A member may not have applied the request yet.
         if let Some(restart) = cluster.surus.rollout.filter(|it| it.version > previous) {
             if let Some(outcome) = outcome(&restart) {

@@ -12,6 +12,7 @@ use crate::ctl::args::{DemoteCluster, PromoteCluster};
 use crate::ctl::client::{Client, Response, listing};
 use crate::ctl::render::table::line;
 use crate::ctl::select::{self, Member};
+use crate::ctl::steps::StepWatch;
 use crate::ctl::{Outcome, Stop, prompt};
 use surus_pure::flow::node::State;
 use surus_pure::patroni::bodies::cluster::{Cluster, Remote};
@@ -23,7 +24,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
     let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
-    let wait = duration(&task.timeout)?;
+    let wait = task.timeout.as_deref().map(duration).transpose()?;
     let now = leader(&body, "promotion")?;
     let waits = body.surus.standby.is_some();
     if !now.row.is_standby_leader() && !waits {
@@ -49,7 +50,7 @@ pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
 
 pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
     let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
-    let wait = duration(&task.timeout)?;
+    let wait = task.timeout.as_deref().map(duration).transpose()?;
     if task.host.is_none() && task.port.is_none() && task.restore_command.is_none() {
         return Err("At least --host, --port or --restore-command should be specified".into());
     }
@@ -183,11 +184,11 @@ fn check_accepted(answer: Response) -> Outcome {
 fn wait_for_outcome(
     client: &Client,
     scope: &str,
-    wait: Duration,
+    wait: Option<Duration>,
     what: &str,
     done: impl Fn(&Cluster) -> Option<String>,
 ) -> Outcome {
-    let started = Instant::now();
+    let (started, mut steps) = (Instant::now(), StepWatch::begin());
     let mut last_reported = String::new();
     loop {
         let body = listing(client);
@@ -197,18 +198,19 @@ fn wait_for_outcome(
                 line(&text);
                 return Ok(());
             }
+            steps.observe(body);
             let waits = waits_for(body);
             if waits != last_reported {
                 line(&format!("Waiting: {waits}"));
                 last_reported = waits;
             }
         }
-        if started.elapsed() >= wait {
+        if steps.time_left(wait).is_zero() {
             let why =
                 if last_reported.is_empty() { "no member is reachable" } else { &last_reported };
             return Err(Stop::Error(format!(
                 "the cluster was not {what} within {} s: {why}; the request remains active",
-                wait.as_secs()
+                wait.unwrap_or(started.elapsed()).as_secs()
             )));
         }
         thread::sleep(POLL);
@@ -298,7 +300,7 @@ mod tests {
                 cluster: None,
                 token: None,
                 even_if_remote_writes: false,
-                timeout: "0".into(),
+                timeout: Some("0".into()),
                 force: true,
             };
             promote(&client, &request)

@@ -14,6 +14,7 @@ use crate::ctl::client::{Client, listing, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::terminal;
 use crate::ctl::select::{self, Member};
+use crate::ctl::steps::StepWatch;
 use crate::ctl::{Outcome, Stop};
 use surus_host::rest_client::NOT_A_BALANCER;
 use surus_pure::config::Dynamic;
@@ -28,11 +29,11 @@ const COLUMNS: [Column; 3] =
 type Verdict<'a> = (&'a Condition, Vec<String>);
 
 pub fn wait(client: &Client, task: &Wait) -> Outcome {
-    let started = Instant::now();
+    let (started, mut steps) = (Instant::now(), StepWatch::begin());
     let (verdicts, holds) = loop {
-        let verdicts = check(client, &task.conditions);
+        let verdicts = check(client, &task.conditions, &mut steps);
         let holds = verdicts.iter().all(|(_, missing)| missing.is_empty());
-        let left = Duration::from_secs(task.timeout).saturating_sub(started.elapsed());
+        let left = steps.time_left(task.timeout.map(Duration::from_secs));
         if holds || left.is_zero() {
             break (verdicts, holds);
         }
@@ -45,7 +46,10 @@ pub fn wait(client: &Client, task: &Wait) -> Outcome {
             let names: Vec<String> = task.conditions.iter().map(Condition::to_string).collect();
             line(&format!("Conditions met: {}", names.join(", ")));
         }
-        Format::Pretty => return Err(failure(&verdicts, task.timeout).into()),
+        Format::Pretty => {
+            let waited_s = task.timeout.unwrap_or(started.elapsed().as_secs());
+            return Err(failure(&verdicts, waited_s).into());
+        }
         Format::Tsv => line(&table::render(task.format, None, &COLUMNS, &rows)),
         Format::Json | Format::Yaml => line(&table::document(task.format, &document)),
     }
@@ -53,9 +57,17 @@ pub fn wait(client: &Client, task: &Wait) -> Outcome {
 }
 
 /// Checks each condition once. If the cluster cannot be queried, no condition holds.
-fn check<'a>(client: &Client, conditions: &'a [Condition]) -> Vec<Verdict<'a>> {
+fn check<'a>(
+    client: &Client,
+    conditions: &'a [Condition],
+    steps: &mut StepWatch,
+) -> Vec<Verdict<'a>> {
     let needs_replicas = conditions.iter().any(|it| !matches!(it, Condition::Leader(_)));
     let observation = observe(client, needs_replicas);
+    if let Ok(Observation { cluster, .. }) = &observation {
+        let leader = cluster.members.iter().find(|row| row.is_leader() && !needs_replicas);
+        steps.observe_members(cluster, |name| leader.is_none_or(|row| row.name == name));
+    }
     let missing = |condition| match &observation {
         Ok(observation) => obstacles(condition, observation),
         Err(problem) => vec![problem.to_string()],
@@ -125,9 +137,9 @@ mod tests {
             (requests > 2).then(|| json!({"members": [], "surus": surus}))
         });
         let conditions = vec![Condition::NoPendingRestart];
-        let mut task = Wait { conditions, timeout: 0, format: Format::Json };
+        let mut task = Wait { conditions, timeout: Some(0), format: Format::Json };
         assert_eq!(wait(&client, &task), Err(Stop::Code(1)));
-        task.timeout = 600;
+        task.timeout = None;
         assert_eq!(wait(&client, &task), Ok(()));
     }
 }

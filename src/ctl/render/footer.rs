@@ -1,6 +1,7 @@
 //! Formats the footer of the member table: scheduled changes, running operations and warnings.
 use super::progress::{source, wait_reason};
 use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::cluster::progress::StepReport;
 use surus_pure::patroni::bodies::cluster::{
     Cluster, FailedBootstrap, LeaderChange, MemberDetails, Remote, Rollout, Row,
     ScheduledSwitchover,
@@ -81,7 +82,9 @@ fn member_lines(name: &str, member: &MemberDetails) -> Vec<String> {
     let waits = |slot| format!(" {name}: slot {slot} does not exist yet (requires a restart)");
     lines.extend(member.slots_need_restart.iter().flatten().map(waits));
     lines.extend(member.remarks.iter().map(|text| format!(" {name}: {text}")));
-    lines.extend(member.build.as_ref().and_then(|build| build_line(name, build)));
+    let step = member.step.filter(StepReport::is_long);
+    let build = member.build.as_ref().and_then(|build| build_line(name, build, step));
+    lines.extend(build.or_else(|| Some(format!(" {name}: {}", step?.text()))));
     lines
 }
 
@@ -159,7 +162,7 @@ fn down_members(body: &Cluster) -> impl Iterator<Item = String> {
 
 /// Formats a replica build, for example ` Building pg2: basebackup from pg0, copying, 45 %`. After
 /// a failure, the reason is appended.
-fn build_line(name: &str, build: &BuildProgress) -> Option<String> {
+fn build_line(name: &str, build: &BuildProgress, step: Option<StepReport>) -> Option<String> {
     let method = Some(&build.method).filter(|method| !method.is_empty())?;
     let mut text = format!(" Building {name}: {method}");
     text.extend(source(build).map(|source| format!(" from {source}")));
@@ -168,6 +171,7 @@ fn build_line(name: &str, build: &BuildProgress) -> Option<String> {
     }
     let done = build.bytes_done.min(build.bytes_total).saturating_mul(100);
     text.extend(done.checked_div(build.bytes_total).map(|percent| format!(", {percent} %")));
+    text.extend(step.map(|step| format!(", {}", step.text_in_build())));
     if let Some(why) = wait_reason(build).filter(|why| !why.is_empty()) {
         text.push_str(&format!("; {why}"));
         if omits_command_output(why) {
@@ -237,6 +241,19 @@ mod tests {
         assert_eq!(status, [" n2: cannot follow n1"]);
     }
 
+    #[test]
+    fn footer_shows_each_step_once() {
+        let step = |step| json!({"step": step, "elapsed_s": 9, "idle_s": 0, "share": {"done": 1, "total": 4}});
+        let build = json!({"method": "basebackup", "bytes_done": 1, "bytes_total": 4});
+        let members = json!({"n1": {"step": step("rewind")},
+            "n2": {"step": step("base_backup"), "build": build}});
+        let wanted = [
+            " n1: pg_rewind running for 9 s, 25 %",
+            " Building n2: basebackup, 25 %, running for 9 s",
+        ];
+        assert_eq!(footers(&typed(&json!({"surus": {"members": members}}))), wanted);
+    }
+
     /// Spec: QC-21.
     #[test]
     fn footer_reports_missing_synchronous_standby() {
@@ -251,7 +268,7 @@ mod tests {
             json!({"method": "basebackup", "phase": phase, "bytes_done": 9, "bytes_total": 9,
                 "problem": "its port is in use"})
         };
-        let status = |phase| build_line("pg2", &typed(&build(phase))).expect("a build line");
+        let status = |phase| build_line("pg2", &typed(&build(phase)), None).expect("a build line");
         let text = " Building pg2: basebackup, waiting to start, 100 %; its port is in use";
         assert_eq!(status("waiting to start"), text);
         assert_eq!(status("starting"), " Building pg2: basebackup, starting, 100 %");
@@ -264,6 +281,7 @@ mod tests {
             build_line(
                 "pg2",
                 &typed(&json!({"method": "m", "phase": "backing off", "problem": problem})),
+                None,
             )
             .expect("a build line")
         };

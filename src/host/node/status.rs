@@ -34,6 +34,16 @@ fn declined(seen: &LocalState, ttl_ms: u64) -> Option<String> {
     has_declined(*at, ttl_ms, clock::now()).then(|| wall.clone())
 }
 
+/// Sets the [`FactAdditions`] of a finished report. An idle member's report has none.
+fn fill_additions(facts: &mut Facts, seen: &LocalState) {
+    if facts.sql.as_ref().is_some_and(retains_old_wal) {
+        FactAdditions::of_mut(facts).wal_space = seen.wal_space;
+    }
+    if let Some(step) = crate::progress::current() {
+        FactAdditions::of_mut(facts).step = Some(step);
+    }
+}
+
 impl NodeContext {
     /// Returns true if the node is tagged `nofailover` or has failover priority 0.
     pub fn never_leads(&self) -> bool {
@@ -109,9 +119,7 @@ impl NodeContext {
             lacks_quorum: false,
             version: env!("CARGO_PKG_VERSION").to_string(),
         };
-        if facts.sql.as_ref().is_some_and(retains_old_wal) {
-            FactAdditions::of_mut(&mut facts).wal_space = seen.wal_space;
-        }
+        fill_additions(&mut facts, &seen);
         facts
     }
 

@@ -7,6 +7,11 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::Millis;
 use crate::problem::{Problem, problem};
 
+/// The duration in seconds from which a step is worth an operator's attention.
+const LONG_S: u64 = 3;
+/// The time in seconds without progress from which a step is shown as standing still.
+const STANDSTILL_SHOWN_S: u64 = 30;
+
 /// A step that can take arbitrarily long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -154,6 +159,61 @@ pub struct StepReport {
     pub remaining_s: Option<u64>,
 }
 
+impl StepReport {
+    pub fn is_long(&self) -> bool {
+        self.elapsed_s >= LONG_S
+    }
+
+    /// Returns true if a long step has made progress recently. A step that has only just begun does
+    /// not count, because a step that keeps failing is always in that condition.
+    pub fn is_progressing(&self) -> bool {
+        self.is_long() && self.idle_s < self.elapsed_s.min(STANDSTILL_SHOWN_S)
+    }
+
+    pub fn percent(&self) -> Option<u64> {
+        let Share { done, total } = self.share?;
+        let percent = (u128::from(done.min(total)) * 100).checked_div(total.into())?;
+        u64::try_from(percent).ok()
+    }
+
+    /// Describes the step, for example `recovery running for 3 min 20 s, 45 %, about 4 min 4 s left`.
+    pub fn text(&self) -> String {
+        let remaining_s = self.remaining_s.filter(|_| self.standstill().is_none());
+        let mut parts = vec![format!("{} {}", self.step.name(), self.elapsed())];
+        parts.extend(self.percent().map(|percent| format!("{percent} %")));
+        parts.extend(remaining_s.map(|seconds| format!("about {} left", duration(seconds))));
+        parts.extend(self.standstill());
+        parts.join(", ")
+    }
+
+    /// Describes the step for a line that already names a replica build and its amounts.
+    pub fn text_in_build(&self) -> String {
+        let parts = [self.elapsed()].into_iter().chain(self.standstill());
+        match self.step {
+            Step::BaseBackup => parts.collect::<Vec<_>>().join(", "),
+            _ => self.text(),
+        }
+    }
+
+    fn elapsed(&self) -> String {
+        format!("running for {}", duration(self.elapsed_s))
+    }
+
+    fn standstill(&self) -> Option<String> {
+        (self.idle_s >= STANDSTILL_SHOWN_S)
+            .then(|| format!("no progress for {}", duration(self.idle_s)))
+    }
+}
+
+/// Formats a duration with its two largest units.
+fn duration(seconds: u64) -> String {
+    match seconds {
+        0..60 => format!("{seconds} s"),
+        60..3600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        _ => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -191,6 +251,24 @@ mod tests {
         assert_eq!(remaining_s(500, 500, 80_000), None, "the rest of the step has no total");
         assert_eq!(remaining_s(0, 10, 90_000), None);
         assert_eq!(remaining_s(5, 10, 91_000), Some(1));
+    }
+
+    #[test]
+    fn text_has_estimate_only_while_step_progresses() {
+        let mut progress = Progress::begin(Step::BaseBackup, 0);
+        let shown = |progress: &Progress, now| {
+            let report = progress.report(now);
+            (report.text(), report.is_progressing())
+        };
+        assert_eq!(shown(&progress, 5_000), ("base backup running for 5 s".into(), false));
+        progress.observe(Measure::of_share(0, 100), 0);
+        progress.observe(Measure::of_share(4, 100), 200_000);
+        let text = "base backup running for 3 min 20 s, 4 %, about 1 h 20 min left";
+        assert_eq!(shown(&progress, 200_000), (text.into(), true));
+        let text = "base backup running for 3 min 55 s, 4 %, no progress for 35 s";
+        assert_eq!(shown(&progress, 235_000), (text.into(), false));
+        let text = "running for 3 min 55 s, no progress for 35 s";
+        assert_eq!(progress.report(235_000).text_in_build(), text);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! member adds the cause ([`super::failures`]).
 use super::{Finding, Severity, critical, wal, warning};
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::patroni::standby::may_rebuild_leader;
 use crate::postgres::state::PgState;
@@ -15,7 +15,21 @@ pub(super) const NOT_STREAMING: [&str; 4] =
 const WAIT_FOR_BUILD: &str = "wait; `surus ctl list` shows the progress of the replica build";
 
 /// Returns the reason why this member is out of service, or `None` if it is in service.
+///
+/// A replica that only has to finish a progressing step needs no action, so it is not a warning.
 pub(super) fn finding(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
+    let mut finding = out_of_service(snapshot, facts)?;
+    let Some(step) = FactAdditions::of(facts).step.filter(|step| step.is_long()) else {
+        return Some(finding);
+    };
+    finding.sentence += &format!("; {}", step.text());
+    if step.is_progressing() && ["not_running", "no_wal"].contains(&finding.id.as_str()) {
+        (finding.severity, finding.remedy) = (Severity::Info, "wait".into());
+    }
+    Some(finding)
+}
+
+fn out_of_service(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
     let is_leader = snapshot.leader() == Some(facts.name.as_str());
     let sql = valid_sql_facts(facts).filter(|_| facts.state == PgState::Running);
     match sql {

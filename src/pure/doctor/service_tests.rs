@@ -1,7 +1,8 @@
 //! Tests the findings about members that are out of service, and their order.
 use super::tests::{Fixture, NOW, fixture, found, ids};
 use super::*;
-use crate::cluster::facts::{BuildProgress, DataDirectory, Phase};
+use crate::cluster::facts::{BuildProgress, DataDirectory, FactAdditions, Phase};
+use crate::cluster::progress::{Step, StepReport};
 use crate::postgres::state::PgState;
 
 fn worst(made: &Fixture) -> Option<Severity> {
@@ -18,6 +19,26 @@ fn member_in_any_state_but_running_is_reported() {
             one.member == Some(format!("n{id}")) && one.severity <= Severity::Warning
         };
         assert!(found(&made).iter().any(reported), "n{id} is {state:?}");
+    }
+}
+
+/// Promise P9.
+#[test]
+fn replica_with_progressing_step_needs_no_action() {
+    let finding = |state, idle_s| {
+        let (mut made, step) = (fixture(), Step::Recovery);
+        let report = StepReport { step, elapsed_s: 90, idle_s, share: None, remaining_s: None };
+        FactAdditions::of_mut(made.facts(3)).step = Some(report);
+        (made.facts(3).state, made.sql(3).replication_state) = (state, None);
+        let is_about_service = |one: &Finding| ["not_running", "no_wal"].contains(&one.id.as_str());
+        found(&made).into_iter().find(is_about_service).expect("the replica is out of service")
+    };
+    for state in [PgState::Starting, PgState::Running] {
+        let (progresses, stands_still) = (finding(state, 1), finding(state, 60));
+        assert_eq!((progresses.severity, progresses.remedy.as_str()), (Severity::Info, "wait"));
+        assert!(progresses.sentence.ends_with("; recovery running for 1 min 30 s"));
+        assert_eq!(stands_still.severity, Severity::Warning);
+        assert!(stands_still.sentence.ends_with("no progress for 1 min 0 s"));
     }
 }
 

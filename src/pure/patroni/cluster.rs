@@ -12,7 +12,7 @@ use super::why::outage;
 use super::{members, sites, standby};
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::facts::{FactAdditions, Facts, Phase};
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::slots::cascade::{is_fed_by_archive, upstream_chain};
 use crate::cluster::slots::logical::wanted;
@@ -283,6 +283,7 @@ fn details(snapshot: &Snapshot, id: RaftId, member: &Member) -> MemberDetails {
         slots_need_restart: (not_ready > 0).then(|| slots_for_restart(snapshot, facts)),
         recovery: facts.recovery.as_ref().map(|recovery| recovery.text()),
         build: facts.build.as_deref().cloned(),
+        step: FactAdditions::of(facts).step.filter(|_| snapshot.heard(id).is_some()),
         ..recorded
     }
 }

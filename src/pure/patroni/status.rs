@@ -9,6 +9,7 @@ use super::admin::restart;
 use super::bodies::status::{Extension, Identity, Sender, Status, Xlog};
 use super::format::units::{ago, seconds};
 use super::snapshot::{Snapshot, SyncDuty};
+use crate::cluster::facts::FactAdditions;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::{Millis, RaftId};
 use crate::view::Promises;
@@ -109,6 +110,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
         recovery: json!(facts.and_then(|facts| facts.recovery.as_ref())),
         initialize_failure: json!(view.cluster.initialize_failure),
         build: facts.and_then(|facts| facts.build.as_deref().cloned()),
+        step: facts.and_then(|facts| FactAdditions::of(facts).step),
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::Reports;
 use super::flows::{Flow, Position, Step};
 use crate::cluster::Millis;
-use crate::cluster::facts::{BuildProgress, Facts};
+use crate::cluster::facts::{BuildProgress, FactAdditions, Facts};
 use crate::flow::any::NODE;
 use crate::flow::replica_build::BASEBACKUP;
 use crate::patroni::snapshot::{Snapshot, SyncDuty, valid_sql_facts};
@@ -36,10 +36,18 @@ pub(super) struct MemberData {
     /// The age of the member's facts.
     age_ms: Option<Millis>,
     build: Option<BuildProgress>,
+    step: Option<LongStep>,
     flows: Vec<Flow>,
     /// The reason why the flows are missing or outdated.
     flows_problem: Option<String>,
     flows_age_ms: Option<Millis>,
+}
+
+#[derive(Debug, Serialize)]
+struct LongStep {
+    text: String,
+    /// `None` if the total is unknown, or if the replica build has a progress bar.
+    percent: Option<u64>,
 }
 
 impl MemberData {
@@ -106,6 +114,10 @@ impl MemberData {
 
     fn add_current_facts(&mut self, snapshot: &Snapshot, facts: &Facts) {
         self.build = facts.build.as_deref().cloned();
+        self.step = FactAdditions::of(facts).step.map(|step| match self.build {
+            Some(_) => LongStep { text: step.text_in_build(), percent: None },
+            None => LongStep { text: step.text(), percent: step.percent() },
+        });
         self.upstream = match &self.build {
             // A custom method is given a source, but may read a backup repository instead.
             Some(build) if build.method != BASEBACKUP && build.bytes_fetched.is_none() => None,

@@ -12,7 +12,7 @@ use surus_pure::patroni::bodies::cutover::Plan;
 use crate::ctl::args::{Consent, Restore, UpgradePostgresql};
 use crate::ctl::client::{ACTION_WAIT, Client, Response, base, concurrently, decode, parse};
 use crate::ctl::render::table::line;
-use crate::ctl::{Outcome, prompt, select};
+use crate::ctl::{Outcome, prompt, select, steps};
 
 pub fn restore(client: &Client, task: &Restore) -> Outcome {
     let time = task.to_time.as_deref().map(time).transpose()?;
@@ -96,14 +96,14 @@ fn run(
     let member =
         cluster.surus.members.get(&plan.member).filter(|_| ["restore", "verify"].contains(&action));
     let post = |body: &Value| match member {
-        Some(it) => client.call("POST", &base(&it.api_url), "/cutover", Some(body), ACTION_WAIT),
+        Some(it) => steps::post(client, &base(&it.api_url), "/cutover", body),
         None => client.change("POST", "/cutover", Some(body)),
     };
     if member.is_some() {
         plan = accepted(post(&dry_run)?)?;
     }
     if action == "upgrade" {
-        check_upgrade(client, &cluster, &body["to"], &mut plan);
+        check_upgrade(client, &cluster, &body["to"], &mut plan)?;
     }
     print(&plan)?;
     if consent.dry_run {
@@ -152,14 +152,17 @@ fn accepted(response: Response) -> Outcome<Plan> {
 }
 
 /// Adds the obstacles and warnings of each member to the plan.
-fn check_upgrade(client: &Client, cluster: &Cluster, to: &Value, plan: &mut Plan) {
+fn check_upgrade(client: &Client, cluster: &Cluster, to: &Value, plan: &mut Plan) -> Outcome {
     line("Checking every member with a scratch server of the new version");
     let members: Vec<_> = cluster.surus.members.iter().filter(|(_, it)| !it.witness).collect();
-    let results = concurrently(&members, |(_, member)| {
-        let (url, body) = (base(&member.api_url), json!({"to": to}));
-        let response = client.call("POST", &url, "/check-upgrade", Some(&body), 6 * ACTION_WAIT);
-        response.and_then(parse).and_then(decode::<Plan>)
-    });
+    let urls: Vec<String> = members.iter().map(|(_, member)| base(&member.api_url)).collect();
+    let body = json!({"to": to});
+    let results = steps::watching(client, 6 * ACTION_WAIT, move |client| {
+        concurrently(&urls, |url| {
+            let sent = client.call("POST", url, "/check-upgrade", Some(&body), steps::NO_TIMEOUT);
+            sent.and_then(parse).and_then(decode::<Plan>)
+        })
+    })?;
     for ((name, _), result) in members.iter().zip(results) {
         let failed = |why| Plan {
             obstacles: vec![format!("could not be checked: {why}")],
@@ -169,6 +172,7 @@ fn check_upgrade(client: &Client, cluster: &Cluster, to: &Value, plan: &mut Plan
         plan.obstacles.extend(found.obstacles.into_iter().map(named));
         plan.warnings.extend(found.warnings.into_iter().map(named));
     }
+    Ok(())
 }
 
 fn print(plan: &Plan) -> Outcome {

@@ -8,6 +8,7 @@ use crate::ctl::Outcome;
 use crate::ctl::client::{Client, OutageTimer, listing};
 use crate::ctl::failure_output::for_cutover;
 use crate::ctl::render::table::line;
+use crate::ctl::steps::StepWatch;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a step may last before the member's own status is printed, and the interval between
@@ -22,6 +23,7 @@ pub(super) fn until_done(
 ) -> Outcome {
     let (started, mut outage) = (Instant::now(), OutageTimer::default());
     let (mut printed, mut printed_at) = (String::new(), started);
+    let mut steps = StepWatch::begin();
     loop {
         let cluster = outage.tolerate(listing(client))?.unwrap_or_default();
         // A member may not have applied the request yet.
@@ -41,6 +43,7 @@ pub(super) fn until_done(
                 line(&format!("{:6.1} s  {text}", started.elapsed().as_secs_f64()));
                 (printed, printed_at) = (progress.step.clone(), Instant::now());
             }
+            steps.observe(&cluster);
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -53,14 +56,17 @@ pub(super) fn until_copied(client: &Client, awaited: &[String]) -> Outcome {
         "Waiting until {names} has caught up; nothing changes if you interrupt this command"
     ));
     let (mut printed_at, mut outage) = (Instant::now(), OutageTimer::default());
+    let mut steps = StepWatch::begin();
     loop {
         std::thread::sleep(POLL_INTERVAL);
         let Some(cluster) = outage.tolerate(listing(client))? else { continue };
         if cluster.surus.cutover.as_ref().is_none_or(|it| it.awaited.is_empty()) {
             return Ok(());
         }
+        steps.observe(&cluster);
         if printed_at.elapsed() >= DETAIL_INTERVAL {
-            for (name, member) in cluster.surus.members.iter().filter(|it| awaited.contains(it.0)) {
+            let members = cluster.surus.members.iter().filter(|it| awaited.contains(it.0));
+            for (name, member) in members.filter(|(_, member)| member.step.is_none()) {
                 line(&format!("{name}: {}", member.sentence.as_deref().unwrap_or_default()));
             }
             printed_at = Instant::now();
@@ -72,7 +78,8 @@ fn detail(progress: &Progress, cluster: &Cluster) -> Option<String> {
     let own = || {
         let member = cluster.surus.members.get(&progress.member)?;
         let has_part = member.node_state.as_deref() == Some("cutover");
-        let sentence = member.sentence.as_ref().filter(|_| has_part)?;
+        let is_news = member.step.is_none() || member.recovery.is_some();
+        let sentence = member.sentence.as_ref().filter(|_| has_part && is_news)?;
         Some(format!("{}: {sentence}", progress.member))
     };
     let next = progress.next.as_deref().unwrap_or("wait");

@@ -1,6 +1,6 @@
 //! `members add`: prints the configuration for a new node with a new join token (CON-8).
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -10,9 +10,10 @@ use crate::ctl::args::{AddMember, JoinRole, NewToken};
 use crate::ctl::client::{Client, OutageTimer};
 use crate::ctl::command::tokens;
 use crate::ctl::render::table::line;
+use crate::ctl::steps::StepWatch;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum wait for the new member, which has to copy the data first.
+/// The maximum wait for the operator to start the new member, or for its next progress.
 const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 
 pub fn add(client: &Client, args: &AddMember) -> Outcome {
@@ -47,9 +48,9 @@ fn names(client: &Client) -> Outcome<Vec<Value>> {
 
 /// Prints each status change of the new member until it has reached its requested role.
 fn wait(client: &Client, before: &[Value], role: JoinRole) -> Outcome {
-    let (started, mut reported, mut silence) =
-        (Instant::now(), Value::Null, OutageTimer::default());
-    while started.elapsed() < WAIT_MAX {
+    let (mut steps, mut reported, mut silence) =
+        (StepWatch::begin(), Value::Null, OutageTimer::default());
+    while steps.idle() < WAIT_MAX {
         let members = silence.tolerate(rows(client))?.unwrap_or_default();
         let new = members.into_iter().find(|member| !before.contains(&member["name"]));
         if let Some(member) = new {
@@ -63,6 +64,7 @@ fn wait(client: &Client, before: &[Value], role: JoinRole) -> Outcome {
                 return Ok(());
             }
         }
+        steps.poll(client);
         sleep(POLL_INTERVAL);
     }
     Err("the new node is not a voter yet; check its log for the reason".into())

@@ -1,6 +1,6 @@
 //! Membership changes: setting votes, removing and replacing members, and moving the arbiter.
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 use crate::ctl::args::{RemoveMember, ReplaceMember};
 use crate::ctl::client::{ACTION_WAIT, Client, base, listing, parse};
 use crate::ctl::render::table::line;
+use crate::ctl::steps::StepWatch;
 use crate::ctl::{Outcome, Stop, prompt};
 
-/// How long to wait for a member that already has the data to become a voter.
+/// How long to wait for a member to become a voter while no long step makes progress.
 const VOTE_WAIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -139,13 +140,13 @@ pub fn replace(client: &Client, request: &ReplaceMember) -> Outcome {
 
 /// Polls until the member is a voter. Retries failures because daemons may be restarting.
 fn await_vote(client: &Client, name: &str, timeout: Duration) -> Outcome {
-    let started = Instant::now();
+    let mut steps = StepWatch::begin();
     loop {
         let observed = member_row(client, name);
         if observed.as_ref().is_ok_and(is_voter) {
             return Ok(());
         }
-        if started.elapsed() >= timeout {
+        if steps.idle() >= timeout {
             let why = match observed {
                 Err(Stop::Error(why)) => {
                     format!("could not determine whether {name} is a voter: {why}")
@@ -154,6 +155,7 @@ fn await_vote(client: &Client, name: &str, timeout: Duration) -> Outcome {
             };
             return Err(why.into());
         }
+        steps.poll(client);
         sleep(POLL_INTERVAL);
     }
 }

@@ -1,6 +1,7 @@
 //! The facts that the released `Facts` cannot get as fields.
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::progress::StepReport;
 use crate::cluster::slots::retention::Space;
 
 /// The newer part of a member's report. [`FactAdditions::of`] returns it.
@@ -16,4 +17,7 @@ pub struct FactAdditions {
     /// The file system of pg_wal, while a slot retains WAL from before the last checkpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wal_space: Option<Space>,
+    /// The long step that the member is running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub step: Option<StepReport>,
 }

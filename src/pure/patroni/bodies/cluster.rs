@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 use super::cutover::Progress;
 use super::is_default;
 use crate::cluster::facts::BuildProgress;
+use crate::cluster::progress::StepReport;
 use crate::config::{HostPort, Tags};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -197,6 +198,8 @@ pub struct MemberDetails {
     pub recovery: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub build: Option<BuildProgress>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub step: Option<StepReport>,
 }
 
 /// The current step of a leader change.

@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 use super::cluster::Remote;
 use super::is_default;
 use crate::cluster::facts::BuildProgress;
+use crate::cluster::progress::StepReport;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -119,4 +120,6 @@ pub struct Extension {
     pub initialize_failure: Value,
     #[serde(skip_serializing_if = "is_default")]
     pub build: Option<BuildProgress>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub step: Option<StepReport>,
 }

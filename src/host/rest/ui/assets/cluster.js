@@ -92,7 +92,11 @@ function memberCard(member, depth, silenceMs) {
     html("p.facts", {}, facts.filter(Boolean).join(" · ")),
     member.build
       ? buildProgress(member.build)
-      : html("p.sentence", {}, age && member.sentence && "Last report: ", member.sentence));
+      : html("p.sentence", {}, age && member.sentence && "Last report: ", member.sentence),
+    member.step && html("div.build", {},
+      html("p", {}, member.step.text),
+      member.step.percent != null &&
+        html("progress", { max: 100, value: member.step.percent, "aria-label": "Running step" })));
 }
 
 /** @param {Site} site */

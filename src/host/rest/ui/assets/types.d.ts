@@ -53,6 +53,7 @@ interface Member {
   responsive: boolean | null;
   age_ms: number | null;
   build: Build | null;
+  step: { text: string; percent: number | null } | null;
   flows: Flow[];
   flows_problem: string | null;
   flows_age_ms: number | null;
