@@ -10,22 +10,43 @@ use surus_pure::problem::Problem;
 
 /// The steps of this process, the newest last.
 static STEPS: Mutex<Vec<Weak<Mutex<Progress>>>> = Mutex::new(Vec::new());
+/// The time at which the step of an operation last made progress.
+static ADVANCED_AT: Mutex<Option<Millis>> = Mutex::new(None);
 
 /// A step that the node reports until every clone of this value is dropped.
 #[derive(Clone, Debug)]
-pub struct RunningStep(Arc<Mutex<Progress>>);
+pub struct RunningStep {
+    progress: Arc<Mutex<Progress>>,
+    is_background: bool,
+}
 
 impl RunningStep {
+    /// Begins the step of an operation. Its progress postpones the timeout of the flow's state, if
+    /// [`surus_pure::machine::stack::postponement`] permits that.
     pub fn begin(step: Step) -> RunningStep {
+        RunningStep::register(step, false)
+    }
+
+    /// Begins a step that no flow waits for. It is reported only while no other step is running.
+    pub fn begin_in_background(step: Step) -> RunningStep {
+        RunningStep::register(step, true)
+    }
+
+    fn register(step: Step, is_background: bool) -> RunningStep {
         let progress = Arc::new(Mutex::new(Progress::begin(step, clock::now())));
         let mut steps = lock(&STEPS);
         steps.retain(|step| step.strong_count() > 0);
-        steps.push(Arc::downgrade(&progress));
-        RunningStep(progress)
+        let at = if is_background { 0 } else { steps.len() };
+        steps.insert(at, Arc::downgrade(&progress));
+        RunningStep { progress, is_background }
     }
 
     pub fn observe(&self, measure: Measure) {
-        lock(&self.0).observe(measure, clock::now());
+        let (mut progress, now) = (lock(&self.progress), clock::now());
+        progress.observe(measure, now);
+        if progress.idle_ms(now) == 0 && !self.is_background {
+            *lock(&ADVANCED_AT) = Some(now);
+        }
     }
 
     /// Checks that the step has made progress within the last `standstill`.
@@ -34,7 +55,7 @@ impl RunningStep {
     /// Returns an error that names the step and the duration of its standstill.
     pub fn check(&self, standstill: Duration) -> Result<(), Problem> {
         let standstill_ms = Millis::try_from(standstill.as_millis()).unwrap_or(Millis::MAX);
-        lock(&self.0).check(standstill_ms, clock::now())
+        lock(&self.progress).check(standstill_ms, clock::now())
     }
 
     /// Awaits `work`, and calls `measure` after every `interval`. A measurement that blocks delays
@@ -45,31 +66,50 @@ impl RunningStep {
     pub async fn supervise<T>(
         &self,
         (interval, standstill): (Duration, Duration),
-        mut measure: impl AsyncFnMut() -> Measure,
+        measure: impl AsyncFnMut() -> Measure,
         work: impl Future<Output = T>,
     ) -> Result<T, Problem> {
+        tokio::select! {
+            biased;
+            result = self.measure_during(interval, measure, work) => Ok(result),
+            problem = self.until_stalled(interval, || standstill) => Err(problem),
+        }
+    }
+
+    /// Like [`RunningStep::supervise`], for work that only the flow's timeout ends.
+    pub async fn measure_during<T>(
+        &self,
+        interval: Duration,
+        mut measure: impl AsyncFnMut() -> Measure,
+        work: impl Future<Output = T>,
+    ) -> T {
         let measuring = async {
             loop {
                 tokio::time::sleep(interval).await;
                 self.observe(measure().await);
             }
         };
-        let stalled = async {
-            // A second check lets the step be measured after the whole host was frozen.
-            let mut was_stalled = false;
-            loop {
-                tokio::time::sleep(interval).await;
-                match self.check(standstill) {
-                    Err(problem) if was_stalled => return problem,
-                    result => was_stalled = result.is_err(),
-                }
-            }
-        };
         tokio::select! {
             biased;
-            result = work => Ok(result),
-            problem = measuring => Err(problem),
-            problem = stalled => Err(problem),
+            result = work => result,
+            never = measuring => never,
+        }
+    }
+
+    /// Waits until the step has stood still for the time that its current phase permits.
+    pub async fn until_stalled(
+        &self,
+        interval: Duration,
+        standstill: impl Fn() -> Duration,
+    ) -> Problem {
+        // A second check lets the step be measured after the whole host was frozen.
+        let mut was_stalled = false;
+        loop {
+            tokio::time::sleep(interval).await;
+            match self.check(standstill()) {
+                Err(problem) if was_stalled => return problem,
+                result => was_stalled = result.is_err(),
+            }
         }
     }
 }
@@ -78,6 +118,11 @@ impl RunningStep {
 pub fn current() -> Option<StepReport> {
     let newest = lock(&STEPS).iter().rev().find_map(Weak::upgrade)?;
     Some(lock(&newest).report(clock::now()))
+}
+
+/// Returns the time in ms since the step of an operation last made progress, if one ever has.
+pub fn idle_ms() -> Option<Millis> {
+    lock(&ADVANCED_AT).map(|at| clock::now().saturating_sub(at))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

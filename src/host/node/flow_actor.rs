@@ -19,6 +19,7 @@ use crate::node::{NodeContext, transitions};
 use crate::operations;
 use crate::os::clock;
 use crate::os::rng::random_id;
+use crate::progress;
 use flow_log::{FlowLog, Transition};
 use ledger::{Ledger, exit_on_write_error, last_record};
 use surus_pure::cluster::pooler::Drain;
@@ -28,7 +29,9 @@ use surus_pure::flow::cutover::Cutover;
 use surus_pure::machine::Flow as _;
 use surus_pure::machine::Machine;
 use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
-use surus_pure::machine::stack::{ChildOf, Directive, Frame, Moved, Order, Outcome, directives};
+use surus_pure::machine::stack::{
+    ChildOf, Directive, Frame, Moved, Order, Outcome, directives, postponement,
+};
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Report, WorkUnit};
 use surus_pure::problem::Problem;
@@ -239,7 +242,9 @@ impl FlowActor {
                     self.run(visit, input, child_of, ctx);
                 }
                 Directive::Begin { visit, work } => self.begin(visit, work, ctx),
-                Directive::Wake { visit, delay, after } => self.wake((visit, delay), after, ctx),
+                Directive::Wake { visit, delay, after } => {
+                    self.wake((visit, delay), (after, after), ctx)
+                }
                 Directive::End(result) => self.end(result, ctx),
             }
         }
@@ -265,11 +270,21 @@ impl FlowActor {
         self.work.push(work);
     }
 
-    fn wake(&mut self, (visit, delay): (u64, usize), after: u64, ctx: &mut Context<Self>) {
+    /// Ends a delay of `limit` ms after `after` ms, unless the operation's progress postpones that.
+    fn wake(
+        &mut self,
+        (visit, delay): (u64, usize),
+        (limit, after): (u64, u64),
+        ctx: &mut Context<Self>,
+    ) {
         self.view.until = Some(clock::now() + after);
-        let wake = ctx.run_later(Duration::from_millis(after), move |actor, ctx| {
-            actor.answer(Answer::Elapsed { visit, delay }, ctx);
-        });
+        let wake =
+            ctx.run_later(Duration::from_millis(after), move |actor, ctx| {
+                match postponement(actor.frame.machine(), (delay, limit), progress::idle_ms()) {
+                    Some(after) => actor.wake((visit, delay), (limit, after), ctx),
+                    None => actor.answer(Answer::Elapsed { visit, delay }, ctx),
+                }
+            });
         self.work.push(wake);
     }
 

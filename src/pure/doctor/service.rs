@@ -5,6 +5,7 @@
 use super::{Finding, Severity, critical, wal, warning};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use crate::cluster::progress::Step;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::patroni::standby::may_rebuild_leader;
 use crate::postgres::state::PgState;
@@ -23,7 +24,9 @@ pub(super) fn finding(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
         return Some(finding);
     };
     finding.sentence += &format!("; {}", step.text());
-    if step.is_progressing() && ["not_running", "no_wal"].contains(&finding.id.as_str()) {
+    let is_cause =
+        finding.id == "not_running" || finding.id == "no_wal" && step.step == Step::Recovery;
+    if is_cause && step.is_progressing() {
         (finding.severity, finding.remedy) = (Severity::Info, "wait".into());
     }
     Some(finding)

@@ -15,6 +15,7 @@
 //!    that point.
 mod directive;
 mod root;
+mod standstill;
 
 use std::io;
 
@@ -32,6 +33,7 @@ use crate::operation::{FlowInput, Operation, Report};
 use crate::problem::{Problem, error_in, problem};
 
 pub use directive::{Directive, directives};
+pub use standstill::postponement;
 
 /// Identifies the run of a machine to which a record belongs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

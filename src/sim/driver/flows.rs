@@ -27,7 +27,9 @@ use surus_pure::flow::restart::Restart;
 use surus_pure::flow::rollout::Rollout;
 use surus_pure::machine::Flow;
 use surus_pure::machine::any::{Answer, Occurrence};
-use surus_pure::machine::stack::{ChildOf, Directive, Frame, Moved, Order, Outcome, directives};
+use surus_pure::machine::stack::{
+    ChildOf, Directive, Frame, Moved, Order, Outcome, directives, postponement,
+};
 use surus_pure::node::requests;
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Report, WorkUnit};
@@ -76,6 +78,20 @@ impl FlowDriver<'_> {
             flow_termination::check_result_is_current(self.checks, self.host, name, (asked, now));
         }
         self.moved(serial, outcome);
+    }
+
+    /// Ends a delay, unless the progress of the state's operation postpones that.
+    pub(crate) fn wake(&mut self, serial: u64, visit: u64, delay: usize) {
+        let advanced_at = self.host.daemon.as_ref().and_then(|daemon| daemon.advanced_at);
+        let idle_ms = advanced_at.map(|at| self.ctx.now.saturating_sub(at));
+        let postponed = self.host.flow(serial).and_then(|flow| {
+            let work = flow.work.as_ref().filter(|work| work.visit == visit)?;
+            postponement(flow.frame.machine(), (delay, work.timeout_ms), idle_ms)
+        });
+        match postponed {
+            Some(after) => self.schedule_wake((serial, visit, delay), after),
+            None => self.answer(serial, Answer::Elapsed { visit, delay }),
+        }
     }
 
     /// Delivers a late result for a canceled operation that had already finished.
@@ -257,13 +273,19 @@ impl FlowDriver<'_> {
                     self.begin_operation(serial, token);
                 }
                 Directive::Wake { visit, delay, after } => {
-                    let wait = self.ctx.until_local(self.host.clock, after);
-                    let event = DaemonEvent::Wake { serial, visit, delay };
-                    self.ctx.for_daemon(self.host.at, wait, event);
+                    if let Some(work) = self.host.flow(serial).and_then(|it| it.work.as_mut()) {
+                        work.timeout_ms = after;
+                    }
+                    self.schedule_wake((serial, visit, delay), after);
                 }
                 Directive::End(result) => self.end(serial, result),
             }
         }
+    }
+
+    fn schedule_wake(&mut self, (serial, visit, delay): (u64, u64, usize), after: u64) {
+        let wait = self.ctx.until_local(self.host.clock, after);
+        self.ctx.for_daemon(self.host.at, wait, DaemonEvent::Wake { serial, visit, delay });
     }
 
     fn record_work(&mut self, serial: u64, visit: u64, unit: Option<WorkUnit>) -> u64 {

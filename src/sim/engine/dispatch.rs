@@ -12,7 +12,6 @@ use crate::inject::{self, operator, sites};
 use crate::operations;
 use crate::postgres::{commits, postmaster, replication};
 use surus_pure::consensus::io::Input;
-use surus_pure::machine::any::Answer;
 use surus_pure::suspension::Action;
 
 /// The interval between checks of all connections, in ms.
@@ -134,9 +133,7 @@ fn handle_daemon_event(world: &mut World, node: usize, what: DaemonEvent) -> boo
         DaemonEvent::GuardFound => world.hosts[node].find_guard(&mut world.ctx),
         DaemonEvent::PostgresDied => monitor::postgres_died(world, node),
         DaemonEvent::Work { serial, token } => operations::proceed(world, node, serial, token),
-        DaemonEvent::Wake { serial, visit, delay } => {
-            world.flows(node).answer(serial, Answer::Elapsed { visit, delay });
-        }
+        DaemonEvent::Wake { serial, visit, delay } => world.flows(node).wake(serial, visit, delay),
         DaemonEvent::Late { serial, visit } => world.flows(node).answer_late(serial, visit),
     }
     false

@@ -54,6 +54,8 @@ pub struct Work {
     pub(crate) restarts: Option<PromotionRestarts>,
     /// Whether the promotion must be requested again once the restarted standby is ready.
     pub(crate) promotes_again: bool,
+    /// The length in ms of the timeout of the state that started the operation.
+    pub(crate) timeout_ms: Millis,
     /// What is being run, or `None` while a child flow runs.
     pub(crate) unit: Option<WorkUnit>,
 }
@@ -139,6 +141,8 @@ pub struct Daemon {
     pub(crate) removals: Removals,
     /// The real time in ms of the last report of a leader that accepted writes, or 0.
     pub(crate) leader_heard_at: Millis,
+    /// The real time in ms at which an operation last made progress, if one has.
+    pub(crate) advanced_at: Option<Millis>,
     /// Entries to propose after the current event, with their tickets. A `DaemonEvent` can hold
     /// only a released command.
     pub(crate) proposals: Vec<(u64, LogEntry)>,
@@ -172,6 +176,7 @@ impl Daemon {
             confirmations: Confirmations::default(),
             removals: Removals::default(),
             leader_heard_at: 0,
+            advanced_at: None,
             proposals: Vec::new(),
         }
     }

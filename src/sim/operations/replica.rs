@@ -61,6 +61,9 @@ pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) 
         return Progress::failed("pg_basebackup failed");
     }
     if work.polls <= COPY_POLLS {
+        if let Some(daemon) = &mut world.hosts[at].daemon {
+            daemon.advanced_at = Some(world.ctx.now);
+        }
         let longest = world.ctx.plan.copy_ms_max / u64::from(COPY_POLLS);
         return Again(world.ctx.rng.between(50, longest));
     }
