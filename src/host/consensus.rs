@@ -31,6 +31,7 @@ pub use over_rest::{AskOverRest, OverRest, PromiseOverRest};
 use crate::consensus::keyring::Keyring;
 use crate::fatal::{fence, halt};
 use crate::guard::deadline::{SharedDeadline, lock};
+use crate::guard::lead;
 use crate::guard::suspension::instruct_guard;
 use crate::guard::watchdog_device::Watchdog;
 use crate::log::{self, rate_limit::LogRateLimiter};
@@ -286,7 +287,8 @@ impl Consensus {
             shared.watchdog.take_if(|watchdog| is_fed && !watchdog.follow_ttl(ttl_ms));
         incompatible.into_iter().for_each(Watchdog::disarm);
         // Opening, closing or changing the watchdog since the renewal was sent shifts the deadline.
-        let reserve_ms = shared.watchdog.as_ref().map_or(0, Watchdog::reserve_ms);
+        let watchdog_ms = shared.watchdog.as_ref().map_or(0, Watchdog::reserve_ms);
+        let reserve_ms = watchdog_ms.max(lead::update(&shared, &self.core));
         let own = self.core.reserve(reserve_ms);
         let deadline = deadline.map(|at| own.unwrap_or(at));
         shared.deadline = deadline;
@@ -296,7 +298,8 @@ impl Consensus {
             self.core.guard_is_bound(epoch, at);
         }
         if let (Some(watchdog), Some(at)) = (&mut shared.watchdog, deadline.filter(|_| is_fed)) {
-            watchdog.feed(at);
+            // A longer lead does not shorten the device's timeout.
+            watchdog.feed(at + (reserve_ms - watchdog_ms));
         }
     }
 

@@ -58,7 +58,7 @@ const PURE: Rows = &[
     ("flow/replica_build", "chart machine operation node postgres cluster config random"),
     ("flow/any", "chart machine operation postgres cluster config"),
     ("guard", "cluster"),
-    ("suspension", "cluster consensus guard"),
+    ("suspension", "cluster config consensus guard"),
     ("watchdog", "cluster config consensus"),
     ("consensus", "machine postgres cluster config view random shared"),
     ("view", "postgres cluster config shared"),

@@ -8,6 +8,7 @@ pub mod deadline;
 mod exit_signal;
 mod freezer;
 mod launch;
+pub(crate) mod lead;
 mod legacy;
 pub mod orphans;
 mod pidfd;
@@ -52,7 +53,8 @@ use surus_pure::view::GuardView;
 const GUARD_FD: i32 = 3;
 /// File descriptor through which the guard process opens the [`ExitSignal`] pipe.
 const PIPE_FD: i32 = 4;
-/// Heartbeat age at which a guard is considered hung. The guard polls at least twice a second.
+/// Heartbeat age at which a guard is considered hung. The guard polls at least twice a second. The
+/// [`lead`] is added, because active backends can delay the guard for that long.
 const HEARTBEAT_MAX_MS: Millis = 2_000;
 const ACKNOWLEDGE_MAX: Duration = Duration::from_secs(1);
 /// Maximum time for which an asynchronous wait for an acknowledgment blocks its thread.
@@ -310,7 +312,8 @@ impl Guard {
     /// Returns true if the guard is running and has polled recently.
     pub fn is_alive(&self) -> bool {
         let heartbeat = self.page.heartbeat.load(SeqCst);
-        !self.is_exited() && clock::now().saturating_sub(heartbeat) < HEARTBEAT_MAX_MS
+        let age_max_ms = HEARTBEAT_MAX_MS + self.page.lead_ms.load(SeqCst);
+        !self.is_exited() && clock::now().saturating_sub(heartbeat) < age_max_ms
     }
 
     /// Returns the epoch and deadline that the guard is armed for, or `None` if it is disarmed.

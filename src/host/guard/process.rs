@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use rustix::mm::{MlockAllFlags, mlockall};
-use rustix::process::{Pid, Signal, getpid, setpriority_process, setsid};
+use rustix::process::{Pid, Signal, getpid, kill_process, setpriority_process, setsid};
 
 use super::exit_signal::ExitSignal;
 use super::pidfd::Watched;
@@ -167,7 +167,7 @@ impl Guard {
                 return;
             }
             let mut pause = self.check_deadline(grant, now);
-            if self.suspender.release() {
+            if self.suspender.release(grant, now) {
                 pause = pause.min(SUSPENDED_INTERVAL);
             }
             self.suspender.expect_poll(grant, now + pause.as_millis() as Millis);
@@ -224,7 +224,7 @@ impl Guard {
         if let Some(Fence { deadline, finished: false, .. }) = self.fence {
             return self.fence(deadline, now);
         }
-        let stop = match self.suspender.poll(grant, now).action() {
+        let stop = match self.suspender.poll(grant, self.page.lead_ms.load(SeqCst), now).action() {
             Action::Run => return self.let_run(grant, now),
             _ if self.fence.is_some() => return self.fence(grant.deadline(), now),
             Action::Stop(reason) => reason,
@@ -241,12 +241,38 @@ impl Guard {
     }
 
     fn begin_stop(&mut self, reason: StopReason, grant: Grant, now: Millis) -> Duration {
+        let was_running = self.end_commits();
         self.suspender.begin_stop(&self.page.suspension, &self.scan, (reason, now));
-        if self.suspender.is_suspending() {
+        if was_running || self.suspender.is_suspending() {
+            let deadline = if self.suspender.is_suspending() { now } else { grant.deadline() };
             // The processes may have exited before the first scan.
-            self.fence = Some(Fence { found: true, ..Fence::new(now, now) });
+            self.fence = Some(Fence { found: true, ..Fence::new(deadline, now) });
         }
         self.fence(grant.deadline(), now)
+    }
+
+    /// Signals the tracked server before the first scan, whose duration depends on the other
+    /// processes of the host. Returns false if there is no such server.
+    ///
+    /// All backends are stopped first, because an exiting process competes with the guard for the
+    /// CPU much longer than a stopping one. A process handles the second signal before it continues.
+    fn end_commits(&mut self) -> bool {
+        let Some(pid) = self.postmaster.as_pid().filter(|_| !self.postmaster.is_gone()) else {
+            return false;
+        };
+        let signal_children = |signal| {
+            self.scan.visit_children(pid, |child| _ = kill_process(child, signal));
+        };
+        self.postmaster.signal(Signal::STOP);
+        signal_children(Signal::STOP);
+        // Suspended processes never run again, and the scan kills them with their commands.
+        if !self.suspender.is_suspending() {
+            signal_children(Signal::QUIT);
+            self.postmaster.signal(Signal::QUIT);
+            signal_children(Signal::CONT);
+            self.postmaster.signal(Signal::CONT);
+        }
+        true
     }
 
     /// Lets PostgreSQL run, because the guard is disarmed or the deadline is ahead.

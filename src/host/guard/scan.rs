@@ -91,6 +91,49 @@ impl Scan {
         found
     }
 
+    /// Calls `each` for every child of the postmaster, and returns false if some may be missing. The
+    /// cost does not depend on the other processes of the host.
+    ///
+    /// A postmaster that can run changes the list meanwhile. One that is stopped neither creates nor
+    /// reaps a child, so the list is then exact and no PID is reused.
+    pub fn visit_children(&self, postmaster: Pid, mut each: impl FnMut(Pid)) -> bool {
+        let (mut name, pid) = ([0; 48], postmaster.as_raw_nonzero());
+        let name = write!(&mut name[..], "{pid}/task/{pid}/children\0").ok().map(|()| &name);
+        let name = name.and_then(|name| CStr::from_bytes_until_nul(name).ok());
+        let open = |name| openat(&self.proc, name, OFlags::CLOEXEC, Mode::empty()).ok();
+        let Some(file) = name.and_then(open) else {
+            // The kernel was built without CONFIG_PROC_CHILDREN.
+            let is_child = |scan: &Scan, pid| scan.parent(pid) == Some(postmaster);
+            return self.visit(|scan, pid| _ = is_child(scan, pid).then(|| each(pid))).sure;
+        };
+        // A space follows each number.
+        let (mut buffer, mut number) = ([0_u8; 4096], 0_i32);
+        loop {
+            let Ok(length) = rustix::io::read(&file, &mut buffer[..]) else { return false };
+            if length == 0 {
+                return true;
+            }
+            for byte in &buffer[..length] {
+                if byte.is_ascii_digit() {
+                    number = number * 10 + i32::from(byte - b'0');
+                } else if let Some(child) = Pid::from_raw(std::mem::take(&mut number)) {
+                    each(child);
+                }
+            }
+        }
+    }
+
+    /// Returns true if every process of the data directory descends from this postmaster.
+    pub fn finds_only_family_of(&self, postmaster: Pid) -> bool {
+        let mut is_alone = true;
+        let seen = self.visit(|scan, pid| {
+            let has_parent = |parent| parent == postmaster || scan.contains(parent);
+            is_alone &=
+                pid == postmaster || scan.parent(pid).is_some_and(has_parent) || scan.has_left(pid);
+        });
+        is_alone && seen.sure
+    }
+
     /// Returns the last allocated PID, which changes whenever a process starts, or `None` if the
     /// kernel does not expose it.
     pub fn newest_process(&self) -> Option<u64> {
@@ -125,7 +168,7 @@ impl Scan {
     }
 
     /// Returns true if the process certainly belongs to the data directory.
-    pub fn contains(&self, pid: Pid) -> bool {
+    fn contains(&self, pid: Pid) -> bool {
         self.is_target(pid) == Match::Yes
     }
 
@@ -154,8 +197,12 @@ impl Scan {
     }
 
     fn is_target(&self, pid: Pid) -> Match {
-        match (self.is_server(pid), self.cwd_is_data_dir(pid)) {
-            (Match::No, _) | (_, Match::No) => Match::No,
+        let is_server = self.is_server(pid);
+        if is_server == Match::No {
+            return Match::No;
+        }
+        match (is_server, self.cwd_is_data_dir(pid)) {
+            (_, Match::No) => Match::No,
             (Match::Yes, Match::Yes) => Match::Yes,
             _ => Match::Unknown,
         }
@@ -274,10 +321,27 @@ mod tests {
     use super::*;
     use std::fs;
     use std::os::unix::ffi::OsStrExt;
+    use std::process::{Command, Stdio};
 
     use crate::os::procfs::start_ticks;
     use crate::postgres::Server;
     use crate::postgres::testing::Process;
+
+    /// The list is longer than one read, so some PID is likely to span two of them.
+    #[test]
+    fn every_child_is_visited_once() {
+        let script = "for (1..1500) { $pid = fork // die; exit unless $pid; syswrite STDOUT, qq($pid\\n) } \
+                      close STDOUT; <STDIN>";
+        let mut perl = Command::new("perl");
+        perl.args(["-e", script]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut parent = perl.spawn().expect("perl runs");
+        let output = io::read_to_string(parent.stdout.take().expect("the output is piped"));
+        let (scan, mut found) = (Scan::new([0; PATH_BYTES_MAX], 0), String::new());
+        let visit = |pid: Pid| found += &format!("{}\n", pid.as_raw_nonzero());
+        assert!(scan.expect("/proc is mounted").visit_children(Pid::from_child(&parent), visit));
+        parent.wait().expect("perl exits when its input is closed");
+        assert_eq!((found.lines().count(), Some(found)), (1500, output.ok()));
+    }
 
     /// The server of another cluster must keep running.
     #[test]

@@ -23,7 +23,7 @@ use surus_pure::guard::Grant;
 const MAGIC: u64 = u64::from_be_bytes(*b"surusgrd");
 /// Layout version. A daemon replaces a guard with another layout and reads its grant. From layout 2
 /// on, fields may therefore only be appended, and none may move or change its meaning.
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 const VERSION_MIN: u32 = 2;
 /// Size of the page in bytes.
 pub const SIZE: usize = 4096;
@@ -77,6 +77,8 @@ pub struct Page {
     pub has_exit_signal: AtomicU32,
     /// All zeros in a page of layout 2.
     pub(super) suspension: SuspensionRecord,
+    /// The [`super::lead`] of the deadline in ms. Written by the daemon, and 0 before layout 4.
+    pub(super) lead_ms: AtomicU64,
 }
 
 const _: () = assert!(size_of::<Page>() <= SIZE);

@@ -7,15 +7,11 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use super::freezer::{Freezer, Method};
 use super::scan::Scan;
 use super::suspension_record::{State, SuspensionRecord};
-use crate::os::clock;
-use surus_pure::cluster::Millis;
+use surus_pure::cluster::{Millis, NEVER};
 use surus_pure::guard::Grant;
 use surus_pure::suspension::episode::{Cause, Episode, Evidence};
 use surus_pure::suspension::{Order, Poll, StopReason, Suspension};
 
-/// The time in ms after which an incomplete suspension becomes a kill. A stop escalates to SIGKILL
-/// after the same time, so the lease's margin covers both.
-const COMPLETE_MS: Millis = 300;
 /// Poll interval until the suspension is complete.
 const INCOMPLETE_INTERVAL: Duration = Duration::from_millis(1);
 /// Poll interval during a suspension, and until every process is released.
@@ -71,9 +67,16 @@ impl Suspender {
         self.expected = Some((grant, due));
     }
 
-    pub(super) fn poll(&self, grant: Grant, now: Millis) -> Poll {
+    pub(super) fn poll(&self, grant: Grant, lead_ms: Millis, now: Millis) -> Poll {
         let daemon_absent_ms = self.daemon_exited_at.map(|at| now.saturating_sub(at));
-        Poll { now, grant, order: self.order, daemon_absent_ms, suspension: self.suspension }
+        Poll {
+            now,
+            grant,
+            order: self.order,
+            lead_ms,
+            daemon_absent_ms,
+            suspension: self.suspension,
+        }
     }
 
     pub(super) fn is_suspending(&self) -> bool {
@@ -116,17 +119,22 @@ impl Suspender {
         if self.freezer.method() == Method::Unavailable {
             return Err(StopReason::Unsupported);
         }
-        let since = self.suspension.get_or_insert(Suspension { grant, since: now }).since;
         let episode = *self.episode(record, now);
         record.update(&episode);
-        if self.freezer.suspend(scan, postmaster) {
-            record.set_state(State::Suspended);
-            return Ok(SUSPENDED_INTERVAL);
+        // The postmaster rarely stops before the first pass, so a slow pass is not yet a failure.
+        let is_complete = (0..2).any(|_| self.freezer.suspend(scan, postmaster));
+        let suspension = self.suspension.unwrap_or(Suspension { grant, since: now, is_complete });
+        self.suspension = Some(Suspension { is_complete, ..suspension });
+        if !is_complete {
+            return Ok(INCOMPLETE_INTERVAL);
         }
-        if clock::now() >= since + COMPLETE_MS {
+        record.set_state(State::Suspended);
+        // This reads every process of the host, so it comes after the suspension.
+        if !scan.finds_only_family_of(postmaster) {
+            record.set_state(State::Running);
             return Err(StopReason::Unsupported);
         }
-        Ok(INCOMPLETE_INTERVAL)
+        Ok(SUSPENDED_INTERVAL)
     }
 
     /// Ends the suspension and lets the server run.
@@ -169,9 +177,12 @@ impl Suspender {
         self.is_releasing |= self.suspension.take().is_some();
     }
 
-    /// Continues to release the processes. Returns true while some are left.
-    pub(super) fn release(&mut self) -> bool {
-        self.is_releasing = self.is_releasing && !self.freezer.release();
+    /// Continues to release the processes, but not beyond the deadline of a server that may run.
+    /// Returns true while some are left.
+    pub(super) fn release(&mut self, grant: Grant, now: Millis) -> bool {
+        let until =
+            if grant.is_armed() && !grant.is_expired(now) { grant.deadline() } else { NEVER };
+        self.is_releasing = self.is_releasing && !self.freezer.release(until);
         self.is_releasing
     }
 

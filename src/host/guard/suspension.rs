@@ -13,11 +13,11 @@ use surus_pure::consensus::Consensus;
 use surus_pure::consensus::lease::arithmetic::renew_every;
 use surus_pure::suspension::episode::{Episode, Totals};
 use surus_pure::suspension::order::order;
-use surus_pure::suspension::{Order, StopReason};
+use surus_pure::suspension::{Order, StopReason, complete_by};
 
-/// Maximum time for which the daemon waits for the guard to act on a deadline. After that, the
+/// The time in ms for which the daemon still waits when the guard should have acted. After that, the
 /// daemon stops PostgreSQL itself, in what remains of the lease's margin.
-const ACTION_MAX: Duration = Duration::from_millis(400);
+const OVERDUE_MS_MAX: Millis = 100;
 
 static TOTALS: LazyLock<Mutex<Totals>> = LazyLock::new(Mutex::default);
 /// The episodes that were read from a guard and are not reported yet.
@@ -88,7 +88,9 @@ impl Guard {
         };
         if matches!(record.order(), Order::Suspend { .. }) && is_undecided() {
             self.page.notify();
-            if !wait_until(ACTION_MAX, || !is_undecided()) {
+            let (now, lead_ms) = (clock::now(), self.page.lead_ms.load(SeqCst));
+            let due = complete_by(self.page.grant().deadline(), lead_ms, now) + OVERDUE_MS_MAX;
+            if !wait_until(Duration::from_millis(due - now), || !is_undecided()) {
                 self.forbid_suspension();
             }
         }

@@ -131,6 +131,7 @@ async fn run_housekeeping(context: &Rc<NodeContext>) {
     }
     guard::replace_dead_guard(context).await;
     guard::retry_guard_record(context).await;
+    guard::update_lead(context);
     watchdog::maintain_watchdog(context, true);
     context.publish();
     if status_log::is_status_informative(context) {

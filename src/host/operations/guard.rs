@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::guard::deadline::lock;
 use crate::guard::watchdog_device::{Watchdog, disarm_stale};
-use crate::guard::{Guard, orphans};
+use crate::guard::{Guard, lead, orphans};
 use crate::node::NodeContext;
 use crate::node::health::peer_monitor;
 use crate::node::watchdog::open_watchdog;
@@ -16,6 +16,7 @@ use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::process::pidfd::ProcessHandle;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Phase;
+use surus_pure::config::value::scalar::parse_int;
 use surus_pure::flow::node::State;
 use surus_pure::guard::{awaits_lease, covers};
 use surus_pure::operation::{Report, StopMode};
@@ -288,6 +289,14 @@ pub async fn retry_guard_record(context: &Rc<NodeContext>) {
             "could not write the guard's state file: {error}; free some space in raft.data_dir"
         ));
     }
+}
+
+/// Updates the conditions that determine how early the guard must act.
+pub(crate) fn update_lead(context: &NodeContext) {
+    let seen = context.seen.borrow();
+    let pending = seen.settings.pending_restart.get("max_connections");
+    let former = pending.and_then(|change| parse_int(&change["old_value"], None));
+    lead::record_conditions(former.map(i64::unsigned_abs));
 }
 
 /// Returns true if PostgreSQL runs as a primary and no active flow arms or disarms the guard.

@@ -6,6 +6,7 @@
 //!
 //! The daemon's [`Order`] has no effect on P1. It only chooses between two ways to prevent commits.
 pub mod episode;
+pub mod lead;
 pub mod order;
 
 use crate::cluster::Millis;
@@ -13,6 +14,9 @@ use crate::guard::Grant;
 
 /// The time in ms for which a suspended server waits for an exited daemon to be restarted.
 pub const DAEMON_WAIT_MS: Millis = 10_000;
+/// The part of the lease's margin in ms after which an incomplete suspension becomes a kill. A stop
+/// escalates to SIGKILL after the same time.
+const COMPLETE_MS: Millis = 300;
 
 /// The reason why the guard stops PostgreSQL instead of suspending it, or ends a suspension.
 ///
@@ -98,6 +102,14 @@ pub struct Suspension {
     pub grant: Grant,
     /// The start of the suspension. After a stall of the host, this is long after the deadline.
     pub since: Millis,
+    /// Whether every process has been suspended. Until then, the server can still commit.
+    pub is_complete: bool,
+}
+
+/// Returns the time at which a suspension that began at `since` must be complete. A host that was
+/// frozen beyond its `deadline` cannot keep the margin anyway, and gets the time for one attempt.
+pub fn complete_by(deadline: Millis, lead_ms: Millis, since: Millis) -> Millis {
+    (deadline + lead_ms).max(since) + COMPLETE_MS
 }
 
 /// What the guard knows at one poll.
@@ -106,6 +118,8 @@ pub struct Poll {
     pub now: Millis,
     pub grant: Grant,
     pub order: Order,
+    /// The time in ms by which the deadline precedes the lease's margin. See [`lead`].
+    pub lead_ms: Millis,
     /// The time in ms since the daemon exited, or `None` if a daemon is running.
     pub daemon_absent_ms: Option<Millis>,
     pub suspension: Option<Suspension>,
@@ -122,7 +136,7 @@ pub enum Action {
 
 impl Poll {
     pub fn action(&self) -> Action {
-        let Poll { now, grant, order, daemon_absent_ms, suspension } = *self;
+        let Poll { now, grant, order, lead_ms, daemon_absent_ms, suspension } = *self;
         // Under another lease, the sessions would commit on a history that may have been abandoned.
         if suspension.is_some_and(|it| !grant.has_epoch_of(it.grant)) {
             return Action::Stop(StopReason::LeaseEnded);
@@ -131,10 +145,14 @@ impl Poll {
             return Action::Run;
         }
         let lasted_ms = suspension.map_or(0, |it| now.saturating_sub(it.since));
+        let is_overdue = suspension.is_some_and(|it| {
+            !it.is_complete && now >= complete_by(grant.deadline(), lead_ms, it.since)
+        });
         match order {
             _ if grant.is_revoked() => Action::Stop(StopReason::LeaseEnded),
             Order::Stop(reason) => Action::Stop(reason),
             _ if daemon_absent_ms >= Some(DAEMON_WAIT_MS) => Action::Stop(StopReason::DaemonExited),
+            _ if is_overdue => Action::Stop(StopReason::Unsupported),
             Order::Suspend { limit_ms } if lasted_ms >= limit_ms => Action::Stop(StopReason::Limit),
             Order::Suspend { .. } => Action::Suspend,
         }
@@ -150,8 +168,8 @@ mod tests {
     /// Returns a poll one second into a suspension under the lease of epoch 7.
     fn suspended() -> Poll {
         let grant = Grant::new(7, 10_000);
-        let suspension = Some(Suspension { grant, since: 10_000 });
-        Poll { now: 11_000, grant, order: SUSPEND, daemon_absent_ms: None, suspension }
+        let suspension = Some(Suspension { grant, since: 10_000, is_complete: true });
+        Poll { now: 11_000, grant, order: SUSPEND, lead_ms: 0, daemon_absent_ms: None, suspension }
     }
 
     #[test]
@@ -182,6 +200,20 @@ mod tests {
         assert_eq!(Poll { now: 70_000, ..suspended() }.action(), Action::Stop(StopReason::Limit));
         let thawed = Poll { now: 3_600_000, suspension: None, ..suspended() };
         assert_eq!(thawed.action(), Action::Suspend);
+    }
+
+    /// Promise P1.
+    #[test]
+    fn incomplete_suspension_becomes_stop_within_margin() {
+        let is_stopped = |since, lead_ms, now| {
+            let grant = suspended().grant;
+            let suspension = Some(Suspension { grant, since, is_complete: false });
+            let action = Poll { now, lead_ms, suspension, ..suspended() }.action();
+            action == Action::Stop(StopReason::Unsupported)
+        };
+        assert!(!is_stopped(10_000, 0, 10_299) && is_stopped(10_000, 0, 10_300));
+        assert!(!is_stopped(10_800, 2_000, 12_299) && is_stopped(10_800, 2_000, 12_300));
+        assert!(!is_stopped(50_000, 2_000, 50_299) && is_stopped(50_000, 2_000, 50_300));
     }
 
     #[test]

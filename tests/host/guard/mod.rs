@@ -101,23 +101,19 @@ fn is_killed(pid: u32) -> bool {
 
 #[tokio::test]
 async fn guard_kills_server_that_ignores_signals() {
-    if !is_installed() {
-        return;
-    }
     let home = TestDir::new();
-    let postgres = Postgres::start(&home).await;
-    postgres.start_busy_backend().await;
+    // SAFETY: ignoring a signal installs no handler. The server inherits the setting.
+    unsafe { libc::signal(libc::SIGQUIT, libc::SIG_IGN) };
+    let mut server = fake_server(&home, &home.path().join("data"));
     let guard = guard(home.path());
-    let processes = home.processes();
-    processes.iter().for_each(|pid| signal(*pid, Signal::STOP));
     let watch = Stopwatch::start();
     arm_for(&guard, 100);
     let deadline = guard.handle().deadline().expect("the guard is armed");
-    until("SIGKILL", || processes.iter().all(|pid| is_killed(*pid))).await;
+    until("SIGKILL", || is_killed(server.id())).await;
     let (late, allowed_ms) = (clock::now() - deadline, 500 + watch.stalled_ms());
     assert!(late <= allowed_ms, "{late} ms, {allowed_ms} are allowed");
     until("the fence", || guard.view().fenced_count == 1).await;
-    assert_eq!(home.processes(), Vec::<u32>::new());
+    assert!(!server.wait().expect("the server exits").success());
     let took = guard.view().fence_last_ms.expect("the guard has fenced");
     assert!(took >= 300, "{took} ms");
     guard.end();

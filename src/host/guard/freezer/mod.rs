@@ -11,6 +11,7 @@ use rustix::process::Pid;
 use self::cgroup::Cgroup;
 use self::ptrace::Tracer;
 use super::scan::Scan;
+use surus_pure::cluster::Millis;
 
 /// The way in which the guard can suspend the current server. The shared page stores the numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +54,7 @@ impl Freezer {
         self.prepared = Some(postmaster);
         self.method = match &self.cgroup {
             Some(cgroup) if cgroup.create() && cgroup.include(scan, postmaster) => {
-                scan.visit(|scan, pid| _ = cgroup.include(scan, pid));
+                scan.visit_children(postmaster, |pid| _ = cgroup.include(scan, pid));
                 Method::Cgroup
             }
             _ if self.tracer.may_attach(scan, postmaster) => Method::Ptrace,
@@ -61,8 +62,11 @@ impl Freezer {
         };
     }
 
-    /// Suspends the prepared server. Returns true if none of its processes can run any more, and no
-    /// other server uses the data directory. Otherwise call this again, or kill the server.
+    /// Suspends the prepared server. Returns true if none of its processes can run any more.
+    /// Otherwise call this again, or kill the server.
+    ///
+    /// The guard competes for the CPU with the backends that still run, so it reads no file for
+    /// them. Attaching costs as little as sending a signal.
     pub(super) fn suspend(&mut self, scan: &Scan, postmaster: Pid) -> bool {
         let cgroup = self.cgroup.as_ref().filter(|_| self.method == Method::Cgroup);
         let tracer = &mut self.tracer;
@@ -73,29 +77,23 @@ impl Freezer {
         if cgroup.is_some_and(|cgroup| !cgroup.set_frozen(true)) || !hold(postmaster) {
             return false;
         }
-        // Check this before the scan, so that the scan finds the last child. A child that is forked
+        // Check this before the list is read, so that it has the last child. A child that is forked
         // in a frozen cgroup is frozen as well.
         let mut is_complete = cgroup.is_some() || ptrace::has_finished_forking(scan, postmaster);
-        let seen = scan.visit(|scan, pid| {
-            is_complete &= match scan.parent(pid) {
-                _ if pid == postmaster => true,
-                Some(parent) if parent == postmaster => hold(pid) || scan.has_left(pid),
-                // This process is about to run a command, such as archive_command. It cannot
-                // commit, and attaching to it could block on a hung disk.
-                Some(parent) if scan.contains(parent) => true,
-                _ => scan.has_left(pid),
-            };
-        });
-        is_complete && seen.sure
+        // A grandchild runs a command, such as archive_command. It cannot commit, and attaching to
+        // it could block on a hung disk.
+        let is_listed =
+            scan.visit_children(postmaster, |pid| is_complete &= hold(pid) || scan.has_left(pid));
+        is_complete && is_listed
     }
 
-    /// Lets the suspended processes run, or finish their exit. Returns false while a process is
-    /// still blocked in the kernel, in which case this must be called again.
-    pub(super) fn release(&mut self) -> bool {
+    /// Lets the suspended processes run, or finish their exit. Returns false if a process is still
+    /// blocked in the kernel or the time `until` has come, in which case this must be called again.
+    pub(super) fn release(&mut self, until: Millis) -> bool {
         let cgroup = self.cgroup.as_ref().filter(|_| self.method == Method::Cgroup);
         // systemd may have removed the cgroup after its last process exited.
         let is_thawed = cgroup.is_none_or(|cgroup| cgroup.set_frozen(false) || cgroup.create());
-        self.tracer.detach_all() && is_thawed
+        self.tracer.detach_all(until) && is_thawed
     }
 
     /// Removes the cgroup, unless it still has processes.

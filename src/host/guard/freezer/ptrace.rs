@@ -8,6 +8,8 @@ use rustix::io::Errno;
 use rustix::process::{Pid, WaitOptions, wait, waitpid};
 
 use crate::guard::scan::Scan;
+use crate::os::clock;
+use surus_pure::cluster::Millis;
 
 #[derive(Default)]
 pub(super) struct Tracer {
@@ -32,9 +34,9 @@ impl Tracer {
     }
 
     /// Detaches from the stopped tracees, and passes the exited ones to their parents. Returns true
-    /// if no tracee is left.
-    pub(super) fn detach_all(&mut self) -> bool {
-        while self.has_tracees {
+    /// if no tracee is left. Stops at the time `until`, because resumed backends slow the guard down.
+    pub(super) fn detach_all(&mut self, until: Millis) -> bool {
+        while self.has_tracees && clock::now() < until {
             match wait(WaitOptions::NOHANG) {
                 Ok(Some((pid, status))) => {
                     // A stop without an event number has intercepted a signal, which is passed on.

@@ -67,6 +67,7 @@ fn pages_of_earlier_releases_are_read() {
         let page = Memory::open_any(&fd).expect("a known layout");
         assert_eq!(page.path(), data_dir.as_bytes());
         assert!(page.grant().is_of(page.epoch.load(SeqCst)));
+        assert!(!page.is_current(), "the daemon replaces the guard of an earlier release");
         assert_eq!(page.server().0, page.postmaster_pid.load(SeqCst));
         let pid_file = std::fs::read_to_string(release.join("markers/guard.pid")).expect("read");
         let lines: Vec<&str> = pid_file.lines().collect();

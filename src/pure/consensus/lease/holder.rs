@@ -70,9 +70,9 @@ impl Holder {
         Some((held.epoch, held.deadline().filter(|_| is_usable)?))
     }
 
-    /// Moves all deadlines earlier by `reserve_ms`. The reserve is needed when a watchdog device
-    /// behind the guard resets the machine before the lease expires, because PostgreSQL must be
-    /// down by then. Returns the effective deadline. If it moved, the guard must be updated.
+    /// Moves all deadlines earlier by `reserve_ms`. The guard of a server with many sessions needs
+    /// that time, and so does a watchdog device that resets the machine before the lease expires.
+    /// Returns the effective deadline. If it moved, the guard must be updated.
     pub fn reserve(&mut self, reserve_ms: Millis) -> Option<Millis> {
         self.reserve_ms = reserve_ms;
         self.held.iter_mut().for_each(|held| held.reserve_ms = reserve_ms);
