@@ -21,10 +21,13 @@ use surus::pure::consensus::context::{Context, Role, Settings};
 use surus::pure::consensus::io::Outbox;
 use surus::pure::consensus::lease::{Ack, Arbiter, Holder, MARGIN_MS, Renewal};
 use surus::pure::guard::Grant;
+use surus_pure::suspension::lead::lead_ms;
 
 use super::log::Log;
 
 const STEP_MS: Millis = 500;
+/// The time in ms that a suspension takes for each session.
+const SESSION_MS: Millis = 8;
 const EPOCH: u64 = 1;
 
 /// Returns true if `SURUS_ALL=1` is set. The search then goes deeper and includes a restart of the
@@ -54,6 +57,8 @@ enum Mutation {
     GuardWithoutDeadline,
     /// A lease expiry that was decided before a pause is applied after the pause.
     StaleExpiryApplied,
+    /// The deadline does not allow for the time in which the sessions delay the guard.
+    NoLead,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -145,6 +150,8 @@ struct LeaseModel {
     restarts: bool,
     /// Time bound of the search, in steps.
     steps: u64,
+    /// The number of sessions on the holder's only CPU. A suspension takes longer with each of them.
+    sessions: u64,
 }
 
 fn config(ttl: u64) -> serde_json::Value {
@@ -173,6 +180,7 @@ impl LeaseModel {
             pauses,
             restarts,
             steps,
+            sessions: 0,
         }
     }
 
@@ -227,6 +235,8 @@ impl LeaseModel {
 
     fn answer(&self, world: &mut ModelState) -> bool {
         let Some(ack) = world.ack.take() else { return false };
+        let sessions = if self.mutation == Mutation::NoLead { 0 } else { self.sessions };
+        world.holder.reserve(lead_ms(sessions, 1, self.ttls[0].0 * 1000));
         let answered = self
             .holder(world, |ctx, holder| holder.acknowledged(ctx, &mut Outbox::default(), &ack));
         let deadline = world.holder.deadline();
@@ -443,10 +453,12 @@ fn is_over(world: &ModelState) -> bool {
 }
 
 impl LeaseModel {
-    /// Returns true until the guard has stopped PostgreSQL, which may take the entire margin.
+    /// Returns true until the guard has suspended or stopped PostgreSQL. That may take the entire
+    /// margin, and longer if there are many sessions.
     fn may_write(&self, world: &ModelState) -> bool {
         let now = self.holder_now(world);
-        world.guard.is_armed() && now < world.guard.deadline() + MARGIN_MS
+        world.guard.is_armed()
+            && now < world.guard.deadline() + MARGIN_MS.max(self.sessions * SESSION_MS)
     }
 }
 
@@ -487,6 +499,17 @@ fn lease_is_safe_while_ttl_is_lowered() {
 #[test]
 fn lease_is_safe_after_pause() {
     check_model(Mutation::None, (&[2], 2), pause_steps()).assert_properties();
+}
+
+/// Promise P1.
+#[test]
+fn lease_outlasts_slow_suspension() {
+    let is_safe = |mutation| {
+        let model = LeaseModel { sessions: 180, ..LeaseModel::new(mutation, (&[3], 0), 8) };
+        let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_dfs().join();
+        checker.discovery(PROMISE).is_none()
+    };
+    assert!(is_safe(Mutation::None) && !is_safe(Mutation::NoLead));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! received. This model adds the guard's rules. The daemon may supply any such deadline, however
 //! late, give any order, arm the guard for the next lease, disarm it, exit and restart. The guard
 //! polls at arbitrary times, and at least once in each step of time, which stands for the margin.
+//! The deadline has a lead of one step. A suspension may take any time, or never be completed.
 use stateright::{Checker, Model, Property};
 use surus_pure::cluster::Millis;
 use surus_pure::guard::Grant;
@@ -12,6 +13,7 @@ use surus_pure::suspension::{Action, DAEMON_WAIT_MS, Order, Poll, StopReason, Su
 const STEP_MS: Millis = DAEMON_WAIT_MS;
 const STEPS: u64 = 7;
 const LIMIT_MS: Millis = 3 * STEP_MS;
+const LEAD_MS: Millis = STEP_MS;
 const EPOCH: u64 = 1;
 
 /// A mutation that must lead to a violation of P1.
@@ -26,6 +28,8 @@ enum Mutation {
     StopResumes,
     /// The server runs again when the guard exits.
     ExitResumes,
+    /// The guard waits for an incomplete suspension without a limit.
+    NeverOverdue,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -54,6 +58,8 @@ struct ModelState {
 enum Step {
     TimePasses,
     GuardPolls,
+    /// The guard reaches the last process.
+    SuspensionCompletes,
     GuardExits,
     /// An arbiter acknowledges a renewal. The daemon receives the answer at any later time.
     Acknowledge,
@@ -74,17 +80,17 @@ impl SuspensionModel {
         let daemon_absent_ms = world.daemon_exited_at.map(|at| now - at);
         let suspension = suspension.map(|it| match self.0 {
             Mutation::EpochIsIgnored => Suspension { grant, ..it },
+            Mutation::NeverOverdue => Suspension { is_complete: true, ..it },
             _ => it,
         });
-        let poll = Poll { now, grant, order, daemon_absent_ms, suspension };
+        let poll = Poll { now, grant, order, lead_ms: LEAD_MS, daemon_absent_ms, suspension };
         match poll.action() {
             _ if world.server == Server::Dead || !world.has_guard => {}
             Action::Run if world.suspension.take().is_some() => {
                 (world.server, world.has_resumed) = (Server::Running, true);
             }
             Action::Suspend if suspension.is_none() => {
-                world.server = Server::Suspended;
-                world.suspension = Some(Suspension { grant, since: now });
+                world.suspension = Some(Suspension { grant, since: now, is_complete: false });
             }
             Action::Run | Action::Suspend => {}
             Action::Stop(_) if self.0 == Mutation::StopResumes && suspension.is_some() => {
@@ -102,6 +108,10 @@ impl SuspensionModel {
                 self.poll(world);
             }
             Step::GuardPolls => self.poll(world),
+            Step::SuspensionCompletes if world.server == Server::Running => {
+                world.suspension.as_mut().filter(|it| !it.is_complete)?.is_complete = true;
+                world.server = Server::Suspended;
+            }
             Step::GuardExits if is_suspended && self.0 == Mutation::ExitResumes => {
                 (world.has_guard, world.server) = (false, Server::Running);
             }
@@ -109,7 +119,7 @@ impl SuspensionModel {
             Step::GuardExits if is_suspended => world.has_guard = false,
             Step::Acknowledge if !world.is_over => world.promised = world.now + STEP_MS,
             Step::ReceiveDeadline => world.grant = world.grant.moved(EPOCH, world.promised)?,
-            Step::EndLease if world.now >= world.promised => world.is_over = true,
+            Step::EndLease if world.now > world.promised + LEAD_MS => world.is_over = true,
             Step::ArmForNextLease if world.is_over => {
                 world.grant = Grant::new(EPOCH + 1, world.now + STEP_MS);
             }
@@ -151,7 +161,7 @@ impl Model for SuspensionModel {
     fn actions(&self, _: &ModelState, steps: &mut Vec<Step>) {
         use Step::*;
         steps.extend([TimePasses, GuardPolls, GuardExits, Acknowledge, ReceiveDeadline, EndLease]);
-        steps.extend([ArmForNextLease, Disarm, DaemonExitsOrStarts, Continue]);
+        steps.extend([ArmForNextLease, Disarm, DaemonExitsOrStarts, Continue, SuspensionCompletes]);
         steps.push(Give(Order::Suspend { limit_ms: LIMIT_MS }));
         steps.extend(
             [StopReason::LeaseEnded, StopReason::Requested].map(|it| Give(Order::Stop(it))),
@@ -190,7 +200,7 @@ fn suspended_server_runs_only_under_its_lease() {
 #[test]
 fn suspension_mutations_are_detected() {
     use Mutation::*;
-    for mutation in [SignalResumes, EpochIsIgnored, StopResumes, ExitResumes] {
+    for mutation in [SignalResumes, EpochIsIgnored, StopResumes, ExitResumes, NeverOverdue] {
         let checker = SuspensionModel(mutation).checker().spawn_bfs().join();
         assert!(checker.discovery(PROMISE).is_some(), "{mutation:?}");
     }

@@ -6,7 +6,7 @@ use crate::engine::event::HostEvent;
 use crate::engine::rng::Clock;
 use surus_pure::cluster::Millis;
 use surus_pure::guard::Grant;
-use surus_pure::suspension::Order;
+use surus_pure::suspension::{Order, Suspension};
 
 /// The longest time that the kill takes after the deadline, in ms (SIGQUIT, 300 ms, SIGKILL, and
 /// load).
@@ -68,6 +68,12 @@ pub struct Guard {
     pub(crate) instructed_at: Millis,
     /// The time on the host's clock at which the watchdog was last fed during a suspension.
     pub(crate) kept_alive_at: Millis,
+    /// The lead that the daemon has given to the guard, in ms.
+    pub(crate) lead_ms: Millis,
+    /// The time in ms by which the server's sessions can delay the guard, beyond [`KILL_MS_MAX`].
+    pub(crate) delay_ms: Millis,
+    /// A suspension that has not reached every process, and its end on the host's clock.
+    pub(crate) incomplete: Option<(Suspension, Millis)>,
 }
 
 impl Guard {
@@ -86,6 +92,9 @@ impl Guard {
             is_instructed: false,
             instructed_at: 0,
             kept_alive_at: 0,
+            lead_ms: 0,
+            delay_ms: 0,
+            incomplete: None,
         }
     }
 
@@ -138,7 +147,7 @@ impl Guard {
         let Some(process) = self.process.as_ref().filter(|p| !p.fires && runs) else { return };
         // The allowance of a host that has just resumed is not extended.
         let now = if ctx.now < self.waking_until { 0 } else { ctx.now };
-        let until = self.clock.when(process.deadline()).max(now) + KILL_MS_MAX;
+        let until = self.clock.when(process.deadline()).max(now) + self.delay_ms + KILL_MS_MAX;
         self.right_until = Some((process.epoch, until));
     }
 
@@ -172,6 +181,11 @@ impl Guard {
         process.fires = true;
         ctx.log(self.at, "the guard is stopping PostgreSQL");
         let took = ctx.rng.between(KILL_MS_MAX / 2, KILL_MS_MAX);
+        // SIGKILL ends an incomplete suspension without a grace period. The delay of the guard
+        // cannot add to the time for which the server has been allowed to write.
+        let took = if self.incomplete.take().is_some() { took / 4 } else { took };
+        let late_ms = self.clock.at(ctx.now).saturating_sub(process.deadline());
+        let took = took + self.delay_ms.saturating_sub(late_ms);
         ctx.on_host(self.at, took, HostEvent::GuardKill { guard: life });
     }
 
@@ -197,12 +211,13 @@ impl Guard {
     pub fn resume(&mut self, now: Millis) {
         let local = self.clock.at(now);
         if self.process.as_ref().is_some_and(|p| p.fires || p.page.is_expired(local)) {
-            self.waking_until = now + WAKING_MS;
+            self.waking_until = now + self.delay_ms + WAKING_MS;
         }
     }
 
     /// Terminates the guard and closes its watchdog, once nothing on this host can accept writes.
     pub fn disarm(&mut self) {
         (self.process, self.right_until, self.watchdog) = (None, None, None);
+        self.incomplete = None;
     }
 }

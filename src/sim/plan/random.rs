@@ -70,6 +70,9 @@ impl Plan {
         }
         self.config["synchronous_mode_strict"] = strict.into();
         self.config["synchronous_node_count"] = if two { 2 } else { 1 }.into();
+        if self.seed % 11 == 4 {
+            self.config["postgresql"]["parameters"]["max_connections"] = 2_000.into();
+        }
         self.stream_ms_max = [15, 40, 400][rng.below(3)];
         self.write_ms_max = [30, 120, 400][rng.below(3)];
     }

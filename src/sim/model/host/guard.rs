@@ -2,9 +2,16 @@
 use super::Host;
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
+use crate::model::guard::KILL_MS_MAX;
 use crate::model::watchdog::Watchdog;
 use surus_pure::cluster::Millis;
+use surus_pure::suspension::lead::{lead_ms, lead_ms_max, max_connections};
 use surus_pure::watchdog::{Step, step};
+
+/// The number of CPUs of a host.
+const CPUS: u64 = 2;
+/// The time in ms by which each session on the guard's CPU delays the guard.
+const SESSION_MS: Millis = 7;
 
 impl Host {
     /// Terminates all PostgreSQL processes, for any reason.
@@ -13,7 +20,7 @@ impl Host {
             return;
         }
         self.postgres.terminate(clean);
-        self.guard.right_until = None;
+        (self.guard.right_until, self.guard.incomplete) = (None, None);
         let wait = ctx.rng.between(1, 20);
         ctx.for_daemon(self.at, wait, DaemonEvent::PostgresDied);
     }
@@ -36,20 +43,28 @@ impl Host {
     }
 
     /// Applies a new lease deadline. Binds the guard to it and feeds an open watchdog device, or
-    /// closes the device if it cannot be used with this deadline. The time that the device needs is
-    /// subtracted from the deadline.
+    /// closes the device if it cannot be used with this deadline. The time that the device or the guard
+    /// needs is subtracted from the deadline.
     pub fn follow_deadline(&mut self, epoch: u64, deadline: Millis, ctx: &mut Context) {
         let local = self.local(ctx);
         let Some(daemon) = &mut self.daemon else { return };
         let (device, ttl_ms) = (&mut self.guard.watchdog, daemon.core.renewal_ttl_ms());
         let next = step(Some(deadline));
         device.take_if(|device| next == Step::Close || !device.follow_ttl(ttl_ms));
-        let reserve_ms = device.as_ref().map_or(0, |device| device.countdown.reserve_ms());
+        let watchdog_ms = device.as_ref().map_or(0, |device| device.countdown.reserve_ms());
+        let sessions = max_connections(daemon.core.dynamic());
+        self.guard.lead_ms = lead_ms(sessions, CPUS, ttl_ms);
+        // A longer delay is beyond the documented limit. An unknown guard keeps its deadline.
+        let delay_ms = (sessions / CPUS).saturating_mul(SESSION_MS).saturating_sub(KILL_MS_MAX);
+        let limit_ms = if self.guard.is_bound(ctx.now) { lead_ms_max(ttl_ms) } else { 0 };
+        self.guard.delay_ms = delay_ms.min(limit_ms);
+        let reserve_ms = watchdog_ms.max(self.guard.lead_ms);
         let deadline = daemon.core.reserve(reserve_ms).unwrap_or(deadline);
         self.guard.move_deadline(self.postgres.is_active(), epoch, deadline, ctx);
         self.notify_bound(epoch, deadline, ctx);
         let fed = self.guard.watchdog.as_mut().filter(|_| next == Step::Feed);
-        fed.into_iter().for_each(|device| device.feed(deadline, local, ctx));
+        fed.into_iter()
+            .for_each(|device| device.feed(deadline + reserve_ms - watchdog_ms, local, ctx));
     }
 
     /// Opens the watchdog device on a leader that has none open.

@@ -2,12 +2,15 @@
 use super::Host;
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
-use surus_pure::cluster::Millis;
+use crate::engine::rng::Rng;
+use surus_pure::cluster::{Millis, NEVER};
 use surus_pure::suspension::order::order;
 use surus_pure::suspension::{Action, Order, Poll, StopReason, Suspension};
 
 /// The interval at which the guard polls during a suspension, in ms.
 const POLL_MS: Millis = 100;
+/// The longest suspension of a server with few sessions takes this many ms.
+const SUSPEND_MS_MAX: Millis = 50;
 /// The interval at which the daemon feeds the watchdog during a suspension, in ms.
 const KEEP_ALIVE_MS: Millis = 500;
 
@@ -22,12 +25,14 @@ impl Host {
         let process = self.guard.process.as_ref().filter(|process| !process.fires)?;
         let (now, server) = (self.local(ctx), self.postgres.server.as_ref());
         let absent_ms = now.saturating_sub(self.guard.instructed_at);
+        let incomplete = self.guard.incomplete.map(|(suspension, _)| suspension);
         let poll = Poll {
             now,
             grant: process.page,
             order: self.guard.order,
+            lead_ms: self.guard.lead_ms,
             daemon_absent_ms: (!self.daemon_knows_guard(ctx)).then_some(absent_ms),
-            suspension: server.and_then(|server| server.suspension),
+            suspension: server.and_then(|server| server.suspension.or(incomplete)),
         };
         Some(match poll.action() {
             Action::Suspend if server.is_none() => Action::Stop(StopReason::ServerExited),
@@ -45,20 +50,45 @@ impl Host {
         }
     }
 
+    /// Returns the time on the host's clock at which a suspension for this deadline is complete.
+    /// On a server with many sessions, one suspension in eight fails to reach some process.
+    fn end_of_suspension(&self, deadline: Millis, ctx: &Context) -> Millis {
+        let mut rng = Rng::new(ctx.plan.seed ^ deadline);
+        if self.guard.delay_ms > 0 && rng.below(8) == 0 {
+            return NEVER;
+        }
+        deadline + rng.between(0, self.guard.delay_ms + SUSPEND_MS_MAX)
+    }
+
+    /// Completes a suspension whose time has come. The server can commit until then.
+    fn complete_suspension(&mut self, ctx: &mut Context) {
+        let now = self.local(ctx);
+        let finished = self.guard.incomplete.take_if(|(_, end)| *end <= now);
+        if let Some(((suspension, _), server)) = finished.zip(self.postgres.server.as_mut()) {
+            server.suspension = Some(Suspension { is_complete: true, ..suspension });
+            ctx.log(self.at, "the guard has suspended PostgreSQL");
+        }
+    }
+
     /// Handles the timer of the guard process `life`, and returns what that guard does.
     pub(crate) fn guard_wakes(&mut self, life: u64, ctx: &mut Context) -> Option<Action> {
         let grant = self.guard.process.as_ref().filter(|process| process.life == life)?.page;
-        let (action, since) = (self.guard_action(ctx)?, self.local(ctx));
+        self.complete_suspension(ctx);
+        let (action, now) = (self.guard_action(ctx)?, self.local(ctx));
         let server = self.postgres.server.as_mut();
         match action {
             Action::Suspend => {
-                if let Some(server) = server.filter(|server| server.suspension.is_none()) {
-                    server.suspension = Some(Suspension { grant, since });
-                    ctx.log(self.at, "the guard has suspended PostgreSQL");
+                let mut wait = POLL_MS;
+                if server.is_some_and(|server| server.suspension.is_none()) {
+                    let suspension = Suspension { grant, since: now, is_complete: false };
+                    let end = self.end_of_suspension(grant.deadline(), ctx).max(now);
+                    let (_, end) = *self.guard.incomplete.get_or_insert((suspension, end));
+                    wait = wait.min(ctx.until_local(self.clock, end - now));
                 }
-                ctx.on_host(self.at, POLL_MS, HostEvent::GuardWake { guard: life });
+                ctx.on_host(self.at, wait, HostEvent::GuardWake { guard: life });
             }
             Action::Run => {
+                self.guard.incomplete = None;
                 if server.and_then(|server| server.suspension.take()).is_some() {
                     ctx.log(self.at, "the guard has resumed PostgreSQL");
                 }
