@@ -50,6 +50,7 @@ jobs:
           - exhaustive-disk
           - exhaustive-crash
           - differential
+          - busy
           - upgrade-0.2.0
           - upgrade-0.4.0
           - upgrade-0.5.0

@@ -22,6 +22,7 @@ mod provision;
 mod recorder;
 mod release;
 mod replication;
+mod scale;
 mod security;
 #[path = "../common/stopwatch.rs"]
 mod stopwatch;

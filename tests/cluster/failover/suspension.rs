@@ -18,11 +18,11 @@ use crate::prerequisite::{has_ptrace, has_root, require};
 use crate::tracer::Traced;
 
 /// A cgroup that belongs to the daemons' OS user, as with `Delegate=yes`.
-struct Delegated(PathBuf);
+pub(crate) struct Delegated(PathBuf);
 
 impl Delegated {
     /// Creates the cgroup, in which the nodes then start.
-    fn to(cluster: &mut Cluster) -> Option<Delegated> {
+    pub(crate) fn to(cluster: &mut Cluster) -> Option<Delegated> {
         let mounts = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"].map(PathBuf::from);
         let mount = mounts.into_iter().find(|it| it.join("cgroup.subtree_control").exists());
         let path = require("cgroups", mount.ok_or("cgroup v2 is not mounted"))?
@@ -33,7 +33,7 @@ impl Delegated {
         }
         let enter = format!("echo $$ >{}/cgroup.procs && exec \"$@\"", path.display());
         for node in &mut cluster.nodes {
-            node.prefix = ["sh", "-c", &enter, "sh"].map(String::from).into();
+            node.prefix.extend(["sh", "-c", &enter, "sh"].map(String::from));
         }
         Some(Delegated(path))
     }

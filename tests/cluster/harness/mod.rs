@@ -4,6 +4,7 @@ pub(crate) mod http;
 pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod process;
+pub(crate) mod sessions;
 pub(crate) mod sql;
 pub(crate) mod state_disks;
 pub(crate) mod writers;

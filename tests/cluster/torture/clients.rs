@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::cluster::Address;
 use super::history::{Act, Entry, Micros, Position};
+use super::sessions::Sessions;
 use super::sql::{Sql, SqlError};
 
 const PAUSE: Duration = Duration::from_millis(15);
@@ -39,6 +40,8 @@ struct Shared {
     /// The node that most recently acknowledged a write.
     writable: AtomicUsize,
     history: Mutex<Vec<Entry>>,
+    /// The additional sessions, which follow the writable node.
+    sessions: Arc<Sessions>,
 }
 
 pub struct Clients {
@@ -47,7 +50,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub fn start(nodes: Vec<Address>, leader: usize) -> Clients {
+    pub fn start(nodes: Vec<Address>, leader: usize, sessions: Arc<Sessions>) -> Clients {
         let count = nodes.len();
         let shared = Arc::new(Shared {
             nodes,
@@ -55,6 +58,7 @@ impl Clients {
             stop: AtomicBool::new(false),
             writable: AtomicUsize::new(leader),
             history: Mutex::new(Vec::new()),
+            sessions,
         });
         let mut threads = Vec::new();
         let mut spawn = |work: fn(&mut Client), bound: Option<usize>| {
@@ -166,6 +170,7 @@ impl Client {
         let entry = Entry { client: self.number, node, sent, answered: self.now(), act };
         if entry.written_at().is_some() {
             self.shared.writable.store(node, SeqCst);
+            self.shared.sessions.follow(node);
         }
         self.shared.history.lock().expect("the mutex is not poisoned").push(entry);
     }

@@ -17,4 +17,4 @@ mod stalls;
 mod wall_clock;
 
 use super::disk;
-use super::harness::{cluster, http, network, process, sql, state_disks};
+use super::harness::{cluster, http, network, process, sessions, sql, state_disks};

@@ -13,11 +13,12 @@ use surus::pure::config::SynchronousMode;
 use super::checker::{Mode, Report, Rules, check};
 use super::clients::{Clients, TABLES};
 use super::clocks::Clocks;
-use super::cluster::{Cluster, Spec};
+use super::cluster::{Cluster, Spec, merge};
 use super::faults::{Step, longest_ttl_s, schedule};
 use super::history::{Entry, Final, lsn_of};
 use super::inject::{FaultInjector, FaultTargets};
 use super::network::Network;
+use super::sessions::{Load, Sessions};
 use super::sql::Sql;
 use super::state_disks::state_disks;
 use super::wall_clock::WallClocks;
@@ -39,13 +40,15 @@ pub struct Settings {
     /// The cluster's `synchronous_mode`.
     pub mode: SynchronousMode,
     pub seed: u64,
+    /// The number of additional sessions on the primary. A tenth of them run queries.
+    pub sessions: usize,
 }
 
 impl Settings {
     /// Parses text such as `minutes=10 mode=sync nodes=5 seed=7`. Omitted keys use defaults.
     pub fn parse(text: &str) -> Result<Settings, String> {
         let mode = SynchronousMode::Off;
-        let mut settings = Settings { seconds: 60, nodes: 3, mode, seed: 1 };
+        let mut settings = Settings { seconds: 60, nodes: 3, mode, seed: 1, sessions: 0 };
         for item in text.split_whitespace() {
             let (key, value) = item.split_once('=').ok_or(format!("{item}: expected KEY=VALUE"))?;
             let number = || value.parse::<u64>().map_err(|_| format!("{item}: not a number"));
@@ -54,6 +57,7 @@ impl Settings {
                 ("seconds", _) => settings.seconds = number()?,
                 ("nodes", "3" | "5") => settings.nodes = number()? as usize,
                 ("seed", _) => settings.seed = number()?,
+                ("sessions", _) => settings.sessions = number()? as usize,
                 ("mode", "async") => settings.mode = SynchronousMode::Off,
                 ("mode", "sync") => settings.mode = SynchronousMode::On,
                 ("mode", "quorum") => settings.mode = SynchronousMode::Quorum,
@@ -79,6 +83,11 @@ impl Settings {
         Rules { mode, ttl, pause: 500_000 }
     }
 
+    fn load(&self) -> Load {
+        let pause = Duration::from_millis(500);
+        Load { sessions: self.sessions, active: self.sessions / 10, rows: 20_000, pause }
+    }
+
     fn spec(&self) -> Spec {
         let synchronous_mode = match self.mode {
             SynchronousMode::Quorum => json!("quorum"),
@@ -87,9 +96,10 @@ impl Settings {
         let dcs = json!({
             "maximum_lag_on_failover": LAG_MAX,
             "synchronous_mode": synchronous_mode,
-            "postgresql": { "parameters": { "max_connections": 150, "max_wal_size": "256MB" } },
+            "postgresql": { "parameters": { "max_wal_size": "256MB" } },
         });
-        let file = json!({ "bootstrap": { "dcs": dcs } });
+        let mut file = Sessions::settings(self.sessions);
+        merge(&mut file, &json!({ "bootstrap": { "dcs": dcs } }));
         Spec { nodes: self.nodes, ttl_s: TTL_S, file, ..Spec::default() }
     }
 }
@@ -119,7 +129,9 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
     // would have no effect.
     cluster.configure(leader, &json!({ "loop_wait": DEFAULT_TIMINGS_S.1 }));
     make_tables(&cluster, leader);
-    let clients = Clients::start(cluster.addresses(), leader);
+    let sessions = Arc::new(Sessions::open(&cluster, leader, settings.load()));
+    sessions.set_loaded(true);
+    let clients = Clients::start(cluster.addresses(), leader, sessions.clone());
     let started = clients.started();
     let mut injector = FaultInjector::new(&mut cluster, &means, started);
     let back = inject_faults(&mut injector, settings, &clients);
@@ -128,6 +140,9 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
     let ended = injector.ended;
     drop(injector);
     let history = clients.stop();
+    let (open, closed) = (sessions.count_open(), sessions.count_ended());
+    println!("additional sessions: {open} are open, {closed} have ended");
+    drop(sessions);
     let dir = cluster.root();
     let violations = check_recovery(&mut cluster, back);
     let (last, unequal) = final_state(&cluster);
@@ -362,7 +377,7 @@ fn run_and_check(settings: &Settings) {
 /// the leader, which is lost more than once.
 #[test]
 fn short_torture_run_has_no_violations() {
-    run_and_check(&Settings { seconds: 30, nodes: 3, mode: SynchronousMode::Off, seed: 2397 });
+    run_and_check(&Settings::parse("seconds=30 seed=2397").expect("the settings are valid"));
 }
 
 /// SURUS_TORTURE holds settings such as "minutes=10 mode=sync nodes=5 seed=7". See scripts/torture.
