@@ -90,7 +90,7 @@ fn patronictl_options_and_aliases_parse() {
     let args = "demote-cluster batman --host h --port 1 --primary-slot-name s --force";
     assert!(matches!(task(args), Ok(Task::DemoteCluster(d)) if d.port == Some(1)));
     let args = "demote-cluster --restore-command cp";
-    assert!(matches!(task(args), Ok(Task::DemoteCluster(d)) if d.timeout == "60"));
+    assert!(matches!(task(args), Ok(Task::DemoteCluster(d)) if d.timeout.is_none()));
     let args = "promote-cluster batman --force";
     assert!(matches!(task(args), Ok(Task::PromoteCluster(p)) if p.token.is_none()));
     assert!(matches!(task("reinit batman a --wait --from-leader"), Ok(Task::Reinit(_))));
