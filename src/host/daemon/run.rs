@@ -20,6 +20,7 @@ use crate::operations::{inspect, propose};
 use crate::os::systemd::Notifier;
 use crate::{config, log};
 use surus_pure::config::NodeConfig;
+use surus_pure::consensus::membership::description::is_name_recorded;
 use surus_pure::operation::VOTE_MS_MAX;
 use surus_pure::problem::Problem;
 
@@ -104,7 +105,7 @@ fn initialize(path: &Path) -> Result<NodeConfig, Problem> {
 /// needs a clean shutdown yet.
 async fn serve(config: NodeConfig, mut signals: Signals) -> Result<(), Problem> {
     let notifier = Rc::new(Notifier::from_environment());
-    let built = tokio::select! {
+    let (built, former_name) = tokio::select! {
         built = build_node(config) => built?,
         () = signals.stop_requested() => {
             notifier.stopping();
@@ -114,13 +115,28 @@ async fn serve(config: NodeConfig, mut signals: Signals) -> Result<(), Problem> 
     };
     let rest = built.context.rest.clone();
     signals.spawn_handlers(&built.context, notifier);
-    let (running, stopped) = tokio::sync::oneshot::channel();
-    let pooler = actix::spawn(pooler::drive(built.context.clone(), stopped));
-    run_node(built).await;
-    drop(running);
-    pooler.await.ok();
+    if await_rename(&built.context, former_name).await {
+        let (running, stopped) = tokio::sync::oneshot::channel();
+        let pooler = actix::spawn(pooler::drive(built.context.clone(), stopped));
+        run_node(built).await;
+        drop(running);
+        pooler.await.ok();
+    }
     rest.close().await;
     Ok(())
+}
+
+/// Waits until the cluster has recorded the new name of a renamed member. Returns false if a stop
+/// is requested first. Consensus ends the daemon if the name is refused.
+async fn await_rename(context: &NodeContext, former_name: Option<String>) -> bool {
+    let Some(former) = former_name else { return true };
+    let name = context.config().name.clone();
+    tracing::warn!("waiting for a majority to accept the new name {name} of the member {former}");
+    let mut view = context.view.clone();
+    tokio::select! {
+        recorded = view.wait_for(|view| is_name_recorded(view)) => recorded.is_ok(),
+        () = stop_requested(context) => false,
+    }
 }
 
 /// Runs the node from its first inspection until shutdown.

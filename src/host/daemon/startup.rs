@@ -30,6 +30,7 @@ use crate::storage::journal::Journal;
 use crate::storage::load::restored;
 use crate::storage::raft_log::{Loaded, SledLog};
 use surus_pure::cluster::RaftId;
+use surus_pure::cluster::state::Member;
 use surus_pure::config::{Config, NodeConfig};
 use surus_pure::consensus::recovery::quorum_loss::last_state;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -56,15 +57,18 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
         Some(from_file) => NodeConfig { released, ..from_file },
         None => NodeConfig::with_defaults(released),
     };
-    build_node(node_config).await
+    build_node(node_config).await.map(|(built, _)| built)
 }
 
-/// Opens the stores, starts consensus and opens the REST listener.
+/// Opens the stores, starts consensus and opens the REST listener. Also returns the member's name in
+/// the local Raft log, if the configuration has another one.
 ///
 /// # Errors
 /// Returns an error if a directory, a store, an address or the PostgreSQL binaries are unusable.
 /// The message names the object and, where applicable, the configuration key and the remedy.
-pub(super) async fn build_node(node_config: NodeConfig) -> Result<Built, Problem> {
+pub(super) async fn build_node(
+    node_config: NodeConfig,
+) -> Result<(Built, Option<String>), Problem> {
     let config = node_config.released.clone();
     let state_dir = make_state_dir(&config.raft.data_dir)?;
     let server = config.postgresql.as_ref().map(|p| server_at_start(p, &state_dir)).transpose()?;
@@ -76,9 +80,11 @@ pub(super) async fn build_node(node_config: NodeConfig) -> Result<Built, Problem
     }
     let first = directories::make(server.as_ref(), &config).await?;
     let (log, loaded) = open_log(&state_dir, &config)?;
+    let recorded = recorded_member(&loaded);
     if let Some(server) = &server {
-        upgrade_files(server, &loaded).await;
+        upgrade_files(server, recorded.as_ref()).await;
     }
+    let former_name = recorded.map(|member| member.name).filter(|name| *name != config.name);
     let journal = open_journal(&state_dir, loaded.identity.is_none())?;
     let id = loaded.identity.as_ref().map_or_else(random_id, |i| i.raft_id);
     let ConsensusHandles { consensus, view, words, deadline } =
@@ -125,7 +131,7 @@ pub(super) async fn build_node(node_config: NodeConfig) -> Result<Built, Problem
         is_over: Cell::new(false),
     });
     actix::spawn(serve_proposals(Rc::downgrade(&context), proposals));
-    Ok(Built { context, words, requests })
+    Ok((Built { context, words, requests }, former_name))
 }
 
 /// Handles to the node's consensus, which runs on a separate thread.
@@ -207,12 +213,16 @@ fn open_log_error(path: &Path, error: &io::Error, config: &Config) -> Problem {
     }
 }
 
+/// Returns this node's record in the local Raft log. An unreadable log is reported when consensus
+/// starts.
+fn recorded_member(loaded: &Loaded) -> Option<Member> {
+    let mut cluster = restored(loaded).and_then(|log| last_state(&log)).ok()?;
+    cluster.members.remove(&loaded.identity.as_ref()?.raft_id)
+}
+
 /// Converts the files that Surus 0.1.0 left on this node.
-async fn upgrade_files(server: &Server, loaded: &Loaded) {
+async fn upgrade_files(server: &Server, own: Option<&Member>) {
     server.convert_legacy_files();
-    // An unreadable Raft log is reported when consensus starts.
-    let Ok(cluster) = restored(loaded).and_then(|log| last_state(&log)) else { return };
-    let own = loaded.identity.as_ref().and_then(|identity| cluster.members.get(&identity.raft_id));
     if own.is_some_and(|member| member.is_legacy())
         && let Err(problem) = server.adopt_copy_id().await
     {

@@ -177,7 +177,13 @@ impl Consensus {
 
     fn maintain_membership(&mut self) {
         let ctx = context_of!(self);
-        match self.requests.repeat(&ctx, &self.raft) {
+        let was_refused = self.requests.refusal().is_some();
+        let request = self.requests.repeat(&ctx, &self.raft, &self.gossip);
+        if let Some(reason) = self.requests.refusal().filter(|_| !was_refused) {
+            self.out.emit_event(ConsensusEvent::NameRefused { reason });
+        }
+        match request {
+            Some(Request::Halt(why)) => return self.halt(format!("could not start: {why}")),
             Some(Request::Put(command)) => self.raft.put(&ctx, *command),
             Some(Request::Move(member)) => {
                 let message = PeerMessage::join(ctx.own.id, *member);

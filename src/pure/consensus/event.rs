@@ -35,9 +35,9 @@ pub enum ConsensusEvent {
     Joined,
     /// A member or the arbiter rejected this node's request to join.
     JoinRefused { reason: String },
-    /// A joining node was rejected because of its name.
+    /// A joining node, or a change of this member's description, was rejected.
     NameRefused {
-        /// The name, the member that already has it, and the remedy.
+        /// The conflict and the remedy.
         reason: String,
     },
     /// A Raft message was dropped before raft-rs saw it.

@@ -107,6 +107,7 @@ impl Consensus {
         facts.last_leader = self.evidence.seen.last_leader(self.agreed.cluster());
         let (now, ttl_ms) = (self.clock.now, context_of!(self).ttl_ms());
         facts.lacks_quorum = now >= self.raft.quorum_at().max(self.gossip.started_at) + ttl_ms;
+        self.requests.annotate(&mut facts);
         // The leader must learn of a stop before PostgreSQL stops, to replace a synchronous standby.
         let is_leaving = facts.leaving || self.requests.is_leaving();
         let own = self.gossip.describe(&context_of!(self), facts, is_leaving);
@@ -116,7 +117,7 @@ impl Consensus {
 
     fn receive(&mut self, facts: Shared<Facts>) {
         let ctx = context_of!(self);
-        if self.gossip.is_newer(&ctx, &facts) {
+        if self.gossip.is_newer(&ctx, &facts) && !self.gossip.is_misnamed(&ctx, &facts) {
             self.evidence.seen.observe(&ctx, &facts);
             self.gossip.receive(&ctx, &mut self.out, facts);
         }

@@ -1,6 +1,7 @@
 //! Manages Raft membership. The arbiter promotes, demotes and removes members, one simple change at
 //! a time.
 pub(crate) mod admission;
+pub mod description;
 pub mod founding;
 pub mod founding_record;
 pub(crate) mod joining;

@@ -2,6 +2,7 @@
 //! the loss of the arbiter.
 mod addresses;
 mod arbiter;
+mod description;
 mod founding;
 mod lease;
 mod links;

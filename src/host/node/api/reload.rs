@@ -11,13 +11,15 @@ use crate::peer::Access;
 use crate::postgres::{Connection, Server};
 use surus_pure::config::reload_diff::{Change, change_node, is_failure};
 use surus_pure::config::{Config, Fault, Raft};
+use surus_pure::consensus::membership::description::check_change;
 use surus_pure::problem::Problem;
 
 /// Reloads the configuration file and applies every change that can be applied. Returns a message
 /// for each change that was not applied. Failures are logged, and reported until the next reload.
 ///
 /// # Errors
-/// Returns all validation errors of the file. Nothing is changed in that case.
+/// Returns all validation errors of the file, or its conflict with another member. Nothing is
+/// changed in that case.
 pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
     let _lock = context.asked.reloading.lock().await;
     let result = load_and_apply(context).await;
@@ -45,6 +47,8 @@ async fn load_and_apply(context: &Rc<NodeContext>) -> Result<Vec<String>, Proble
         let path = old.path.display();
         return Err(format!("{path} no longer exists; restore it and reload again").into());
     }
+    let (view, member) = (context.view(), local_member::member_of(&new));
+    check_change(&view.cluster, (context.id, &member), |id| context.reports(&view).get(id))?;
     let (mut new, mut changed) = change_node(&old, new);
     redact::register_node(&new);
     apply_rejectable_changes(context, &old, &mut new, &mut changed);

@@ -14,6 +14,10 @@ pub struct FactAdditions {
     /// Why the daemon could not use its Raft disk, in the last report before it exits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exit_reason: Option<String>,
+    /// Whether the member's configuration differs from its record in the replicated state. The
+    /// consensus sets it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_outdated_record: bool,
     /// The file system of pg_wal, while a slot retains WAL from before the last checkpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wal_space: Option<Space>,

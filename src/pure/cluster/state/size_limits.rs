@@ -78,6 +78,23 @@ impl ClusterState {
             member.name
         ))
     }
+
+    /// Checks that the member descriptions stay within their limit, or shrink, if `member` replaces
+    /// `known`.
+    pub(crate) fn check_capacity_for_change(
+        &self,
+        known: &Member,
+        member: &Member,
+    ) -> Result<(), Problem> {
+        let growth = bytes(member).saturating_sub(bytes(known));
+        if growth == 0 || bytes(&self.members) + growth <= MEMBERS_BYTES_MAX {
+            return Ok(());
+        }
+        Err(problem!(
+            "the member descriptions would exceed {MEMBERS_BYTES_MAX} bytes; shorten the tags of {}",
+            member.name
+        ))
+    }
 }
 
 fn bytes(value: &impl Serialize) -> usize {

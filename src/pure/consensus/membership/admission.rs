@@ -2,6 +2,7 @@
 use jiff::Timestamp;
 use raft::eraftpb::ConfChangeType;
 
+use super::description::{check_addresses, check_size, uses_recorded_addresses};
 use crate::cluster::RaftId;
 use crate::cluster::membership::known_keys::removed;
 use crate::cluster::membership::node_key::NodeKey;
@@ -13,15 +14,10 @@ use crate::consensus::io::Outbox;
 use crate::consensus::message::PeerMessage;
 use crate::consensus::peers::gossip::Gossip;
 use crate::consensus::raft::Raft;
-use crate::consensus::raft::encoding::check_depth;
 use crate::consensus::raft::entry::Admission;
 use crate::consensus::raft::group::Group;
 use crate::postgres::slot::{invalid_name_reason, names_collide};
-use crate::problem::{Problem, problem};
-
-/// Maximum size of a joining node's description, in bytes of JSON. The entry that admits the node
-/// must fit into one message, and the description remains in every snapshot.
-const MEMBER_BYTES_MAX: usize = 64 * 1024;
+use crate::problem::Problem;
 
 /// The response to a node that authenticated by password when joining requires a token.
 const TOKEN_REQUIRED: &str = "a new node needs a token to join this cluster (join_requires_token); set raft.token in its \
@@ -39,10 +35,15 @@ pub fn handle_join_request(
         return;
     }
     // The receiving member may be the only one that the joining node is connected to.
-    let refusal =
-        rejection_reason(ctx, id, &member, token).map(|reason| (reason.to_string(), false));
-    if let Some((reason, is_running)) = refusal.or_else(|| name_conflict(ctx, gossip, id, &member))
-    {
+    let refusal = rejection_reason(ctx, id, &member, token)
+        .map(|reason| (reason.to_string(), false))
+        .or_else(|| name_conflict(ctx, gossip, id, &member))
+        .or_else(|| {
+            let is_in_use = |other| uses_recorded_addresses(gossip.recent(ctx, other));
+            let conflict = check_addresses(ctx.cluster, (id, &member), is_in_use).err()?;
+            Some((conflict.to_string(), false))
+        });
+    if let Some((reason, is_running)) = refusal {
         out.emit_event_once(ConsensusEvent::NameRefused { reason: reason.clone() });
         gossip.last_rejected_addr = Some(member.raft_addr);
         gossip.send(ctx, out, id, PeerMessage::JoinRefused { reason, is_running });
@@ -92,15 +93,7 @@ fn rejection_reason(
     token: Option<NodeKey>,
 ) -> Option<Problem> {
     // The size is checked first, because the other messages quote the node's name.
-    let json = serde_json::to_vec(member).unwrap_or_default();
-    let bytes = json.len();
-    if bytes > MEMBER_BYTES_MAX {
-        return Some(problem!(
-            "the description of a joining node is {bytes} bytes, but the limit is \
-             {MEMBER_BYTES_MAX}; shorten its name, addresses and tags"
-        ));
-    }
-    if let Err(why) = check_depth(&json) {
+    if let Err(why) = check_size(member) {
         return Some(why);
     }
     if ctx.cluster.removed.contains(&id) {

@@ -1,11 +1,15 @@
 //! This node's requests to give up its vote or update its member record, repeated until satisfied.
+use super::description::{Review, Verdict};
 use crate::cluster::Millis;
+use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::Member;
 use crate::cluster::state::command::{Command, Outcome};
 use crate::consensus::context::Context;
 use crate::consensus::io::{Outbox, Output};
+use crate::consensus::peers::gossip::Gossip;
 use crate::consensus::raft::Raft;
+use crate::problem::Problem;
 
 /// The interval in ms between repetitions of an unanswered request.
 const REPEAT_MS: Millis = 500;
@@ -26,6 +30,9 @@ pub struct Requests {
     ends_upgrade: bool,
     /// This node's record in the Raft log, as of the last check.
     logged: Option<LoggedMember>,
+    review: Review,
+    /// The reason why the cluster keeps this node's previous description.
+    refusal: Option<Problem>,
 }
 
 /// A cached summary of this node's record in the Raft log and of the cluster's key support. Every
@@ -72,6 +79,8 @@ pub enum Request {
     Put(Box<Command>),
     /// Announces this node's new address to all peers, because no arbiter is dialing it.
     Move(Box<Member>),
+    /// Stops the daemon, because its new name or Raft address cannot be recorded.
+    Halt(Problem),
 }
 
 impl Requests {
@@ -102,13 +111,26 @@ impl Requests {
         (self.member_proposed_at, self.logged) = (None, None);
     }
 
+    /// Returns the notice about a refused change of this node's description.
+    pub fn refusal(&self) -> Option<String> {
+        let why = self.refusal.as_ref()?;
+        Some(format!("the cluster keeps this member's previous addresses and tags: {why}"))
+    }
+
+    /// Adds the state of this node's record to its report.
+    pub fn annotate(&self, facts: &mut Facts) {
+        let is_outdated = self.logged.is_some_and(|logged| !logged.is_up_to_date);
+        FactAdditions::of_mut(facts).has_outdated_record = is_outdated;
+        facts.remarks.extend(self.refusal());
+    }
+
     /// Records that no member will be downgraded to a version without key support.
     pub fn end_upgrade(&mut self) {
         self.ends_upgrade = true;
     }
 
     /// Returns the request that is due now, if any.
-    pub fn repeat(&mut self, ctx: &Context, raft: &Raft) -> Option<Request> {
+    pub fn repeat(&mut self, ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<Request> {
         if !ctx.role.is_inside {
             return None;
         }
@@ -127,16 +149,43 @@ impl Requests {
         let left = self.is_leaving();
         let due = self.member_proposed_at.is_none_or(|at| ctx.now >= at + 2 * REPEAT_MS);
         let is_up_to_date = logged.is_up_to_date && (logged.left, logged.key) == (left, key);
-        (!is_up_to_date && due && (has_arbiter || logged.has_moved)).then(|| {
-            self.member_proposed_at = Some(ctx.now);
-            let wanted = Member { left, key, ..ctx.own.member.clone() };
-            match has_arbiter {
-                true => {
-                    Request::Put(Box::new(Command::SetMember { id: ctx.own.id, member: wanted }))
-                }
-                false => Request::Move(Box::new(wanted)),
+        if logged.is_up_to_date {
+            (self.review, self.refusal) = (Review::default(), None);
+        }
+        if !has_arbiter {
+            self.review = Review::default();
+        }
+        if is_up_to_date || !due || !(has_arbiter || logged.has_moved) {
+            return None;
+        }
+        let wanted = Member { left, key, ..ctx.own.member.clone() };
+        self.member_proposed_at = Some(ctx.now);
+        match has_arbiter {
+            true => self.update_record(ctx, gossip, wanted),
+            // The peers apply the checks of a join.
+            false => Some(Request::Move(Box::new(wanted))),
+        }
+    }
+
+    /// Returns the request that records as much of `wanted` as passes the checks. A node can keep
+    /// running under its previous record unless its name or Raft address has changed.
+    fn update_record(&mut self, ctx: &Context, gossip: &Gossip, wanted: Member) -> Option<Request> {
+        let (id, known) = (ctx.own.id, ctx.cluster.members.get(&ctx.own.id)?);
+        let put = |member| Request::Put(Box::new(Command::SetMember { id, member }));
+        self.refusal = match self.review.verdict(ctx, gossip) {
+            Verdict::Accepted => {
+                self.refusal = None;
+                return Some(put(wanted));
             }
-        })
+            Verdict::Undecided => None,
+            Verdict::Refused(why) => Some(why),
+        };
+        if (&known.name, &known.raft_addr) != (&wanted.name, &wanted.raft_addr) {
+            return self.refusal.take().map(Request::Halt);
+        }
+        let Member { version, left, key, .. } = wanted;
+        let kept = Member { version, left, key, ..known.clone() };
+        (kept != *known).then(|| put(kept))
     }
 
     fn key_to_publish(&mut self, ctx: &Context, logged: &LoggedMember) -> Option<NodeKey> {
@@ -171,11 +220,12 @@ mod tests {
 
     /// Returns the requests that are due at the given times.
     fn due(requests: &mut Requests, example: &Example, times: [Millis; 3]) -> [&'static str; 3] {
-        let raft = Raft::example(2);
-        times.map(|now| match requests.repeat(&example.at(now), &raft) {
+        let (raft, gossip) = (Raft::example(2), Gossip::new(1));
+        times.map(|now| match requests.repeat(&example.at(now), &raft, &gossip) {
             Some(Request::Leave) => "leave",
             Some(Request::Put(_)) => "put",
             Some(Request::Move(_)) => "move",
+            Some(Request::Halt(_)) => "halt",
             None => "",
         })
     }

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::service::Downtime;
-use crate::cluster::state::CopyId;
+use crate::cluster::state::{CopyId, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 use crate::consensus::io::{Outbox, Output};
+use crate::consensus::membership::description::name_owner;
 use crate::consensus::membership::founding::Traces;
 use crate::consensus::message::{Book, Greeting, PeerMessage};
 use crate::postgres::guc::sync_standby_names;
@@ -211,11 +212,26 @@ impl Gossip {
         !(older && is_recent && facts.raft_id == ctx.own.id)
     }
 
+    /// Returns true if another node reports under a member's name. Reports are looked up by name,
+    /// so such a report would replace that member's. A node that is not a member may use the name
+    /// of a disconnected member, which it is about to replace.
+    pub(crate) fn is_misnamed(&self, ctx: &Context, facts: &Facts) -> bool {
+        let (id, members) = (facts.raft_id, &ctx.cluster.members);
+        let is_running = |(other, member): (&RaftId, &Member)| {
+            member.name == facts.name && self.is_reachable(ctx, *other)
+        };
+        id != ctx.own.id
+            && match members.contains_key(&id) {
+                true => name_owner(ctx.cluster, id, &facts.name).is_some(),
+                false => members.iter().any(is_running),
+            }
+    }
+
     pub fn receive(&mut self, ctx: &Context, out: &mut Outbox, facts: Shared<Facts>) {
         // A node that has lost its state directory returns with a new ID, which makes the facts
         // under its old ID obsolete.
-        let (id, greetings) = (facts.raft_id, &self.greetings);
-        let is_over = |other: &RaftId| *other != id && !greetings.contains_key(other);
+        let (alive, greetings) = ([facts.raft_id, ctx.own.id], &self.greetings);
+        let is_over = |other: &RaftId| !alive.contains(other) && !greetings.contains_key(other);
         self.received.retain(|other, old| old.facts.name != facts.name || !is_over(other));
         self.received.insert(facts.raft_id, ReceivedFacts { facts, heard_at: ctx.now });
         out.push(Output::Changed);

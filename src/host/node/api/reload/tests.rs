@@ -43,6 +43,16 @@ async fn rejected_file_is_reported_until_a_reload_succeeds() {
     assert!(!has_failed(), "a deferred change is not a failure");
 }
 
+#[actix::test]
+async fn file_with_name_of_another_member_is_rejected() {
+    let node = FakeNode::new("  pg_ctl_timeout: 7\n");
+    edit(&node, "timeout: 7", "timeout: 8");
+    edit(&node, "name: n1", "name: n2");
+    let problem = reload(&node.context).await.expect_err("the name is in use");
+    assert!(problem.says("conflicts with the member n2"), "{problem}");
+    assert_eq!(node.context.settings().pg_ctl_timeout, Some(7));
+}
+
 /// The running server listens on the old port until it restarts.
 #[actix::test]
 async fn reload_applies_new_user_but_not_new_port() {

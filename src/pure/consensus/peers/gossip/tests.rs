@@ -132,6 +132,21 @@ fn node_returning_with_new_id_replaces_old_id() {
     assert_eq!(known, [3, 4, 5], "the other node with this name is still connected");
 }
 
+/// Node 1 is this node, 2 is connected, 3 is down, and 9 is not a member.
+#[test]
+fn report_under_name_of_another_member_is_ignored() {
+    let member = |id| (id, Member { name: format!("n{id}"), ..Member::default() });
+    let members = [1, 2, 3].map(member).into();
+    let example = Example::of(ClusterState { members, ..ClusterState::default() });
+    let ctx = example.at(1_000);
+    let gossip = Gossip::with_answers(&ctx, &[2]);
+    let is_ignored =
+        |id, name: &str| gossip.is_misnamed(&ctx, &Facts { name: name.into(), ..facts(id, 1) });
+    let names = ["n1", "n2", "n3", "unused"];
+    assert_eq!(names.map(|name| is_ignored(2, name)), [true, false, true, false]);
+    assert_eq!(names.map(|name| is_ignored(9, name)), [true, true, false, false]);
+}
+
 #[test]
 fn requested_facts_go_to_arbiter_and_other_facts_to_all() {
     let example = Example::of(ClusterState::default());
