@@ -63,8 +63,14 @@ impl LeaderSeen {
     }
 
     /// Returns true if the last lease ended while this member was restarting its crashed primary.
+    ///
+    /// A clean shutdown at an operator's request proves that the recovery has succeeded. The server
+    /// may have accepted writes between two reports.
     pub fn failed_to_recover(&self, cluster: &ClusterState, id: RaftId) -> bool {
-        self.recovering == Some((cluster.epoch, id)) || self.was_down(cluster, id)
+        let is_planned = |it: &Previous| it.clean && !it.cause.is_failure();
+        let was_failing =
+            self.recovering == Some((cluster.epoch, id)) || self.was_down(cluster, id);
+        was_failing && !self.previous(cluster).is_some_and(is_planned)
     }
 
     /// Returns true if `id` held the last lease and let it expire because its server was down.
@@ -212,8 +218,10 @@ impl LeaderSeen {
 mod tests {
     use super::*;
     use crate::cluster::facts::sql::SqlFacts;
-    use crate::cluster::state::{Lease, Member, Purpose};
+    use crate::cluster::state::command::Command;
+    use crate::cluster::state::{Lease, Member, Purpose, Status};
     use crate::consensus::context::Example;
+    use crate::consensus::election::ending::Ending;
     use crate::postgres::wal::lsn::Lsn;
     use crate::postgres::wal::timeline_history::Switch;
 
@@ -287,6 +295,30 @@ mod tests {
             (own.last.epoch, own.last.at.0, own.timeline)
         };
         assert_eq!((observed(false), observed(true)), ((4, 500, 3), (0, 0, 0)));
+    }
+
+    /// Promise P2.
+    #[test]
+    fn planned_clean_shutdown_proves_recovery() {
+        let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
+        let members = [(2, Member::default())].into();
+        let cluster = ClusterState { lease, members, epoch: 4, ..ClusterState::default() };
+        let has_failed = |cause: Cause, is_clean: bool| {
+            let shutdown = is_clean.then_some(Status { optime: Lsn(500), timeline: 3 });
+            let (epoch, reason) = (4, cause.release_reason(""));
+            let release = Command::Release {
+                epoch,
+                reason,
+                shutdown,
+                hand_over_to: None,
+                carried_out: false,
+            };
+            let mut own = LeaderSeen { recovering: Some((4, 2)), ..LeaderSeen::default() };
+            own.record_ending(Ending::of(&cluster, &release.into()).map(|it| it.previous()));
+            own.failed_to_recover(&cluster, 2)
+        };
+        assert!(!has_failed(Cause::DaemonStopped, true));
+        assert!(has_failed(Cause::DaemonStopped, false) && has_failed(Cause::StartFailed, true));
     }
 
     #[test]
