@@ -80,7 +80,7 @@ pub enum Activity {
 }
 
 /// Tracks how long recovery has failed to obtain more WAL.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Stall {
     /// The replay position, and the time at which it was first observed.
     position: Option<(Lsn, Millis)>,

@@ -20,6 +20,7 @@ use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::stack::Frame;
 use surus_pure::machine::{Flow, Machine};
 use surus_pure::node::archive_bypass::ArchiveBypass;
+use surus_pure::node::catch_up::Stall;
 use surus_pure::node::cutover_role::acts_as;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
 use surus_pure::node::repair::Repairs;
@@ -56,6 +57,8 @@ pub struct Work {
     pub(crate) promotes_again: bool,
     /// The length in ms of the timeout of the state that started the operation.
     pub(crate) timeout_ms: Millis,
+    /// The time for which a new replica has obtained no WAL.
+    pub(crate) stall: Stall,
     /// What is being run, or `None` while a child flow runs.
     pub(crate) unit: Option<WorkUnit>,
 }
@@ -135,6 +138,8 @@ pub struct Daemon {
     pub(crate) repairs: Repairs,
     /// The bypass of a hanging restore_command.
     pub(crate) archive_bypass: ArchiveBypass,
+    /// The ID of the copy that was found unable to catch up, until it is examined.
+    pub(crate) stranded_copy: Option<u64>,
     pub(crate) pooler: Driver,
     pub(crate) pooler_facts: PoolerFacts,
     pub(crate) confirmations: Confirmations,
@@ -171,6 +176,7 @@ impl Daemon {
             restarts: Restarts::default(),
             repairs: Repairs::default(),
             archive_bypass: ArchiveBypass::default(),
+            stranded_copy: None,
             pooler: Driver::default(),
             pooler_facts: PoolerFacts::default(),
             confirmations: Confirmations::default(),

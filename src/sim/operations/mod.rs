@@ -176,7 +176,7 @@ fn poll_operation(world: &mut World, at: usize, work: &mut Work, operation: Oper
         }
         Operation::CopyCluster { source, .. } => replica::copy(world, at, work, source.as_ref()),
         Operation::VerifyCopy { .. } => replica::verify_copy(host, ctx),
-        Operation::WatchReplay => replica::watch_replay(host, ctx),
+        Operation::WatchReplay => replica::await_replay(world, at, work),
         Operation::ExamineCopy => replica::examine_copy(world, at),
         Operation::CheckDivergence { source } => rewind::check_divergence(world, at, &source),
         Operation::Rewind { source } => pg_rewind::rewind(world, at, work, &source),

@@ -1,5 +1,6 @@
 //! The operations that build a replica: `CheckMethod`, `CopyCluster`, `VerifyCopy`, `WatchReplay`
 //! and `ExamineCopy`.
+use crate::driver::facts;
 use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
@@ -8,6 +9,7 @@ use crate::model::host::Host;
 use crate::model::remote_site::REMOTE;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::replication::{copy_of, needs_more_wal, node_of, responding_source};
+use surus_pure::node::catch_up::{Activity, divergence_from, patience_ms};
 use surus_pure::node::repair::FailedCopy;
 use surus_pure::operation::{BUILT_IN_DELTA, Report, Source};
 
@@ -115,14 +117,52 @@ pub fn watch_replay(host: &Host, ctx: &Context) -> Progress {
     }
 }
 
+/// Like [`watch_replay`], but fails once a stalled copy proves to have diverged from its upstream.
+pub(super) fn await_replay(world: &mut World, at: usize, work: &mut Work) -> Progress {
+    let progress = watch_replay(&world.hosts[at], &world.ctx);
+    let found = matches!(progress, Again(_)).then(|| stalled_by_divergence(world, at, work));
+    let Some(reason) = found.flatten() else { return progress };
+    let host = &mut world.hosts[at];
+    let copy = host.postgres.cluster().map(|cluster| cluster.copy);
+    host.daemon.iter_mut().for_each(|daemon| daemon.stranded_copy = copy);
+    Progress::failed(&format!("the new replica cannot catch up: {reason}"))
+}
+
+/// Observes the replay of a new replica. Returns the reason why it can never follow its upstream,
+/// once the stall has lasted as long as a short copy is given.
+fn stalled_by_divergence(world: &World, at: usize, work: &mut Work) -> Option<String> {
+    let host = &world.hosts[at];
+    let (server, sql) = (host.postgres.server.as_ref()?, facts::sql(host, &world.ctx)?);
+    let is_held = server.recovery.blocker().is_some() || world.ctx.now < host.replay_delayed_until;
+    let activity = if is_held { Activity::Other } else { Activity::Waiting };
+    if work.stall.observe(host.local(&world.ctx), sql.replay_lsn, activity) < patience_ms(0) {
+        return None;
+    }
+    let from = server.upstream.filter(|from| *from != at)?;
+    let accepts_writes = match from {
+        REMOTE => world.remote.is_available().then_some(world.remote.writable),
+        _ => {
+            let upstream = &world.hosts[from].postgres;
+            (upstream.responds() && world.network.reaches(at, from)).then(|| upstream.is_writable())
+        }
+    }?;
+    let (ours, theirs) = (host.postgres.cluster()?, copy_of(world, from)?);
+    let history = ours.wal.history();
+    divergence_from((&theirs.lineage(), accepts_writes), &sql, Some(&history))
+        .filter(|_| ours.system_identifier == theirs.system_identifier)
+}
+
 pub fn examine_copy(world: &mut World, at: usize) -> Progress {
     let lacks_wal = needs_more_wal(world, at);
     let host = &mut world.hosts[at];
+    let stranded = host.daemon.as_mut().and_then(|daemon| daemon.stranded_copy.take());
+    let is_stranded = host.postgres.cluster().is_some_and(|cluster| Some(cluster.copy) == stranded);
     let is_complete =
         host.postgres.cluster().is_some() && host.holds_known_cluster() != Some(false);
     let (runs, is_primary) = (host.postgres.runs(), host.postgres.runs_as_primary());
     let has_read = !runs && std::mem::take(&mut host.postgres.has_read);
     let copy = match () {
+        () if is_stranded => FailedCopy::Stranded,
         () if !is_complete => FailedCopy::Invalid,
         () if runs => FailedCopy::Running { is_primary, awaits_wal: lacks_wal },
         () if lacks_wal => FailedCopy::Stranded,
