@@ -135,7 +135,10 @@ pub(super) async fn timeline_collision(
     if follows {
         return other_site::collision(context, server, (source, lineage)).await;
     }
-    let other = other_timeline(context, server, source).await?;
+    let mut other = other_timeline(context, server, source).await?;
+    if other.is_none() {
+        other = other_site::former_collision(context, server, (source, lineage)).await?;
+    }
     if other.is_some() {
         return Ok(other);
     }

@@ -12,7 +12,9 @@ use crate::postgres::wal::{RECORD_BYTES, Wal};
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
-use surus_pure::cluster::standby::repair::{is_source, is_under_repair};
+use surus_pure::cluster::standby::repair::{
+    is_source, is_under_repair, may_be_timeline_of_other_site,
+};
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
 use surus_pure::operation::{Report, Source};
@@ -116,6 +118,9 @@ pub(super) fn conflicting_history(
     );
     if other.is_some() {
         return other;
+    }
+    if may_be_timeline_of_other_site(cluster, &way) && has_other_wal(ours, &copy_of(world, from)?) {
+        return Some("the WAL differs".into());
     }
     let shown = sql(source, &world.ctx);
     let is_other = shown.is_some_and(|sql| sql.writes_on(theirs.timeline));

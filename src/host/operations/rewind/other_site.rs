@@ -1,4 +1,4 @@
-//! The parts of a comparison that apply only in a standby cluster.
+//! The parts of a comparison that apply only in a current or former standby cluster.
 //!
 //! Two sites assign timeline IDs independently. If both are promoted at the same LSN, even their
 //! history files are equal, and only the WAL shows that they have diverged.
@@ -7,8 +7,11 @@ use std::time::{Duration, Instant};
 
 use crate::node::{NodeContext, remote_choice, source};
 use crate::postgres::Server;
-use surus_pure::cluster::standby::repair::{is_source, is_under_repair};
+use surus_pure::cluster::standby::repair::{
+    is_source, is_under_repair, may_be_timeline_of_other_site,
+};
 use surus_pure::operation::{Report, Source};
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::{Lineage, timeline_collision};
 use surus_pure::problem::{Problem, problem};
 
@@ -59,15 +62,35 @@ pub(super) fn undecided(context: &NodeContext, member: &str) -> Result<Report, P
     }
 }
 
+/// Returns the local timeline and the end of its WAL.
+async fn local_position(context: &NodeContext, server: &Server) -> Result<(u32, Lsn), Problem> {
+    // The control file of a running standby dates from its last restartpoint.
+    let running = context.seen.borrow().server.sql.as_ref().map(|it| (it.timeline, it.replay_lsn));
+    Ok(server.control().await?.position().max(running.unwrap_or_default()))
+}
+
+/// Like [`collision`], after the promotion of a standby cluster. This node may have received a
+/// timeline from the other site that the promoted leader never saw.
+pub(super) async fn former_collision(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    (source, lineage): (&Source, &Lineage),
+) -> Result<Option<String>, Problem> {
+    let (timeline, _) = local_position(context, server).await?;
+    let history = server.own_history(timeline)?.unwrap_or_default();
+    if !may_be_timeline_of_other_site(&context.view().cluster, &history) {
+        return Ok(None);
+    }
+    collision(context, server, (source, lineage)).await
+}
+
 /// Describes how the local timeline differs from the source's timeline with the same ID.
 pub(super) async fn collision(
     context: &Rc<NodeContext>,
     server: &Server,
     (source, lineage): (&Source, &Lineage),
 ) -> Result<Option<String>, Problem> {
-    // The control file of a running standby dates from its last restartpoint.
-    let running = context.seen.borrow().server.sql.as_ref().map(|it| (it.timeline, it.replay_lsn));
-    let (timeline, end) = server.control().await?.position().max(running.unwrap_or_default());
+    let (timeline, end) = local_position(context, server).await?;
     let found = timeline_collision(timeline, server.own_history(timeline)?.as_deref(), lineage);
     if found.is_some() {
         return Ok(found);

@@ -7,6 +7,7 @@ use super::remote::{RemoteRelation, is_behind_remote};
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{ClusterState, Status};
+use crate::postgres::wal::timeline_history::Switch;
 
 /// Returns true while the data of this standby leader is being rewound or replaced.
 pub fn is_under_repair(leader: &Facts) -> bool {
@@ -22,6 +23,13 @@ pub fn is_source(member: &Facts, leader: &Facts) -> bool {
     let leads = leader.phase == Phase::LeadingStandby && remote.is_some() && follows;
     let streams = member.sql.as_ref().is_some_and(|sql| sql.streams_on(sql.timeline));
     (leads || leader.is_writable()) && (member.name == leader.name || streams)
+}
+
+/// Returns true if the other site of a former standby cluster may have a timeline with the same ID
+/// and the same `history`, so that only the WAL distinguishes the two. That requires a parent
+/// timeline from before this cluster's promotion.
+pub fn may_be_timeline_of_other_site(cluster: &ClusterState, history: &[Switch]) -> bool {
+    history.last().is_some_and(|parent| parent.timeline < cluster.binds_from)
 }
 
 impl ClusterState {
@@ -54,6 +62,19 @@ mod tests {
             SqlFacts { in_recovery: true, timeline: 2, replication_state, ..Default::default() };
         let remote = Some(Box::new(RemoteFacts::of_primary("771", 2)));
         Facts { name: name.into(), phase, sql: Some(sql), remote, ..Facts::default() }
+    }
+
+    #[test]
+    fn only_timeline_that_leaves_shared_history_may_belong_to_other_site() {
+        let may_be = |binds_from, parents: &[u32]| {
+            let switch = |timeline: &u32| Switch { timeline: *timeline, at: Default::default() };
+            let history: Vec<Switch> = parents.iter().map(switch).collect();
+            let cluster = ClusterState { binds_from, ..ClusterState::default() };
+            may_be_timeline_of_other_site(&cluster, &history)
+        };
+        assert!(may_be(2, &[1]) && may_be(4, &[1, 2]));
+        assert!(!may_be(2, &[]) && !may_be(2, &[1, 2]));
+        assert!(!may_be(0, &[1]), "the cluster never was a standby cluster");
     }
 
     #[test]
