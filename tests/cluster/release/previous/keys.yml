@@ -8,11 +8,13 @@ bootstrap.dcs.max_timelines_history: 5
 bootstrap.dcs.maximum_lag_on_failover: 1048576
 bootstrap.dcs.maximum_lag_on_syncnode: -1
 bootstrap.dcs.member_slots_ttl: "30min"
+bootstrap.dcs.peer_cluster: {"host": "10.1.0.1", "port": 5432}
 bootstrap.dcs.pooler_drain_timeout: 2
 bootstrap.dcs.pooler_hold_max: 30
 bootstrap.dcs.primary_race_backoff: 1
 bootstrap.dcs.primary_start_timeout: 300
 bootstrap.dcs.primary_stop_timeout: 30
+bootstrap.dcs.primary_suspend_timeout: 60
 bootstrap.dcs.retry_timeout: 2
 bootstrap.dcs.slots: {"kept": {"type": "physical", "cluster_type": "primary"}}
 bootstrap.dcs.standby_cluster: {"host": "10.1.0.1", "port": 5432, "primary_slot_name": "b", "restore_command": "cp /archive/%f %p", "recovery_min_apply_delay": "1s"}
@@ -50,6 +52,7 @@ postgresql.authentication.rewind: {"username": "rewinder", "password": "secret"}
 postgresql.authentication.superuser.sslmode: "prefer"
 postgresql.basebackup: [{"checkpoint": "fast"}, {"max-rate": "100M"}]
 postgresql.before_stop: "/bin/true"
+postgresql.callbacks.on_cutover: "/bin/true"
 postgresql.callbacks.on_reload: "/bin/true"
 postgresql.callbacks.on_restart: "/bin/true"
 postgresql.callbacks.on_role_change: "/bin/true"
@@ -59,6 +62,7 @@ postgresql.config_dir: "NODE_DIR"
 postgresql.create_replica_method: ["basebackup"]
 postgresql.create_replica_methods: ["basebackup"]
 postgresql.custom_conf: "/dev/null"
+postgresql.cutover_task_timeout: 3600
 postgresql.database: "postgres"
 postgresql.delta: {"jobs": 2, "max-rate": "100M"}
 postgresql.parameters.work_mem: "8MB"
@@ -74,9 +78,11 @@ postgresql.use_pg_rewind: true
 postgresql.use_slots: false
 postgresql.use_unix_socket: true
 raft.bind_addr: "0.0.0.0:2380"
+raft.dynamic_address: true
 raft.min_timeout: 0.4
 raft.partner_addrs: ["10.0.0.2:2380", "10.0.0.3:2380"]
 raft.password: "word"
+raft.require_all_partners: true
 raft.self_addr: "10.0.0.1:2380"
 raft.voters_max: 3
 restapi.allowlist: ["10.0.0.0/24"]
@@ -86,6 +92,8 @@ restapi.connect_address: "10.0.0.1:8008"
 restapi.http_extra_headers: {"X-Site": "a"}
 restapi.listen: "0.0.0.0:8008"
 restapi.server_tokens: "minimal"
+restore.args: "--target={target}"
+restore.check: "/bin/true"
 site: "dc1"
 tags.clonefrom: true
 tags.failover_priority: 2
