@@ -70,4 +70,23 @@ async fn copied_slot_misses_no_changes_with_long_transactions() {
     two.promote(LONG).await.expect("promoted");
     sql(&two, "INSERT INTO t SELECT generate_series(4, 6)").await;
     assert_eq!(consume(&two).await, 6);
+    let outdated = two.advance_logical_slot("cdc", "postgres", end).await;
+    assert_eq!(outdated, Ok(()), "the consumer has moved the slot further");
+}
+
+/// The creation waits for an open transaction. The backend would keep the slot in use until then.
+#[tokio::test]
+async fn abandoned_statement_releases_its_slot() {
+    let Some(mut fixture) = Fixture::new() else { return };
+    let one = fixture.primary("one").await;
+    one.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
+    one.start(&decoding(&one, None), LONG, Ready::ReadWrite).await.expect("start");
+    let open = session(&one).await;
+    open.run("BEGIN; SELECT txid_current()").await.expect("begun");
+    let of = Decoding { database: "postgres".into(), plugin: "test_decoding".into() };
+    tokio::select! {
+        created = one.create_logical_slot("cdc", &of) => panic!("{created:?}"),
+        _ = facts_when(&one, |facts| facts.slots.len() == 1) => {}
+    }
+    facts_when(&one, |facts| facts.slots.is_empty()).await;
 }

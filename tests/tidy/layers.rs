@@ -2,7 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::assert_none;
-use super::source::{Modules, is_within, modules, parse};
+use super::source::{Modules, Source, is_within, modules, parse};
 
 /// Each row lists what a module may import from its siblings: a whole sibling, or one path in it.
 /// The most specific row applies, and a module without a row may import no sibling.
@@ -53,6 +53,7 @@ const PURE: Rows = &[
     ("node/requests", "flow"),
     ("node/running_flows", "flow machine operation"),
     ("node/status", "flow postgres cluster"),
+    ("node/tenure", "flow"),
     ("node/wipe_check", "cluster config operation view"),
     ("flow", "chart machine operation node postgres cluster random"),
     ("flow/replica_build", "chart machine operation node postgres cluster config random"),
@@ -296,6 +297,19 @@ fn restricted_names_stay_in_their_modules() {
             users.filter(move |(module, _)| !allowed.split(' ').any(|it| is_within(module, it)));
         others.map(move |(module, _)| format!("{module} must not use `{name}`: {reason}"))
     }));
+}
+
+/// Spawned work outlives a change of role unless it runs in `task::during`.
+#[test]
+fn only_listed_modules_spawn_work() {
+    let allowed = "api/requests ha_loop ha_loop/rollout health/monitor health/monitor/held_wal \
+                   health/monitor/postmaster standby/restore_command";
+    let spawns = |it: &Source| ["actix::spawn", "tokio::spawn"].iter().any(|n| it.names.contains(*n));
+    let modules = modules();
+    let spawning = modules.iter().filter(|(_, source)| spawns(source));
+    let spawning = spawning.filter_map(|(path, _)| path.strip_prefix("host/node/"));
+    let unlisted = spawning.filter(|path| !allowed.split(' ').any(|it| it == *path));
+    assert_none(unlisted.map(|path| format!("host/node/{path} must not spawn work; add a `Task`")));
 }
 
 /// No other test would notice a task that is never started.

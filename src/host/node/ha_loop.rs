@@ -24,6 +24,7 @@ use crate::node::maintenance::patroni_dynamic_json;
 use crate::node::provision::preflight;
 use crate::node::slots::{logical, physical, synchronized};
 use crate::node::standby::paused_replay;
+use crate::node::task::{Scope, during};
 use crate::node::{NodeContext, takeover, watchdog};
 use crate::operations::guard;
 use crate::os::{clock, pulse};
@@ -140,7 +141,8 @@ async fn run_housekeeping(context: &Rc<NodeContext>) {
 }
 
 /// Applies the cluster's configuration to the server. These steps must run in this order and with
-/// one configuration. Other periodic work belongs in a [`crate::node::task::Task`].
+/// one configuration. Other periodic work belongs in a [`crate::node::task::Task`]. The steps that
+/// write configuration files need no scope, because older files never replace newer ones.
 async fn maintain_server(context: &Rc<NodeContext>) {
     save_for_patroni(context).await;
     follow_configuration(context).await;
@@ -148,8 +150,8 @@ async fn maintain_server(context: &Rc<NodeContext>) {
     // This must run first. Dropping a slot that is still listed in synchronized_standby_slots would
     // block every consumer.
     synchronized::update_awaited_slots(context).await;
-    physical::maintain_slots(context).await;
-    paused_replay::check_paused_replay(context).await;
+    during(context, Scope::Epoch, physical::maintain_slots(context)).await;
+    during(context, Scope::Epoch, paused_replay::check_paused_replay(context)).await;
     context.seen.borrow().housekeeping.notify_waiters();
     takeover::import_history(context).await;
 }
@@ -261,18 +263,26 @@ fn run_scheduled_restart(context: &Rc<NodeContext>) {
     context.wake.poll.notify_one();
 }
 
-/// Runs a scheduled restart, or drops it if PostgreSQL would not come back.
+/// Runs a scheduled restart, or drops it if PostgreSQL would not come back or the role changes.
 async fn check_and_restart(
     context: Rc<NodeContext>,
     schedule: serde_json::Value,
     timeout_ms: Option<u64>,
 ) {
-    let Err(problem) = preflight::for_running(&context, Action::Restart).await.result() else {
-        return request_restart(&context, timeout_ms);
+    let checked = during(&context, Scope::Role, preflight::for_running(&context, Action::Restart));
+    let why = match checked.await.map(|checked| checked.result()) {
+        Some(Ok(())) => return request_restart(&context, timeout_ms),
+        Some(Err(problem)) => {
+            tracing::error!(%schedule, "dropping the scheduled restart: {problem}");
+            "failed its preflight check (see `surus ctl doctor`)"
+        }
+        None => {
+            let why = "became due during a stop or a change of role";
+            tracing::warn!(%schedule, "the scheduled restart {why}; dropping it");
+            why
+        }
     };
-    tracing::error!(%schedule, "dropping the scheduled restart: {problem}");
     let at = schedule["schedule"].as_str().unwrap_or_default();
-    let why = "failed its preflight check (see `surus ctl doctor`)";
     context.seen.borrow_mut().remarks.record_dropped("restart", at, why, clock::now());
     context.wake.poll.notify_one();
 }

@@ -19,5 +19,6 @@ pub mod situation;
 pub mod slots;
 pub mod stale_connection;
 pub mod status;
+pub mod tenure;
 pub mod torn_record;
 pub mod wipe_check;

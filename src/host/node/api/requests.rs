@@ -15,6 +15,7 @@ use crate::node::config_files;
 use crate::node::diagnostics::host;
 use crate::node::health::remote_monitor;
 use crate::node::provision::preflight;
+use crate::node::task::{Scope, during};
 use crate::os::clock;
 use crate::rest::backend::Proposal;
 use crate::rest::handle::{Request, propose_wait_ms};
@@ -202,11 +203,17 @@ async fn check_and_restart(
     timeout_ms: Option<u64>,
     reply: oneshot::Sender<Result<(), Problem>>,
 ) {
-    if busy(&context).is_none()
-        && let Err(why) = preflight::for_running(&context, Action::Restart).await.result()
-    {
-        reply.send(Err(problem!("restart refused, PostgreSQL is still running: {why}"))).ok();
-        return;
+    if busy(&context).is_none() {
+        let check = preflight::for_running(&context, Action::Restart);
+        let refusal = match during(&context, Scope::Role, check).await.map(|it| it.result()) {
+            Some(Ok(())) => None,
+            Some(Err(why)) => Some(problem!("restart refused, PostgreSQL is still running: {why}")),
+            None => Some("restart refused: this member is stopping or changing its role".into()),
+        };
+        if let Some(refusal) = refusal {
+            reply.send(Err(refusal)).ok();
+            return;
+        }
     }
     restart(&context, timeout_ms, reply);
 }

@@ -2,7 +2,7 @@
 use std::rc::Rc;
 
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::recovery::timelines::name;
@@ -26,6 +26,8 @@ pub(crate) struct HistoryArchiver {
 }
 
 impl Task for HistoryArchiver {
+    const SCOPE: Scope = Scope::Primary;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::AfterHousekeeping
     }
@@ -36,6 +38,13 @@ impl Task for HistoryArchiver {
             self.record_outcome(context, outcome);
         }
         Ok(())
+    }
+
+    fn withdraw(&mut self, context: &NodeContext) {
+        // A late renewal or an unanswered poll does not end the role.
+        if context.view().cluster.leader() != Some(&context.config().name) {
+            context.seen.borrow_mut().server.failures.history_not_archived = None;
+        }
     }
 }
 
@@ -50,14 +59,8 @@ async fn archive_missing(
 
 impl HistoryArchiver {
     fn is_due(&mut self, context: &NodeContext) -> bool {
-        let mut seen = context.seen.borrow_mut();
-        if !context.view().lease.held {
-            seen.server.failures.history_not_archived = None;
-            return false;
-        }
-        let Some(sql) = seen.server.sql.as_ref().filter(|sql| !sql.in_recovery) else {
-            return false;
-        };
+        let seen = context.seen.borrow();
+        let Some(sql) = &seen.server.sql else { return false };
         let of = (sql.timeline, sql.postmaster_start_time.clone());
         if self.of != of {
             *self = HistoryArchiver { of, ..HistoryArchiver::default() };
@@ -116,6 +119,7 @@ fn names(timelines: &[u32]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::task::run_once;
     use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::sql::SqlFacts;
 
@@ -123,16 +127,16 @@ mod tests {
     #[actix::test]
     async fn leader_archives_history_files_after_each_promotion() {
         let (node, mut task) = (FakeNode::new(""), HistoryArchiver::default());
-        let mut is_due = |timeline: u32, in_recovery: bool| {
+        let mut is_due = async |timeline: u32, in_recovery: bool| {
             node.set_sql_facts(SqlFacts { timeline, in_recovery, ..SqlFacts::default() });
-            let is_due = task.is_due(&node.context);
-            task.record_outcome(&node.context, Ok(HistoryArchiving::Whole));
-            is_due
+            let before = (task.of.clone(), task.not_before);
+            run_once(&mut task, &node.context).await;
+            task.not_before > 0 && (task.of.clone(), task.not_before) != before
         };
-        assert!(!is_due(2, false), "the node is not the leader");
+        assert!(!is_due(2, false).await, "the node is not the leader");
         node.lease(1);
-        assert!(!is_due(1, false) && !is_due(2, true));
-        assert!(is_due(2, false) && !is_due(2, false) && is_due(3, false));
+        assert!(!is_due(1, false).await && !is_due(2, true).await);
+        assert!(is_due(2, false).await && !is_due(2, false).await && is_due(3, false).await);
     }
 
     /// A file named with the decimal number would belong to a different timeline.

@@ -3,7 +3,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task, during};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -201,6 +201,8 @@ pub(crate) struct RetainedWal {
 }
 
 impl Task for RetainedWal {
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::AfterHousekeeping
     }
@@ -222,21 +224,21 @@ impl RetainedWal {
             return Ok(());
         }
         let archiving = archive(context, server).await;
-        let refused_max = match archiving {
+        // A standby's archiver does not call archive_library.
+        let (scope, refused_max) = match archiving {
             Archiving::Off => return Ok(()),
-            Archiving::Library if !leads(context) => {
-                return Err(problem!(
-                    "archive_library will archive the files in {} once this member is the leader; \
-                 alternatively, copy them to the archive and remove them from that directory",
-                    server.wal().unarchived_dir().display()
-                ));
-            }
             Archiving::Library if clock::now() < self.library_at => return Ok(()),
-            Archiving::Library => Duration::ZERO,
-            _ => REJECTED_FILES_TIMEOUT,
+            Archiving::Library => (Scope::Primary, Duration::ZERO),
+            _ => (Scope::Always, REJECTED_FILES_TIMEOUT),
         };
-        let outcome =
-            server.archive_preserved(&archiving, refused_max, &mut self.refused_last).await?;
+        let attempt = server.archive_preserved(&archiving, refused_max, &mut self.refused_last);
+        let outcome = during(context, scope, attempt).await.ok_or_else(|| {
+            problem!(
+                "archive_library will archive the files in {} once this member is the leader; \
+                 alternatively, copy them to the archive and remove them from that directory",
+                server.wal().unarchived_dir().display()
+            )
+        })??;
         if archiving == Archiving::Library && !outcome.left.is_empty() {
             self.library_at = clock::now() + LIBRARY_BACKOFF_MS;
         }
@@ -252,12 +254,6 @@ impl RetainedWal {
             )),
         }
     }
-}
-
-/// Returns true if PostgreSQL's own archiver is active. A standby leaves archiving to the leader.
-fn leads(context: &NodeContext) -> bool {
-    let seen = context.seen.borrow();
-    context.view().lease.held && seen.server.sql.as_ref().is_some_and(|sql| !sql.in_recovery)
 }
 
 #[cfg(test)]

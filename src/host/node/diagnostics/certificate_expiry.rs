@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::node::NodeContext;
 use crate::node::diagnostics::certificate_files;
 use crate::node::state::expiry_warnings::ExpiryWarnings;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
 use surus_pure::config::Config;
 use surus_pure::patroni::metrics::certificates;
@@ -32,6 +32,7 @@ pub(crate) struct LastRead {
 }
 
 impl Task for CertificateExpiry {
+    const SCOPE: Scope = Scope::Always;
     const RUNS_AT_START: bool = true;
 
     fn schedule(&self, context: &NodeContext) -> Schedule {

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use crate::guard::suspension::{take_episodes, totals, wall_time};
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::operations::propose::propose;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::patroni::why::milestones::{has_event, note_guard};
@@ -26,6 +26,7 @@ pub(crate) struct GuardReport {
 }
 
 impl Task for GuardReport {
+    const SCOPE: Scope = Scope::Always;
     const RUNS_AT_START: bool = true;
 
     fn schedule(&self, _: &NodeContext) -> Schedule {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::standby::streaming_check::streams;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::operations::propose::propose;
 use crate::os::clock;
 use surus_pure::patroni::why::milestones::note_rejoin;
@@ -16,6 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) struct RejoinNote;
 
 impl Task for RejoinNote {
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(INTERVAL)
     }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use surus_pure::patroni::admin::pause::second_primaries;
 use surus_pure::problem::Problem;
 
@@ -13,6 +13,8 @@ pub(crate) struct SecondPrimaries {
 }
 
 impl Task for SecondPrimaries {
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, context: &NodeContext) -> Schedule {
         Schedule::every_loop_wait(context)
     }

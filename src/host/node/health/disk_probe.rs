@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use crate::node::NodeContext;
 use crate::node::health::detector::{Detector, REPEAT};
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::external_dirs::DISK_PROBE;
@@ -30,6 +30,8 @@ pub(crate) struct DiskProbe {
 }
 
 impl Task for DiskProbe {
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, context: &NodeContext) -> Schedule {
         match self.detector.has_symptom() {
             true => Schedule::Every(REPEAT),

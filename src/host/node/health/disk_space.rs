@@ -9,7 +9,7 @@ use rustix::fs::statvfs;
 
 use crate::node::NodeContext;
 use crate::node::state::local::FreeSpaceHistory;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::fs::Files;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -34,6 +34,8 @@ pub(crate) struct FreeSpace {
 }
 
 impl Task for FreeSpace {
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(self.interval.unwrap_or(CHECK_INTERVAL))
     }

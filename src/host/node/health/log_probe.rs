@@ -10,7 +10,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use crate::node::NodeContext;
 use crate::node::health::activity::{Activity, was_blocked};
 use crate::node::health::detector::{Detector, REPEAT};
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::procfs::{self, blocking};
 use surus_pure::cluster::failover::health::Symptom;
 use surus_pure::problem::Problem;
@@ -24,6 +24,8 @@ pub(crate) struct LogProbe {
 }
 
 impl Task for LogProbe {
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(REPEAT)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::health::detector::{Detector, REPEAT, with_conditions};
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
 use surus_pure::cluster::failover::health::Symptom;
@@ -30,6 +30,8 @@ pub(crate) struct LoginProbe {
 }
 
 impl Task for LoginProbe {
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(REPEAT)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::remote_choice::choose;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use surus_pure::cluster::facts::{Facts, Phase, RemoteFacts};
 use surus_pure::cluster::standby::peer::demotion_command;
 use surus_pure::config::StandbyCluster;
@@ -26,6 +26,7 @@ pub(crate) struct PeerMonitor {
 }
 
 impl Task for PeerMonitor {
+    const SCOPE: Scope = Scope::Always;
     const RUNS_AT_START: bool = true;
 
     fn schedule(&self, _: &NodeContext) -> Schedule {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::node::NodeContext;
 use crate::node::health::activity::{Activity, was_blocked};
 use crate::node::health::detector::{Detector, STEP};
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::postgres::Server;
 use crate::postgres::client::probe::wait_for_response;
 use surus_pure::cluster::failover::health::Symptom;
@@ -22,6 +22,8 @@ pub(crate) struct PostmasterProbe {
 }
 
 impl Task for PostmasterProbe {
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, context: &NodeContext) -> Schedule {
         Schedule::Every(INTERVAL.min(Duration::from_millis(context.dynamic().ttl_ms)))
     }

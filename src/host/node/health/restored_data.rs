@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::size::exact_bytes_in;
@@ -22,6 +22,8 @@ pub(crate) struct SuppliedData {
 }
 
 impl Task for SuppliedData {
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         match self.bytes {
             // The size must be stable for the whole interval.

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use crate::node::NodeContext;
 use crate::node::health::detector::{Detector, REPEAT};
 use crate::node::health::disk_probe::writer::{Writer, is_fault_of_disk};
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use surus_pure::cluster::failover::health::Symptom;
@@ -25,6 +25,8 @@ pub(crate) struct TablespaceProbe {
 }
 
 impl Task for TablespaceProbe {
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(REPEAT * if self.detector.has_symptom() { 1 } else { RELAXED_INTERVAL })
     }

@@ -11,7 +11,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 use crate::config::bin_dir::bin_dir_of;
 use crate::node::state::context::NodeContext;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task, during};
 use crate::operations::cutover::directories::arrange;
 use crate::operations::propose::propose_entry;
 use crate::postgres::Server;
@@ -30,6 +30,9 @@ pub(crate) struct CutoverDuties {
 }
 
 impl Task for CutoverDuties {
+    // Every member deletes its previous data. The duties of the primary have their own scope.
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(Duration::from_secs(1))
     }
@@ -42,36 +45,38 @@ impl Task for CutoverDuties {
             self.cleaned = record.id;
         }
         let failed = |problem: Problem| Step::Failed { problem: problem.into() };
-        let change = match &record.job {
-            _ if !context.leads_current_data() => return Ok(()),
+        let step = match &record.job {
+            _ if !context.has_current_data() => None,
             Job::Upgrade(job) if record.stage == Stage::Preparing => {
-                let staged = stage(context, record, job).await;
-                Change::new(record.version, staged.unwrap_or_else(failed))
+                stage(context, record, job).await.unwrap_or_else(|problem| Some(failed(problem)))
             }
             Job::Restore(job) if record.stage == Stage::Archiving => {
-                let archived = archive(&context.server()?, job).await;
-                let archived = archived.context("could not archive the current WAL segment");
-                Change::new(record.version, archived.map_or_else(failed, |()| Step::Archived))
+                let archived = during(context, Scope::Primary, archive(&context.server()?, job)).await;
+                let archived = archived.map(|it| it.context("could not archive the current WAL segment"));
+                archived.map(|archived| archived.map_or_else(failed, |()| Step::Archived))
             }
-            _ => return Ok(()),
+            _ => None,
         };
+        let Some(change) = step.map(|step| Change::new(record.version, step)) else { return Ok(()) };
         // If the record has changed, the next round acts on the new version.
         propose_entry(context, LogEntry::Cutover(change)).await.ok();
         Ok(())
     }
 }
 
-/// Initializes the data directory of the new major version, and checks it with pg_upgrade.
-async fn stage(context: &NodeContext, record: &Cutover, job: &Upgrade) -> Result<Step, Problem> {
+/// Initializes the data directory of the new major version, and checks it with pg_upgrade. Returns
+/// `None` unless this node is the primary for the whole time.
+async fn stage(context: &NodeContext, record: &Cutover, job: &Upgrade) -> Result<Option<Step>, Problem> {
     let (own, server, suffix) = (context.postgresql()?, context.server()?, new_suffix(record.id));
-    server.kill_orphaned_commands().await?;
-    let new =
-        NewCluster::of(server.clone(), (job.to, bin_dir_of(&own, job.to).await?), suffix.clone())
-            .await?;
-    let staging = async {
+    let mut has_begun = false;
+    let staging = during(context, Scope::Primary, async {
+        server.kill_orphaned_commands().await?;
+        let binaries = (job.to, bin_dir_of(&own, job.to).await?);
+        let new = NewCluster::of(server.clone(), binaries, suffix.clone()).await?;
+        has_begun = true;
         new.prepare().await?;
         Ok(Step::Staged { system_identifier: new.system_identifier().await? })
-    };
+    });
     let cancellation = async {
         while context.view().cluster.cutover().is_some_and(|it| it.version == record.version) {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -79,12 +84,12 @@ async fn stage(context: &NodeContext, record: &Cutover, job: &Upgrade) -> Result
     };
     let limit = Duration::from_millis(job.timeout_ms);
     let staged = tokio::select! {
-        staged = staging => staged,
+        staged = staging => staged.transpose(),
         _ = tokio::time::timeout(limit, cancellation) => {
             Err(problem!("the preparation did not finish within {limit:?}; raise --timeout"))
         }
     };
-    if staged.is_err() {
+    if has_begun && !matches!(staged, Ok(Some(_))) {
         server.discard_upgrade(&suffix).await?;
     }
     staged

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::consensus::snapshot_key::GenerateSnapshotKey;
 use crate::node::NodeContext;
 use crate::node::maintenance::key_rotation;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::procfs::blocking;
 use crate::os::{clock, private_file};
 use crate::state_files::SNAPSHOTS;
@@ -37,6 +37,7 @@ const KEY_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct DailySnapshot;
 
 impl Task for DailySnapshot {
+    const SCOPE: Scope = Scope::Always;
     const RUNS_AT_START: bool = true;
 
     fn schedule(&self, _: &NodeContext) -> Schedule {

@@ -2,7 +2,7 @@
 use std::rc::Rc;
 
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::procfs::blocking;
 use surus_pure::problem::Problem;
 
@@ -10,6 +10,7 @@ use surus_pure::problem::Problem;
 pub(crate) struct LogSize;
 
 impl Task for LogSize {
+    const SCOPE: Scope = Scope::Always;
     const RUNS_AT_START: bool = true;
 
     fn schedule(&self, context: &NodeContext) -> Schedule {

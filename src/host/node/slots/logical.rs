@@ -4,13 +4,17 @@ mod promotion;
 pub(crate) mod synchronization;
 
 use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::Mutex;
 
 use crate::node::NodeContext;
 use crate::node::health::monitor;
 use crate::node::source;
 use crate::node::standby::repair;
-use crate::node::task::{Schedule, Task};
-use crate::os::procfs::blocking;
+use crate::node::task::{Schedule, Scope, Task, during};
+use crate::os::clock;
+use crate::os::procfs::blocking_serialized;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::state_files::LOGICAL_SLOTS;
@@ -23,6 +27,7 @@ use surus_pure::cluster::slots::unusable::unusable;
 use surus_pure::config::Decoding;
 use surus_pure::node::repair::Symptom;
 use surus_pure::operation::Source;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
 
 pub use promotion::{check_slots_after_promotion, drop_unready};
@@ -30,6 +35,10 @@ pub use surus_pure::cluster::slots::logical::wanted;
 
 /// SQLSTATEs for a slot copy that cannot be advanced: its WAL is gone, or its state is unusable.
 const UNUSABLE_SQLSTATES: [&str; 2] = ["58P01", "55000"];
+
+/// Held while a thread writes the slot record. The thread of a dropped round keeps running, and must
+/// not replace a newer record.
+static STATE_FILE: Mutex<()> = Mutex::const_new(());
 
 /// Returns the number of permanent logical slots whose consumers could resume on this node.
 pub fn count_ready(context: &NodeContext) -> usize {
@@ -68,15 +77,15 @@ async fn store_slot_state(
         return Ok(());
     }
     let text = serde_json::to_string(&now).map_err(|error| error.to_string())?;
-    let note = |known, is_unwritten| {
+    {
         let upkeep = &mut context.seen.borrow_mut().upkeep.logical;
-        (upkeep.known, upkeep.is_unwritten) = (Some(known), is_unwritten);
-    };
-    note(now.clone(), true);
-    let server = server.clone();
-    blocking(move || server.files().write_state_file(&server.state_dir.join(LOGICAL_SLOTS), &text))
-        .await??;
-    note(now, false);
+        (upkeep.known, upkeep.is_unwritten) = (Some(now.clone()), true);
+    }
+    let (server, path) = (server.clone(), server.state_dir.join(LOGICAL_SLOTS));
+    blocking_serialized(&STATE_FILE, move || server.files().write_state_file(&path, &text)).await??;
+    let upkeep = &mut context.seen.borrow_mut().upkeep.logical;
+    // A newer record may be waiting for its own write.
+    upkeep.is_unwritten &= upkeep.known != Some(now);
     Ok(())
 }
 
@@ -96,14 +105,24 @@ pub async fn mark_slots_unready(context: &NodeContext, server: &Server) {
 
 /// Maintains the logical slots. PostgreSQL may take a long time to create or advance one.
 #[derive(Default)]
-pub(crate) struct LogicalSlots;
+pub(crate) struct LogicalSlots {
+    /// The first copy that the last round had no time to advance.
+    resume_at: Option<String>,
+}
 
 impl Task for LogicalSlots {
+    // An advance may take minutes, and remains useful under another leader.
+    const SCOPE: Scope = Scope::Role;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::AfterHousekeeping
+        match self.resume_at {
+            Some(_) => Schedule::After(Duration::ZERO),
+            None => Schedule::AfterHousekeeping,
+        }
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let first = self.resume_at.take().unwrap_or_default();
         let is_idle = wanted(&context.dynamic()).is_empty()
             && known(context).is_ok_and(|known| known.is_empty())
             && unusable_slots(context).is_empty()
@@ -111,7 +130,42 @@ impl Task for LogicalSlots {
         if is_idle {
             return Ok(());
         }
-        reconcile_slots(context).await.context("could not maintain the logical slots")
+        let advances = reconcile_slots(context).await.context("could not maintain the logical slots")?;
+        self.advance_copies(context, advances, &first).await
+    }
+}
+
+/// A copy's name and database, and the position to which it must be advanced.
+type Advance = (String, String, Lsn);
+
+impl LogicalSlots {
+    /// Advances the copies in the order of their names, beginning at `first`. No advance is
+    /// interrupted, but none begins once the plan is older than `loop_wait`.
+    async fn advance_copies(
+        &mut self,
+        context: &NodeContext,
+        mut advances: Vec<Advance>,
+        first: &str,
+    ) -> Result<(), Problem> {
+        advances.sort_by_key(|(name, ..)| (name.as_str() < first, name.clone()));
+        let (server, stale_at) = (context.server()?, clock::now() + context.dynamic().loop_wait_ms);
+        let (mut advances, mut outcome) = (advances.into_iter(), Ok(()));
+        for (name, database, to) in advances.by_ref() {
+            let advanced = match server.advance_logical_slot(&name, &database, to).await {
+                Err(problem) if is_unusable_error(&problem) => {
+                    tracing::warn!(name, %problem, "dropping an unusable copy of a logical slot");
+                    drop_copy(context, &server, &name).await
+                }
+                advanced => advanced,
+            };
+            // A copy that cannot be advanced must not block the remaining copies.
+            outcome = outcome.and(advanced.context(format_args!("could not advance the copy of the logical slot {name}")));
+            if clock::now() >= stale_at {
+                break;
+            }
+        }
+        self.resume_at = advances.next().map(|(name, ..)| name);
+        outcome
     }
 }
 
@@ -120,9 +174,10 @@ fn unusable_slots(context: &NodeContext) -> Vec<String> {
     seen.server.sql.as_ref().map(|sql| unusable(sql, &context.dynamic())).unwrap_or_default()
 }
 
-async fn reconcile_slots(context: &Rc<NodeContext>) -> Result<(), Problem> {
+/// Creates, copies and drops slots, and returns the advances that are due.
+async fn reconcile_slots(context: &Rc<NodeContext>) -> Result<Vec<Advance>, Problem> {
     monitor::poll(context, 0).await;
-    let Some(sql) = context.seen.borrow().server.sql.clone() else { return Ok(()) };
+    let Some(sql) = context.seen.borrow().server.sql.clone() else { return Ok(Vec::new()) };
     let (server, wanted) = (context.server()?, wanted(&context.dynamic()));
     for name in unusable_slots(context).iter().filter(|_| !context.view().cluster.is_paused()) {
         tracing::warn!(
@@ -130,14 +185,14 @@ async fn reconcile_slots(context: &Rc<NodeContext>) -> Result<(), Problem> {
             "dropping a logical slot that no consumer can use on a standby; list a slot in \
              `slots` to keep it across a failover, or in `ignore_slots` to leave it unmanaged"
         );
-        server.drop_slot(name).await?;
+        server.drop_slot_on_standby(name).await?;
     }
     synchronization::drop_superseded(context, &server).await?;
-    match sql.in_recovery {
-        false if context.view().lease.held => lead(context, &server, &wanted, &sql).await,
-        true => follow(context, &server, &wanted, &sql).await,
-        _ => Ok(()),
+    if sql.in_recovery {
+        return follow(context, &server, &wanted, &sql).await;
     }
+    during(context, Scope::Primary, lead(context, &server, &wanted, &sql)).await.transpose()?;
+    Ok(Vec::new())
 }
 
 async fn lead(
@@ -152,7 +207,13 @@ async fn lead(
     for (name, decoding) in wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots)) {
         match server.create_logical_slot(name, decoding).await {
             Ok(()) => {
-                tracing::info!("created the logical slot {name}");
+                match known.is_ready(name) {
+                    true => tracing::warn!(
+                        "created the logical slot {name} again because it was dropped; its \
+                         consumer has missed the changes in between and must resynchronize"
+                    ),
+                    false => tracing::info!("created the logical slot {name}"),
+                }
                 monitor::poll(context, 0).await;
             }
             Err(problem) => refused.push(format!("could not create slots.{name}: {problem}")),
@@ -166,12 +227,12 @@ async fn follow(
     server: &Server,
     wanted: &[(String, Decoding)],
     sql: &SqlFacts,
-) -> Result<(), Problem> {
+) -> Result<Vec<Advance>, Problem> {
     let view = context.view();
     let report_of = |id: &RaftId| context.reports(&view).get(*id);
     let own = (context.id, context.never_leads());
     let Some(replica) = Replica::of_leader(own, &view.cluster, sql, report_of) else {
-        return Ok(());
+        return Ok(Vec::new());
     };
     let before = known(context)?;
     let mut now = before.clone();
@@ -185,7 +246,7 @@ async fn follow(
     }
     let steps = replica.steps(wanted, &now);
     store_slot_state(context, server, now).await?;
-    let mut staged = Vec::new();
+    let (mut staged, mut advances) = (Vec::new(), Vec::new());
     for (name, decoding, step) in steps {
         match step {
             Step::Copy => {
@@ -194,16 +255,7 @@ async fn follow(
                 }
             }
             Step::Drop => drop_copy(context, server, name).await?,
-            Step::Advance(to) => {
-                let moved = server.advance_logical_slot(name, &decoding.database, to).await;
-                match moved {
-                    Err(problem) if is_unusable_error(&problem) => {
-                        tracing::warn!(name, %problem, "dropping an unusable copy of a logical slot");
-                        drop_copy(context, server, name).await?;
-                    }
-                    moved => moved?,
-                }
-            }
+            Step::Advance(to) => advances.push((name.to_owned(), decoding.database.clone(), to)),
         }
     }
     let has_clients = !staged.is_empty() && server.is_busy().await?;
@@ -211,7 +263,7 @@ async fn follow(
     // An unreachable member does not block the restart, whatever it last reported.
     let (own, others) = (context.id, &context.reports(&view).others());
     repair::report(context, Symptom::StagedSlots { names: &staged, own, others, has_clients });
-    Ok(())
+    Ok(advances)
 }
 
 fn is_unusable_error(problem: &Problem) -> bool {
@@ -224,8 +276,9 @@ async fn drop_copy(context: &NodeContext, server: &Server, name: &str) -> Result
     let mut known = known(context)?;
     known.drop_copy(name);
     store_slot_state(context, server, known.clone()).await?;
-    server.drop_slot(name).await?;
-    known.record_dropped(name);
+    if server.drop_slot_on_standby(name).await? {
+        known.record_dropped(name);
+    }
     store_slot_state(context, server, known).await
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::node::NodeContext;
 use crate::node::health::monitor;
 use crate::node::slots::logical;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
 use surus_pure::cluster::facts::sql::{Slot, SqlFacts};
 use surus_pure::cluster::slots::retention::{Space, retained_alone, retains_old_wal};
@@ -87,6 +87,8 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
 pub(crate) struct WalRelease;
 
 impl Task for WalRelease {
+    const SCOPE: Scope = Scope::Role;
+
     fn schedule(&self, context: &NodeContext) -> Schedule {
         match has_old_wal(context) {
             true => Schedule::Every(RELEASE_INTERVAL),

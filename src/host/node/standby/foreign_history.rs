@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::standby::repair;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -120,6 +120,8 @@ pub(crate) struct TimelineCheck {
 }
 
 impl Task for TimelineCheck {
+    const SCOPE: Scope = Scope::Epoch;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(POLL_INTERVAL)
     }
@@ -135,8 +137,7 @@ impl Task for TimelineCheck {
             None
         });
         (self.checked, self.due_at) = (current, clock::now() + CHECK_INTERVAL_MS);
-        let is_standby = subject(context).is_some_and(|(sql, _)| sql.in_recovery);
-        let Some((running, target)) = result.filter(|_| is_standby) else { return Ok(()) };
+        let Some((running, target)) = result.filter(|_| sql.in_recovery) else { return Ok(()) };
         let repair = repair::report(context, Symptom::TargetTimeline { running, target: &target });
         // The history of the leader's new timeline is about to arrive.
         if repair.is_none() && running.is_some() && target.timeline < timeline {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::standby::repair;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::postgres::recovery::conflicts::terminate_blockers;
 use surus_pure::node::repair::{Repair, Symptom};
 use surus_pure::problem::{Problem, ResultExt};
@@ -16,6 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct HeldReplayCheck;
 
 impl Task for HeldReplayCheck {
+    const SCOPE: Scope = Scope::Epoch;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(INTERVAL)
     }

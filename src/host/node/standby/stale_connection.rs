@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
 use crate::postgres::client::session::literal;
 use surus_pure::node::stale_connection::{Connections, End, IDLE_MS, Local, Stale};
@@ -17,6 +17,8 @@ const URGENT_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct ConnectionCheck(Connections);
 
 impl Task for ConnectionCheck {
+    const SCOPE: Scope = Scope::Epoch;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(if self.0.is_urgent(clock::now()) { URGENT_INTERVAL } else { INTERVAL })
     }

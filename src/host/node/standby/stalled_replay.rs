@@ -2,7 +2,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::node::{NodeContext, remote_choice, source};
 use crate::os::clock;
 use crate::postgres::Server;
@@ -134,6 +134,8 @@ pub(crate) struct RemovedWalCheck {
 }
 
 impl Task for RemovedWalCheck {
+    const SCOPE: Scope = Scope::Always;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(POLL_INTERVAL)
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::node::NodeContext;
 use crate::node::source;
 use crate::node::standby::repair;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use surus_pure::node::archive_bypass::{self, RUNNING_RESTORE_MS_MAX};
 use surus_pure::node::repair::Symptom;
 use surus_pure::operation::Source;
@@ -30,6 +30,8 @@ pub(crate) struct StreamingCheck {
 }
 
 impl Task for StreamingCheck {
+    const SCOPE: Scope = Scope::Epoch;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::AfterHousekeeping
     }
@@ -54,6 +56,11 @@ impl Task for StreamingCheck {
         let is_brief =
             self.login_failure.as_ref().is_some_and(|it| it.1.elapsed() < LOGIN_FAILURE_MIN);
         if is_news && !is_brief { found } else { Ok(()) }
+    }
+
+    fn withdraw(&mut self, context: &NodeContext) {
+        self.login_failure = None;
+        context.seen.borrow_mut().server.failures.streaming = None;
     }
 }
 

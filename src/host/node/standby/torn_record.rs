@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::standby::repair;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use surus_pure::node::repair::{Repair, Symptom};
 use surus_pure::node::torn_record::suspect_position;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -20,6 +20,8 @@ pub(crate) struct TornRecordCheck {
 }
 
 impl Task for TornRecordCheck {
+    const SCOPE: Scope = Scope::Epoch;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(INTERVAL)
     }

@@ -308,10 +308,7 @@ impl NodeContext {
     /// Like [`NodeContext::warn_once`], for a failed query that is repeated later. A stop of
     /// PostgreSQL also ends the query's session, which needs no warning.
     pub(crate) fn warn_of_failed_query(&self, message: &str) {
-        let is_stopping = matches!(
-            self.seen.borrow().shown.doing,
-            Some((_, PgState::Stopping | PgState::Restarting))
-        );
+        let is_stopping = self.seen.borrow().is_stopping();
         match is_stopping {
             true => tracing::debug!("{message}"),
             false => self.warn_once(message),

@@ -387,6 +387,11 @@ impl LocalState {
         if dynamic.standby_cluster.is_some() { self.remote.clone() } else { self.peer.poll.clone() }
     }
 
+    /// Returns true while an operation is stopping or restarting PostgreSQL.
+    pub(crate) fn is_stopping(&self) -> bool {
+        matches!(self.shown.doing, Some((_, PgState::Stopping | PgState::Restarting)))
+    }
+
     /// Returns this node's phase, derived from the state of its flow.
     pub fn phase(&self) -> Phase {
         self.node_state.map(status::phase).unwrap_or_default()

@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio_postgres::config::{ChannelBinding, SslMode as Wanted, SslNegotiation};
 use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
-use tokio_postgres::{Client, Config, NoTls};
+use tokio_postgres::{CancelToken, Client, Config, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::error::{Refusal, refusal};
@@ -27,7 +27,7 @@ use surus_pure::postgres::connection_security::{
     negotiates_directly, refused_in_own_sessions, sslmode,
 };
 use surus_pure::postgres::format::postmaster_pid;
-use surus_pure::problem::{ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The ALPN protocol name, which the server requires with `sslnegotiation=direct`.
 const ALPN_PROTOCOL: &[u8] = b"postgresql";
@@ -85,11 +85,32 @@ pub(crate) async fn socket_path(to: &Connection) -> Result<Option<PathBuf>, Refu
     Ok(dir.map(|dir| Path::new(&dir).join(format!(".s.PGSQL.{}", to.port))))
 }
 
+/// Asks the server to cancel the running statement of a session that was opened with `to`. The
+/// request needs no login, so it also reaches a server without a free connection slot.
+pub(super) async fn cancel(to: &Connection, token: &CancelToken) -> Result<(), Problem> {
+    let sent = match (socket_path(to).await?, SslMode::parse(sslmode(&to.options))?) {
+        (Some(path), _) => token.cancel_query_raw(socket_stream(to, path).await?, NoTls).await,
+        (None, SslMode::Disable) => {
+            token.cancel_query_raw(open_tcp(to).await.context(&to.host)?, NoTls).await
+        }
+        (None, mode) => {
+            let tls = tls_connector(to, mode).await?;
+            token.cancel_query_raw(open_tcp(to).await.context(&to.host)?, tls).await
+        }
+    };
+    sent.context(&to.host)
+}
+
 async fn connect_by_socket(
     to: &Connection,
     config: Config,
     path: PathBuf,
 ) -> Result<Open, Refusal> {
+    let address = path.display().to_string();
+    open(config, socket_stream(to, path).await?, NoTls, &address).await
+}
+
+async fn socket_stream(to: &Connection, path: PathBuf) -> Result<UnixStream, Refusal> {
     let address = path.display().to_string();
     let account = to.socket.as_ref().and_then(|socket| socket.account.clone());
     let open = move || open_socket(&path, account.as_ref());
@@ -97,12 +118,10 @@ async fn connect_by_socket(
     if matches!(&opened, Ok(Err(error)) if error.kind() == std::io::ErrorKind::WouldBlock) {
         return Err(Refusal::Failed(problem!("{address}: the server's listen queue is full")));
     }
-    let stream = opened
+    opened
         .and_then(|opened| opened.and_then(UnixStream::from_std).map_err(|e| e.to_string().into()))
         .context(&address)
-        .map_err(Refusal::NotThere)?;
-    let opened = config.connect_raw(stream, NoTls).await;
-    Ok(spawn_connection(opened.map_err(|error| refusal(&address, &error))?))
+        .map_err(Refusal::NotThere)
 }
 
 /// Connects as `account`. The kernel records the effective user of the connecting thread, so a
@@ -163,12 +182,21 @@ async fn attempt(to: &Connection, config: &Config, mode: SslMode) -> Result<Open
         return open(config, stream, NoTls, &address).await;
     }
     config.ssl_mode(if mode == SslMode::Prefer { Wanted::Prefer } else { Wanted::Require });
+    if negotiates_directly(&to.options) {
+        config.ssl_negotiation(SslNegotiation::Direct);
+    }
+    open(config, stream, tls_connector(to, mode).await?, &address).await
+}
+
+async fn tls_connector(
+    to: &Connection,
+    mode: SslMode,
+) -> Result<<MakeRustlsConnect as MakeTlsConnect<TcpStream>>::TlsConnect, Refusal> {
     let (options, public) = (to.options.clone(), to.public_host.clone());
     let read = move || libpq::client(&options, mode, public.as_deref());
     let client = blocking_serialized(&TLS_FILE_ACCESS, read).await;
     let mut client = client.and_then(|client| client).map_err(Refusal::Denied)?;
     if negotiates_directly(&to.options) {
-        config.ssl_negotiation(SslNegotiation::Direct);
         client.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
     }
     let mut maker = MakeRustlsConnect::new(client);
@@ -177,8 +205,7 @@ async fn attempt(to: &Connection, config: &Config, mode: SslMode) -> Result<Open
         Err(_) => "localhost",
     };
     let made = MakeTlsConnect::<TcpStream>::make_tls_connect(&mut maker, name);
-    let tls = made.context(&address).map_err(Refusal::Denied)?;
-    open(config, stream, tls, &address).await
+    made.context(format_args!("{}:{}", to.host, to.port)).map_err(Refusal::Denied)
 }
 
 async fn open<S, T>(config: Config, stream: S, tls: T, address: &str) -> Result<Open, Refusal>

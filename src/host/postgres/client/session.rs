@@ -1,4 +1,5 @@
 //! A SQL connection to the local server, with timeouts on everything that could hang.
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio_postgres::types::Type;
@@ -25,6 +26,10 @@ pub struct Session {
     driver: tokio::task::JoinHandle<()>,
     /// Client-side timeout for a statement, if any.
     limit: Option<Duration>,
+    /// The server that is asked to cancel an unfinished statement when the session is dropped.
+    cancel_at: Option<Box<Connection>>,
+    /// True from the start of a statement until its result has arrived.
+    is_unfinished: AtomicBool,
 }
 
 /// The result of a statement.
@@ -57,12 +62,15 @@ impl Session {
         Self::connect(to, name, 0, (timeout, Some(timeout))).await
     }
 
-    /// Opens a session without a statement timeout, as needed for a checkpoint.
+    /// Opens a session without a statement timeout, as needed for a checkpoint. Dropping the session
+    /// cancels its running statement, because a busy backend does not notice a closed connection.
     ///
     /// # Errors
     /// See [`Session::open`].
     pub async fn open_without_timeout(to: &Connection, name: &str) -> Result<Session, Refusal> {
-        Self::connect(to, name, 0, (CONNECT_TIMEOUT, None)).await
+        let mut session = Self::connect(to, name, 0, (CONNECT_TIMEOUT, None)).await?;
+        session.cancel_at = Some(Box::new(to.clone()));
+        Ok(session)
     }
 
     /// Like [`Session::open_without_timeout`], for a step that must not fail because the server is
@@ -132,7 +140,7 @@ impl Session {
         let (client, driver) = connecting.await.map_err(|_| {
             Refusal::Failed(problem!("{}:{} did not respond in time", to.host, to.port))
         })??;
-        Ok(Session { client, driver, limit })
+        Ok(Session { client, driver, limit, cancel_at: None, is_unfinished: AtomicBool::new(false) })
     }
 
     /// Returns the driver's client, for statements with parameters or binary results.
@@ -185,12 +193,14 @@ impl Session {
 
     async fn messages(&self, sql: &str) -> Result<Vec<SimpleQueryMessage>, Problem> {
         let query = self.client.simple_query(sql);
+        self.is_unfinished.store(true, Ordering::Relaxed);
         let messages = match self.limit {
             None => query.await,
             Some(limit) => tokio::time::timeout(limit, query)
                 .await
                 .map_err(|_| format!("PostgreSQL did not respond within {limit:?}"))?,
         };
+        self.is_unfinished.store(false, Ordering::Relaxed);
         let messages = messages.map_err(|error| statement_error(&error))?;
         if let Some(column) = messages.iter().find_map(non_utf8_column) {
             return Err(problem!(
@@ -215,6 +225,15 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         self.driver.abort();
+        let Some(to) = self.cancel_at.take().filter(|_| *self.is_unfinished.get_mut()) else { return };
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        let token = self.client.cancel_token();
+        runtime.spawn(async move {
+            let sent = tokio::time::timeout(CONNECT_TIMEOUT, connect::cancel(&to, &token)).await;
+            if let Err(problem) = sent.unwrap_or_else(|_| Err("timed out".into())) {
+                tracing::debug!(%problem, "could not cancel an abandoned statement");
+            }
+        });
     }
 }
 

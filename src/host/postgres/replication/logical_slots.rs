@@ -9,6 +9,7 @@
 //! transactions and all that overlap them have finished, and the consumer silently misses changes.
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
@@ -31,6 +32,7 @@ const APPLICATION_NAME: &str = "Surus slots";
 const SNAPSHOT_SEPARATOR: char = ':';
 /// Maximum size of a file that is read from the primary. A snapshot has four bytes per transaction.
 const FILE_BYTES_MAX: u32 = 16 << 20;
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
@@ -56,7 +58,8 @@ impl Server {
         })
     }
 
-    /// Advances a logical slot. PostgreSQL reads all WAL up to the target.
+    /// Advances a logical slot. PostgreSQL reads all WAL up to the target, and keeps no progress if
+    /// it is interrupted, so there is no timeout. A slot that is already further ahead is no error.
     ///
     /// # Errors
     /// Returns PostgreSQL's error, for example if required WAL is missing on this server.
@@ -68,7 +71,34 @@ impl Server {
     ) -> Result<(), Problem> {
         let session = self.session_without_timeout(database).await?;
         let advance = "pg_catalog.pg_replication_slot_advance";
-        session.run(&format!("SELECT {advance}({}, '{to}')", literal(name))).await
+        let name = literal(name);
+        let Err(problem) = session.run(&format!("SELECT {advance}({name}, '{to}')")).await else {
+            return Ok(());
+        };
+        // PostgreSQL reports such a slot with the same SQLSTATE as an unusable one.
+        let is_ahead = format!(
+            "SELECT confirmed_flush_lsn >= '{to}' FROM pg_catalog.pg_replication_slots \
+             WHERE slot_name = {name}"
+        );
+        match session.value(&is_ahead).await?.as_deref() {
+            Some("t") => Ok(()),
+            _ => Err(problem),
+        }
+    }
+
+    /// Terminates Surus's own sessions that are using a logical slot, and waits until they have
+    /// released it. A canceled advance, or one that an earlier daemon began, may still be running.
+    pub(crate) async fn end_slot_advances(&self) -> Result<(), Problem> {
+        let terminate = format!(
+            "SELECT pg_catalog.bool_or(pg_catalog.pg_terminate_backend(pid)) \
+             FROM pg_catalog.pg_replication_slots JOIN pg_catalog.pg_stat_activity \
+             ON pid = active_pid WHERE slot_type = 'logical' AND application_name = '{APPLICATION_NAME}'"
+        );
+        let session = self.session(APPLICATION_NAME).await?;
+        while session.value(&terminate).await?.as_deref() == Some("t") {
+            tokio::time::sleep(RELEASE_POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Drops a slot unless a client is using it. Returns true if the slot no longer exists.
@@ -76,8 +106,19 @@ impl Server {
     /// # Errors
     /// Returns PostgreSQL's error.
     pub async fn drop_slot(&self, name: &str) -> Result<bool, Problem> {
+        self.drop_slot_with(name, &drop_statement(name)).await
+    }
+
+    /// Like [`Server::drop_slot`], but a primary keeps the slot. The server checks this itself,
+    /// because it can be promoted manually after the last poll.
+    pub(crate) async fn drop_slot_on_standby(&self, name: &str) -> Result<bool, Problem> {
+        let statement = format!("{} AND pg_catalog.pg_is_in_recovery()", drop_statement(name));
+        self.drop_slot_with(name, &statement).await
+    }
+
+    async fn drop_slot_with(&self, name: &str, statement: &str) -> Result<bool, Problem> {
         let session = self.session(APPLICATION_NAME).await?;
-        session.run(&drop_statement(name)).await?;
+        session.run(statement).await?;
         let left = "SELECT slot_name FROM pg_catalog.pg_replication_slots WHERE slot_name =";
         Ok(session.value(&format!("{left} {}", literal(name))).await?.is_none())
     }

@@ -118,10 +118,11 @@ impl LogicalSlotTracker {
         self.slots.values_mut().filter(|s| !s.lost).for_each(|state| *state = State::default());
     }
 
-    /// Records that a replica's copy is about to be dropped.
+    /// Records that a replica's copy is about to be dropped. If this node has become the leader in
+    /// the meantime, the slot is lost, so that it is not created again.
     pub fn drop_copy(&mut self, name: &str) {
         if let Some(state) = self.slots.get_mut(name) {
-            *state = State::default();
+            *state = State { lost: !self.follows, ..State::default() };
         }
     }
 

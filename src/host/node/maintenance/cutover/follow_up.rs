@@ -1,4 +1,5 @@
 //! Does the leader's work after a switch. It is a separate task, because `on_cutover` may take hours.
+//! The next leader repeats work that a change of role has ended.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use surus_pure::config::section::restore::on_cutover;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 use crate::node::state::context::NodeContext;
-use crate::node::task::{Schedule, Task};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::operations::propose::propose_entry;
 use crate::postgres::Server;
 use crate::postgres::provision::initdb::script_dsn;
@@ -17,6 +18,8 @@ use crate::postgres::provision::initdb::script_dsn;
 pub(crate) struct FollowUp;
 
 impl Task for FollowUp {
+    const SCOPE: Scope = Scope::Primary;
+
     fn schedule(&self, _: &NodeContext) -> Schedule {
         Schedule::Every(Duration::from_secs(1))
     }
@@ -24,16 +27,15 @@ impl Task for FollowUp {
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         let view = context.view();
         let due =
-            view.cluster.cutover().filter(|it| it.needs_follow_up && context.leads_current_data());
+            view.cluster.cutover().filter(|it| it.needs_follow_up && context.has_current_data());
         let Some((record, origin)) = due.and_then(|it| Some((it, it.origin.as_ref()?))) else {
             return Ok(());
         };
-        // The next leader repeats the work, and work for an undone switch must not delay later work.
+        // Work for an undone switch must not delay later work.
         let is_current = || {
             let view = context.view();
             let last = view.cluster.cutover().and_then(|it| it.origin.as_ref());
             last.is_some_and(|last| last.index == origin.index)
-                && view.cluster.leader().is_none_or(|name| name == view.own_name)
         };
         let superseded = async {
             while is_current() {

@@ -26,8 +26,10 @@ const DROP_TIMEOUT: Duration = Duration::from_secs(1);
 /// afterwards, because a consumer that searches for the writable server connects immediately.
 /// Failures are left to [`check_slots_after_promotion`].
 pub async fn drop_unready(context: &NodeContext, server: &Server, timeline: u32) {
-    let Some(unusable) = unready(context, timeline) else { return };
+    let Some(unusable) = unready(context, timeline).filter(|all| !all.is_empty()) else { return };
     let dropping = async {
+        // If this fails, the affected slot is reported below as in use.
+        server.end_slot_advances().await.ok();
         for name in &unusable {
             if let Err(problem) = drop_before_promotion(context, server, name).await {
                 tracing::warn!(name, %problem, "could not drop a logical slot that is not ready");

@@ -43,7 +43,7 @@ pub(super) fn superseded(context: &NodeContext) -> Vec<String> {
 
 pub(super) async fn drop_superseded(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     for name in superseded(context) {
-        if server.drop_slot(&name).await? {
+        if server.drop_slot_on_standby(&name).await? {
             tracing::info!(name, "dropped a logical slot so that PostgreSQL can copy the leader's");
         }
     }

@@ -1,4 +1,6 @@
 //! Tests logical slots across a leader change, on a node without PostgreSQL.
+use std::sync::Arc;
+
 use serde_json::json;
 
 use super::*;
@@ -6,7 +8,7 @@ use crate::node::testing::FakeNode;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::cluster::state::Pause;
-use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::flow::node::State;
 
 pub(super) fn slot(name: &str) -> Slot {
     Slot { name: name.into(), catalog_xmin: 5, ..Slot::default() }
@@ -118,12 +120,43 @@ async fn slots_are_copied_and_advanced_unless_postgres_syncs_them() {
     let fails = async |own: SqlFacts| follow(context, &server, &wanted, &own).await.is_err();
     assert!(fails(before_17(vec![])).await && fails(standby(vec![])).await);
     assert!(!fails(before_17(vec![at(50)])).await, "the copy is at the leader's LSN");
-    assert!(fails(SqlFacts { replay_lsn: Lsn(50), ..before_17(vec![at(20)]) }).await);
+    node.set_sql_facts(SqlFacts { replay_lsn: Lsn(50), ..before_17(vec![at(20)]) });
+    let advanced = LogicalSlots::default().run(context).await;
+    assert!(advanced.is_err_and(|problem| problem.says("could not advance the copy")));
     assert_eq!(count_ready(context), 1, "a failed advance does not drop the copy");
     enable_failover(&node);
     assert!(!fails(standby(vec![])).await, "PostgreSQL copies the slot");
     let failure = |code| Problem::new("slot 55000 (SQLSTATE 58P01)").with_sqlstate(code);
     assert!(is_unusable_error(&failure("58P01")) && !is_unusable_error(&failure("55006")));
+}
+
+/// With many slow slots, the last ones would otherwise get an outdated target, or none at all.
+#[actix::test]
+async fn outdated_round_is_continued_with_next_copy() {
+    let (node, mut task) = (FakeNode::new(""), LogicalSlots::default());
+    let mut round = async |loop_wait_ms| {
+        node.context.dynamic.send_modify(|all| Arc::make_mut(all).loop_wait_ms = loop_wait_ms);
+        let advances = ["a", "b", "c"].map(|name| (name.to_owned(), String::new(), Lsn(50)));
+        let first = task.resume_at.take().unwrap_or_default();
+        let advanced = task.advance_copies(&node.context, advances.into(), &first).await;
+        assert!(advanced.is_err(), "no PostgreSQL is running");
+        task.resume_at.clone()
+    };
+    for next in ["b", "c", "a"] {
+        assert_eq!(round(0).await.as_deref(), Some(next));
+    }
+    assert_eq!(round(3_600_000).await, None, "a failure does not block the other copies");
+}
+
+/// The promotion validates the copies itself, and a consumer may already be using them.
+#[actix::test]
+async fn copies_are_left_alone_during_promotion() {
+    let node = FakeNode::new("");
+    n2_leads(&node);
+    node.set_sql_facts(before_17(vec![at(20)]));
+    assert!(polls(&node).await);
+    node.context.seen.borrow_mut().node_state = Some(State::Promoting);
+    assert!(!polls(&node).await);
 }
 
 /// Returns true if slot maintenance has work to do, which fails because no PostgreSQL is running.
@@ -153,7 +186,7 @@ async fn leader_creates_slots_and_eligible_replica_copies_them() {
 /// Runs one round of the task, and returns true if that polled PostgreSQL.
 async fn polls(node: &FakeNode) -> bool {
     let before = node.context.seen.borrow().serial;
-    crate::node::task::run_once(&mut LogicalSlots, &node.context).await;
+    crate::node::task::run_once(&mut LogicalSlots::default(), &node.context).await;
     node.context.seen.borrow().serial > before
 }
 

@@ -15,12 +15,10 @@ impl NodeContext {
         Cue::of((self.id, situation), (&view.cluster, &self.dynamic()), |id| reports.get(id))
     }
 
-    /// Returns true if this node holds the lease, and its server was promoted after the last switch.
-    pub(crate) fn leads_current_data(&self) -> bool {
+    /// Returns true if the server is on a timeline that began after the last switch.
+    pub(crate) fn has_current_data(&self) -> bool {
         let (view, seen) = (self.view(), self.seen.borrow());
-        let sql = seen.server.sql.as_ref();
-        view.lease.held
-            && sql.is_some_and(|it| !it.in_recovery && it.timeline >= view.cluster.binds_from)
+        seen.server.sql.as_ref().is_some_and(|sql| sql.timeline >= view.cluster.binds_from)
     }
 
     /// Returns true if a server on the data directory would not be a server of the cluster.

@@ -180,4 +180,7 @@ fn ready_copy_survives_promotion() {
     assert!(known.is_ready("cdc") && !known.is_lost("cdc"));
     assert_eq!(known.lead(&["cdc"], &[]), none);
     assert!(!known.is_lost("cdc"), "a slot that the operator dropped here is recreated");
+    known.drop_copy("cdc");
+    known.lead(&["cdc"], &[]);
+    assert!(!known.is_missing("cdc", &[]), "a slot that Surus dropped here is not");
 }
