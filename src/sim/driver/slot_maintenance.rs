@@ -28,9 +28,11 @@ pub fn maintain_slots(world: &mut World, at: usize) {
         return;
     }
     advance_active_slots(&mut world.hosts[at], &mut world.client, &world.ctx);
-    let needs = needs(world, at);
-    let finding = run_round(&mut world.hosts[at], &needs, &world.ctx);
-    world.checks.record("I-SL", finding);
+    if world.hosts[at].may_begin_task() {
+        let needs = needs(world, at);
+        let finding = run_round(&mut world.hosts[at], &needs, &world.ctx);
+        world.checks.record("I-SL", finding);
+    }
     maintain_logical_slots(world, at);
 }
 

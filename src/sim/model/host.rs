@@ -22,6 +22,7 @@ use surus_pure::cluster::state::Member;
 use surus_pure::consensus::io::Input;
 use surus_pure::consensus::message::{FoundingStatus, Greeting};
 use surus_pure::flow::node::State;
+use surus_pure::node::tenure::{Scope, Standing};
 
 mod guard;
 mod suspension;
@@ -159,6 +160,13 @@ impl Host {
     /// Returns the state of the node flow, or `None` if it is not running.
     pub fn state(&self) -> Option<State> {
         self.daemon.as_ref().and_then(Daemon::state)
+    }
+
+    /// Returns true if a task may change the running server. A simulated round takes no time, so it
+    /// never has to be ended.
+    pub(crate) fn may_begin_task(&self) -> bool {
+        let standing = Standing { state: self.state(), is_running: true, ..Standing::default() };
+        Scope::Role.may_begin(standing)
     }
 
     /// Returns whether the data directory contains the cluster that this node knows, or `None` if

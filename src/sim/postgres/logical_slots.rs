@@ -40,7 +40,7 @@ pub fn maintain_logical_slots(world: &mut World, at: usize) {
     let lease =
         daemon.core.live_lease(host.local(ctx)).filter(|_| !host.postgres.is_manually_promoted());
     if sql.in_recovery {
-        let finding = follow(world, at, &wanted, &sql);
+        let finding = host.may_begin_task().then(|| follow(world, at, &wanted, &sql)).flatten();
         world.checks.record("I-SL", finding);
     } else if let Some((epoch, _)) = lease {
         lead(world, (at, epoch), &wanted, &sql);

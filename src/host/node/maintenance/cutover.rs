@@ -51,13 +51,17 @@ impl Task for CutoverDuties {
                 stage(context, record, job).await.unwrap_or_else(|problem| Some(failed(problem)))
             }
             Job::Restore(job) if record.stage == Stage::Archiving => {
-                let archived = during(context, Scope::Primary, archive(&context.server()?, job)).await;
-                let archived = archived.map(|it| it.context("could not archive the current WAL segment"));
+                let archived =
+                    during(context, Scope::Primary, archive(&context.server()?, job)).await;
+                let archived =
+                    archived.map(|it| it.context("could not archive the current WAL segment"));
                 archived.map(|archived| archived.map_or_else(failed, |()| Step::Archived))
             }
             _ => None,
         };
-        let Some(change) = step.map(|step| Change::new(record.version, step)) else { return Ok(()) };
+        let Some(change) = step.map(|step| Change::new(record.version, step)) else {
+            return Ok(());
+        };
         // If the record has changed, the next round acts on the new version.
         propose_entry(context, LogEntry::Cutover(change)).await.ok();
         Ok(())
@@ -66,7 +70,11 @@ impl Task for CutoverDuties {
 
 /// Initializes the data directory of the new major version, and checks it with pg_upgrade. Returns
 /// `None` unless this node is the primary for the whole time.
-async fn stage(context: &NodeContext, record: &Cutover, job: &Upgrade) -> Result<Option<Step>, Problem> {
+async fn stage(
+    context: &NodeContext,
+    record: &Cutover,
+    job: &Upgrade,
+) -> Result<Option<Step>, Problem> {
     let (own, server, suffix) = (context.postgresql()?, context.server()?, new_suffix(record.id));
     let mut has_begun = false;
     let staging = during(context, Scope::Primary, async {

@@ -82,7 +82,8 @@ async fn store_slot_state(
         (upkeep.known, upkeep.is_unwritten) = (Some(now.clone()), true);
     }
     let (server, path) = (server.clone(), server.state_dir.join(LOGICAL_SLOTS));
-    blocking_serialized(&STATE_FILE, move || server.files().write_state_file(&path, &text)).await??;
+    blocking_serialized(&STATE_FILE, move || server.files().write_state_file(&path, &text))
+        .await??;
     let upkeep = &mut context.seen.borrow_mut().upkeep.logical;
     // A newer record may be waiting for its own write.
     upkeep.is_unwritten &= upkeep.known != Some(now);
@@ -130,7 +131,8 @@ impl Task for LogicalSlots {
         if is_idle {
             return Ok(());
         }
-        let advances = reconcile_slots(context).await.context("could not maintain the logical slots")?;
+        let advances =
+            reconcile_slots(context).await.context("could not maintain the logical slots")?;
         self.advance_copies(context, advances, &first).await
     }
 }
@@ -159,7 +161,10 @@ impl LogicalSlots {
                 advanced => advanced,
             };
             // A copy that cannot be advanced must not block the remaining copies.
-            outcome = outcome.and(advanced.context(format_args!("could not advance the copy of the logical slot {name}")));
+            outcome = outcome
+                .and(advanced.context(format_args!(
+                    "could not advance the copy of the logical slot {name}"
+                )));
             if clock::now() >= stale_at {
                 break;
             }

@@ -7,8 +7,10 @@ use crate::node::health::monitor;
 use crate::node::slots::logical;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
+use crate::postgres::Server;
 use surus_pure::cluster::facts::sql::{Slot, SqlFacts};
-use surus_pure::cluster::slots::retention::{Space, retained_alone, retains_old_wal};
+use surus_pure::cluster::slots::retention::{Space, WalUse, retained_alone, retains_old_wal};
+use surus_pure::node::slots::release::{Shortage, Verdict};
 use surus_pure::node::slots::{Node, Slots, release};
 use surus_pure::patroni::format::units;
 use surus_pure::problem::{Problem, ResultExt};
@@ -82,45 +84,77 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
     }
 }
 
-/// Drops member slots before their WAL fills the disk. Logs a warning for a declared slot instead.
+/// Drops member slots before their WAL fills the disk. Logs the cause if that would not help.
 #[derive(Default)]
-pub(crate) struct WalRelease;
+pub(crate) struct WalRelease(Shortage);
 
 impl Task for WalRelease {
     const SCOPE: Scope = Scope::Role;
 
     fn schedule(&self, context: &NodeContext) -> Schedule {
-        match has_old_wal(context) {
+        match context.seen.borrow().server.sql.as_ref().is_some_and(retains_old_wal) {
             true => Schedule::Every(RELEASE_INTERVAL),
             false => Schedule::every_loop_wait(context),
         }
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
-        let space = context.seen.borrow().wal_space;
-        let Some(space) = space.filter(|it| it.is_low() && has_old_wal(context)) else {
+        let Some(space) = context.seen.borrow().wal_space.filter(|space| space.is_low()) else {
+            self.0 = Shortage::default();
             return Ok(());
         };
-        monitor::poll(context, 0).await;
-        let due = with_node(context, |node| Some(announce_release(context, node, space)));
-        let Some(due) = due.filter(|due| !due.is_empty()) else { return Ok(()) };
         let server = context.server()?;
+        let Some(wal) = inspect_if_endangered(context, &server, space).await? else {
+            return Ok(());
+        };
+        let due = with_node(context, |node| match self.0.decide(node, space, wal) {
+            Verdict::Harmless => None,
+            Verdict::Warn(cause) => {
+                context.warn_once(&cause.warning());
+                None
+            }
+            Verdict::Drop(due) => Some(announce_release(context, node, &due, space)),
+        });
+        let Some(due) = due else { return Ok(()) };
         context.seen.borrow_mut().released_slots = due.clone();
         let released = server.release_wal(&due).await;
-        context.seen.borrow_mut().released_slots.clear();
+        self.withdraw(context);
         monitor::poll(context, 0).await;
         released.context("could not free the WAL of a replication slot")
     }
+
+    fn withdraw(&mut self, context: &NodeContext) {
+        context.seen.borrow_mut().released_slots.clear();
+    }
 }
 
-fn has_old_wal(context: &NodeContext) -> bool {
-    context.seen.borrow().server.sql.as_ref().is_some_and(retains_old_wal)
+/// Returns the use of pg_wal if a slot retains more than the free space. pg_wal may have many
+/// thousands of files, so it is not listed otherwise.
+async fn inspect_if_endangered(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    space: Space,
+) -> Result<Option<WalUse>, Problem> {
+    if !context.seen.borrow().server.sql.as_ref().is_some_and(retains_old_wal) {
+        return Ok(None);
+    }
+    monitor::poll(context, 0).await;
+    let sql = with_node(context, |node| {
+        let endangers = |slot| space.is_endangered_by(retained_alone(slot, node.sql));
+        node.sql.slots.iter().any(endangers).then(|| node.sql.clone())
+    });
+    let Some(sql) = sql else { return Ok(None) };
+    server.wal_use(&sql).await.map(Some).context("could not determine what is filling pg_wal")
 }
 
-/// Reports the slots that endanger the disk, and returns the names of those to drop.
-fn announce_release(context: &NodeContext, node: Node<'_>, space: Space) -> Vec<String> {
-    let due = release::filling_disk(node, space);
-    for slot in &due {
+/// Reports the slots that are about to be dropped, and returns their names.
+fn announce_release(
+    context: &NodeContext,
+    node: Node<'_>,
+    due: &[&Slot],
+    space: Space,
+) -> Vec<String> {
+    for slot in due {
         let text = format!(
             "gave up the replication slot {} because it retained {} of WAL and only {} were free; \
              its client may need the archive or a new copy",
@@ -131,16 +165,7 @@ fn announce_release(context: &NodeContext, node: Node<'_>, space: Space) -> Vec<
         tracing::warn!("{text}");
         context.seen.borrow_mut().remarks.dropped_slot = Some((text, clock::now()));
     }
-    let endangers = |slot: &&Slot| space.is_endangered_by(retained_alone(slot, node.sql));
-    let oldest = node.sql.slots.iter().filter(endangers).min_by_key(|slot| slot.restart_lsn);
-    if let Some(slot) = oldest.filter(|_| due.is_empty()) {
-        context.warn_once(&format!(
-            "the WAL of the replication slot {} is about to fill the disk; let the slot's client \
-             catch up, enlarge the disk or drop the slot",
-            slot.name
-        ));
-    }
-    due.into_iter().map(|slot| slot.name.clone()).collect()
+    due.iter().map(|slot| slot.name.clone()).collect()
 }
 
 /// Returns the slots to drop: idle slots, and slots that have been unclaimed for

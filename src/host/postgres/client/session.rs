@@ -140,7 +140,13 @@ impl Session {
         let (client, driver) = connecting.await.map_err(|_| {
             Refusal::Failed(problem!("{}:{} did not respond in time", to.host, to.port))
         })??;
-        Ok(Session { client, driver, limit, cancel_at: None, is_unfinished: AtomicBool::new(false) })
+        Ok(Session {
+            client,
+            driver,
+            limit,
+            cancel_at: None,
+            is_unfinished: AtomicBool::new(false),
+        })
     }
 
     /// Returns the driver's client, for statements with parameters or binary results.
@@ -225,7 +231,9 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         self.driver.abort();
-        let Some(to) = self.cancel_at.take().filter(|_| *self.is_unfinished.get_mut()) else { return };
+        let Some(to) = self.cancel_at.take().filter(|_| *self.is_unfinished.get_mut()) else {
+            return;
+        };
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         let token = self.client.cancel_token();
         runtime.spawn(async move {

@@ -8,3 +8,4 @@ pub(crate) mod scram;
 pub(crate) mod shared_monitor;
 pub mod status;
 pub mod sync_standby;
+mod wal_use;

@@ -1,23 +1,95 @@
 //! Decides which slots must release the WAL or the dead rows that they retain.
 use super::{Node, find_slot};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
-use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
+use crate::cluster::slots::retention::{Space, WalUse, is_declared, retained_alone};
 use crate::cluster::state::Member;
 use crate::postgres::slot::slot_name;
 
 /// Starts the name of the temporary slot that a delta copy holds on its source.
 const DELTA_PREFIX: &str = "surus_delta_";
 
-/// Returns the slots to drop because their WAL is about to fill the disk. A slot that the operator
-/// declared is never returned. Neither is a slot whose WAL such a slot would retain anyway.
-pub fn filling_disk<'a>(node: Node<'a>, space: Space) -> Vec<&'a Slot> {
-    let (expendable, protected): (Vec<&Slot>, Vec<&Slot>) =
-        node.sql.slots.iter().partition(|slot| is_expendable(node, slot));
-    let frees = |slot: &Slot| {
-        let others = protected.iter().map(|other| retained_alone(other, node.sql));
-        retained_alone(slot, node.sql).saturating_sub(others.max().unwrap_or(0))
-    };
-    expendable.into_iter().filter(|slot| space.is_endangered_by(frees(slot))).collect()
+/// Something that keeps PostgreSQL from removing old WAL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retainer<'a> {
+    Archiver,
+    KeepSize,
+    Summarizer,
+    /// A slot that is not dropped now. A running base backup has one too.
+    Slot(&'a str),
+}
+
+impl Retainer<'_> {
+    /// Returns the warning for a disk that this retainer is about to fill.
+    pub fn warning(self) -> String {
+        let (cause, remedy) = match self {
+            Retainer::Archiver => (
+                "the WAL that is waiting for the archiver",
+                "fix archive_command or archive_library (see pg_stat_archiver)",
+            ),
+            Retainer::KeepSize => ("the WAL of wal_keep_size", "lower that setting"),
+            Retainer::Summarizer => {
+                ("the WAL that is waiting for the WAL summarizer", "see the PostgreSQL log")
+            }
+            Retainer::Slot(name) => {
+                return format!(
+                    "the WAL of the replication slot {name} is about to fill the disk; let the \
+                     slot's client catch up, enlarge the disk or drop the slot"
+                );
+            }
+        };
+        format!(
+            "{cause} is about to fill the disk, and dropping a replication slot would not free \
+             it; {remedy}, or enlarge the disk"
+        )
+    }
+}
+
+/// What must be done about the WAL that slots retain.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Verdict<'a> {
+    /// No slot retains enough WAL to fill the disk.
+    Harmless,
+    /// No slot is dropped, and the operator must act on this cause.
+    Warn(Retainer<'a>),
+    Drop(Vec<&'a Slot>),
+}
+
+/// The state of the rule during one period of low disk space.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Shortage {
+    /// True if the archiver was the cause. The outage that stopped the archiver often stopped a
+    /// member too, which needs time to catch up after the archiver has.
+    began_with_archiver: bool,
+}
+
+impl Shortage {
+    /// Decides which slots are dropped because their WAL is about to fill the disk. A slot that the
+    /// operator declared is never dropped. Neither is a slot whose WAL would be retained anyway.
+    pub fn decide<'a>(&mut self, node: Node<'a>, space: Space, wal: WalUse) -> Verdict<'a> {
+        let space = Space { free: space.free.saturating_add(wal.recycled), ..space };
+        let retained = |slot: &Slot| retained_alone(slot, node.sql);
+        let oldest = node.sql.slots.iter().max_by_key(|slot| retained(slot));
+        let Some(oldest) = oldest.filter(|slot| space.is_endangered_by(retained(slot))) else {
+            return Verdict::Harmless;
+        };
+        let (mut due, protected): (Vec<&Slot>, Vec<&Slot>) =
+            node.sql.slots.iter().partition(|slot| is_expendable(node, slot));
+        let slots = protected.into_iter().map(|slot| (retained(slot), Retainer::Slot(&slot.name)));
+        let others = [(wal.kept, Retainer::KeepSize), (wal.unsummarized, Retainer::Summarizer)];
+        let larger = |one: (u64, Retainer<'a>), other: (u64, Retainer<'a>)| {
+            if other.0 > one.0 { other } else { one }
+        };
+        let (anyway, retainer) =
+            slots.chain(others).fold((wal.unarchived, Retainer::Archiver), larger);
+        due.retain(|slot| space.is_endangered_by(retained(slot).saturating_sub(anyway)));
+        if !due.is_empty() && (!self.began_with_archiver || space.is_very_low()) {
+            return Verdict::Drop(due);
+        }
+        let cause =
+            if anyway > retained(oldest) / 2 { retainer } else { Retainer::Slot(&oldest.name) };
+        self.began_with_archiver |= cause == Retainer::Archiver;
+        Verdict::Warn(cause)
+    }
 }
 
 /// Returns true for a slot that Surus keeps for a member, and for a slot that would be dropped
@@ -31,6 +103,9 @@ fn is_expendable(node: Node<'_>, slot: &Slot) -> bool {
 
 /// Returns the inactive member slots whose `xmin` protects no query, and only holds back VACUUM.
 /// A member that has merely lost its connection may still run queries, so its slot is not returned.
+///
+/// The replacement loses nothing, so it does not matter whether something else holds back VACUUM
+/// too. Waiting for that could be too late, because the next checkpoint makes a slot irreplaceable.
 pub fn holding_back_vacuum(node: Node<'_>) -> Vec<String> {
     if node.cluster.is_paused() {
         return Vec::new();
@@ -115,8 +190,50 @@ mod tests {
     fn dropped(slots: &[Slot], free_gb: u64, is_paused: bool) -> Vec<String> {
         let space = Space { free: free_gb * GB, size: 100 * GB };
         on_leader(slots, is_paused, |node| {
-            filling_disk(node, space).iter().map(|slot| slot.name.clone()).collect()
+            match Shortage::default().decide(node, space, WalUse::default()) {
+                Verdict::Drop(due) => due.iter().map(|slot| slot.name.clone()).collect(),
+                _ => Vec::new(),
+            }
         })
+    }
+
+    /// Returns the verdict on a slot of n2 that retains 60 GB, for each amount of free space and use
+    /// of pg_wal in turn.
+    fn verdicts(rounds: &[(u64, WalUse)]) -> Vec<String> {
+        on_leader(&[behind("n2", 60)], false, |node| {
+            let mut shortage = Shortage::default();
+            let decide = |(free_gb, wal): &(u64, WalUse)| match shortage.decide(
+                node,
+                Space { free: free_gb * GB, size: 100 * GB },
+                *wal,
+            ) {
+                Verdict::Harmless => String::from("harmless"),
+                Verdict::Warn(cause) => format!("{cause:?}"),
+                Verdict::Drop(_) => String::from("drop"),
+            };
+            rounds.iter().map(decide).collect()
+        })
+    }
+
+    #[test]
+    fn slot_is_dropped_only_if_that_frees_space() {
+        let none = WalUse::default();
+        for (wal, verdict) in [
+            (WalUse { unarchived: 59 * GB, ..none }, "Archiver"),
+            (WalUse { kept: 59 * GB, ..none }, "KeepSize"),
+            (WalUse { unsummarized: 70 * GB, ..none }, "Summarizer"),
+            (WalUse { recycled: 2 * GB, ..none }, "harmless"),
+            (WalUse { unarchived: 20 * GB, kept: 40 * GB, ..none }, "drop"),
+        ] {
+            assert_eq!(verdicts(&[(9, wal)]), [verdict], "{wal:?}");
+        }
+    }
+
+    #[test]
+    fn member_gets_time_to_catch_up_after_archiver() {
+        let none = WalUse::default();
+        let rounds = [(9, WalUse { unarchived: 60 * GB, ..none }), (9, none), (4, none)];
+        assert_eq!(verdicts(&rounds), ["Archiver", "Slot(\"n2\")", "drop"]);
     }
 
     #[test]
