@@ -9,7 +9,9 @@ use crate::postgres::provision::basebackup::Remote;
 use surus_pure::config::{CommandOption, Postgresql};
 use surus_pure::flow::replica_build::BASEBACKUP;
 use surus_pure::operation::Source;
+use surus_pure::postgres::slot::slot_name;
 use surus_pure::postgres::version::Feature;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 /// The compression for a distant source, best first, as the library's name and the option.
@@ -17,6 +19,7 @@ const COMPRESSIONS: [(&str, &str); 2] =
     [("zstd", "--compress=server-zstd:1"), ("lz4", "--compress=server-lz4")];
 const NO_COMPRESSION: &str = "--compress=none";
 const NO_CLEAN: &str = "no-clean";
+const NO_SLOT: &str = "--no-slot";
 
 /// Returns the operator's options. `compress: none` only turns off the default compression.
 pub(super) fn configured_options(own: &Postgresql) -> Vec<String> {
@@ -41,24 +44,42 @@ pub(super) async fn take(
         && is_distant(context, source)
         && server.version().await?.has(Feature::SERVER_COMPRESSION);
     let mut compressions = COMPRESSIONS.iter().filter(|_| compresses);
+    let mut compression = compressions.next();
     loop {
-        let compression = compressions.next();
-        let mut options = options.clone();
-        options.extend(compression.map(|(_, option)| (*option).to_owned()));
+        let mut all = options.clone();
+        all.extend(compression.map(|(_, option)| (*option).to_owned()));
         context.copying.borrow_mut().lines.clear();
-        let Err(problem) = basebackup(context, server, remote, &options).await else {
+        let Err(problem) = basebackup(context, server, remote, &all).await else {
             return Ok(());
         };
         // A replication connection cannot query the libraries that the source was built with.
         let is_unsupported = compression.is_some_and(|(library, _)| lacks(context, library));
-        if is_unsupported || cleans_up {
+        let skips_slot =
+            !options.iter().any(|it| it == NO_SLOT) && lacks_only_temporary_slot(context, source);
+        if is_unsupported || skips_slot || cleans_up {
             remove_unless_resumable(server).await;
         }
-        if !is_unsupported {
+        if is_unsupported {
+            tracing::info!(%problem, "repeating the base backup without this compression method");
+            compression = compressions.next();
+        } else if skips_slot {
+            tracing::info!(%problem, "repeating the base backup without a temporary slot");
+            options.push(NO_SLOT.into());
+        } else {
             return Err(problem);
         }
-        tracing::info!(%problem, "repeating the base backup without this compression method");
     }
+}
+
+/// Returns true if the source had no free slot for pg_basebackup, but retains the backup's WAL with
+/// this member's slot. The server's hint names the parameter in every language.
+fn lacks_only_temporary_slot(context: &NodeContext, source: &Source) -> bool {
+    let is_full =
+        context.copying.borrow().lines.iter().any(|it| it.contains("max_replication_slots"));
+    let (view, own) = (context.view(), slot_name(&context.config().name));
+    let sql = context.reports(&view).named(&source.member).and_then(|facts| facts.sql.as_ref());
+    let mut slots = sql.iter().flat_map(|sql| &sql.slots);
+    is_full && slots.any(|slot| slot.name == own && slot.restart_lsn > Lsn(0))
 }
 
 /// Returns true if the output of pg_basebackup names the compression library, which it does if
@@ -105,12 +126,13 @@ mod tests {
     use super::*;
     use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::facts::sql::{Slot, SqlFacts};
 
     /// Returns the compression of each run of a pg_basebackup that ends with `script`.
     async fn compressions(node: &FakeNode, source: &Source, script: &str) -> Vec<String> {
         node.install_programs();
         let given = node.dir.path().join("given");
-        let help = "case $1 in --help) echo ' --no-clean --compress=METHOD'; exit;; esac";
+        let help = "case $1 in --help) echo ' --no-clean --no-slot --compress=METHOD'; exit;; esac";
         node.install("pg_basebackup", &format!("{help}\necho $* >> {}\n{script}", given.display()));
         let server = node.context.server().expect("the node has a server");
         std::fs::remove_dir_all(&server.data_dir).expect("the directory exists");
@@ -146,6 +168,22 @@ mod tests {
             facts.tags.set_site(Some(zone));
             node.receive_facts(facts);
             assert_eq!(compressions(&node, &member, "").await, [expected]);
+        }
+    }
+
+    /// Otherwise no replica could be built once the members' slots fill `max_replication_slots`.
+    #[actix::test]
+    async fn own_slot_replaces_temporary_slot_on_full_source() {
+        let refusal = "echo 'HINT:  Free one or increase max_replication_slots.' >&2; exit 1";
+        for (name, expected) in [("n1", vec![false, true]), ("n3", vec![false])] {
+            let node = FakeNode::new("");
+            let slots = vec![Slot { name: name.into(), restart_lsn: Lsn(7), ..Slot::default() }];
+            let sql = Some(SqlFacts { slots, ..SqlFacts::default() });
+            node.receive_facts(Facts { raft_id: 2, name: "n2".into(), sql, ..Facts::default() });
+            compressions(&node, &Source { member: "n2".into(), ..Source::default() }, refusal)
+                .await;
+            let runs = std::fs::read_to_string(node.dir.path().join("given")).expect("it ran");
+            assert_eq!(Vec::from_iter(runs.lines().map(|run| run.contains(NO_SLOT))), expected);
         }
     }
 
