@@ -1,4 +1,7 @@
 //! Promise P8: the lease survives a stall, and is renewed as soon as the stall ends.
+use surus_pure::suspension::order::order;
+use surus_pure::suspension::{Order, StopReason};
+
 use super::*;
 
 /// The time in ms within which a renewal must follow the end of a stall. The rest of the two
@@ -107,4 +110,24 @@ fn hang_after_deadline_does_not_stop_renewals() {
         net.send_handshakes(i);
     }
     net.assert_recovers(holder, "the postmaster was suspended");
+}
+
+/// A hanging Raft disk likewise keeps the holder from applying the end of its lease.
+#[test]
+fn report_of_later_lease_ends_suspension() {
+    let (mut net, holder) = Net::with_ttl(3, 10);
+    let other = (holder + 1) % 3;
+    let mut order_after_report = |epoch| {
+        let from = 100 + other as u64;
+        let mut report = Facts { raft_id: from, ..net.replica(other, 0) };
+        (report.last_leader.epoch, report.last_leader.on) = (epoch, epoch as u32);
+        let message = PeerMessage::Facts(report.into());
+        net.queue.push_back((holder, Input::Peer { from, message }));
+        net.run(10);
+        assert_eq!(net.cores[holder].cluster().epoch, 1);
+        order(&net.cores[holder], 1)
+    };
+    let stop = Some(Order::Stop(StopReason::LeaseEnded));
+    assert_ne!(order_after_report(1), stop);
+    assert_eq!(order_after_report(2), stop);
 }
