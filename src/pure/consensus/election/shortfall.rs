@@ -8,6 +8,7 @@ use crate::cluster::RaftId;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::eligibility::EffectivePosition;
 use crate::cluster::failover::previous::{Previous, recorded};
+use crate::config::SynchronousMode;
 use crate::consensus::context::Context;
 
 const PAGE_BYTES: u64 = 8192;
@@ -56,12 +57,19 @@ fn planned_end(ctx: &Context, seen: &LeaderSeen, previous: &Previous) -> Option<
         _ if previous.clean => previous.end,
         // A snapshot contains the position at the end of a lease, but not the cause.
         Cause::Unknown => Some((cluster.status.timeline, cluster.status.optime)),
+        // The server may have been killed, and only a member with every confirmed commit is eligible.
+        _ if is_synchronous(ctx) => None,
         // The shutdown was not clean, or its release did not reach a majority.
         Cause::DaemonStopped => reported.or(previous.end),
         _ => reported.filter(|_| seen.was_leaving(cluster)),
     };
     let earlier = recorded(cluster).filter(|it| it.clean).filter_map(|it| it.end);
     earlier.chain(latest).filter(|(on, _)| *on >= last.current_timeline(cluster)).max()
+}
+
+/// Returns true if only the last primary and its synchronous standbys can be elected.
+pub(super) fn is_synchronous(ctx: &Context) -> bool {
+    ctx.dynamic.synchronous_mode != SynchronousMode::Off && ctx.cluster.sync.is_some()
 }
 
 /// Returns true if a record lies between `position` and `end`, the start of a shutdown checkpoint.

@@ -4,13 +4,12 @@
 //! the meantime would rewind it and discard its commits, although nothing has failed. A member
 //! whose daemon is not running is awaited only if the candidate has a [`Shortfall`].
 use super::leader_seen::LeaderSeen;
-use super::shortfall::{self, Shortfall};
+use super::shortfall::{self, Shortfall, is_synchronous};
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::eligibility::{EffectivePosition, Ineligible, may_lead};
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::state::{Decision, Member, Status};
 use crate::cluster::{Millis, RaftId};
-use crate::config::SynchronousMode;
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
 use crate::postgres::state::PgState;
@@ -215,7 +214,7 @@ impl<'a> Best<'a> {
     /// already expired.
     fn could_be_chosen(&self, id: RaftId, member: &Member) -> bool {
         let (cluster, name) = (self.ctx.cluster, &member.name);
-        let sync = cluster.sync.as_ref().filter(|_| self.is_synchronous());
+        let sync = cluster.sync.as_ref().filter(|_| is_synchronous(self.ctx));
         !member.witness
             && sync.is_none_or(|sync| sync.leader == *name || sync.sync_standby.contains(name))
             && !cluster.removing.contains_key(&id)
@@ -223,14 +222,10 @@ impl<'a> Best<'a> {
             && !self.seen.failed_to_recover(cluster, id)
     }
 
-    fn is_synchronous(&self) -> bool {
-        self.ctx.dynamic.synchronous_mode != SynchronousMode::Off && self.ctx.cluster.sync.is_some()
-    }
-
     /// Returns true unless the best candidate is the last primary or an eligible synchronous
     /// standby, which have every acknowledged commit.
     fn may_lack_commits(&self) -> bool {
-        !self.is_last_primary && !self.is_synchronous()
+        !self.is_last_primary && !is_synchronous(self.ctx)
     }
 
     /// Returns true if all daemons restarted, so that no member knows the last primary's position.

@@ -160,6 +160,16 @@ fn primary_whose_end_is_not_recorded_is_awaited() {
     assert_eq!([900, 500].map(|at| expired(leaving(at), None).wait_s()), [Some(300), Some(0)]);
 }
 
+/// A suspended primary is killed when its daemon stops.
+#[test]
+fn killed_primary_is_awaited_only_in_asynchronous_mode() {
+    let leaving = || absent().remembering(&Facts { leaving: true, ..primary_at(900) });
+    let released = || ended(leaving(), 2, release(4, Cause::DaemonStopped, None));
+    let cases = || [released(), expired(leaving(), None)];
+    assert_eq!(cases().map(Case::wait_s), [Some(300); 2]);
+    assert_eq!(cases().map(synchronous).map(Case::wait_s), [Some(0); 2]);
+}
+
 /// Returns an election after the monitoring query of n2 has failed for `seconds`, while n1 reported
 /// `standby`.
 fn after_failing_query(seconds: u64, standby: &SqlFacts) -> Case {
