@@ -5,7 +5,8 @@
 //! member's reports resume, each end therefore closes its side of a connection that is still stuck.
 //! The sender must do so too, because its process holds the replication slot.
 //!
-//! A slow connection is not affected: it has no outage before it, or it makes progress.
+//! A slow connection is not affected: it has no outage before it, or it makes progress. A daemon
+//! knows nothing about the time before its start, so the start counts as the end of an outage.
 use std::collections::BTreeMap;
 
 use crate::cluster::facts::Facts;
@@ -56,9 +57,13 @@ pub struct Local<'a> {
 
 /// The replication connections of one server, by the member at the other end.
 #[derive(Debug, Default)]
-pub struct Connections(BTreeMap<RaftId, Connection>);
+pub struct Connections {
+    by_member: BTreeMap<RaftId, Connection>,
+    /// The start of the daemon, which the server and its connections may have outlived.
+    started_at: Option<Millis>,
+}
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Connection {
     heard_at: Millis,
     /// The LSN up to which the connection has delivered WAL, and the time at which that changed.
@@ -69,6 +74,11 @@ struct Connection {
 }
 
 impl Connections {
+    /// Returns the state of a daemon that starts at `now`.
+    pub fn starting(now: Millis) -> Connections {
+        Connections { started_at: Some(now), ..Connections::default() }
+    }
+
     /// Records the other members' last reports with their arrival times, and returns the
     /// connections to close.
     pub fn observe<'a>(
@@ -77,12 +87,14 @@ impl Connections {
         local: Local,
         reports: impl Iterator<Item = (Millis, &'a Facts)>,
     ) -> Vec<Stale> {
-        let (mut before, mut stale) = (std::mem::take(&mut self.0), Vec::new());
+        let (mut before, mut stale) = (std::mem::take(&mut self.by_member), Vec::new());
         for (heard_at, peer) in reports {
             let Some((end, delivered, is_stuck)) = state(local, peer) else { continue };
-            let new = Connection { heard_at, delivered: (delivered, now), ..Connection::default() };
+            let restored_at = self.started_at;
+            let new =
+                Connection { heard_at, delivered: (delivered, now), restored_at, due_at: None };
             let known = before.remove(&peer.raft_id).unwrap_or(new);
-            let connection = self.0.entry(peer.raft_id).or_insert(known);
+            let connection = self.by_member.entry(peer.raft_id).or_insert(known);
             connection.record(now, heard_at, delivered);
             if let Some(restored_ms) = connection.attempt(now, is_stuck && local.is_managed) {
                 stale.push(Stale { member: peer.name.clone(), end, restored_ms });
@@ -94,7 +106,7 @@ impl Connections {
     /// Returns true during and after an outage, when [`Connections::observe`] must be called often.
     pub fn is_urgent(&self, now: Millis) -> bool {
         let is_silent = |at: Millis| (at + IDLE_MS..at + IDLE_MS + WATCH_MS).contains(&now);
-        self.0.values().any(|it| it.restored_at.is_some() || is_silent(it.heard_at))
+        self.by_member.values().any(|it| it.restored_at > self.started_at || is_silent(it.heard_at))
     }
 }
 
@@ -197,6 +209,26 @@ mod tests {
         assert_eq!(closed_at(|_, _| ()), [[16_200, 17_200]; 2]);
         let reconnects = |now: Millis, at: &mut Moment| at.received += u64::from(now > 16_500);
         assert_eq!(closed_at(reconnects), [[16_200]; 2]);
+    }
+
+    /// The server is suspended until 16 s, so the new daemon observes nothing before that.
+    #[test]
+    fn daemon_that_started_during_outage_closes_connection_that_is_older() {
+        let ages = |progress: u64| {
+            let mut connections = Connections::starting(9_000);
+            let observe = |now: Millis| {
+                let received = 500 + progress * (now / 1_000);
+                let at = Moment { is_reachable: true, is_managed: true, received, replayed: 900 };
+                let [primary, standby] = members(&at);
+                let sql = &primary.sql.unwrap_or_default();
+                let local = Local { sql, upstream: None, is_managed: true };
+                let stale = connections.observe(now, local, [(now, &standby)].into_iter());
+                assert!(!connections.is_urgent(now), "an ordinary start must not cause wakeups");
+                stale.first().map(|it| it.restored_ms)
+            };
+            (16_000..20_000).step_by(1_000).filter_map(observe).collect::<Vec<_>>()
+        };
+        assert_eq!([0, 1].map(ages), [vec![10_000], vec![]]);
     }
 
     #[test]

@@ -13,8 +13,13 @@ use surus_pure::problem::{Problem, ResultExt};
 const INTERVAL: Duration = Duration::from_secs(1);
 const URGENT_INTERVAL: Duration = Duration::from_millis(100);
 
-#[derive(Default)]
 pub(crate) struct ConnectionCheck(Connections);
+
+impl Default for ConnectionCheck {
+    fn default() -> ConnectionCheck {
+        ConnectionCheck(Connections::starting(clock::now()))
+    }
+}
 
 impl Task for ConnectionCheck {
     const SCOPE: Scope = Scope::Epoch;
