@@ -91,11 +91,12 @@ fn multi_host_dsn_follows_switchover() {
     let [first, second] = [0, 1].map(|k| cluster.address(k).postgresql);
     let writes = dsn(&cluster, WITNESS, &[]);
     let hosts = format!("host=127.0.0.1,127.0.0.1 port={first},{second}");
-    assert_eq!(writes, format!("{hosts} target_session_attrs=read-write"));
+    assert_eq!(writes, format!("{hosts} target_session_attrs=read-write connect_timeout=2"));
     let reads = dsn(&cluster, WITNESS, &["--role", "replica"]);
     let pooled = dsn(&cluster, WITNESS, &["--pooled", "--jdbc", "-f", "json"]);
     let pooled: Value = serde_json::from_str(&pooled).expect("JSON");
-    assert_eq!(pooled["dsn"], "jdbc:postgresql://[::1]:6430,[::1]:6431/?targetServerType=primary");
+    let url = "jdbc:postgresql://[::1]:6430,[::1]:6431/?targetServerType=primary&connectTimeout=2";
+    assert_eq!(pooled["dsn"], url);
     assert_eq!(node_reached(&cluster, &writes), old);
 
     assert_eq!(cluster.request_switchover(old, Some(new)).0, 200);

@@ -10,6 +10,9 @@ use surus_pure::config::HostPort;
 use surus_pure::patroni::bodies::cluster::{Cluster, Row};
 use surus_pure::problem::ResultExt;
 
+/// The time in seconds after which a client tries the next host. It is libpq's minimum.
+const CONNECT_TIMEOUT_S: u32 = 2;
+
 /// A member's name and the address to which clients connect.
 type Host = (String, HostPort);
 
@@ -111,7 +114,10 @@ fn libpq(hosts: &[Host], target: Target) -> String {
         Target::Any => "any",
     };
     let ports = joined(hosts, |at| at.port.to_string());
-    format!("host={names} port={ports} target_session_attrs={attributes}")
+    format!(
+        "host={names} port={ports} target_session_attrs={attributes} \
+         connect_timeout={CONNECT_TIMEOUT_S}"
+    )
 }
 
 /// Quotes a value of a keyword/value string if necessary.
@@ -129,7 +135,10 @@ fn jdbc(hosts: &[Host], target: Target) -> String {
         Target::Any => "any",
     };
     let addresses = joined(hosts, HostPort::to_string);
-    format!("jdbc:postgresql://{addresses}/?targetServerType={server_type}")
+    format!(
+        "jdbc:postgresql://{addresses}/?targetServerType={server_type}\
+         &connectTimeout={CONNECT_TIMEOUT_S}"
+    )
 }
 
 fn joined(hosts: &[Host], part: impl Fn(&HostPort) -> String) -> String {
@@ -149,16 +158,17 @@ mod tests {
     #[test]
     fn ipv6_address_has_brackets_only_in_jdbc_url() {
         let hosts = hosts(&["db1:5432", "[fd00::2]:5433"]);
-        let wanted = "host=db1,fd00::2 port=5432,5433 target_session_attrs=read-write";
+        let wanted =
+            "host=db1,fd00::2 port=5432,5433 target_session_attrs=read-write connect_timeout=2";
         assert_eq!(libpq(&hosts, Target::Primary), wanted);
-        let wanted = "jdbc:postgresql://db1:5432,[fd00::2]:5433/?targetServerType=secondary";
+        let wanted = "jdbc:postgresql://db1:5432,[fd00::2]:5433/?targetServerType=secondary&connectTimeout=2";
         assert_eq!(jdbc(&hosts, Target::Standby), wanted);
     }
 
     #[test]
     fn special_characters_are_quoted_for_libpq() {
         let text = libpq(&hosts(&["a'b:1", "c\\d:2"]), Target::Any);
-        assert_eq!(text, r"host='a\'b,c\\d' port=1,2 target_session_attrs=any");
+        assert_eq!(text, r"host='a\'b,c\\d' port=1,2 target_session_attrs=any connect_timeout=2");
     }
 
     /// A string that asks for a writable server would never connect.
