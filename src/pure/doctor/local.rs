@@ -11,7 +11,8 @@ const PASSWORD_LENGTH_MIN: usize = 16;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let found = [guard(snapshot), fenced(snapshot), watchdog(snapshot), slow_log(snapshot)];
-    let found = found.into_iter().flatten().chain(blocking_rules(snapshot));
+    let found = found.into_iter().flatten().chain(suspended(snapshot));
+    let found = found.chain(blocking_rules(snapshot));
     found.map(|finding| finding.of(&snapshot.config.name)).collect()
 }
 
@@ -49,6 +50,14 @@ fn guard(snapshot: &Snapshot) -> Option<Finding> {
              and open files",
         )
     })
+}
+
+fn suspended(snapshot: &Snapshot) -> Option<Finding> {
+    let text = "the guard has suspended PostgreSQL because the lease was not renewed; clients get \
+         no response";
+    let remedy = "restore this member's connection to a majority; the sessions continue if the lease \
+         is renewed within primary_suspend_timeout, whereas a restart ends them";
+    snapshot.is_suspended().then(|| critical("suspended", text, remedy))
 }
 
 fn fenced(snapshot: &Snapshot) -> Option<Finding> {

@@ -12,7 +12,7 @@ const CAUSES: [&str; 7] = [
     "crashed",
 ];
 /// The findings that explain why a check of the same member could not be run.
-const PREVENT_CHECKS: [&str; 10] = [
+const PREVENT_CHECKS: [&str; 11] = [
     "building",
     "copy_fails",
     "crashed",
@@ -22,18 +22,20 @@ const PREVENT_CHECKS: [&str; 10] = [
     "primary_down",
     "retrying",
     "start_failed",
+    "suspended",
     "unusable_programs",
 ];
 /// The findings that explain a failed start better than its general remedy does.
 const PREVENT_START: [&str; 2] = ["unusable_programs", "port_taken_at_boot"];
 /// A finding, and the findings about the same member that it replaces.
-const REPLACES: [(&str, &[&str]); 17] = [
+const REPLACES: [(&str, &[&str]); 18] = [
     ("start_failed", &["crashed", "not_running", "no_wal", "not_listening", "no_answer"]),
     ("start_failed", &["missing_library", "invalid_settings", "pending_restart"]),
     ("crashed", &["not_running", "not_listening", "no_answer"]),
     ("retrying", &["not_running"]),
     ("broken_data", &["not_running"]),
     ("no_answer", &["not_running"]),
+    ("suspended", &["not_running", "primary_down", "not_a_replica"]),
     ("cannot_stream", &["no_wal"]),
     ("wal_removed", &["no_wal"]),
     ("remote", &["no_wal"]),

@@ -10,7 +10,7 @@ mod replacements;
 
 use super::PATRONI_VERSION;
 use super::keys;
-use super::snapshot::{Snapshot, SyncDuty};
+use super::snapshot::{SUSPENDED, Snapshot, SyncDuty};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::postgres::state::{PgState, Role};
 
@@ -242,7 +242,7 @@ fn cluster(page: &mut Page, snapshot: &Snapshot) {
     let paused = snapshot.view.cluster.pause_is_active();
     page.flag("patroni_is_paused", "1 if the cluster is paused.", paused);
     let state = match snapshot.state_text() {
-        "unknown" => -1,
+        "unknown" | SUSPENDED => -1,
         _ => snapshot.state().number(),
     };
     let help = "State of PostgreSQL as a number, -1 if unknown.";

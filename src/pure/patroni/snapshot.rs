@@ -2,8 +2,8 @@
 use serde_json::{Map, Value};
 
 use super::format::strip_output;
-use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::reception::shared_position;
 use crate::cluster::slots::cascade::upstream_chain;
 use crate::cluster::state::{Member, Purpose};
@@ -12,6 +12,9 @@ use crate::config::{Config, Dynamic, SynchronousMode};
 use crate::postgres::state::{PgState, Role};
 use crate::postgres::wal::lsn::Lsn;
 use crate::view::{LocalView, ReceivedFacts, View};
+
+/// The state of a primary that the guard has suspended. Patroni has no such state.
+pub const SUSPENDED: &str = "suspended";
 
 /// The values from which a request is answered. `now` is this node's boot clock at the time of the
 /// request rather than of the view, so that a view that is no longer updated becomes stale.
@@ -68,12 +71,24 @@ impl<'a> Snapshot<'a> {
         self.facts().map(|facts| facts.state).unwrap_or_default()
     }
 
-    /// Returns Patroni's `state`, which is `unknown` if PostgreSQL is running but does not respond.
+    /// Returns Patroni's `state`, which is `unknown` if PostgreSQL is running but does not respond,
+    /// and `suspended` if the guard keeps it from running.
     pub fn state_text(&self) -> &'static str {
         match (self.state(), self.sql()) {
+            _ if self.is_suspended() => SUSPENDED,
             (PgState::Running, None) => "unknown",
             (state, _) => state.text(),
         }
+    }
+
+    /// Returns true if this node's primary is past the guard's deadline and has not been stopped.
+    /// Its facts then date from before the suspension.
+    pub(crate) fn is_suspended(&self) -> bool {
+        // The guard's deadline is published less often than that of the lease.
+        let deadline = self.local.guard.deadline.map(|at| self.view.lease.deadline.max(Some(at)));
+        // A primary that hangs is stopped at the deadline, which can take long.
+        let is_kept = |it: &Facts| it.phase == Phase::Leading && it.postmaster_alive && !it.hangs();
+        deadline.flatten().is_some_and(|at| at <= self.now) && self.facts().is_some_and(is_kept)
     }
 
     /// Returns Patroni's `role` as reported by PostgreSQL, or else the last known role.

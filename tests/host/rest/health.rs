@@ -1,6 +1,7 @@
 //! Tests the health check matrix, which has one row per node state and one column per path.
 use serde_json::json;
 use surus::pure::cluster::NEVER;
+use surus::pure::cluster::facts::Phase;
 use surus::pure::cluster::facts::sql::SqlFailure;
 use surus::pure::cluster::state::{Lease, Pause, Purpose};
 use surus::pure::config::SynchronousMode;
@@ -53,6 +54,21 @@ fn standby_leader() -> Node {
     node.facts().role = Role::StandbyLeader;
     node.sql().in_recovery = true;
     node
+}
+
+#[test]
+fn primary_past_deadline_of_guard_and_lease_is_suspended() {
+    let mut node = leader();
+    (node.facts().phase, node.facts().postmaster_alive) = (Phase::Leading, true);
+    node.local.guard.deadline = Some(NOW);
+    assert_row("the guard's deadline is outdated", &node, "+ + - - + + - - - +");
+    for deadline in [Some(NOW), None] {
+        node.view.lease.deadline = deadline;
+        assert_row("suspended", &node, "- - - - - - - - - -");
+        assert_eq!(node.snapshot().state_text(), "suspended");
+    }
+    node.facts().disk_hangs = true;
+    assert_eq!(node.snapshot().state_text(), "running");
 }
 
 /// Spec: TG-7.
