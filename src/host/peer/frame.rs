@@ -185,6 +185,23 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use raft::eraftpb::Entry;
+    use surus_pure::cluster::facts::FactAdditions;
+
+    #[test]
+    fn peer_messages_of_0_6_0_are_accepted() {
+        let sample = std::fs::read_to_string(crate::testing::golden("0.6.0/peer-messages.jsonl"));
+        let (mut has_space, mut exit_reasons) = (false, Vec::new());
+        for line in sample.expect("the file exists").lines() {
+            let message = check_peer_message(line.as_bytes(), 1).expect("a valid message");
+            if let PeerMessage::Facts(facts) = message {
+                let added = FactAdditions::of(&facts);
+                has_space |= added.wal_space.is_some_and(|it| 0 < it.free && it.free < it.size);
+                exit_reasons.extend(added.exit_reason.clone());
+            }
+        }
+        assert!(has_space, "no report has wal_space");
+        assert!(exit_reasons.concat().starts_with("could not write the Raft log"));
+    }
 
     fn append() -> Message {
         let mut message = Message::default();

@@ -375,3 +375,18 @@ pub(super) fn nonce() -> io::Result<Vec<u8>> {
     assert_eq!(filled, NONCE_BYTES, "getrandom returned too few bytes");
     Ok(bytes)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn handshake_of_0_6_0_with_dynamic_address_is_accepted() {
+        let sample = std::fs::read(crate::testing::golden("0.6.0/handshake.json"));
+        let peer: HelloFrame =
+            serde_json::from_slice(&sample.expect("the file exists")).expect("a handshake");
+        assert_eq!(peer.addresses, [IpAddr::from([127, 0, 0, 1])]);
+        let own = Hello::new("service/golden", 7, "n3", "127.0.0.1:1");
+        assert_eq!(validate_hello(&own, &peer, true), Ok(()));
+    }
+}

@@ -158,6 +158,21 @@ mod tests {
     }
 
     #[test]
+    fn links_of_0_6_0_are_restored() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        fs::create_dir_all(server.data_dir.join("pg_tblspc")).expect("mkdir");
+        let run = |command: &mut Command| {
+            assert!(command.current_dir(&server.data_dir).status().expect("it runs").success());
+        };
+        let sample = crate::testing::golden("0.6.0/unlogged.tar.gz");
+        run(Command::new("tar").args(["--no-same-owner", "-xzf"]).arg(sample));
+        run(Command::new("sh").args(["-c", &end_command(&server, "in archive recovery")]));
+        let table = fs::read(server.data_dir.join("base/5/16385")).expect("the table is restored");
+        assert_eq!(table.len(), 8192);
+    }
+
+    #[test]
     fn links_are_not_used_after_server_has_accepted_writes() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = recovered(dir.path());
