@@ -5,7 +5,6 @@ use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::{HostPort, is_loopback};
 use crate::consensus::context::Context;
-use crate::consensus::peers::gossip::Gossip;
 use crate::consensus::raft::encoding::check_depth;
 use crate::postgres::slot::names_collide;
 use crate::problem::{Problem, problem};
@@ -148,7 +147,12 @@ pub(super) struct Review {
 }
 
 impl Review {
-    pub(super) fn verdict(&mut self, ctx: &Context, gossip: &Gossip) -> Verdict {
+    /// `report_of` returns the current report of a running member.
+    pub(super) fn verdict<'a>(
+        &mut self,
+        ctx: &Context,
+        report_of: impl Fn(RaftId) -> Option<&'a Facts>,
+    ) -> Verdict {
         let own = (ctx.own.id, &ctx.own.member);
         if check_against(ctx.cluster, own, |_| true).is_ok() {
             self.conflict_since = None;
@@ -157,7 +161,7 @@ impl Review {
         if ctx.now < *self.conflict_since.get_or_insert(ctx.now) + CONFIRMATION_MS {
             return Verdict::Undecided;
         }
-        let checked = check_change(ctx.cluster, own, |id| gossip.recent(ctx, id));
+        let checked = check_change(ctx.cluster, own, report_of);
         checked.map_or_else(Verdict::Refused, |()| Verdict::Accepted)
     }
 }

@@ -172,7 +172,7 @@ impl Requests {
     fn update_record(&mut self, ctx: &Context, gossip: &Gossip, wanted: Member) -> Option<Request> {
         let (id, known) = (ctx.own.id, ctx.cluster.members.get(&ctx.own.id)?);
         let put = |member| Request::Put(Box::new(Command::SetMember { id, member }));
-        self.refusal = match self.review.verdict(ctx, gossip) {
+        self.refusal = match self.review.verdict(ctx, |other| gossip.recent(ctx, other)) {
             Verdict::Accepted => {
                 self.refusal = None;
                 return Some(put(wanted));

@@ -83,8 +83,8 @@ fn oversized_description_is_refused() {
 fn conflict_is_final_only_after_time_to_catch_up() {
     let mut example = Example::of(cluster());
     example.own.member = Member { name: "n-2".into(), ..member(1) };
-    let (mut review, gossip) = (Review::default(), Gossip::new(1));
-    let mut verdict = |example: &Example, now| review.verdict(&example.at(now), &gossip);
+    let mut review = Review::default();
+    let mut verdict = |example: &Example, now| review.verdict(&example.at(now), |_| None);
     assert_eq!(verdict(&example, 61_000), Verdict::Undecided);
     assert_eq!(verdict(&example, 65_999), Verdict::Undecided);
     assert!(matches!(verdict(&example, 66_000), Verdict::Refused(_)));
