@@ -45,9 +45,7 @@ const WARM_UP: Duration = Duration::from_secs(10);
 pub fn run(arguments: &Arguments, peer_dir: &Path) {
     let runs = if arguments.idle { 1 } else { arguments.runs };
     let programs = programs(arguments, peer_dir);
-    let baseline = if arguments.baseline.is_some() { " Baseline |" } else { "" };
-    println!("| Measure | Surus |{baseline} Patroni | Patroni ÷ Surus |");
-    println!("{}|", "|---".repeat(programs.len() + 2));
+    header(arguments, programs.len());
     if arguments.loaded {
         let mut sides = Vec::from_iter(programs.iter().map(|it| start_large(arguments, *it)));
         switchovers("Switchover without load", &mut sides, runs, switchover);
@@ -76,6 +74,13 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
     sides.iter_mut().for_each(set_shortest_timings);
     let shortest = repeat(&mut sides, runs, node_death);
     row("Primary's node killed at the shortest `ttl`, write pause (s)", shortest);
+}
+
+/// Prints the header for [`row`].
+pub fn header(arguments: &Arguments, programs: usize) {
+    let baseline = if arguments.baseline.is_some() { " Baseline |" } else { "" };
+    println!("| Measure | Surus |{baseline} Patroni | Patroni ÷ Surus |");
+    println!("{}|", "|---".repeat(programs + 2));
 }
 
 /// Returns the program of each column.
@@ -165,7 +170,7 @@ fn set_shortest_timings(side: &mut Side) {
 
 /// Runs `measure` on all sides in turn. The runs start at evenly spaced points of the daemon's
 /// loop, because the time to notice a fault depends on that point.
-fn repeat(
+pub fn repeat(
     sides: &mut [Side],
     runs: usize,
     mut measure: impl FnMut(&mut Side) -> Duration,
@@ -236,7 +241,7 @@ fn daemon_freeze(side: &mut Side) -> Duration {
 }
 
 /// Prints a row. `samples` begins with Surus and ends with Patroni.
-fn row(title: &str, samples: impl IntoIterator<Item = Vec<f64>>) {
+pub fn row(title: &str, samples: impl IntoIterator<Item = Vec<f64>>) {
     let (medians, cells): (Vec<f64>, Vec<String>) = samples.into_iter().map(cell).unzip();
     let (ours, theirs) = (medians[0], medians[medians.len() - 1]);
     let ratio = if ours > 0.0 { format!("{:.1}", theirs / ours) } else { "–".into() };

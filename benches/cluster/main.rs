@@ -26,6 +26,7 @@ mod latency;
 mod load;
 mod patroni;
 mod quorum;
+mod restart;
 mod stall;
 mod traffic;
 
@@ -77,6 +78,9 @@ struct Arguments {
     /// With --patroni, compare only the longest tolerated stalls; requires root
     #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded"])]
     stalls: bool,
+    /// With --patroni, compare only restarts of a primary whose checkpoint takes long
+    #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded", "stalls"])]
+    restart: bool,
     /// With --patroni, also measure this binary of an earlier release
     #[arg(long, value_name = "FILE", requires = "patroni")]
     baseline: Option<PathBuf>,
@@ -104,7 +108,11 @@ type Scenario<'a> = (&'a str, bool, &'a dyn Fn(&mut Cluster) -> String);
 fn main() {
     let arguments = Arguments::parse();
     if let Some(dir) = &arguments.patroni {
-        let run = if arguments.stalls { stall::run } else { compare::run };
+        let run = match (arguments.stalls, arguments.restart) {
+            (true, _) => stall::run,
+            (_, true) => restart::run,
+            _ => compare::run,
+        };
         return run(&arguments, dir);
     }
     if arguments.traffic {
