@@ -5,8 +5,8 @@ x-node: &node
     args:
       POSTGRES_VERSION: ${POSTGRES_VERSION:-18}
   restart: unless-stopped
-  # A shutdown includes a checkpoint. Docker's default kills the container after 10 s.
-  stop_grace_period: 10m
+  # Docker's default kills the container after 10 s. Surus itself ends a shutdown that makes no progress.
+  stop_grace_period: 24h
   # Parallel queries need more shared memory than the default of 64 MB.
   shm_size: 256m
   # These limits keep the guard from being swapped out or starved of CPU time. Enable them unless the engine is

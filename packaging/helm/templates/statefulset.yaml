@@ -25,8 +25,9 @@ spec:
     spec:
       {{- include "surus.pod" . | nindent 6 }}
       serviceAccountName: {{ $name | quote }}
-      # SIGTERM makes a primary hand over. The shutdown includes a checkpoint.
-      terminationGracePeriodSeconds: 600
+      # SIGTERM makes a primary hand over. A running pod cannot extend this period, and Surus
+      # itself ends a shutdown that makes no progress.
+      terminationGracePeriodSeconds: 86400
       affinity:
         podAntiAffinity:
           {{- $term := dict "topologyKey" .Values.topologyKey "labelSelector" (dict "matchLabels" (include "surus.selector" . | fromYaml)) }}
