@@ -21,11 +21,11 @@ use surus_statechart::{Chart, Edge, StateRow, Text};
 
 /// Lines that `src/pure/machine/added/tests.rs` applies to `demote.json`, one of each kind.
 const EXAMPLE: [&str; 5] = [
-    "demote state holding checkpointing",
-    "demote guard has_poolers",
+    "demote state writing_buffers checkpointing",
+    "demote guard is_planned",
     "demote action note_position",
-    "demote activity hold_clients",
-    "demote delay hold_timeout stop_timeout",
+    "demote activity write_buffers",
+    "demote delay checkpoint_timeout stop_timeout",
 ];
 
 fn main() {

@@ -87,7 +87,8 @@ pub enum Operation {
         /// The lowest acceptable timeline ID, reserved with the grant, or 0 for the next timeline.
         timeline: u32,
     },
-    /// Performs a checkpoint so that a subsequent shutdown is short. Reports its position.
+    /// Performs a checkpoint so that a subsequent shutdown is short. Reports its position, or
+    /// `Done` if the request for the switchover has been withdrawn.
     Checkpoint,
     /// Creates the replication and rewind roles if they are missing.
     CreateRoles,

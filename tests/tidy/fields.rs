@@ -7,10 +7,9 @@ use super::source::{Modules, is_within, modules, parse};
 
 /// Fields that only methods of the configuration read.
 const READ_BY_METHODS: &[&str] = &[
-    "primary_stop_timeout_ms", // Dynamic::fast_stop_ms
-    "restore_args",            // restore::method
-    "restore_method",          // restore::method
-    "spare_methods",           // Postgresql::method
+    "restore_args",   // restore::method
+    "restore_method", // restore::method
+    "spare_methods",  // Postgresql::method
 ];
 
 /// Returns the public fields in `pure/config` that no other module mentions, sorted by name.

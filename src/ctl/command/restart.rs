@@ -4,9 +4,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::ctl::args::{Flush, Reload, Restart};
-use crate::ctl::client::{ACTION_WAIT, Client, Response};
+use crate::ctl::client::{Client, Response};
 use crate::ctl::render::table::{self, line};
 use crate::ctl::select::{self, Member};
+use crate::ctl::steps;
 use crate::ctl::{Outcome, Stop, prompt, schedule_time};
 use surus_pure::config::Dynamic;
 use surus_pure::patroni::bodies::cluster::Cluster;
@@ -58,7 +59,7 @@ fn request_restart(
     body: &Value,
     replaces: bool,
 ) -> Result<Response, Problem> {
-    let post = || client.call("POST", &member.base, "/restart", Some(body), ACTION_WAIT);
+    let post = || steps::post(client, &member.base, "/restart", body);
     match post() {
         Ok(Response { code: 409, .. }) if replaces => {
             let _ = client.call("DELETE", &member.base, "/restart", None, SHORT_WAIT);
@@ -226,7 +227,7 @@ fn flush_restarts(
 }
 
 fn flush_switchover(client: &Client, body: &Cluster) -> Outcome {
-    if body.scheduled_switchover.is_none() {
+    if body.scheduled_switchover.is_none() && body.surus.switchover.is_none() {
         line("No pending scheduled switchover");
         return Ok(());
     }

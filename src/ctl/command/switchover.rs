@@ -8,7 +8,8 @@ use crate::ctl::render::failover_steps::Steps;
 use crate::ctl::render::table::{self, line};
 use crate::ctl::schedule_time;
 use crate::ctl::select::{self, Member};
-use crate::ctl::{Outcome, Stop, prompt};
+use crate::ctl::{Outcome, Stop, prompt, steps};
+use surus_host::rest_client::reachable_endpoint;
 use surus_pure::config::SynchronousMode;
 use surus_pure::doctor::preflight::Report;
 use surus_pure::patroni::bodies::cluster::{Cluster, Lag};
@@ -313,9 +314,10 @@ fn send_request(client: &Client, scope: &str, request: &SwitchRequest) -> Outcom
             body[key] = true.into();
         }
     }
-    let steps = Steps::show(client);
-    let answer = client.change("POST", &format!("/{}", request.action), Some(&body));
-    drop(steps);
+    let (base, path) = (reachable_endpoint(client)?, format!("/{}", request.action));
+    let phases = Steps::show(client);
+    let answer = steps::post(client, &base, &path, &body);
+    drop(phases);
     let answer = answer?;
     line(&report(request.action, &answer));
     if let Some(hint) = hint_for(&answer) {

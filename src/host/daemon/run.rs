@@ -52,7 +52,7 @@ pub fn run(path: &Path) -> i32 {
     };
     let code = system.block_on(async move {
         match serve(config, signals).await {
-            Ok(()) => 0,
+            Ok(code) => code,
             Err(problem) => {
                 tracing::error!("could not start the daemon: {problem}");
                 log::flush();
@@ -102,18 +102,18 @@ fn initialize(path: &Path) -> Result<NodeConfig, Problem> {
 }
 
 /// Builds and runs the daemon. A stop signal during startup exits immediately, because nothing
-/// needs a clean shutdown yet.
-async fn serve(config: NodeConfig, mut signals: Signals) -> Result<(), Problem> {
+/// needs a clean shutdown yet. Returns the exit code.
+async fn serve(config: NodeConfig, mut signals: Signals) -> Result<i32, Problem> {
     let notifier = Rc::new(Notifier::from_environment());
     let (built, former_name) = tokio::select! {
         built = build_node(config) => built?,
         () = signals.stop_requested() => {
             notifier.stopping();
             tracing::info!("received a stop signal during startup");
-            return Ok(());
+            return Ok(0);
         }
     };
-    let rest = built.context.rest.clone();
+    let (context, rest) = (built.context.clone(), built.context.rest.clone());
     signals.spawn_handlers(&built.context, notifier);
     if await_rename(&built.context, former_name).await {
         let (running, stopped) = tokio::sync::oneshot::channel();
@@ -123,7 +123,14 @@ async fn serve(config: NodeConfig, mut signals: Signals) -> Result<(), Problem> 
         pooler.await.ok();
     }
     rest.close().await;
-    Ok(())
+    Ok(i32::from(has_stopped_uncleanly(&context)))
+}
+
+/// Returns true if PostgreSQL did not shut down cleanly after the stop signal.
+fn has_stopped_uncleanly(context: &NodeContext) -> bool {
+    let seen = context.seen.borrow();
+    let unclean_at = seen.remarks.unclean_stop.as_ref().map(|(_, at)| *at);
+    unclean_at.zip(seen.stop_signals.first_at).is_some_and(|(at, asked_at)| at >= asked_at)
 }
 
 /// Waits until the cluster has recorded the new name of a renamed member. Returns false if a stop

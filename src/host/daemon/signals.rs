@@ -6,8 +6,9 @@ use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::node::NodeContext;
-use crate::node::api::reload;
+use crate::node::api::{reload, requests};
 use crate::os::systemd::{Notifier, watchdog_limit};
+use crate::progress;
 use surus_pure::patroni::health::probe;
 
 /// The installed signal handlers. Signals that arrive before they are awaited are retained, because
@@ -19,8 +20,9 @@ pub struct Signals {
 
 /// Interval between requests to systemd to extend the stop timeout.
 const EXTEND_INTERVAL: Duration = Duration::from_secs(5);
-/// Maximum shutdown time requested from systemd, for PostgreSQL's shutdown and the steps after it.
-const STOP_MAX: Duration = Duration::from_secs(180);
+/// The time without progress after which the stop timeout is no longer extended. It covers the
+/// escalation of a shutdown and the steps after it.
+const STOP_STANDSTILL: Duration = Duration::from_secs(180);
 
 const HANDLED_SIGNALS: [libc::c_int; 3] = [libc::SIGHUP, libc::SIGTERM, libc::SIGINT];
 
@@ -108,16 +110,34 @@ async fn keep_alive(context: Rc<NodeContext>, notifier: Rc<Notifier>, limit: Dur
 async fn handle_stop_signals(context: Rc<NodeContext>, mut stop: Stop, notifier: Rc<Notifier>) {
     loop {
         stop.receive().await;
-        tracing::info!("received a stop signal; shutting down");
+        match requests::record_stop_signal(&context) {
+            true => {
+                tracing::info!("received a second stop signal; not waiting for a clean shutdown")
+            }
+            false => tracing::info!("received a stop signal; shutting down"),
+        }
         notifier.stopping();
         let is_first = !std::mem::replace(&mut context.asked.requests.borrow_mut().stop, true);
         context.wake.cycle.notify_one();
         if is_first {
             let notifier = notifier.clone();
             actix::spawn(async move {
-                notifier.extend_stop_timeout(EXTEND_INTERVAL, STOP_MAX).await;
+                tokio::select! {
+                    () = notifier.extend_stop_timeout(EXTEND_INTERVAL, Duration::MAX) => {}
+                    () = until_standstill() => {}
+                }
             });
         }
+    }
+}
+
+/// Waits until no step has made progress for [`STOP_STANDSTILL`], counted from the call.
+async fn until_standstill() {
+    let mut left = STOP_STANDSTILL;
+    while !left.is_zero() {
+        tokio::time::sleep(left).await;
+        let idle = progress::idle_ms().map_or(Duration::MAX, Duration::from_millis);
+        left = STOP_STANDSTILL.saturating_sub(idle);
     }
 }
 

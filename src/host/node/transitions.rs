@@ -11,6 +11,7 @@ use crate::os::clock;
 use surus_pure::chart::Name;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::failover::schedule::is_stale;
+use surus_pure::cluster::stop::ABANDONED_TAG;
 use surus_pure::config::{CreateMethod, Dynamic};
 use surus_pure::flow::cluster_init::{self, ClusterInit};
 use surus_pure::flow::cutover::{self, Cutover};
@@ -36,7 +37,7 @@ pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, ca
         return on_cutover_transition(context, to, cause);
     }
     if flow == Switchover::ID {
-        return on_switchover_transition(context, from, to);
+        return on_switchover_transition(context, from, to, cause);
     }
     if flow == Rollout::ID && rollout::State::from_text(to) == Some(rollout::State::Halted) {
         return log_rollout_halt(context);
@@ -71,6 +72,11 @@ fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) 
     context.seen.borrow_mut().node_state = Some(to);
     if from != Some(to) {
         context.seen.borrow_mut().pooler.node_moved(to == State::SwitchingOver);
+        // The client of this request must not be given the outcome of an earlier one.
+        if matches!(to, State::Restarting | State::SwitchingOver | State::RejectingSwitchover) {
+            let notices = &mut context.seen.borrow_mut().remarks;
+            (notices.unclean_stop, notices.abandoned_switchover) = (None, None);
+        }
     }
     if to != State::Initialising {
         context.seen.borrow_mut().creation.recovery = None;
@@ -83,7 +89,9 @@ fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) 
         if let Some(outcome) = requests::restart_outcome(from, to, why)
             && let Some(reply) = context.asked.restart_reply.borrow_mut().take()
         {
-            reply.send(outcome).ok();
+            let unclean = context.seen.borrow().remarks.unclean_stop.clone();
+            let flaw = unclean.map(|(text, _)| format!("restarted, but {text}").into());
+            reply.send(outcome.and_then(|()| flaw.map_or(Ok(()), Err))).ok();
         }
     }
     if to == State::RejectingSwitchover {
@@ -173,23 +181,38 @@ fn warn_if_primary_becomes_standby(context: &NodeContext) {
     }
 }
 
-/// Reports why a switchover was cancelled while it waited for its candidate.
-fn on_switchover_transition(context: &NodeContext, from: &str, to: &str) {
-    use switchover::State::{AwaitingCandidate, Clearing};
-    let [from, to] = [from, to].map(switchover::State::from_text);
-    if from != Some(AwaitingCandidate) {
-        return;
-    }
-    let reason = std::mem::take(&mut context.seen.borrow_mut().remarks.switchover_obstacle);
-    if to != Some(Clearing) {
-        return;
-    }
-    tracing::warn!("switchover cancelled, the primary was not stopped: {reason}");
+/// Reports why a switchover was abandoned.
+fn on_switchover_transition(context: &NodeContext, from: &str, to: &str, cause: &str) {
+    use switchover::State::*;
+    let [Some(from), Some(to)] = [from, to].map(switchover::State::from_text) else { return };
+    let obstacle = std::mem::take(&mut context.seen.borrow_mut().remarks.switchover_obstacle);
+    let reason = match (from, to) {
+        (Checkpointing, Clearing) => "the checkpoint stopped making progress",
+        (Checkpointing, Abandoned) => "its request was deleted or replaced",
+        (AwaitingCandidate, Clearing) => &obstacle,
+        (Stopping | StoppingAtOnce, Clearing) => "PostgreSQL did not shut down cleanly",
+        (AwaitingAny, Clearing) => "no replica received all WAL",
+        (Holding, Clearing) | (StoppingAtOnce | Disarming, Abandoned) => cause,
+        _ => return,
+    };
     let view = context.view();
-    if let Some(at) = view.cluster.failover.as_ref().and_then(|it| it.scheduled_at.as_ref()) {
-        let why = format!("found no ready candidate ({reason})");
-        context.seen.borrow_mut().remarks.record_dropped("switchover", at, &why, clock::now());
+    let scheduled = view.cluster.failover.as_ref().and_then(|it| it.scheduled_at.as_ref());
+    if from == AwaitingCandidate {
+        tracing::warn!("switchover cancelled, the primary was not stopped: {reason}");
     }
+    let (notices, now) = (&mut context.seen.borrow_mut().remarks, clock::now());
+    match scheduled.filter(|_| from == AwaitingCandidate) {
+        Some(at) => {
+            notices.record_dropped(
+                "switchover",
+                at,
+                &format!("found no ready candidate ({reason})"),
+                now,
+            );
+        }
+        None => notices.abandoned_switchover = Some((format!("{ABANDONED_TAG}{reason}"), now)),
+    }
+    context.wake.poll.notify_one();
 }
 
 /// Publishes why the `node` flow is waiting to retry. Without a new error, it has released the

@@ -62,6 +62,7 @@ fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, work: WorkUnit) -> Runni
         WorkUnit::Cutover(step, part) => {
             Box::pin(async move { cutover::execute(node, mode, step, &part).await })
         }
+        WorkUnit::WriteBuffers => Box::pin(start_stop::write_buffers(node)),
         WorkUnit::Fail(problem) => Box::pin(async { Err(problem) }),
     }
 }

@@ -24,7 +24,9 @@ use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::version::{Feature, Version};
 use surus_pure::problem::{Problem, problem};
 
-pub use shutdown::{checkpoint, ship_wal, stop};
+pub use shutdown::checkpoints::checkpoint;
+pub(super) use shutdown::checkpoints::write_buffers;
+pub use shutdown::{ship_wal, stop};
 
 /// Time within which `pg_ctl stop` polls at least once more: slightly more than twice its interval.
 const PG_CTL_POLL_WAIT: Duration = Duration::from_millis(250);

@@ -10,6 +10,7 @@ mod sites;
 pub mod slots;
 pub mod standby;
 pub mod state;
+pub mod stop;
 pub mod sync;
 
 /// Milliseconds on a node's CLOCK_BOOTTIME. Never compared across nodes without allowing for drift.

@@ -96,7 +96,7 @@ pub struct Local {
     pub primary_start_timeout_ms: Millis,
     /// The timeout in ms of a restart requested by an operator, or `None` for the default.
     pub restart_timeout_ms: Option<Millis>,
-    /// The maximum duration of a fast shutdown of PostgreSQL on this node, in ms.
+    /// The longest standstill of a fast shutdown of PostgreSQL on this node, in ms.
     pub fast_stop_ms: Millis,
     /// How to drain the poolers before a planned stop, or `None` if there is nothing to drain.
     pub drain: Option<Drain>,

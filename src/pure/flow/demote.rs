@@ -9,8 +9,9 @@ use crate::cluster::Millis;
 use crate::cluster::pooler::Drain;
 use crate::cluster::state::Status;
 use crate::cluster::state::command::Command;
+use crate::cluster::stop::CHECKPOINT_STANDSTILL_MS;
 use crate::machine::{Flow, FollowsSituation, Input};
-use crate::operation::{Operation, Release, Report, StopMode};
+use crate::operation::{Operation, Release, Report, StopMode, WorkUnit};
 
 include!(concat!(env!("OUT_DIR"), "/demote.rs"));
 
@@ -27,7 +28,7 @@ pub struct Demote {
     /// only this node stops accepting writes.
     #[serde(default)]
     pub hands_over: Option<u64>,
-    /// The operation's clean shutdown timeout in ms, or 0 if an older version started the flow.
+    /// The longest standstill of the shutdown in ms, or 0 if an older version started the flow.
     #[serde(default)]
     pub stop_ms: Millis,
     /// How to drain the poolers before the shutdown, or `None` if there is nothing to drain.
@@ -39,6 +40,24 @@ impl Demote {
     /// Creates a flow that stops a primary or a standby without changing the role of the cluster.
     pub fn new(mode: StopMode, release: Option<Release>, stop_ms: Millis) -> Demote {
         Demote { mode, release, shutdown: None, hands_over: None, stop_ms, drain: None }
+    }
+
+    fn allows_added(&self, guard: AddedGuard, _input: &Input<Self>) -> bool {
+        match guard {
+            AddedGuard::IsPlanned => self.mode == StopMode::Fast,
+        }
+    }
+
+    fn added_work(&self, activity: AddedActivity) -> WorkUnit {
+        match activity {
+            AddedActivity::WriteBuffers => WorkUnit::WriteBuffers,
+        }
+    }
+
+    fn added_delay(&self, delay: AddedDelay) -> Millis {
+        match delay {
+            AddedDelay::CheckpointTimeout => CHECKPOINT_STANDSTILL_MS,
+        }
     }
 }
 
@@ -139,8 +158,12 @@ mod tests {
         let plain = Demote::new(StopMode::Fast, None, 0);
         let release = Some(Release { epoch: 4, reason: String::new(), hand_over_to: None });
         for (flow, first, last) in [
-            (plain.clone(), State::Stopping, State::Demoted),
-            (Demote { release, ..plain.clone() }, State::Stopping, State::Releasing),
+            (
+                Demote { mode: StopMode::Immediate, ..plain.clone() },
+                State::Stopping,
+                State::Demoted,
+            ),
+            (Demote { release, ..plain.clone() }, State::Checkpointing, State::Releasing),
             (Demote { hands_over: Some(4), ..plain }, State::Checkpointing, State::Shipping),
         ] {
             let (machine, step) = Machine::start(flow);
@@ -154,6 +177,18 @@ mod tests {
             let end = Status { optime: Lsn(7), timeline: 2 };
             assert_eq!(machine.knowledge().shutdown, Some(end));
         }
+    }
+
+    /// The poolers would otherwise keep their clients waiting during the checkpoint.
+    #[test]
+    fn buffers_are_written_before_poolers_are_held() {
+        let drain = Some(Drain::default());
+        let (mut machine, _) =
+            Machine::start(Demote { drain, ..Demote::new(StopMode::Fast, None, 0) });
+        assert_eq!(machine.added_work(), Some(WorkUnit::WriteBuffers));
+        let visit = machine.visit();
+        machine.handle(Input::Done { visit, report: Report::Done });
+        assert_eq!(machine.state(), State::Holding);
     }
 
     /// A standby that is started before the other members may lag by more than is allowed (P2).

@@ -4,10 +4,11 @@ use serde::{Deserialize, Serialize};
 use crate::chart::Implementation;
 use crate::cluster::Millis;
 use crate::cluster::pooler::Drain;
+use crate::cluster::stop::CHECKPOINT_STANDSTILL_MS;
 use crate::cluster::sync::LEAVE_MS;
 use crate::machine::any::Occurrence;
 use crate::machine::{Flow, FollowsSituation, Input};
-use crate::operation::{Operation, StartAs, StopMode};
+use crate::operation::{Operation, StartAs, StopMode, WorkUnit};
 
 include!(concat!(env!("OUT_DIR"), "/restart.rs"));
 
@@ -26,7 +27,7 @@ pub struct Restart {
     /// Whether another member could take over, according to the latest facts.
     #[serde(default)]
     pub another_can_lead: bool,
-    /// The operation's clean shutdown timeout in ms, or 0 if an older version started the flow.
+    /// The longest standstill of the shutdown in ms, or 0 if an older version started the flow.
     #[serde(default)]
     pub stop_ms: Millis,
     /// How to drain the poolers before the shutdown, or `None` if there is nothing to drain.
@@ -81,6 +82,18 @@ impl Restart {
 
     fn is_primary(&self) -> bool {
         matches!(self.start_as, StartAs::Primary { .. })
+    }
+
+    fn added_work(&self, activity: AddedActivity) -> WorkUnit {
+        match activity {
+            AddedActivity::WriteBuffers => WorkUnit::WriteBuffers,
+        }
+    }
+
+    fn added_delay(&self, delay: AddedDelay) -> Millis {
+        match delay {
+            AddedDelay::CheckpointTimeout => CHECKPOINT_STANDSTILL_MS,
+        }
     }
 }
 
@@ -177,7 +190,13 @@ mod tests {
     /// Spec: QC-6.
     #[test]
     fn standby_leaves_synchronous_set_before_stopping() {
-        let start = |start_as| Machine::start(Restart::new(start_as, false, 0)).0;
+        let start = |start_as| {
+            let (mut machine, _) = Machine::start(Restart::new(start_as, false, 0));
+            assert_eq!(machine.added_work(), Some(WorkUnit::WriteBuffers));
+            let visit = machine.visit();
+            machine.handle(Input::Done { visit, report: crate::operation::Report::Done });
+            machine
+        };
         assert_eq!(start(StartAs::Primary { epoch: 3 }).state(), State::Stopping);
         let mut standby = start(StartAs::Standby { source: None });
         assert_eq!(standby.state(), State::LeavingSynchronousSet);

@@ -39,10 +39,13 @@ fn cue_of(input: &Input<Rollout>) -> Option<&Cue> {
     }
 }
 
-/// Returns what identifies one wait. Its obstacle may change meanwhile.
-fn wait_of(cue: Option<&Cue>) -> Option<(u64, Wait)> {
+/// Returns what identifies one wait. Its obstacle may change meanwhile. Its timeout changes when the
+/// member begins or ceases to make progress, and then starts again.
+fn wait_of(cue: Option<&Cue>) -> Option<(u64, Millis, Wait)> {
     match cue? {
-        Cue { version, next: Next::Wait { wait, .. }, .. } => Some((*version, *wait)),
+        Cue { version, timeout_ms, next: Next::Wait { wait, .. }, .. } => {
+            Some((*version, *timeout_ms, *wait))
+        }
         _ => None,
     }
 }
@@ -51,7 +54,7 @@ impl Implementation<Names, Input<Rollout>> for Rollout {
     fn allows(&self, guard: Guard, input: &Input<Self>) -> bool {
         let cue = cue_of(input);
         let next = cue.map(|cue| &cue.next);
-        let waits_for = |wanted: Wait| wait_of(cue).is_some_and(|(_, wait)| wait == wanted);
+        let waits_for = |wanted: Wait| wait_of(cue).is_some_and(|(.., wait)| wait == wanted);
         match guard {
             Guard::IsOutdated => cue.is_some_and(|cue| cue.version <= self.changed_version),
             Guard::HasChange => matches!(next, Some(Next::Record(_))),

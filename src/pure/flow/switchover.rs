@@ -27,7 +27,7 @@ pub struct Switchover {
     pub checkpoint: Option<Status>,
     /// The end of this node's WAL, or `None` if PostgreSQL has not shut down cleanly.
     pub shutdown: Option<Status>,
-    /// The operation's clean shutdown timeout in ms, or 0 if an older version started the flow.
+    /// The longest standstill of the shutdown in ms, or 0 if an older version started the flow.
     #[serde(default)]
     pub stop_ms: Millis,
     /// How to drain the poolers before the shutdown, or `None` if there is nothing to drain.
@@ -128,6 +128,12 @@ impl Switchover {
         Switchover { epoch, candidate, checkpoint: None, shutdown: None, stop_ms: 0, drain: None }
     }
 
+    fn allows_added(&self, guard: AddedGuard, input: &Input<Self>) -> bool {
+        match guard {
+            AddedGuard::IsWithdrawn => matches!(input, Input::Done { report: Report::Done, .. }),
+        }
+    }
+
     fn await_ready(&self) -> Operation {
         let checkpoint = self.checkpoint.as_ref().map(|at| (at.timeline, at.optime));
         Operation::AwaitReady { member: self.candidate.clone(), checkpoint }
@@ -198,6 +204,15 @@ mod tests {
         machine.handle(Input::Done { visit, report });
         assert_eq!(machine.state(), State::Stopping);
         assert_eq!(machine.knowledge().candidate.as_deref(), Some("c"));
+    }
+
+    /// The request that has replaced it must remain.
+    #[test]
+    fn withdrawn_request_ends_switchover_without_clearing() {
+        let mut machine = at("checkpointing");
+        let visit = machine.visit();
+        machine.handle(Input::Done { visit, report: Report::Done });
+        assert_eq!(machine.state(), State::Abandoned);
     }
 
     /// Spec: POO-2, POO-3.

@@ -15,6 +15,9 @@ pub enum WorkUnit {
     Propose(LogEntry),
     /// A step of this node's part in a restore or major upgrade.
     Cutover(CutoverWork, Box<Assignment>),
+    /// Writes checkpoints or a restartpoint while PostgreSQL serves clients, so that the following
+    /// shutdown is short. Does nothing if the stop is urgent. A failed checkpoint is not an error.
+    WriteBuffers,
     /// Fails without an effect, because the flow lacks the knowledge that the activity needs.
     Fail(Problem),
 }

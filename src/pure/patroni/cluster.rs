@@ -1,6 +1,7 @@
 //! Builds the responses of `GET /cluster` and `GET /history` from each member's latest known facts.
 use serde_json::{Map, Value, json};
 
+use super::admin::switchover::is_checkpointing;
 use super::admin::{cutover, pause, rollout};
 use super::bodies::cluster::{
     Cluster, Extension, FailedBootstrap, Lag, LeaderChange as ChangeStep, MemberDetails,
@@ -244,6 +245,7 @@ fn switchover_phase(snapshot: &Snapshot) -> Option<(String, Option<String>)> {
     let (name, heard) = (cluster.name_of(lease.holder)?, snapshot.heard(lease.holder)?);
     let step = match (heard.facts.phase, heard.facts.state) {
         (Phase::Promoting, _) => "is promoted",
+        (Phase::Demoting, PgState::Running) if is_checkpointing(snapshot) => "writes a checkpoint",
         (Phase::Demoting, PgState::Running) => "waits until its successor has caught up",
         (Phase::Demoting, PgState::Stopping) => "stops PostgreSQL",
         (Phase::Demoting, _) => "gives the lease back",

@@ -47,6 +47,10 @@ pub struct Work {
     pub ticket: Option<u64>,
     /// The generation of the postmaster on which the operation acts, or `None` before it has acted.
     pub generation: Option<u64>,
+    /// The progress of a fast shutdown, until it escalates.
+    pub(crate) shutdown: Option<surus_pure::cluster::progress::Progress>,
+    /// The request for a switchover at the beginning of its checkpoint.
+    pub(crate) request: Option<surus_pure::cluster::state::FailoverRequest>,
     /// The state of a wait for the candidate of a switchover.
     pub(crate) candidate_wait: CandidateWait,
     /// The timeout in ms for one run of restore_command during a start, if there is one.

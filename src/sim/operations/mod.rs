@@ -133,6 +133,7 @@ fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
             .unwrap_or_else(|| poll_operation(world, at, work, operation)),
         WorkUnit::Propose(entry) => propose::propose_entry(world, at, work, entry),
         WorkUnit::Cutover(step, part) => cutover::perform(world, at, work, step, &part),
+        WorkUnit::WriteBuffers => start_stop::write_buffers(world, at, work),
         WorkUnit::Fail(problem) => Failed(problem),
     }
 }

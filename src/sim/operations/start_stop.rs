@@ -1,6 +1,6 @@
-//! Simulates `StartPostgres`, `StopPostgres`, `Checkpoint` and `ShipWal`.
+//! Simulates `StartPostgres`, `StopPostgres`, `Checkpoint`, `WriteBuffers` and `ShipWal`.
 use super::data_directory::adopt_if_ours;
-use crate::driver::standby_maintenance;
+use crate::driver::{facts, standby_maintenance};
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::engine::world::World;
@@ -12,8 +12,10 @@ use crate::postgres::logical_slots::install;
 use crate::postgres::recovery::Blocker;
 use crate::postgres::replication::{needs_more_wal, node_of};
 use crate::postgres::wal::Wal;
+use surus_pure::cluster::progress::{Measure, Progress as StepProgress, Step};
+use surus_pure::cluster::stop::{Interruption, StopLimits, writes_buffers_first};
 use surus_pure::cluster::sync::names_before_promotion;
-use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::config::Dynamic;
 use surus_pure::flow::node::State;
 use surus_pure::node::status;
 use surus_pure::operation::{Report, StartAs, StopMode};
@@ -137,19 +139,29 @@ pub fn standby_sync_names(host: &Host) -> &'static str {
 
 pub fn stop(host: &mut Host, work: &mut Work, mode: StopMode, ctx: &mut Context) -> Progress {
     host.forbid_suspension();
-    let (slow, limit) = (ctx.fails(), fast_stop_ms(host));
+    let (hangs, limits) = (ctx.fails(), stop_limits(host));
     let Some(server) = &mut host.postgres.server else {
         return Done(shutdown(&host.postgres));
     };
     let generation = server.generation;
     if work.generation == Some(generation) {
+        let advances = work.shutdown.is_some() && ctx.now >= server.hangs_until;
+        if advances {
+            record_progress(host, ctx);
+        }
+        if must_escalate(work, limits, advances, ctx.now) {
+            let took = ctx.rng.between(10, 300);
+            ctx.on_host(host.at, took, HostEvent::PgStopped { generation, clean: false });
+        }
         return Again(50);
     }
     work.generation = Some(generation);
+    work.shutdown = (mode == StopMode::Fast).then(|| StepProgress::begin(Step::Shutdown, ctx.now));
     let (took, clean) = match mode {
         StopMode::Immediate => (ctx.rng.between(10, 300), false),
-        StopMode::Fast if slow => {
-            let took = limit + ctx.rng.between(10, 300);
+        // If the daemon does not escalate, for example because it was killed, the server crashes.
+        StopMode::Fast if hangs => {
+            let took = limits.standstill_ms + ctx.rng.between(1_000, 1_300);
             server.hangs_until = ctx.now + took;
             (took, false)
         }
@@ -160,15 +172,64 @@ pub fn stop(host: &mut Host, work: &mut Work, mode: StopMode, ctx: &mut Context)
     Again(took.min(500) + 1)
 }
 
-/// Returns the time after which an unfinished fast shutdown escalates to an immediate one.
-fn fast_stop_ms(host: &Host) -> u64 {
-    let hands_over = host.state() == Some(State::SwitchingOver);
-    let writes = host.postgres.runs_as_primary();
-    let dynamic = host.daemon.as_ref().map(|daemon| daemon.core.dynamic());
-    dynamic.map_or(FAST_STOP_MS_MAX, |dynamic| dynamic.fast_stop_ms(writes, hands_over))
+/// Postpones the timeout of the flow's state.
+fn record_progress(host: &mut Host, ctx: &Context) {
+    host.daemon.iter_mut().for_each(|daemon| daemon.advanced_at = Some(ctx.now));
 }
 
-pub fn checkpoint(host: &Host, work: &Work, ctx: &mut Context) -> Progress {
+fn stop_limits(host: &Host) -> StopLimits {
+    let is_primary = host.postgres.runs_as_primary();
+    match &host.daemon {
+        Some(daemon) => StopLimits::of(daemon.core.dynamic(), is_primary),
+        None => StopLimits::of(&Dynamic::default(), is_primary),
+    }
+}
+
+/// Measures a fast shutdown. Returns true once, when it must become an immediate shutdown.
+fn must_escalate(work: &mut Work, limits: StopLimits, advances: bool, now: u64) -> bool {
+    let ended = work.shutdown.take_if(|step| {
+        step.observe(Measure { work: advances.then_some(now), share: None }, now);
+        let total = limits.check_total(step.report(now).elapsed_s * 1000);
+        total.and_then(|()| step.check(limits.standstill_ms, now)).is_err()
+    });
+    ended.is_some()
+}
+
+pub fn checkpoint(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Progress {
+    let is_switchover = host.state() == Some(State::SwitchingOver);
+    let daemon = host.daemon.as_ref().filter(|it| is_switchover && it.flows.len() > 1);
+    if let Some(core) = daemon.map(|daemon| &daemon.core) {
+        if work.polls == 1 {
+            work.request = core.cluster().failover.clone();
+        }
+        let own = core.reports(host.local(ctx)).get(host.raft_id);
+        match Interruption::of(work.request.as_ref(), core.cluster(), own) {
+            Some(Interruption::Withdrawn) => return Done(Report::Done),
+            Some(Interruption::CommitsWait) if work.polls > 2 => {
+                return Progress::failed("commits wait for a missing standby");
+            }
+            _ => {}
+        }
+    }
+    write(host, work, ctx)
+}
+
+pub(super) fn write_buffers(world: &mut World, at: usize, work: &Work) -> Progress {
+    let host = &mut world.hosts[at];
+    if work.polls == 1 && !writes_buffers_first(&facts::of(host, None, &world.remote, &world.ctx)) {
+        return Done(Report::Done);
+    }
+    match write(host, work, &mut world.ctx) {
+        Again(wait) => Again(wait),
+        _ => Done(Report::Done),
+    }
+}
+
+/// Writes a checkpoint, which makes no progress while the disk is stuck.
+fn write(host: &mut Host, work: &Work, ctx: &mut Context) -> Progress {
+    if !host.disk.stuck {
+        record_progress(host, ctx);
+    }
     match work.polls {
         _ if !host.postgres.runs() => Progress::failed("PostgreSQL is not running"),
         _ if host.disk.stuck => Again(200),
@@ -197,6 +258,7 @@ fn position(postgres: &Postgres) -> Report {
 mod tests {
     use super::*;
     use crate::testing::quiet_cluster;
+    use surus_pure::config::FAST_STOP_MS_MAX;
 
     /// Otherwise the cluster would seem settled during the delay, and P5 would report a stuck node.
     #[test]

@@ -1,4 +1,4 @@
-//! Handles requests from the REST API.
+//! Handles the operator's requests, which mostly come from the REST API.
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
@@ -191,6 +191,13 @@ fn normalized(command: Command) -> Command {
             scheduled_at: some(request.scheduled_at),
         },
     }
+}
+
+/// Records a stop signal. Returns true if it ends the wait for a clean shutdown.
+pub(crate) fn record_stop_signal(context: &NodeContext) -> bool {
+    let signals = &mut context.seen.borrow_mut().stop_signals;
+    *signals = signals.received(clock::now());
+    signals.is_repeated
 }
 
 fn busy(context: &NodeContext) -> Option<String> {

@@ -27,6 +27,7 @@ use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::cluster::slots::retention::Space;
 use surus_pure::cluster::state::CopyId;
+use surus_pure::cluster::stop::StopSignals;
 use surus_pure::cluster::sync::removal::Removals;
 use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::cluster::sync::waits_for_nobody;
@@ -75,6 +76,7 @@ pub struct LocalState {
     pub room: FreeSpaceHistory,
     /// The file system of pg_wal at the last check.
     pub(crate) wal_space: Option<Space>,
+    pub(crate) stop_signals: StopSignals,
     /// The dropped slots that must not be created again before a checkpoint has removed their WAL.
     pub(crate) released_slots: Vec<String>,
     /// Timeout of the requested restart in ms; `None` for the default.

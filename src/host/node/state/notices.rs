@@ -1,18 +1,22 @@
 //! Notices that a node publishes next to its state in the member list: a scheduled action that it
-//! dropped, an upstream that it cannot follow until the pause ends, a full disk, and a slot that it
-//! dropped to free disk space.
+//! dropped, an upstream that it cannot follow until the pause ends, a full disk, a slot that it
+//! dropped to free disk space, and planned work that did not go as planned.
 use surus_pure::cluster::Millis;
 
-/// How long a dropped scheduled action or slot is reported, in ms.
+/// How long a past event is reported, in ms.
 const DROPPED_NOTICE_MS: Millis = 3_600_000;
 
-/// Notices about this node. They are informational; no decision depends on them.
+/// Notices about this node. Only `unclean_stop` affects a decision: it halts a rolling restart.
 #[derive(Clone, Debug, Default)]
 pub struct Notices {
     /// The last dropped scheduled action, if any, and its time (CLOCK_BOOTTIME, ms).
     dropped: Option<(String, Millis)>,
     /// The last slot that was dropped to free disk space, and the time (CLOCK_BOOTTIME, ms).
     pub(crate) dropped_slot: Option<(String, Millis)>,
+    /// The notice that the last planned stop was not clean, and its time (CLOCK_BOOTTIME, ms).
+    pub(crate) unclean_stop: Option<(String, Millis)>,
+    /// The notice that the last switchover was abandoned, and its time (CLOCK_BOOTTIME, ms).
+    pub(crate) abandoned_switchover: Option<(String, Millis)>,
     /// The upstream that this standby can follow only after a rewind, and why; `None` otherwise.
     upstream: Option<String>,
     /// The reason why the current switchover is waiting for its candidate.
@@ -41,13 +45,15 @@ impl Notices {
     /// Returns the current notices. The upstream notice ends with the pause, because the upstream
     /// may not respond at first and then no comparison would clear it.
     pub fn current(&self, now: Millis, is_paused: bool) -> Vec<String> {
-        let [dropped, slot] = [&self.dropped, &self.dropped_slot].map(|notice| {
+        let events =
+            [&self.dropped, &self.dropped_slot, &self.unclean_stop, &self.abandoned_switchover];
+        let events = events.map(|notice| {
             let recent = notice.as_ref().filter(|(_, at)| now < at + DROPPED_NOTICE_MS);
             recent.map(|(text, _)| text.clone())
         });
         let upstream = self.upstream.clone().filter(|_| is_paused);
-        let all = [dropped, slot, upstream, self.full_disk.clone(), self.restored_backup.clone()];
-        all.into_iter().flatten().collect()
+        let conditions = [upstream, self.full_disk.clone(), self.restored_backup.clone()];
+        events.into_iter().chain(conditions).flatten().collect()
     }
 }
 

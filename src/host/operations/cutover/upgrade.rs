@@ -3,6 +3,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use surus_pure::cluster::cutover::{Step, Upgrade};
+use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::node::cutover_files::Goal;
 use surus_pure::node::cutover_part::Assignment;
 use surus_pure::operation::{Report, StopMode};
@@ -17,9 +18,6 @@ use crate::operations::inspect;
 use crate::postgres::Server;
 use crate::postgres::upgrade::replica::SourceVersion;
 use crate::postgres::upgrade::{NewCluster, new_suffix};
-
-/// The time after which an interrupted upgrade's old server is stopped immediately.
-const FAST_STOP_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn convert(
     context: &Rc<NodeContext>,
@@ -53,7 +51,7 @@ pub(super) async fn revert(
     server.kill_orphaned_commands().await?;
     if server.runs_for_pg_upgrade().await? {
         // After an immediate shutdown, recovery would reset the unlogged tables.
-        server.stop(StopMode::Fast, Some(FAST_STOP_MAX)).await?;
+        server.stop(StopMode::Fast, Some(Duration::from_millis(FAST_STOP_MS_MAX))).await?;
     }
     arrange(context, (&part.job, part.id), Goal::Revert).await?;
     server.enable_control_file().await?;

@@ -1,18 +1,23 @@
 //! Stops PostgreSQL, and writes the checkpoint that precedes a planned stop.
+pub(super) mod checkpoints;
 mod lost_members;
 
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::hooks::{before_stop, callbacks};
 use crate::node::standby::restore_command;
-use crate::operations::{propose, recovery_target, sync};
-use crate::postgres::Server;
+use crate::operations::{propose, sync};
+use crate::os::clock;
+use crate::postgres::postmaster::shutdown_stall::StopPolicy;
 use crate::postgres::postmaster::stop::StoppedBy;
+use surus_pure::cluster::failover::wal_received;
+use surus_pure::cluster::stop::{Occasion, StopLimits, Transfers, UNCLEAN_TAG};
+use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::flow::node::State;
 use surus_pure::operation::{Report, StopMode};
-use surus_pure::postgres::checkpoints::{REPEAT_MS_MAX, is_worth_another};
+use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::wal;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -38,6 +43,7 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
         PgState::StartFailed => (PgState::StartFailed, PgState::StartFailed),
         _ => (PgState::Stopping, PgState::Stopped),
     };
+    let policy = Policy::of(context);
     let _doing = context.override_state(doing);
     context.seen.borrow_mut().shown.rest = rest;
     let hands_over = context.seen.borrow().node_state == Some(State::SwitchingOver);
@@ -46,9 +52,10 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     } else {
         Vec::new()
     };
-    let stopped = tokio::select! {
+    let standstill = Some(Duration::from_millis(policy.limits.standstill_ms));
+    let (stopped, escalation) = tokio::select! {
         never = lost_members::disconnect(context, &senders) => match never {},
-        stopped = server.stop(mode, Some(limit(context))) => stopped?,
+        stopped = server.stop_with(mode, standstill, &policy) => stopped?,
         never = propose::keep_asking_candidates(context), if hands_over => match never {},
     };
     if hands_over {
@@ -68,6 +75,9 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
         context.seen.borrow_mut().shown.role = Role::Demoted;
     }
     if !stopped.clean {
+        if mode == StopMode::Fast && stopped.by != StoppedBy::Nothing {
+            policy.report_unclean_stop(escalation, stopped.timeline != 0);
+        }
         let end = if hands_over {
             server.end_of_received_wal(stopped.checkpoint).await.ok()
         } else {
@@ -94,41 +104,64 @@ fn role_before_stop(context: &NodeContext) -> Role {
     }
 }
 
-/// Writes checkpoints while that shortens the shutdown. Reports the location of the last one.
-///
-/// # Errors
-/// Returns an error if PostgreSQL is not running or its control file cannot be read.
-pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
-    let server = context.server()?;
-    let begun = Instant::now();
-    server.checkpoint().await?;
-    let until = begun + Duration::from_millis(REPEAT_MS_MAX);
-    let more = repeat_checkpoint(&server, begun.elapsed());
-    if let Ok(Err(problem)) = tokio::time::timeout_at(until.into(), more).await {
-        tracing::info!(%problem, "an additional checkpoint failed; the shutdown may take longer");
-    }
-    recovery_target::mark_end_of_history(context).await?;
-    let control = server.control().await?;
-    Ok(Report::At { timeline: control.timeline, lsn: control.checkpoint })
+/// The conditions of one fast shutdown.
+struct Policy<'a> {
+    context: &'a NodeContext,
+    limits: StopLimits,
+    occasion: Occasion,
+    is_primary: bool,
+    /// Whether the server accepted connections. One that is starting has no clean state to keep.
+    was_running: bool,
 }
 
-async fn repeat_checkpoint(server: &Server, first: Duration) -> Result<(), Problem> {
-    let mut took_ms = vec![first.as_millis() as u64];
-    while is_worth_another(&took_ms) {
-        tracing::debug!(?took_ms, "writing another checkpoint to shorten the shutdown");
-        let begun = Instant::now();
-        server.checkpoint().await?;
-        took_ms.push(begun.elapsed().as_millis() as u64);
+impl Policy<'_> {
+    fn of(context: &NodeContext) -> Policy<'_> {
+        let is_primary = context.seen.borrow().shown.role == Role::Primary;
+        let occasion = match context.seen.borrow().node_state {
+            Some(State::ShuttingDown) => Occasion::DaemonStop,
+            Some(State::SwitchingOver) => Occasion::Switchover,
+            Some(State::SteppingDown) => Occasion::SiteHandover,
+            _ => Occasion::Restart,
+        };
+        let limits = StopLimits::of(&context.dynamic(), is_primary);
+        let was_running = context.pg_state() == PgState::Running;
+        Policy { context, limits, occasion, is_primary, was_running }
     }
-    Ok(())
+
+    /// Publishes a notice, so that the command that caused the stop does not report plain success.
+    fn report_unclean_stop(&self, escalation: Option<Problem>, has_control_file: bool) {
+        let interrupted = "it crashed or was stopped by the guard or another program";
+        let is_known = self.was_running && has_control_file;
+        let Some(reason) = escalation.or_else(|| is_known.then(|| interrupted.into())) else {
+            return;
+        };
+        let text = format!("{UNCLEAN_TAG}{reason}");
+        tracing::error!("{text}; the next start needs crash recovery");
+        self.context.seen.borrow_mut().remarks.unclean_stop = Some((text, clock::now()));
+    }
 }
 
-/// Returns the timeout for a fast shutdown, after which an immediate shutdown is used.
-fn limit(context: &NodeContext) -> Duration {
-    let seen = context.seen.borrow();
-    let hands_over = seen.node_state == Some(State::SwitchingOver);
-    let writes = seen.shown.role == Role::Primary;
-    Duration::from_millis(context.dynamic().fast_stop_ms(writes, hands_over))
+impl StopPolicy for Policy<'_> {
+    fn check(&self, elapsed_ms: Millis) -> Result<(), Problem> {
+        check_signals(self.context).and_then(|()| self.limits.check_total(elapsed_ms))
+    }
+
+    fn transfers(&self, control: &Control) -> Transfers {
+        let view = self.context.view();
+        let reports = self.context.reports(&view);
+        let end = (control.timeline, Lsn(control.checkpoint.0 + 1));
+        let receiver =
+            wal_received::receiver(&view.cluster, |id: &RaftId| reports.get(*id), None, end);
+        Transfers::awaited(self.occasion, self.is_primary && receiver.is_some())
+    }
+}
+
+/// Fails if the operator has ended the wait for a clean shutdown.
+fn check_signals(context: &NodeContext) -> Result<(), Problem> {
+    match context.seen.borrow().stop_signals.is_repeated {
+        true => Err("the daemon received a second stop signal".into()),
+        false => Ok(()),
+    }
 }
 
 /// Timeout for archive_command. The switchover that waits for it has a separate timeout.

@@ -1,21 +1,29 @@
-//! Handles a fast shutdown that is blocked by a hung archive_command or by a client that does not
-//! read its WAL.
+//! Waits for a fast shutdown while it makes progress, and handles one that is blocked by a hung
+//! archive_command or by a client that does not read its WAL.
 //!
 //! Once the control file shows that the server is shut down, it can no longer accept writes, and
 //! its shutdown checkpoint is the end of the WAL. It only sends and archives existing WAL. If that
 //! makes no progress, the remaining processes are terminated without losing any local data.
+mod activity;
 mod lagging_replicas;
 
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
+use crate::os::clock;
 use crate::os::procfs::{blocking, read};
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
 use crate::postgres::process::pidfd::ProcessHandle;
+use crate::progress::RunningStep;
+use activity::{Activity, fingerprint};
 use lagging_replicas::{LAGGING_QUERY, LaggingWalsender, REPLICA_TIMEOUT};
-use surus_pure::problem::Problem;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::progress::{Measure, Progress, Step};
+use surus_pure::cluster::stop::Transfers;
+use surus_pure::postgres::format::controldata::Control;
+use surus_pure::problem::{Problem, problem};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Timeout for the archiver when it is the only process left. Any remaining WAL is archived later.
@@ -33,6 +41,21 @@ const RECEIVERS_QUERY: &str = "SELECT pid FROM pg_catalog.pg_stat_replication \
 /// Timeout without progress for such a client. It gets the remaining WAL on its next connection.
 const RECEIVER_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// What the caller of a fast shutdown decides. `()` sets no limit and awaits no transfer.
+pub(crate) trait StopPolicy {
+    /// Returns the reason to end a shutdown that has lasted `elapsed_ms`, whatever its progress.
+    fn check(&self, _elapsed_ms: Millis) -> Result<(), Problem> {
+        Ok(())
+    }
+
+    /// Returns the transfers whose progress extends the shutdown after the checkpoint in `control`.
+    fn transfers(&self, _control: &Control) -> Transfers {
+        Transfers::default()
+    }
+}
+
+impl StopPolicy for () {}
+
 impl Server {
     /// Returns the clients that could block a shutdown. Call it before the shutdown starts. The
     /// result is empty if PostgreSQL does not respond.
@@ -45,69 +68,130 @@ impl Server {
         Clients { logical, receivers, behind: behind(&session, postmaster).await }
     }
 
-    /// Waits for a fast shutdown to finish. Returns false if it does not finish within `limit`, or
-    /// if it stalls after everything has been written.
+    /// Waits for a fast shutdown to finish.
     ///
-    /// Walsenders that block the shutdown checkpoint are terminated: for logical decoding after
-    /// [`LOGICAL_CLIENT_TIMEOUT`], for replicas after [`REPLICA_TIMEOUT`], and for other clients by
-    /// [`Clients::terminate_stalled_receivers`].
-    pub(crate) async fn shuts_down_within(
+    /// # Errors
+    /// Returns the reason for an immediate shutdown: no progress for `standstill`, a stall after
+    /// everything has been written, or a decision of `policy`.
+    pub(crate) async fn await_shutdown(
         &self,
         postmaster: &ProcessHandle,
-        mut clients: Clients,
-        limit: Duration,
-    ) -> bool {
-        let started = Instant::now();
-        let mut stall = StallDetector::default();
-        while let Some(left) = limit.checked_sub(started.elapsed()) {
-            if postmaster.exited_within(left.min(POLL_INTERVAL)).await {
-                return true;
+        clients: Clients,
+        (standstill, policy): (Duration, &impl StopPolicy),
+    ) -> Result<(), Problem> {
+        let (step, started) = (RunningStep::begin(Step::Shutdown), clock::now());
+        // An inspection blocks if the disk is hung, so the limits are checked separately.
+        let inspecting = async {
+            let mut watch = Watch::new(clients);
+            loop {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                step.observe(watch.inspect(self, policy).await?);
             }
-            if started.elapsed() >= LOGICAL_CLIENT_TIMEOUT {
-                terminate_all(&mut clients.logical);
+        };
+        let limiting = async {
+            loop {
+                policy.check(clock::now().saturating_sub(started))?;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            // Reading the control file blocks if the disk is hung.
-            let left = limit.saturating_sub(started.elapsed());
-            let Ok(control) = tokio::time::timeout(left, self.control()).await else { break };
-            let control = control.unwrap_or_default();
-            if !control.clean() {
-                // Once the shutdown checkpoint has started, walsenders no longer block it.
-                if control.state != "shutting down" {
-                    clients.terminate_stalled_receivers();
-                    clients.terminate_stalled_replicas(started.elapsed());
-                }
-                continue;
+        };
+        let ended = async {
+            tokio::select! {
+                biased;
+                () = postmaster.exited() => Ok(()),
+                stalled = inspecting => stalled,
+                overdue = limiting => overdue,
             }
-            let Ok(walsenders) = self.walsenders().await else {
-                stall = StallDetector::default();
-                continue;
-            };
-            if stall.has_timed_out(&walsenders, Instant::now()) {
-                tracing::warn!(
-                    ?walsenders,
-                    "the control file shows that PostgreSQL has shut down, but the archiver or a \
-                     walsender makes no progress; terminating the remaining processes"
-                );
-                return false;
-            }
+        };
+        step.supervise((POLL_INTERVAL, standstill), async || Measure::default(), ended).await?
+    }
+}
+
+/// The observations of one shutdown.
+struct Watch {
+    clients: Clients,
+    started: Instant,
+    last: Activity,
+    /// The lowest number of processes so far. Each rejected login adds a process for a moment.
+    fewest: usize,
+    /// The number of inspections that have found progress.
+    work: u64,
+    /// The progress of the transfers, once the shutdown checkpoint is written.
+    transfers: Option<(Progress, u64)>,
+    /// Whether the archiver is awaited and has proved to work.
+    archives: bool,
+}
+
+impl Watch {
+    fn new(clients: Clients) -> Watch {
+        let (started, last) = (Instant::now(), Activity::default());
+        Watch {
+            clients,
+            started,
+            last,
+            fewest: usize::MAX,
+            work: 0,
+            transfers: None,
+            archives: false,
         }
-        false
     }
 
-    /// Returns the titles of all walsenders. A physical walsender's title contains its sent LSN.
-    async fn walsenders(&self) -> Result<Vec<String>, Problem> {
-        let server = self.clone();
-        let read_titles = move || {
-            let mut titles = Vec::new();
-            for pid in server.postmaster().presence()?.others {
-                let bytes = read(pid, "cmdline")?.unwrap_or_default();
-                let title = String::from_utf8_lossy(&bytes);
-                titles
-                    .extend(title.contains("walsender ").then(|| title.trim_matches('\0').into()));
+    /// Measures the shutdown, and terminates the walsenders that block its checkpoint: for logical
+    /// decoding after [`LOGICAL_CLIENT_TIMEOUT`], for replicas after [`REPLICA_TIMEOUT`], and for
+    /// other clients by [`Clients::terminate_stalled_receivers`].
+    async fn inspect(
+        &mut self,
+        server: &Server,
+        policy: &impl StopPolicy,
+    ) -> Result<Measure, Problem> {
+        if self.started.elapsed() >= LOGICAL_CLIENT_TIMEOUT {
+            terminate_all(&mut self.clients.logical);
+        }
+        let control = server.control().await.unwrap_or_default();
+        // Once the shutdown checkpoint has started, walsenders no longer block it.
+        if !control.clean() && control.state != "shutting down" {
+            self.clients.terminate_stalled_receivers();
+            self.clients.terminate_stalled_replicas(self.started.elapsed());
+        }
+        let awaited = control.clean().then(|| policy.transfers(&control));
+        let server = server.clone();
+        match blocking(move || Activity::of(&server, &control)).await {
+            Ok(Ok(activity)) => self.record(activity, awaited, clock::now()),
+            _ => Ok(Measure::default()),
+        }
+    }
+
+    /// Compares `activity` with the previous one. `awaited` is `None` until the shutdown checkpoint
+    /// is written.
+    fn record(
+        &mut self,
+        activity: Activity,
+        awaited: Option<Transfers>,
+        now: Millis,
+    ) -> Result<Measure, Problem> {
+        let before = std::mem::replace(&mut self.last, activity);
+        let activity = &self.last;
+        let mut has_advanced =
+            activity.processes < self.fewest || activity.has_checkpointed_since(&before);
+        self.fewest = self.fewest.min(activity.processes);
+        if let Some(awaited) = awaited {
+            let has_streamed = activity.has_streamed_since(&before);
+            let has_archived = awaited.archiving && activity.has_archived_since(&before);
+            has_advanced |= has_archived || awaited.streaming && has_streamed;
+            self.archives = awaited.archiving && (self.archives || has_archived);
+            let (transfers, count) =
+                self.transfers.get_or_insert((Progress::begin(Step::Shutdown, now), 0));
+            *count += u64::from(has_streamed || has_archived);
+            transfers.observe(Measure::of_work(*count), now);
+            let timeout = stall_timeout(&activity.walsenders).filter(|_| !self.archives);
+            if timeout.is_some_and(|it| Duration::from_millis(transfers.idle_ms(now)) >= it) {
+                return Err(problem!(
+                    "the archiver or a walsender makes no progress; walsenders: {:?}",
+                    activity.walsenders
+                ));
             }
-            Ok(titles)
-        };
-        blocking(read_titles).await?
+        }
+        self.work += u64::from(has_advanced && !activity.is_ignored);
+        Ok(Measure::of_work(self.work))
     }
 }
 
@@ -123,7 +207,7 @@ impl Clients {
     /// Terminates the walsenders whose clients have made no progress for [`RECEIVER_TIMEOUT`].
     fn terminate_stalled_receivers(&mut self) {
         for receiver in self.receivers.iter_mut().filter(|receiver| !receiver.handle.has_exited()) {
-            if receiver.is_stalled(Instant::now()) {
+            if receiver.is_stalled(clock::now()) {
                 terminate(&receiver.handle, "a WAL streaming client");
             }
         }
@@ -139,20 +223,22 @@ impl Clients {
 /// The walsender of a client that only receives WAL.
 struct Receiver {
     handle: ProcessHandle,
-    stall: StallDetector,
+    progress: Progress,
 }
 
 impl Receiver {
     fn new(handle: ProcessHandle) -> Receiver {
-        Receiver { handle, stall: StallDetector::default() }
+        Receiver { handle, progress: Progress::begin(Step::Shutdown, clock::now()) }
     }
 
     /// Returns true if the title shows that the walsender has sent nothing for
     /// [`RECEIVER_TIMEOUT`]. With `update_process_title` off, the title shows nothing.
-    fn is_stalled(&mut self, now: Instant) -> bool {
+    fn is_stalled(&mut self, now: Millis) -> bool {
         let title = read(self.handle.pid, "cmdline").ok().flatten().unwrap_or_default();
-        let title = String::from_utf8_lossy(&title).into_owned();
-        shows_progress(&title) && self.stall.unchanged_for(&[title], now) >= RECEIVER_TIMEOUT
+        let title = String::from_utf8_lossy(&title);
+        self.progress.observe(Measure::of_work(fingerprint(&title)), now);
+        shows_progress(&title)
+            && Duration::from_millis(self.progress.idle_ms(now)) >= RECEIVER_TIMEOUT
     }
 }
 
@@ -191,31 +277,6 @@ fn terminate(walsender: &ProcessHandle, client: &str) {
     );
     if let Err(error) = walsender.signal(Signal::TERM) {
         tracing::debug!(%error, pid, "could not terminate a walsender");
-    }
-}
-
-/// The most recent walsender titles, and the time since which they have been unchanged.
-#[derive(Default)]
-struct StallDetector {
-    last: Option<(Vec<String>, Instant)>,
-}
-
-impl StallDetector {
-    /// Returns true if no title has changed within the [`stall_timeout`].
-    fn has_timed_out(&mut self, walsenders: &[String], now: Instant) -> bool {
-        let unchanged_for = self.unchanged_for(walsenders, now);
-        stall_timeout(walsenders).is_some_and(|patience| unchanged_for >= patience)
-    }
-
-    /// Returns how long these titles have been unchanged.
-    fn unchanged_for(&mut self, walsenders: &[String], now: Instant) -> Duration {
-        match &self.last {
-            Some((known, since)) if known == walsenders => now.duration_since(*since),
-            _ => {
-                self.last = Some((walsenders.to_vec(), now));
-                Duration::ZERO
-            }
-        }
     }
 }
 

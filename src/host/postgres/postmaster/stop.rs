@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
+use super::shutdown_stall::StopPolicy;
 use crate::os::procfs::{self, blocking};
 use crate::postgres::datadir::inspect::{Presence, is_there};
 use crate::postgres::process::backends::is_server;
@@ -55,28 +56,39 @@ const SCAN_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 impl Server {
     /// Stops PostgreSQL, and returns only when no process of this data directory is left.
     ///
-    /// A fast shutdown escalates to immediate after `escalate_after`, and an immediate shutdown
-    /// escalates to SIGKILL after at most 5 s. If `escalate_after` is `None`, a fast shutdown has
-    /// no timeout. Otherwise a shutdown that has written everything but is blocked by the archiver
-    /// or a client is cut short, and is still clean.
+    /// A fast shutdown escalates to immediate when it has made no progress for `escalate_after`, and
+    /// an immediate shutdown escalates to SIGKILL after at most 5 s. If `escalate_after` is `None`,
+    /// a fast shutdown never escalates. Otherwise a shutdown that has written everything but is
+    /// blocked by the archiver or a client is cut short, and is still clean.
     pub async fn stop(
         &self,
         mode: StopMode,
         escalate_after: Option<Duration>,
     ) -> Result<Stopped, Problem> {
-        let mut by = StoppedBy::Nothing;
-        let started = Instant::now();
+        Ok(self.stop_with(mode, escalate_after, &()).await?.0)
+    }
+
+    /// Like [`Server::stop`]. Also returns the reason why a fast shutdown escalated, if it did.
+    pub(crate) async fn stop_with(
+        &self,
+        mode: StopMode,
+        escalate_after: Option<Duration>,
+        policy: &impl StopPolicy,
+    ) -> Result<(Stopped, Option<Problem>), Problem> {
+        let (mut by, mut escalation) = (StoppedBy::Nothing, None);
+        let mut first_scan = None;
         // Repeat until a complete scan finds neither the tracked postmaster nor its children.
         loop {
             if let Some(postmaster) = self.find_postmaster_with_retry().await? {
-                by = by.max(self.shut_down(&postmaster, mode, escalate_after).await?);
+                let (how, why) = self.shut_down(&postmaster, mode, escalate_after, policy).await?;
+                (by, escalation) = (by.max(how), escalation.or(why));
             }
             let server = self.clone();
             let left = blocking(move || server.postmaster().remaining_after_orphans()).await??;
             if left == Presence::default() {
                 break;
             }
-            if started.elapsed() > escalate_after.unwrap_or_default() + SCAN_TIMEOUT {
+            if first_scan.get_or_insert_with(Instant::now).elapsed() > SCAN_TIMEOUT {
                 return Err(problem!(
                     "could not stop PostgreSQL because it keeps being restarted; still running: \
                      {left:?}"
@@ -85,12 +97,8 @@ impl Server {
         }
         // If the cluster is broken there is no state to report, but the stop has succeeded.
         let control = self.control_summary().await.unwrap_or_default();
-        Ok(Stopped {
-            timeline: control.timeline,
-            checkpoint: control.checkpoint,
-            clean: control.clean(),
-            by,
-        })
+        let (timeline, checkpoint) = (control.timeline, control.checkpoint);
+        Ok((Stopped { timeline, checkpoint, clean: control.clean(), by }, escalation))
     }
 
     /// Finds the postmaster, retrying for [`SCAN_TIMEOUT`] while the scan fails. No scan is needed
@@ -113,32 +121,38 @@ impl Server {
         postmaster: &ProcessHandle,
         mode: StopMode,
         escalate_after: Option<Duration>,
-    ) -> Result<StoppedBy, Problem> {
-        if mode == StopMode::Fast {
-            let clients = self.clients(postmaster).await;
-            signal(postmaster, Signal::INT)?;
-            let Some(limit) = escalate_after else {
-                tokio::select! {
-                    () = postmaster.exited() => return Ok(StoppedBy::Fast),
-                    never = self.repeat_lost_shutdown_request(postmaster) => match never {},
-                }
-            };
-            let has_finished = tokio::select! {
-                has_finished = self.shuts_down_within(postmaster, clients, limit) => has_finished,
-                never = self.kill_slow_cleanups() => match never {},
-                never = self.repeat_lost_shutdown_request(postmaster) => match never {},
-            };
-            if !has_finished {
-                // Reading the control file blocks if the disk is hung.
-                let control = tokio::time::timeout(REMAINING_TIMEOUT, self.control()).await;
-                let control = control.ok().and_then(Result::ok).unwrap_or_default();
-                return self
-                    .shut_down_immediately(postmaster, immediate_timeout(&control, limit))
-                    .await;
-            }
-            return Ok(StoppedBy::Fast);
+        policy: &impl StopPolicy,
+    ) -> Result<(StoppedBy, Option<Problem>), Problem> {
+        if mode == StopMode::Immediate {
+            let limit = escalate_after.unwrap_or(IMMEDIATE_TIMEOUT);
+            return Ok((self.shut_down_immediately(postmaster, limit).await?, None));
         }
-        self.shut_down_immediately(postmaster, escalate_after.unwrap_or(IMMEDIATE_TIMEOUT)).await
+        let clients = self.clients(postmaster).await;
+        signal(postmaster, Signal::INT)?;
+        let Some(standstill) = escalate_after else {
+            tokio::select! {
+                () = postmaster.exited() => return Ok((StoppedBy::Fast, None)),
+                never = self.repeat_lost_shutdown_request(postmaster) => match never {},
+            }
+        };
+        let ended = tokio::select! {
+            ended = self.await_shutdown(postmaster, clients, (standstill, policy)) => ended,
+            never = self.kill_slow_cleanups() => match never {},
+            never = self.repeat_lost_shutdown_request(postmaster) => match never {},
+        };
+        let Err(reason) = ended else { return Ok((StoppedBy::Fast, None)) };
+        // Reading the control file blocks if the disk is hung.
+        let control = tokio::time::timeout(REMAINING_TIMEOUT, self.control()).await;
+        let control = control.ok().and_then(Result::ok).unwrap_or_default();
+        match control.clean() {
+            true => tracing::warn!(
+                "the control file shows that PostgreSQL has shut down, but {reason}; terminating \
+                 the remaining processes"
+            ),
+            false => tracing::warn!("{reason}; requesting an immediate shutdown of PostgreSQL"),
+        }
+        let limit = immediate_timeout(&control, standstill);
+        Ok((self.shut_down_immediately(postmaster, limit).await?, Some(reason)))
     }
 
     async fn shut_down_immediately(
@@ -162,6 +176,10 @@ impl Server {
             return Ok(StoppedBy::Immediate);
         }
         let pid = postmaster.pid;
+        tracing::warn!(
+            pid,
+            "PostgreSQL did not complete an immediate shutdown in time; killing it"
+        );
         let descendants = blocking(move || procfs::process_tree(pid)).await.and_then(|found| found);
         signal(postmaster, Signal::KILL)?;
         descendants.iter().flatten().skip(1).for_each(|pid| procfs::kill_one(*pid, false));

@@ -1,5 +1,6 @@
 //! Runs external commands and tracks PostgreSQL's processes.
 pub mod backends;
 pub mod callback;
+pub(crate) mod checkpointer;
 pub mod command;
 pub mod pidfd;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use crate::os::procfs::{blocking, kill_process_tree, read};
+use crate::postgres::process::checkpointer::is_checkpointer;
 use crate::postgres::process::pidfd::ProcessHandle;
 use crate::postgres::{Postmaster, Server};
 use surus_pure::problem::Problem;
@@ -96,14 +97,6 @@ impl Postmaster<'_> {
             _ => Ok(()),
         }
     }
-}
-
-/// Returns true for the process title of a checkpointer, such as `postgres: demo: checkpointer`.
-/// The cluster_name and the current activity are optional.
-fn is_checkpointer(title: &str) -> bool {
-    let title = title.trim_end_matches(['\0', ' ']);
-    title.starts_with("postgres:")
-        && (title.ends_with(": checkpointer") || title.contains(": checkpointer performing "))
 }
 
 #[cfg(test)]

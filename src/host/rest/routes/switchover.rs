@@ -95,11 +95,12 @@ fn done(answer: Result<Outcome, Problem>) -> Result<(), Problem> {
     }
 }
 
-/// Waits until the leader changes or the request disappears, checking each new view.
+/// Waits until the leader changes or the request disappears, checking each new view. The timeout
+/// does not run during a long step of the old or the new leader.
 async fn watch(handle: &Handle, accepted: &Accepted, leader: Option<&str>) -> Reply {
     let timeout_s = switchover::wait_timeout_s(handle.dynamic.borrow().loop_wait_ms);
-    let started = Instant::now();
-    let deadline = started + Duration::from_secs(timeout_s);
+    let (started, timeout) = (Instant::now(), Duration::from_secs(timeout_s));
+    let mut deadline = started + timeout;
     let mut views = handle.view.clone();
     let mut seen = false;
     loop {
@@ -108,26 +109,46 @@ async fn watch(handle: &Handle, accepted: &Accepted, leader: Option<&str>) -> Re
         seen |= pending || started.elapsed() >= REQUEST_VISIBLE_AFTER;
         let settled = seen && !pending;
         if let Some(answer) = switchover::outcome(&view, accepted, leader, settled) {
-            return answer.into();
+            return with_reason(handle, answer, (accepted, leader)).await.into();
+        }
+        if snapshot(handle, switchover::step_of_holder).is_some() {
+            deadline = Instant::now() + timeout;
         }
         let wake = if seen { deadline } else { deadline.min(started + REQUEST_VISIBLE_AFTER) };
         let woken = timeout_at(wake, views.changed()).await;
         let over = Instant::now() >= deadline;
         if over || matches!(woken, Ok(Err(_))) {
-            return switchover::unknown(accepted.action, timeout_s).into();
+            let waited_s = (deadline - started).as_secs();
+            return switchover::unknown(accepted.action, waited_s).into();
         }
     }
 }
 
-/// Cancels a scheduled switchover. A switchover that has started cannot be canceled.
+/// Adds the leader's reason to a failure. Its report can arrive after the request has disappeared.
+async fn with_reason(
+    handle: &Handle,
+    answer: Answer,
+    (accepted, leader): (&Accepted, Option<&str>),
+) -> Answer {
+    if answer.code == 200 {
+        return answer;
+    }
+    tokio::time::sleep(VIEW_LAG_MAX * 2).await;
+    let later = switchover::outcome(&handle.view.borrow(), accepted, leader, true);
+    later.filter(|it| it.code != 200 && it.text.contains(':')).unwrap_or(answer)
+}
+
+/// Cancels a switchover that is scheduled or is still writing its checkpoint.
 pub async fn delete(handle: &Handle) -> Reply {
+    let is_checkpointing = snapshot(handle, switchover::is_checkpointing);
     let request = snapshot(handle, |snapshot| snapshot.view.cluster.failover.clone());
-    let Some(request) = request.filter(|request| request.scheduled_at.is_some()) else {
+    let Some(request) = request.filter(|it| it.scheduled_at.is_some() || is_checkpointing) else {
         return Reply::text(404, "no switchover is scheduled");
     };
+    let kind = if request.scheduled_at.is_some() { "scheduled" } else { "running" };
     let command = Command::ClearFailover { expected: Some(request) };
     match done(propose(handle, command).await) {
-        Ok(()) => Reply::text(200, "scheduled switchover deleted"),
+        Ok(()) => Reply::text(200, format!("{kind} switchover deleted")),
         Err(why) => Reply::error(409, &why),
     }
 }

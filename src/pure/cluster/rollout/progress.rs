@@ -5,17 +5,20 @@ use serde::{Deserialize, Serialize};
 use super::plan::{self, Planned};
 use super::survey::Survey;
 use super::{Change, RollingRestart, Stage, Status, Step, Turn, Way};
-use crate::cluster::facts::Facts;
+use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::failover::backlog::ReplayCost;
 use crate::cluster::failover::eligibility::{Candidate, Election};
 use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::schedule::is_stale;
 use crate::cluster::state::FailoverRequest;
+use crate::cluster::stop::{UNCLEAN_TAG, notice};
 use crate::cluster::{Millis, RaftId};
 use crate::postgres::state::PgState;
 
 /// The lag limit once a turn has begun. A burst of writes must not undo the turn.
 const ANY_LAG: u64 = u64::MAX;
+/// The timeout of a wait while the member in turn makes progress: one year.
+const NO_TIMEOUT_MS: Millis = 365 * 24 * 3_600_000;
 
 /// The input of the lease holder's `rollout` flow.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -87,7 +90,15 @@ pub(crate) fn cue(survey: &Survey, restart: &RollingRestart, now: Timestamp) -> 
             Err(Hindrance::Halt(reason)) => Next::Record(Change::halt(version, &reason)),
         },
     };
-    Cue { epoch, version, drain_ms: options.drain_ms, timeout_ms: options.timeout_ms, next }
+    let timeout_ms = if is_working(survey, restart) { NO_TIMEOUT_MS } else { options.timeout_ms };
+    Cue { epoch, version, drain_ms: options.drain_ms, timeout_ms, next }
+}
+
+/// Returns true if the member in turn runs a long step that makes progress (P9).
+fn is_working(survey: &Survey, restart: &RollingRestart) -> bool {
+    let turn = restart.turn.as_ref().filter(|turn| turn.stage != Stage::Draining);
+    let facts = turn.and_then(|turn| survey.facts.get(&turn.member));
+    facts.and_then(|facts| FactAdditions::of(facts).step).is_some_and(|it| it.is_progressing())
 }
 
 /// Returns what a restart that a leader has taken up is waiting for, if anything.
@@ -246,7 +257,12 @@ fn ordered(survey: &Survey, restart: &RollingRestart, turn: &Turn) -> Decided {
         return Err(Hindrance::Wait(wait, format!("{name} has not handed over yet")));
     }
     if sql.is_some_and(|sql| sql.postmaster_start_time != turn.postmaster) {
-        return Ok(Step::Started);
+        return match facts.and_then(|facts| notice(facts, UNCLEAN_TAG)) {
+            Some(why) => {
+                Err(Hindrance::Halt(format!("{name} was restarted, but {UNCLEAN_TAG}{why}")))
+            }
+            None => Ok(Step::Started),
+        };
     }
     let failures = [PgState::StartFailed, PgState::RestartFailed, PgState::StopFailed];
     if let Some(facts) = facts.filter(|facts| failures.contains(&facts.state)) {

@@ -301,6 +301,37 @@ fn failed_start_halts_and_same_request_continues() {
     assert_eq!(cluster.finish(), "n1>n3");
 }
 
+#[test]
+fn unclean_stop_halts_and_same_request_continues() {
+    let mut cluster = three();
+    cluster.start(Options::default());
+    cluster.take_turn();
+    cluster.advance();
+    cluster.node(3).remarks.push(format!("{}it hung", crate::cluster::stop::UNCLEAN_TAG));
+    cluster.sql(3).postmaster_start_time.push('+');
+    let reason = "halted: n3 was restarted, but PostgreSQL did not shut down cleanly: it hung";
+    assert_eq!(cluster.obstacle(), reason);
+    cluster.start(Options::default());
+    assert!(cluster.finish().starts_with("n1>"));
+}
+
+/// Promise P9.
+#[test]
+fn timeout_does_not_run_while_member_makes_progress() {
+    let mut cluster = three();
+    cluster.start(Options { timeout_ms: 600_000, ..Options::default() });
+    cluster.take_turn();
+    cluster.advance();
+    let mut timeout_ms = |idle_s: u64| {
+        let step = json!({"step": "checkpoint", "elapsed_s": 900, "idle_s": idle_s});
+        crate::cluster::facts::FactAdditions::of_mut(cluster.node(3)).step =
+            serde_json::from_value(step).ok();
+        let now: Timestamp = NOON.parse().expect("a time");
+        cluster.with_survey(|survey, restart| progress::cue(survey, restart, now)).timeout_ms
+    };
+    assert!(timeout_ms(0) > 86_400_000 && timeout_ms(60) == 600_000);
+}
+
 /// Spec: ROL-7.
 #[test]
 fn pause_unexpected_leader_and_cancelled_switchover_halt() {

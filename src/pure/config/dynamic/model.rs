@@ -76,8 +76,8 @@ pub struct Dynamic {
     pub warnings: Vec<String>,
 }
 
-/// Timeout for a fast shutdown in ms, unless `primary_stop_timeout` applies. After it, Surus
-/// escalates to an immediate shutdown, which is not clean.
+/// The time in ms for which a fast shutdown may make no progress, unless `primary_stop_timeout`
+/// applies. After it, Surus escalates to an immediate shutdown, which is not clean.
 pub const FAST_STOP_MS_MAX: u64 = 45_000;
 
 /// Maximum interval between two polls of PostgreSQL in ms, even if `loop_wait` is longer. Load
@@ -85,7 +85,7 @@ pub const FAST_STOP_MS_MAX: u64 = 45_000;
 pub const POLL_MS_MAX: u64 = 1_000;
 
 impl Dynamic {
-    /// Returns the timeout for a fast shutdown in ms. In the synchronous modes,
+    /// Returns the longest standstill of a fast shutdown in ms. In the synchronous modes,
     /// `primary_stop_timeout` applies to a primary, because a standby has all its acknowledged
     /// commits. This includes a switchover.
     pub fn fast_stop_ms(&self, writes: bool, _hands_over: bool) -> u64 {

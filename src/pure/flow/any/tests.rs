@@ -37,7 +37,9 @@ fn delays<F: Flow>(flow: &F) -> String {
         let what = name.trim_end_matches("_timeout").trim_end_matches("_delay");
         format!("{what} {}", flow.delay(*delay) / 1_000)
     };
-    let mut all: Vec<String> = Delay::<F>::ALL.iter().map(describe).collect();
+    // An added delay is listed under the variant of a released one.
+    let released = Delay::<F>::ALL.iter().filter(|(delay, name)| delay.text() == *name);
+    let mut all: Vec<String> = released.map(describe).collect();
     all.sort();
     all.join(" ")
 }

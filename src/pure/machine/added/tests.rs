@@ -17,7 +17,7 @@ struct Example {
 
 impl Example {
     fn allows_added(&self, guard: AddedGuard, _: &Input<Self>) -> bool {
-        guard == AddedGuard::HasPoolers
+        guard == AddedGuard::IsPlanned
     }
 
     fn apply_added(&mut self, action: AddedAction, _: &Input<Self>) {
@@ -68,23 +68,29 @@ impl FollowsSituation for Example {}
 #[test]
 fn added_state_is_recorded_and_resumed_under_its_own_name() {
     let (_, step) = Machine::start(Example::default());
-    assert_eq!(step.record.to, "holding");
+    assert_eq!(step.record.to, "writing_buffers");
     let (machine, effects) = Machine::resume(step.record);
-    assert_eq!((machine.state(), AnyMachine::state(&machine)), (State::Checkpointing, "holding"));
-    assert_eq!(State::from_text("holding"), Some(State::Checkpointing));
+    assert_eq!(
+        (machine.state(), AnyMachine::state(&machine)),
+        (State::Checkpointing, "writing_buffers")
+    );
+    assert_eq!(State::from_text("writing_buffers"), Some(State::Checkpointing));
     assert_eq!(effects, [Effect::Wake { visit: 2, delay: Delay::StopTimeout, after: 7 }]);
-    assert_eq!(machine.added_work(), Some(WorkUnit::Fail("HoldClients".into())));
+    assert_eq!(machine.added_work(), Some(WorkUnit::Fail("WriteBuffers".into())));
     assert!(machine.is_working() && machine.activity().is_none());
-    assert_eq!(machine.waiting_for(), "hold_clients");
+    assert_eq!(machine.waiting_for(), "write_buffers");
 }
 
 #[test]
 fn added_delay_and_action_mix_with_released_names() {
     let (mut machine, _) = Machine::start(Example::default());
-    assert_eq!(machine.delay_name(Delay::StopTimeout.index()), Some("hold_timeout"));
+    assert_eq!(machine.delay_name(Delay::StopTimeout.index()), Some("checkpoint_timeout"));
     let step = machine.handle(Input::Elapsed { visit: 1, delay: Delay::StopTimeout });
     let step = step.expect("the delay causes a transition");
-    assert_eq!(step.record.describe(), "holding → stopping, because after hold_timeout");
+    assert_eq!(
+        step.record.describe(),
+        "writing_buffers → stopping, because after checkpoint_timeout"
+    );
     let operation = Box::new(Operation::MoveDataDirectoryAside { suffix: "stop_postgres".into() });
     let wake = Effect::Wake { visit: 2, delay: Delay::StopTimeout, after: 1_000 };
     assert_eq!(step.effects, [Effect::Cancel, Effect::Begin { visit: 2, operation }, wake]);

@@ -6,12 +6,15 @@ use crate::cluster::Millis;
 use crate::machine::any::AnyMachine;
 
 /// The timeouts that limit a standstill, by flow. A limit that the operator sets is not listed.
-const STANDSTILL_LIMITS: [(&str, &[&str]); 5] = [
+const STANDSTILL_LIMITS: [(&str, &[&str]); 8] = [
     ("bootstrap", &["start_timeout"]),
     ("cluster_init", &["start_timeout"]),
     ("cutover", &["step_timeout", "copy_timeout"]),
+    ("demote", &["checkpoint_timeout", "stop_timeout"]),
     ("rejoin", &["start_timeout", "rewind_timeout"]),
     ("replica_build", &["local_timeout", "copy_timeout", "start_timeout", "stop_timeout"]),
+    ("restart", &["checkpoint_timeout", "stop_timeout"]),
+    ("switchover", &["checkpoint_timeout", "stop_timeout"]),
 ];
 
 /// Returns the time in ms after which an expired delay of `limit_ms` is due again, or `None` if it

@@ -34,7 +34,7 @@ impl AnyJournal for WithoutInputs {
     }
 }
 
-const INPUT: FlowInput = FlowInput::Demote { mode: StopMode::Fast, release: None };
+const INPUT: FlowInput = FlowInput::Demote { mode: StopMode::Immediate, release: None };
 
 fn child_of(run: &str, resumes: bool) -> ChildOf {
     ChildOf { run: run.to_owned(), resumes }

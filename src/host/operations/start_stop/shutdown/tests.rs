@@ -1,29 +1,43 @@
 use serde_json::json;
 
+use super::checkpoints::checkpoint;
 use super::*;
 use crate::guard::Guard;
 use crate::guard::deadline::lock;
 use crate::node::testing::FakeNode;
 use crate::operations::promote::restart::restart_with_archive;
-use crate::os::clock;
-use crate::postgres::testing::{Process, server_with_row};
+use crate::postgres::Server;
+use crate::postgres::testing::{Process, control_data, server_with_row};
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::cluster::stop::{StopSignals, notice};
 
 /// In synchronous mode, the commits that the primary acknowledged are already on a standby.
 #[actix::test]
 async fn primary_stop_timeout_applies_to_demoted_synchronous_primary() {
     let node = FakeNode::new("");
     node.configure(&json!({"synchronous_mode": true, "primary_stop_timeout": 7}));
-    let limited = |role: Role, state: State| {
+    let is_limited = |role: Role| {
         node.context.seen.borrow_mut().shown.role = role;
-        node.context.seen.borrow_mut().node_state = Some(state);
-        limit(&node.context)
+        Policy::of(&node.context).check(7_000).is_err()
     };
-    assert_eq!(limited(Role::Primary, State::Demoting), Duration::from_secs(7));
-    let usual = Duration::from_millis(FAST_STOP_MS_MAX);
-    assert_eq!(limited(Role::Primary, State::SwitchingOver), Duration::from_secs(7));
-    assert_eq!(limited(Role::Replica, State::Demoting), usual);
+    assert!(is_limited(Role::Primary) && !is_limited(Role::Replica));
+}
+
+#[actix::test]
+async fn second_stop_signal_escalates_and_is_reported() {
+    let node = FakeNode::new("");
+    node.install("pg_controldata", &control_data("in production"));
+    let server = node.context.server().expect("the node has a server");
+    let _running = slow_to_stop(&server).await;
+    let operator = async {
+        has_written(&server, "stops").await;
+        node.context.seen.borrow_mut().stop_signals =
+            StopSignals::default().received(0).received(5_000);
+    };
+    let (stopped, ()) = tokio::join!(stop(&node.context, StopMode::Fast), operator);
+    assert_eq!(stopped, Ok(Report::Done));
+    let facts = node.context.facts(0);
+    assert_eq!(notice(&facts, UNCLEAN_TAG), Some("the daemon received a second stop signal"));
 }
 
 /// Load balancers rely on the role, and the next leader is chosen by LSN.

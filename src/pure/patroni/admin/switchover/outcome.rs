@@ -1,9 +1,13 @@
 //! Determines the outcome of an accepted request for the client that waits for it.
 use super::{Accepted, Action, candidates, poolers};
+use crate::cluster::facts::{FactAdditions, Phase};
+use crate::cluster::progress::{Step, StepReport};
+use crate::cluster::stop::{ABANDONED_TAG, UNCLEAN_TAG, notice};
 use crate::patroni::Answer;
+use crate::patroni::snapshot::Snapshot;
 use crate::view::View;
 
-/// Returns how long the client waits for the outcome, in seconds.
+/// Returns how long the client waits for the outcome while no long step runs, in seconds.
 pub fn wait_timeout_s(loop_wait_ms: u64) -> u64 {
     2 * (loop_wait_ms / 1000).max(10)
 }
@@ -24,7 +28,12 @@ pub fn outcome(
     let wanted = accepted.request.candidate.as_deref();
     let undrained = poolers::undrained(view, accepted.request.leader.as_deref());
     let note = undrained.map(|why| format!("; clients may have seen errors, because {why}"));
-    let note = note.unwrap_or_default();
+    let unclean = notice_of(view, leader_before, UNCLEAN_TAG);
+    let unclean = unclean.map(|why| format!("; on the former leader, {UNCLEAN_TAG}{why}"));
+    let note: String = note.into_iter().chain(unclean).collect();
+    let abandoned = notice_of(view, leader_before, ABANDONED_TAG)
+        .filter(|_| undrained.is_none())
+        .map(str::to_owned);
     let cancellation = || candidates::cancellation(view, &accepted.request);
     match cluster.leader() {
         Some(now) if leader_before != Some(now) && !is_serving(view, now) => None,
@@ -36,13 +45,36 @@ pub fn outcome(
             _ => Answer::new(200, format!("Successfully {verb} over to \"{now}\"{note}")),
         }),
         Some(_) if settled => Some(
-            match declined(view, wanted).or_else(cancellation).or(undrained.map(str::to_owned)) {
+            match declined(view, wanted)
+                .or(abandoned)
+                .or_else(cancellation)
+                .or(undrained.map(str::to_owned))
+            {
                 Some(reason) => Answer::new(503, format!("{noun} failed: {reason}")),
                 None => Answer::new(503, format!("{noun} failed")),
             },
         ),
         _ => None,
     }
+}
+
+fn notice_of<'a>(view: &'a View, member: Option<&str>, tag: &str) -> Option<&'a str> {
+    let (id, _) = view.cluster.member_named(member?)?;
+    notice(&view.facts.get(&id)?.facts, tag)
+}
+
+/// Returns the long step with which the lease holder hands over or takes over. The step ends when
+/// it stands still, so a client may wait for it.
+pub fn step_of_holder(snapshot: &Snapshot) -> Option<StepReport> {
+    let facts = &snapshot.heard(snapshot.view.cluster.lease.as_ref()?.holder)?.facts;
+    FactAdditions::of(facts)
+        .step
+        .filter(|_| matches!(facts.phase, Phase::Demoting | Phase::Promoting))
+}
+
+/// Returns true if the leader is writing the checkpoint before a switchover.
+pub fn is_checkpointing(snapshot: &Snapshot) -> bool {
+    step_of_holder(snapshot).is_some_and(|it| it.step == Step::Checkpoint)
 }
 
 /// Names the candidate whose `pre_promote` has just failed.
@@ -72,4 +104,37 @@ fn capitalized(word: &str) -> String {
     let mut chars = word.chars();
     let first = chars.next().map(|c| c.to_ascii_uppercase());
     first.into_iter().chain(chars).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::facts::Facts;
+    use crate::cluster::facts::sql::SqlFacts;
+    use crate::cluster::state::{FailoverRequest, Lease, Member, Purpose};
+    use crate::postgres::state::PgState;
+    use crate::view::ReceivedFacts;
+
+    /// Returns the response if `a` has published `notice`, and the member `holder` leads.
+    fn response(notice: String, holder: u64) -> Option<String> {
+        let mut view = View::default();
+        for (id, name, remarks) in [(1, "a", vec![notice]), (2, "b", Vec::new())] {
+            view.cluster.members.insert(id, Member { name: name.into(), ..Member::default() });
+            let (state, sql) = (PgState::Running, Some(SqlFacts::default()));
+            let facts = Facts { state, sql, remarks, postmaster_alive: true, ..Facts::default() };
+            view.facts.insert(id, ReceivedFacts { facts: facts.into(), heard_at: 0 });
+        }
+        view.cluster.lease = Some(Lease::new(holder, 1, 2_000, Purpose::Lead));
+        let request = FailoverRequest::default();
+        let accepted = Accepted { action: Action::Switchover, request, replaces: None };
+        outcome(&view, &accepted, Some("a"), true).map(|answer| answer.text)
+    }
+
+    #[test]
+    fn response_has_reason_of_former_leader() {
+        let abandoned = response(format!("{ABANDONED_TAG}why"), 1);
+        assert_eq!(abandoned.as_deref(), Some("Switchover failed: why"));
+        let unclean = response(format!("{UNCLEAN_TAG}why"), 2).unwrap_or_default();
+        assert!(unclean.ends_with("PostgreSQL did not shut down cleanly: why"), "{unclean}");
+    }
 }

@@ -1,0 +1,247 @@
+//! The rules for a planned stop of PostgreSQL: what precedes it, what counts as its progress, and
+//! when it becomes an immediate shutdown (P9).
+use super::Millis;
+use super::facts::{Facts, Phase};
+use super::state::{ClusterState, FailoverRequest};
+use super::sync::waits_for_absent_standbys;
+use crate::config::{Dynamic, SynchronousMode};
+use crate::postgres::state::PgState;
+use crate::problem::{Problem, problem};
+
+/// The standstill after which a stop no longer waits for its checkpoint. It is short, because
+/// PostgreSQL continues the checkpoint during the shutdown.
+pub const CHECKPOINT_STANDSTILL_MS: Millis = 10_000;
+/// A stop signal that follows the previous one within this time is a duplicate, for example from a
+/// terminal and a supervisor, or from a script that repeats it until the daemon has exited.
+const DUPLICATE_SIGNAL_MS: Millis = 2_000;
+
+/// Marks the notice that a planned stop was not clean. Other members read it.
+pub const UNCLEAN_TAG: &str = "PostgreSQL did not shut down cleanly: ";
+/// Marks the notice that a switchover did not take place. Other members read it.
+pub const ABANDONED_TAG: &str = "the last switchover was abandoned: ";
+
+/// Returns the text that follows `tag` in a notice of this member.
+pub fn notice<'a>(facts: &'a Facts, tag: &str) -> Option<&'a str> {
+    facts.remarks.iter().find_map(|remark| remark.strip_prefix(tag))
+}
+
+/// The limits after which a fast shutdown becomes an immediate shutdown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StopLimits {
+    /// The time for which the shutdown may make no progress.
+    pub standstill_ms: Millis,
+    /// `primary_stop_timeout`, if it applies.
+    total_ms: Option<Millis>,
+}
+
+impl StopLimits {
+    pub fn of(dynamic: &Dynamic, is_primary: bool) -> StopLimits {
+        let standstill_ms = dynamic.fast_stop_ms(is_primary, false);
+        let is_limited = is_primary
+            && dynamic.primary_stop_timeout_ms > 0
+            && dynamic.synchronous_mode != SynchronousMode::Off;
+        StopLimits { standstill_ms, total_ms: is_limited.then_some(standstill_ms) }
+    }
+
+    /// Checks the operator's limit, which applies regardless of progress.
+    ///
+    /// # Errors
+    /// Returns the reason for an immediate shutdown.
+    pub fn check_total(self, elapsed_ms: Millis) -> Result<(), Problem> {
+        match self.total_ms.filter(|total_ms| elapsed_ms >= *total_ms) {
+            Some(ms) => Err(problem!("primary_stop_timeout ({} s) has expired", ms / 1000)),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns true if the member should write its dirty buffers before it stops PostgreSQL. The stop
+/// of a server that serves no clients is urgent. A cutover has its own checkpoint.
+pub fn writes_buffers_first(own: &Facts) -> bool {
+    let is_planned = own.leaving || own.phase == Phase::Restarting;
+    is_planned && own.state == PgState::Running && !own.hangs()
+}
+
+/// Why a switchover no longer waits for its checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Interruption {
+    /// The operator has deleted or replaced the request.
+    Withdrawn,
+    /// The leader does not replace its synchronous standbys until the switchover has ended.
+    CommitsWait,
+}
+
+impl Interruption {
+    /// `request` is the request that was in the replicated state when the checkpoint began.
+    pub fn of(
+        request: Option<&FailoverRequest>,
+        cluster: &ClusterState,
+        own: Option<&Facts>,
+    ) -> Option<Interruption> {
+        if request.is_some() && request != cluster.failover.as_ref() {
+            return Some(Interruption::Withdrawn);
+        }
+        let sql = own.and_then(|own| own.sql.as_ref());
+        sql.is_some_and(waits_for_absent_standbys).then_some(Interruption::CommitsWait)
+    }
+}
+
+/// The purpose of a fast shutdown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    DaemonStop,
+    Switchover,
+    /// The cluster becomes a standby cluster of another site.
+    SiteHandover,
+    /// The server is started again, or its data is replaced.
+    Restart,
+}
+
+/// The transfers whose progress extends a shutdown after its checkpoint.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Transfers {
+    pub streaming: bool,
+    pub archiving: bool,
+}
+
+impl Transfers {
+    /// Both transfers can continue later, so neither may keep a server from serving clients.
+    /// `has_successor` means that a member that can replace this primary has all its WAL.
+    pub fn awaited(occasion: Occasion, has_successor: bool) -> Transfers {
+        let (streaming, archiving) = match occasion {
+            Occasion::DaemonStop => (!has_successor, !has_successor),
+            Occasion::Switchover => (!has_successor, false),
+            Occasion::SiteHandover => (true, false),
+            Occasion::Restart => (false, false),
+        };
+        Transfers { streaming, archiving }
+    }
+}
+
+/// The kernel's counters for the checkpointer at one moment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CheckpointerSample {
+    /// The bytes written, in pages. A wakeup can write single bytes.
+    pub written_pages: u64,
+    /// The number of times that the process has begun to wait.
+    pub waits: u64,
+    /// Whether the process is in uninterruptible sleep, as during fsync.
+    pub waits_for_disk: bool,
+    /// The MiB that the device of the data directory has written, or 0 if this is unknown.
+    pub device_mib: u64,
+}
+
+impl CheckpointerSample {
+    /// Returns true if the checkpointer has made progress since `before`.
+    ///
+    /// During fsync, the process writes nothing. It is woken whenever a part of the file has reached
+    /// the disk, or it waits once while the device writes. Neither happens if the disk hangs or the
+    /// process is stopped. Wakeups also occur while the checkpointer is idle or polls for other
+    /// processes, so they count only during I/O or if a checkpoint `is_running`.
+    pub fn has_worked_since(&self, before: &CheckpointerSample, is_running: bool) -> bool {
+        self.written_pages != before.written_pages
+            || (is_running || self.waits_for_disk) && self.waits != before.waits
+            || self.waits_for_disk && self.device_mib != before.device_mib
+    }
+}
+
+/// The stop signals that the daemon has received.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StopSignals {
+    pub first_at: Option<Millis>,
+    last_at: Option<Millis>,
+    /// Whether the operator has repeated the signal to end the wait for a clean shutdown.
+    pub is_repeated: bool,
+}
+
+impl StopSignals {
+    #[must_use]
+    pub fn received(self, now: Millis) -> StopSignals {
+        let is_new = self.last_at.is_some_and(|at| now >= at + DUPLICATE_SIGNAL_MS);
+        let first_at = self.first_at.or(Some(now));
+        StopSignals { first_at, last_at: Some(now), is_repeated: self.is_repeated || is_new }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::facts::sql::SqlFacts;
+
+    /// Promise P9.
+    #[test]
+    fn only_primary_stop_timeout_limits_total_duration() {
+        let limits = |mode: bool, seconds: u64, is_primary| {
+            let config = json!({"synchronous_mode": mode, "primary_stop_timeout": seconds});
+            StopLimits::of(&Dynamic::from_value(Some(&config)), is_primary)
+        };
+        for unlimited in [limits(true, 0, true), limits(false, 7, true), limits(true, 7, false)] {
+            assert_eq!(
+                (unlimited.standstill_ms, unlimited.check_total(u64::MAX)),
+                (45_000, Ok(()))
+            );
+        }
+        let limited = limits(true, 7, true);
+        assert!(limited.check_total(6_999).is_ok() && limited.check_total(7_000).is_err());
+    }
+
+    #[test]
+    fn buffers_are_written_first_only_if_planned_stop_is_not_urgent() {
+        let running = Facts { state: PgState::Running, ..Facts::default() };
+        let leaving = Facts { leaving: true, ..running.clone() };
+        assert!(writes_buffers_first(&leaving));
+        assert!(writes_buffers_first(&Facts { phase: Phase::Restarting, ..running.clone() }));
+        assert!(!writes_buffers_first(&Facts { phase: Phase::Demoting, ..running }));
+        assert!(!writes_buffers_first(&Facts { disk_hangs: true, ..leaving.clone() }));
+        assert!(!writes_buffers_first(&Facts { state: PgState::Starting, ..leaving }));
+    }
+
+    #[test]
+    fn switchover_checkpoint_ends_with_request_or_with_commits() {
+        let request = FailoverRequest { candidate: Some("b".into()), ..Default::default() };
+        let pending = ClusterState { failover: Some(request.clone()), ..Default::default() };
+        let sql = SqlFacts { synchronous_standby_names: "b".into(), ..Default::default() };
+        let blocked = Facts { sql: Some(sql), ..Facts::default() };
+        let of = |cluster: &ClusterState, own| Interruption::of(Some(&request), cluster, own);
+        assert_eq!(of(&pending, None), None);
+        assert_eq!(of(&ClusterState::default(), None), Some(Interruption::Withdrawn));
+        assert_eq!(of(&pending, Some(&blocked)), Some(Interruption::CommitsWait));
+    }
+
+    #[test]
+    fn transfers_never_delay_server_that_could_serve() {
+        let none = Transfers::default();
+        assert_eq!(Transfers::awaited(Occasion::Restart, false), none);
+        assert_eq!(Transfers::awaited(Occasion::DaemonStop, true), none);
+        assert_eq!(Transfers::awaited(Occasion::Switchover, true), none);
+        let both = Transfers { streaming: true, archiving: true };
+        assert_eq!(Transfers::awaited(Occasion::DaemonStop, false), both);
+    }
+
+    /// Promise P9.
+    #[test]
+    fn long_fsync_is_distinguished_from_hang() {
+        let idle = CheckpointerSample::default();
+        let in_fsync = CheckpointerSample { waits_for_disk: true, ..idle };
+        let works =
+            |sample: CheckpointerSample, is_running| sample.has_worked_since(&idle, is_running);
+        assert!(works(CheckpointerSample { written_pages: 1, ..idle }, false));
+        assert!(works(CheckpointerSample { waits: 1, ..in_fsync }, false));
+        assert!(works(CheckpointerSample { device_mib: 1, ..in_fsync }, false));
+        assert!(works(CheckpointerSample { waits: 1, ..idle }, true));
+        assert!(!works(in_fsync, true), "the disk hangs");
+        assert!(!works(CheckpointerSample { device_mib: 1, ..idle }, true), "it is stopped");
+        assert!(!works(CheckpointerSample { waits: 1, ..idle }, false), "it polls");
+    }
+
+    #[test]
+    fn duplicate_signals_do_not_end_wait() {
+        let after = |times: &[Millis]| {
+            times.iter().fold(StopSignals::default(), |all, at| all.received(*at)).is_repeated
+        };
+        assert!(!after(&[9_000]) && !after(&[9_000, 9_010, 10_000, 11_000, 12_000]));
+        assert!(after(&[9_000, 11_000]) && after(&[9_000, 11_000, 11_001]));
+    }
+}
