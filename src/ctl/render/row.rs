@@ -6,6 +6,7 @@ use super::table::{self, Row};
 use crate::ctl::args::Format;
 use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::patroni::bodies::cluster::{Lag, Row as Member};
+use surus_pure::patroni::snapshot::SUSPENDED;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Layout {
@@ -33,7 +34,9 @@ pub fn row(
     put("Site", json!(member.site));
     put("Member", (indent.unwrap_or_default() + &member.name).into());
     put("Host", host(member, all).into());
-    put("Role", title_case(&member.role).into());
+    // `/cluster` names only a confirmed leader, so it lists a suspended primary as a replica.
+    let is_primary = member.state == SUSPENDED && !member.is_leader();
+    put("Role", title_case(if is_primary { "primary" } else { &member.role }).into());
     put("State", json!(member.state));
     put("TL", json!(member.timeline));
     put("Receive LSN", json!(member.receive_lsn));

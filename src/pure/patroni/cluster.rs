@@ -8,7 +8,7 @@ use super::bodies::cluster::{
     MemberObstacle, Row, ScheduledSwitchover,
 };
 use super::format::units::ago;
-use super::snapshot::{Snapshot, valid_sql_facts};
+use super::snapshot::{SUSPENDED, Snapshot, valid_sql_facts};
 use super::why::outage;
 use super::{members, sites, standby};
 use crate::cluster::RaftId;
@@ -112,7 +112,13 @@ fn row(snapshot: &Snapshot, member: &Member, heard: Option<&ReceivedFacts>) -> R
     Row {
         name: member.name.clone(),
         role: role(snapshot, member, leads, sql).into(),
-        state: if is_promoting { "promoting".into() } else { state(facts, writes) },
+        state: match is_promoting {
+            true => "promoting".into(),
+            false if member.name == snapshot.view.own_name && snapshot.is_suspended() => {
+                SUSPENDED.into()
+            }
+            false => state(facts, writes),
+        },
         api_url: member.api_url.clone(),
         host,
         port,

@@ -82,6 +82,20 @@ fn reconnect(
     })
 }
 
+fn is_not_shown_as_healthy(cluster: &Cluster, k: usize) {
+    let get = |path| http::get(&cluster.nodes[k].rest(), path).expect("the daemon responds");
+    wait_until("/health to fail", 10, || get("/health").0 == 503);
+    let metrics = get("/metrics").1;
+    let is_down =
+        |line: &str| line.starts_with("patroni_postgres_running{") && line.ends_with(" 0");
+    assert!(metrics.lines().any(is_down), "{metrics}");
+    let doctor = get("/doctor").1;
+    assert!(doctor.contains("the guard has suspended PostgreSQL"), "{doctor}");
+    wait_until("the listing without a leader", 30, || {
+        cluster.ctl(k, &["list", "-f", "tsv"]).1.contains("\tPrimary\tsuspended\t")
+    });
+}
+
 /// Promises P1 and P8.
 fn sessions_survive_stall(cluster: &mut Cluster, leader: usize, device: &mut Device) {
     let (session, postmaster) = (session(cluster, leader), cluster.nodes[leader].postmaster());
@@ -100,6 +114,7 @@ fn sessions_survive_stall(cluster: &mut Cluster, leader: usize, device: &mut Dev
     assert_eq!(http::get(&cluster.nodes[leader].rest(), "/primary").map(|it| it.0), Some(503));
     let why = cluster.ctl(leader, &["why"]).1;
     assert!(why.contains("has suspended PostgreSQL"), "{why}");
+    is_not_shown_as_healthy(cluster, leader);
 
     eprintln!("neither SIGCONT nor a restart of the daemon resumes or stops the server");
     let processes = process::of(&cluster.nodes[leader].dir);
@@ -122,6 +137,8 @@ fn sessions_survive_stall(cluster: &mut Cluster, leader: usize, device: &mut Dev
         (cluster.wait_settled(60), cluster.nodes[leader].postmaster()),
         (leader, postmaster)
     );
+    let health = || http::get(&cluster.nodes[leader].rest(), "/health").map(|it| it.0);
+    wait_until("/health to pass", 10, || health() == Some(200));
     let other = cluster.others(leader)[0];
     let cause = "because no majority confirmed the lease in time, and resumed it";
     wait_until("the event", 30, || history(cluster, other).contains(cause));
