@@ -8,6 +8,7 @@ mod cutover;
 mod exhaustive;
 mod fuzz;
 mod linearizability;
+mod long_recovery;
 mod operations;
 mod repairs;
 mod replay;

@@ -22,10 +22,12 @@ use crate::os::rng::random_id;
 use crate::progress;
 use flow_log::{FlowLog, Transition};
 use ledger::{Ledger, exit_on_write_error, last_record};
+use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::pooler::Drain;
 use surus_pure::flow::any::{self as flows, Creation, Local};
 use surus_pure::flow::cluster_init::ClusterInit;
 use surus_pure::flow::cutover::Cutover;
+use surus_pure::flow::node::State;
 use surus_pure::machine::Flow as _;
 use surus_pure::machine::Machine;
 use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
@@ -34,6 +36,7 @@ use surus_pure::machine::stack::{
 };
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Report, WorkUnit};
+use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
 use surus_pure::view::{MachineView, Recorded, TransitionView};
 
@@ -225,8 +228,13 @@ impl FlowActor {
         let (flow, from, to, delay_ms) =
             (machine.flow(), moved.from, moved.to, delay_ms.unwrap_or_default());
         let view = self.context.view();
-        let lacks_leader = view.cluster.leader().is_none_or(|it| self.context.is_known_down(it));
-        let transition = Transition { flow, from, to, failure, has_failed, delay_ms, lacks_leader };
+        let is_unready = |leader: &str| {
+            let phase = self.context.reports(&view).named(leader).map(|facts| facts.phase);
+            self.context.is_known_down(leader) || phase == Some(Phase::Promoting)
+        };
+        let must_wait = view.cluster.leader().is_none_or(is_unready)
+            || from == State::Comparing.name() && self.context.pg_state() == PgState::Starting;
+        let transition = Transition { flow, from, to, failure, has_failed, delay_ms, must_wait };
         self.log.borrow_mut().transition(&transition);
     }
 

@@ -63,6 +63,7 @@ fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, work: WorkUnit) -> Runni
             Box::pin(async move { cutover::execute(node, mode, step, &part).await })
         }
         WorkUnit::WriteBuffers => Box::pin(start_stop::write_buffers(node)),
+        WorkUnit::AwaitLeader(source) => Box::pin(rewind::await_leader(node, source)),
         WorkUnit::Fail(problem) => Box::pin(async { Err(problem) }),
     }
 }

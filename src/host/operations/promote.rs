@@ -11,16 +11,16 @@ use crate::guard::deadline::lock;
 use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
 use crate::node::slots::{logical, physical};
+use crate::node::standby::restore_command::RECOVERY_MAX;
 use crate::node::{NodeContext, config_files};
 use crate::operations::{guard, start_stop, sync};
 use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
+use crate::postgres::recovery::progress::Recovery;
 use crate::postgres::replication::shared_monitor::session_after_poll;
-use surus_pure::cluster::Millis;
-use surus_pure::cluster::failover::promotion_progress::{
-    PromotionTimeouts, ReplayProgress, has_led_before,
-};
+use surus_pure::cluster::failover::promotion_progress::{PromotionTimeouts, has_led_before};
+use surus_pure::cluster::progress::Step;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::node::promotion_restarts::{
     ARCHIVE_RETRY_DELAY_MS, Obstacle, PromotionRestarts, Restart,
@@ -30,9 +30,6 @@ use surus_pure::postgres::state::Role;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
-/// Timeout for a promotion, shorter than the flow's. A stalled promotion is abandoned much earlier.
-const PROMOTE_MAX: Duration = Duration::from_secs(24 * 3600);
-const REPLAY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum interval between checks whether this node's lease is known.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for `pre_promote`, after which another member is tried. Fencing scripts can be slow.
@@ -42,39 +39,30 @@ const WARN_AFTER: Duration = Duration::from_secs(10);
 /// Timeout for checking that commits wait for a standby after a promotion.
 const COMMIT_WAIT_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Promotes the standby, and waits as long as replay makes progress.
+/// Promotes the standby, and waits as long as the promotion makes progress.
 ///
 /// # Errors
-/// Returns an error if replay stalls, or for the same reasons as [`promote`].
+/// Returns an error if the promotion stands still, if a server that accepts no connections yet must
+/// give way, or for the same reasons as [`promote`].
 pub async fn promote_unless_stalled(
     context: &Rc<NodeContext>,
     timeline: u32,
 ) -> Result<Report, Problem> {
     let server = context.server()?;
     let limit = time_limit(context, &server).await?.standstill_ms;
+    let (promotion, sql) =
+        (Recovery::begin(Step::Promotion), || context.seen.borrow().server.sql.clone());
+    let promoting = Box::pin(promote(context, timeline));
     tokio::select! {
-        done = promote(context, timeline) => done,
-        () = until_replay_stalls(&server, limit) => Err(problem!(
-            "PostgreSQL is not accepting writes and has replayed nothing for {} s", limit / 1000
-        )),
+        biased;
+        promoted = promotion.supervise((&server, sql), limit, promoting) => promoted,
+        problem = start_stop::until_it_gives_way(context) => Err(problem),
     }
 }
 
 async fn time_limit(context: &NodeContext, server: &Server) -> Result<PromotionTimeouts, Problem> {
     let needs_archive = config_files::needs_former_archive(context, server).await?;
     Ok(PromotionTimeouts::new(needs_archive, context.dynamic().retry_timeout_ms))
-}
-
-/// Returns once replay has been stalled for `limit` ms.
-async fn until_replay_stalls(server: &Server, limit: Millis) {
-    let mut replay = ReplayProgress::begin(clock::now());
-    loop {
-        tokio::time::sleep(REPLAY_POLL_INTERVAL).await;
-        let (position, segment) = server.replay_progress().await;
-        if replay.observe(clock::now(), position, segment) >= limit {
-            return;
-        }
-    }
 }
 
 /// Promotes the standby. Precondition: the guard is armed for the current lease. If restore_command
@@ -91,7 +79,8 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     // promotion.
     let (session, control) = server.before_promotion(session_after_poll().await).await?;
     start_stop::ensure_same_cluster_with(context, &server, &control).await?;
-    if has_led(context, timeline) {
+    let is_standby = server.files().exists(&server.data_dir.join("standby.signal"))?;
+    if has_led(context, timeline, if is_standby { control.position().0 } else { 0 }) {
         tracing::info!(
             "this node has already led under the same lease; releasing the lease for a new \
              election"
@@ -143,12 +132,13 @@ async fn own_epoch(context: &NodeContext) -> u64 {
     }
 }
 
-/// Returns true if this node is a standby that has already led under its current lease.
-fn has_led(context: &NodeContext, reserved: u32) -> bool {
+/// Returns true if this node is a standby that has already led under its current lease. `on_disk`
+/// is the timeline of a standby that is still in recovery and reports none, or 0.
+fn has_led(context: &NodeContext, reserved: u32, on_disk: u32) -> bool {
     let (view, seen) = (context.view(), context.seen.borrow());
     let sql = seen.server.sql.as_ref();
     let is_standby = sql.is_none_or(|sql| sql.in_recovery);
-    let own = sql.map_or(0, |sql| sql.timeline);
+    let own = sql.map_or(on_disk, |sql| sql.timeline);
     is_standby && has_led_before(&view.cluster, &view.own_name, reserved, own)
 }
 
@@ -315,7 +305,7 @@ async fn restart_and_promote(
         Restart::WithoutArchive => restart::restart_without_archive(context).await?,
         Restart::AsPrimary => {
             restart::restart_without_end_command(context).await?;
-            return Ok(context.server()?.promote(PROMOTE_MAX).await);
+            return Ok(context.server()?.promote(RECOVERY_MAX).await);
         }
     }
     // The restart has removed the files of the skipped timelines and may have changed the port.
@@ -334,7 +324,7 @@ async fn end_recovery(
     // Check again, because the guard may have exited during the preceding queries and writes.
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     tokio::select! {
-        promoted = server.promote_with(session, PROMOTE_MAX) => promoted,
+        promoted = server.promote_with(session, RECOVERY_MAX) => promoted,
         never = server.terminate_conflicting_sessions() => match never {},
     }
 }

@@ -13,11 +13,12 @@ use crate::node::source;
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::facts::{Facts, Phase};
 use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
 use surus_pure::cluster::state::command::Command;
+use surus_pure::node::recovery::{is_ready, may_rejoin};
 use surus_pure::operation::{Report, Source, StartAs};
+use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::timeline_history::{Divergence, Lineage, Switch};
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::View;
@@ -25,6 +26,8 @@ use surus_pure::view::View;
 /// Number of polls within which a repointed standby must start streaming.
 const STREAM_POLLS: u32 = 10;
 const STREAM_POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Maximum interval between checks of a server that is not ready for the comparison.
+const WAIT_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for counting the commits that the leader lacks and recording them in the Raft log. The
 /// rejoin continues without that record.
 const REPORT_MAX: Duration = Duration::from_secs(8);
@@ -53,6 +56,7 @@ pub async fn check_divergence(
     } else if let Some(report) = other_site::await_repair(context).await? {
         return Ok(report);
     }
+    await_crash_recovery(context, &server).await?;
     leader_is_ready(context, &source).await?;
     let remote = source::replication_remote(context, &source).await?;
     let lineage = server.lineage(&remote).await?;
@@ -312,16 +316,36 @@ async fn leader_is_ready(context: &NodeContext, source: &Source) -> Result<(), P
         if !leads() {
             return Err(problem!("{} is no longer the leader", source.member));
         }
-        context.until_view_changes(Duration::from_millis(500)).await;
+        context.until_view_changes(WAIT_INTERVAL).await;
     }
     Ok(())
 }
 
-/// Returns true for a leader that accepts writes; before its promotion it still has its old
-/// history. A standby leader never accepts writes and only needs to be running.
-fn is_ready(facts: &Facts, follows: bool) -> bool {
-    let standby = follows && facts.phase == Phase::LeadingStandby && facts.sql.is_some();
-    facts.is_writable() || standby
+/// Waits until a rejoin with `source` can begin. There is no timeout; the flow's delay cancels the
+/// operation.
+pub(super) async fn await_leader(context: &NodeContext, source: Source) -> Result<Report, Problem> {
+    let may_begin = || {
+        let (view, follows) = (context.view(), context.dynamic().standby_cluster.is_some());
+        context.reports(&view).named(&source.member).is_some_and(|it| may_rejoin(it, follows))
+    };
+    if context.view().cluster.leader() == Some(source.member.as_str()) {
+        while !may_begin() {
+            context.until_view_changes(WAIT_INTERVAL).await;
+        }
+    }
+    Ok(Report::Done)
+}
+
+/// Waits while a former primary is in crash recovery. The end of its WAL is unknown until then, so
+/// it would count as diverged, and pg_rewind would have to repeat that recovery.
+async fn await_crash_recovery(context: &Rc<NodeContext>, server: &Server) -> Result<(), Problem> {
+    while context.pg_state() == PgState::Starting
+        && server.control_summary().await?.out_of_recovery()
+    {
+        tokio::time::sleep(WAIT_INTERVAL).await;
+        monitor::poll(context, 0).await;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

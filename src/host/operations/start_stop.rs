@@ -10,14 +10,17 @@ use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
 use crate::node::slots::logical;
 use crate::node::source;
-use crate::node::standby::restore_command;
+use crate::node::standby::{recovery, restore_command};
 use crate::node::{NodeContext, config_files};
 use crate::operations::replica::catch_up::missing_segment;
 use crate::operations::{bootstrap, guard, rewind};
+use crate::os::clock;
 use crate::os::procfs::{blocking, is_pg_ctl_stopping};
 use crate::postgres::Server;
 use crate::postgres::postmaster::start::Ready;
+use crate::postgres::recovery::progress::MEASURE_INTERVAL;
 use surus_pure::cluster::facts::Phase;
+use surus_pure::node::recovery::start_gives_way;
 use surus_pure::operation::{Report, StartAs};
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::state::{PgState, Role};
@@ -40,18 +43,49 @@ const CHILD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// Returns an error if the guard is not armed for a primary, the data directory holds no cluster or
-/// a different cluster, PostgreSQL exits, or, during a build, required WAL is missing.
+/// a different cluster, PostgreSQL exits, an elected standby gives way, or, during a build,
+/// required WAL is missing.
 pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Report, Problem> {
     if let StartAs::Restored { epoch, method } = &start_as {
         return bootstrap::start_restored(context, &bootstrap::Mode::Member, *epoch, method).await;
     }
     let _doing = context.override_state(PgState::Starting);
-    rewind::remember_crashed_primary(context, &start_as).await;
-    start_or_adopt(context, start_as).await.inspect_err(|problem| {
+    start_as_step(context, start_as).await.inspect_err(|problem| {
         let mut seen = context.seen.borrow_mut();
         seen.shown.rest = PgState::StartFailed;
         seen.server.failures.start = Some(problem.to_string());
     })
+}
+
+/// Starts PostgreSQL as a running step, whose progress postpones the timeout of the flow's state.
+async fn start_as_step(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Report, Problem> {
+    let (server, recovery) = (context.server()?, recovery::join(context));
+    let starting = Box::pin(async {
+        rewind::remember_crashed_primary(context, &start_as).await;
+        start_or_adopt(context, start_as.clone()).await
+    });
+    let measure = async || recovery.measure(&server, None).await;
+    tokio::select! {
+        started = recovery.step.measure_during(MEASURE_INTERVAL, measure, starting) => started,
+        problem = until_it_gives_way(context) => Err(problem),
+    }
+}
+
+/// Waits until a leader's standby must give way to another member. Never returns once the server
+/// has accepted connections.
+pub(super) async fn until_it_gives_way(context: &NodeContext) -> Problem {
+    let began = clock::now();
+    while context.pg_state() == PgState::Starting {
+        let (phase, elapsed_ms) = (context.seen.borrow().phase(), clock::now() - began);
+        if start_gives_way(phase, elapsed_ms, &context.dynamic(), context.view().another_can_lead) {
+            return problem!(
+                "PostgreSQL has not started within primary_start_timeout, and another member can \
+                 lead"
+            );
+        }
+        tokio::time::sleep(MEASURE_INTERVAL).await;
+    }
+    std::future::pending().await
 }
 
 /// Repeats a start that failed because another program, such as `pg_ctl restart`, started the
@@ -128,6 +162,7 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
         // Check again, because the guard may have exited during the preceding reads and writes.
         guard::must_be_armed(context, *epoch)?;
     }
+    context.seen.borrow_mut().server.start_is_unreported = standby.is_some();
     let begun = restore_command::start(context, &server, &files, (standby, ready));
     if until_ready(context, begun, missing_segment(context, &server, &start_as)).await? {
         // A change that arrived meanwhile found no server to reload, so housekeeping must apply it.
@@ -249,7 +284,7 @@ async fn started(
         seen.server.postmaster_alive = true;
         seen.shown.role = role;
         seen.shown.rest = PgState::Crashed;
-        seen.server.failures.start = None;
+        (seen.server.failures.start, seen.server.start_is_unreported) = (None, false);
     }
     context.wake.postmaster.notify_one();
     if role != Role::Primary {

@@ -24,8 +24,8 @@ use crate::machine::any::{self, AnyEffect, AnyJournal, AnyMachine};
 use crate::machine::{Flow, FollowsSituation};
 use crate::operation::{FlowInput, StartAs, StopMode};
 
-/// A replica may have to replay a lot of WAL before it accepts connections.
-const REPLICA_START_MS: Millis = 600_000;
+/// Time without progress after which the restart of a replica has failed.
+pub(crate) const REPLICA_START_MS: Millis = 600_000;
 
 /// An operation that is generic over the flow type.
 pub trait Visitor {

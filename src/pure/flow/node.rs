@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
 use crate::cluster::Millis;
+use crate::cluster::facts::DataDirectory;
 use crate::cluster::state::FailoverRequest;
 use crate::cluster::sync::SyncStep;
 use crate::machine::any::Occurrence;
@@ -15,7 +16,7 @@ use crate::node::assess::Own;
 use crate::node::situation::Situation;
 use crate::operation::{
     Inspection, Operation, ReinitOptions, RejoinRules, Remote, Report, Source, VOTE_MS_MAX,
-    WipePermission,
+    WipePermission, WorkUnit,
 };
 
 mod actions;
@@ -122,6 +123,32 @@ impl Node {
             reinit_kept: self.reinit.is_some(),
             epoch: self.epoch,
             stopped_here: self.stopped_here,
+        }
+    }
+
+    fn is_standby(&self) -> bool {
+        matches!(self.inspection.data, DataDirectory::Present { was_primary: false, .. })
+    }
+
+    fn allows_added(&self, guard: AddedGuard, _: &Input<Self>) -> bool {
+        match guard {
+            AddedGuard::IsStandby => self.is_standby(),
+        }
+    }
+
+    fn added_work(&self, activity: AddedActivity) -> WorkUnit {
+        match activity {
+            AddedActivity::AwaitLeader => {
+                WorkUnit::AwaitLeader(self.upstream.clone().unwrap_or_default())
+            }
+        }
+    }
+
+    fn added_delay(&self, delay: AddedDelay) -> Millis {
+        match delay {
+            // An ordinary promotion ends within this time, and so does the wait for a first report.
+            AddedDelay::LeaderDelay if self.is_standby() => 5_000,
+            AddedDelay::LeaderDelay => self.delay(Delay::LookAgainDelay),
         }
     }
 

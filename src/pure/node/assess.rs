@@ -76,7 +76,7 @@ pub enum Assessment {
     RunningReplica,
     /// A stopped replica with an upstream to rejoin.
     StoppedReplica,
-    /// A standby that started without an upstream, accepts no connections, and now has an upstream.
+    /// A standby that accepts no connections yet, and whose upstream is missing or outdated.
     WaitingReplica,
     /// A stopped replica without an upstream.
     StoppedWithoutUpstream,
@@ -338,7 +338,7 @@ fn assess_running(own: &Own, s: &Situation) -> Assessment {
         return Assessment::Settled;
     }
     let is_standby = !own.inspection.running_as_primary;
-    // The standby started without a leader. It may need WAL to reach consistency, but gets none.
+    // The standby may need WAL from the new upstream to reach consistency.
     let waits = own.has_copy() && is_standby;
     match s.local.in_recovery {
         Some(true) => Assessment::RunningReplica,

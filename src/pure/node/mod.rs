@@ -10,6 +10,7 @@ pub mod lease_in_pause;
 pub mod outdated_state;
 pub mod paused_replay;
 pub mod promotion_restarts;
+pub mod recovery;
 pub mod recovery_timeline;
 pub mod release_cause;
 pub mod repair;

@@ -1,8 +1,8 @@
 //! Defines [`WorkUnit`], which lists everything that a driver runs for a flow.
 //!
 //! Match it without a wildcard, so that the compiler finds the code that a new operation needs.
-use super::Operation;
 use super::cutover_work::CutoverWork;
+use super::{Operation, Source};
 use crate::cluster::state::log_entry::LogEntry;
 use crate::node::cutover_part::Assignment;
 use crate::problem::Problem;
@@ -18,6 +18,9 @@ pub enum WorkUnit {
     /// Writes checkpoints or a restartpoint while PostgreSQL serves clients, so that the following
     /// shutdown is short. Does nothing if the stop is urgent. A failed checkpoint is not an error.
     WriteBuffers,
+    /// Done when a stopped member can be compared with the source, which is at once unless the
+    /// source is the leader. It has no effect and never fails.
+    AwaitLeader(Source),
     /// Fails without an effect, because the flow lacks the knowledge that the activity needs.
     Fail(Problem),
 }

@@ -11,6 +11,7 @@ use surus_pure::cluster::facts::Phase;
 use surus_pure::config::{Dynamic, Tags};
 use surus_pure::consensus::io::Input;
 use surus_pure::node::archive_bypass::{RUNNING_RESTORE_MS_MAX, Standby};
+use surus_pure::node::recovery::restarts_without_archive;
 use surus_pure::node::recovery_timeline::Target;
 use surus_pure::node::repair::{self, Repair, Symptom};
 use surus_pure::node::status;
@@ -36,7 +37,9 @@ pub(crate) fn maintain_standby(world: &mut World, at: usize) -> bool {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     maintain_archive_bypass(host, ctx);
     report_held_replay(host, ctx);
-    let Some(server) = host.postgres.server.as_ref().filter(|it| it.accepts) else { return false };
+    let Some(server) = host.postgres.server.as_ref().filter(|it| it.accepts) else {
+        return restart_hung_recovery(host, ctx);
+    };
     let (recovery, timeout) = (&server.recovery, Some(RUNNING_RESTORE_MS_MAX));
     let has_hung = can_log_in && recovery.has_timed_out(Blocker::RestoreCommand, timeout, ctx.now);
     let Some(blocker) = recovery.blocker() else { return false };
@@ -54,6 +57,26 @@ pub(crate) fn maintain_standby(world: &mut World, at: usize) -> bool {
         Blocker::RestoreCommand | Blocker::EndCommand | Blocker::Conflict => return false,
     };
     report(host, symptom, ctx)
+}
+
+/// Requests a restart if restore_command blocks a recovery that no start operation awaits.
+fn restart_hung_recovery(host: &mut Host, ctx: &mut Context) -> bool {
+    let server = host.postgres.server.as_ref().filter(|server| server.upstream.is_some());
+    let blocked = server.and_then(|server| server.recovery.blocked);
+    let Some((Blocker::RestoreCommand, since)) = blocked else { return false };
+    let phase = host.state().map(status::phase).unwrap_or_default();
+    let Some(Daemon { core, archive_bypass, requests, .. }) = &mut host.daemon else {
+        return false;
+    };
+    let standby = standby(&host.member.tags, core.dynamic(), phase);
+    let restarts = !core.cluster().is_paused()
+        && restarts_without_archive(archive_bypass, standby, false, ctx.now - since);
+    if restarts {
+        requests.restart = true;
+        ctx.log(host.at, "restarting PostgreSQL, because restore_command blocks its recovery");
+        host.notify_soon(ctx);
+    }
+    restarts
 }
 
 /// Carries out the repair that `symptom` calls for. Returns true if there is one.

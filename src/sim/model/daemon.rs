@@ -9,6 +9,7 @@ use surus_pure::cluster::failover::health::Evidence;
 use surus_pure::cluster::failover::readiness::CandidateWait;
 use surus_pure::cluster::pooler::PoolerFacts;
 use surus_pure::cluster::pooler::driver::Driver;
+use surus_pure::cluster::progress;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::cluster::state::log_entry::LogEntry;
@@ -48,13 +49,15 @@ pub struct Work {
     /// The generation of the postmaster on which the operation acts, or `None` before it has acted.
     pub generation: Option<u64>,
     /// The progress of a fast shutdown, until it escalates.
-    pub(crate) shutdown: Option<surus_pure::cluster::progress::Progress>,
+    pub(crate) shutdown: Option<progress::Progress>,
     /// The request for a switchover at the beginning of its checkpoint.
     pub(crate) request: Option<surus_pure::cluster::state::FailoverRequest>,
     /// The state of a wait for the candidate of a switchover.
     pub(crate) candidate_wait: CandidateWait,
     /// The timeout in ms for one run of restore_command during a start, if there is one.
     pub(crate) restore_timeout_ms: Option<Millis>,
+    /// The progress of the recovery that a start or a promotion awaits.
+    pub(crate) recovery: Option<progress::Progress>,
     /// The restarts of a promotion, or `None` before the promotion is requested.
     pub(crate) restarts: Option<PromotionRestarts>,
     /// Whether the promotion must be requested again once the restarted standby is ready.

@@ -134,6 +134,7 @@ fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
         WorkUnit::Propose(entry) => propose::propose_entry(world, at, work, entry),
         WorkUnit::Cutover(step, part) => cutover::perform(world, at, work, step, &part),
         WorkUnit::WriteBuffers => start_stop::write_buffers(world, at, work),
+        WorkUnit::AwaitLeader(source) => rewind::await_leader(world, at, work, &source),
         WorkUnit::Fail(problem) => Failed(problem),
     }
 }

@@ -9,6 +9,7 @@ use crate::model::host::Host;
 use crate::postgres::logical_slots::after_promotion;
 use crate::postgres::recovery::Blocker;
 use surus_pure::cluster::failover::promotion_progress::{PromotionTimeouts, has_led_before};
+use surus_pure::cluster::progress::Step;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::guard::{awaits_lease, covers};
 use surus_pure::node::promotion_restarts::{Obstacle, PromotionRestarts, Restart};
@@ -39,6 +40,12 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
         after_promotion(host, ctx);
         return Done(Report::Promoted { timeline, way });
     }
+    let retry_ms = host.daemon.as_ref().map_or(0, |it| it.core.dynamic().retry_timeout_ms);
+    let timeouts = PromotionTimeouts::new(false, retry_ms);
+    let promotion = start_stop::measure(host, work, Step::Promotion, false, ctx);
+    if let Err(problem) = promotion.check(timeouts.standstill_ms, host.local(ctx)) {
+        return Progress::Failed(problem);
+    }
     if is_first_poll {
         if fails {
             return Progress::failed("pg_ctl promote failed");
@@ -46,8 +53,6 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
         if has_led(host, wanted) {
             return Done(Report::HasLed);
         }
-        let retry_ms = host.daemon.as_ref().map_or(0, |it| it.core.dynamic().retry_timeout_ms);
-        let timeouts = PromotionTimeouts::new(false, retry_ms);
         work.restarts = Some(PromotionRestarts::new(host.local(ctx), timeouts));
         request_promotion(host, wanted, ctx);
     } else if host.postgres.responds() && std::mem::take(&mut work.promotes_again) {

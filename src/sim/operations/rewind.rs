@@ -1,9 +1,10 @@
-//! Simulates `CheckDivergence`.
+//! Simulates `CheckDivergence` and `AwaitLeader`.
 use crate::check::safety::durability;
 use crate::driver::facts::{self, of_remote, sql};
 use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
-use crate::model::daemon::Progress::{self, Done};
+use crate::model::daemon::Progress::{self, Again, Done};
+use crate::model::daemon::Work;
 use crate::model::host::Host;
 use crate::model::remote_site::REMOTE;
 use crate::postgres::data_directory::Cluster;
@@ -17,10 +18,22 @@ use surus_pure::cluster::standby::repair::{
 };
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
+use surus_pure::node::recovery::may_rejoin;
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::wal::timeline_history::{
     Divergence, LastRun, Lineage, concurrent_writes, divergence, timeline_collision,
 };
+
+pub fn await_leader(world: &World, at: usize, work: &Work, source: &Source) -> Progress {
+    let host = &world.hosts[at];
+    let Some(core) = host.daemon.as_ref().map(|daemon| &daemon.core) else { return Again(100) };
+    let is_other = work.polls == 1 && core.cluster().leader() != Some(source.member.as_str());
+    let leader = core.reports(host.local(&world.ctx)).named(&source.member);
+    match is_other || leader.is_some_and(|leader| may_rejoin(leader, follows_remote(host))) {
+        true => Done(Report::Done),
+        false => Again(100),
+    }
+}
 
 pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progress {
     let host = &world.hosts[at];

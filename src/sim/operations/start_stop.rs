@@ -8,6 +8,7 @@ use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::{Daemon, Work};
 use crate::model::host::Host;
 use crate::postgres::Postgres;
+use crate::postgres::blocking::is_blocked;
 use crate::postgres::logical_slots::install;
 use crate::postgres::recovery::Blocker;
 use crate::postgres::replication::{needs_more_wal, node_of};
@@ -17,11 +18,14 @@ use surus_pure::cluster::stop::{Interruption, StopLimits, writes_buffers_first};
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::Dynamic;
 use surus_pure::flow::node::State;
+use surus_pure::node::recovery::start_gives_way;
 use surus_pure::node::status;
 use surus_pure::operation::{Report, StartAs, StopMode};
 
 /// A copy's start is abandoned after this many polls without WAL, as in production.
 const NO_WAL_POLLS_MAX: u32 = 400;
+/// The maximum time until the progress of a recovery is first measured, in ms.
+const MEASURE_MS_MAX: u64 = 10_000;
 
 pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) -> Progress {
     let nodes = world.hosts.len();
@@ -63,10 +67,42 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
         return progress;
     }
     let builds = host.daemon.as_ref().is_some_and(Daemon::is_building);
-    if work.polls > NO_WAL_POLLS_MAX && builds && needs_more_wal(world, at) {
+    let lacks_wal = work.polls > NO_WAL_POLLS_MAX && needs_more_wal(world, at);
+    if builds && lacks_wal {
         return Progress::failed("PostgreSQL is waiting for WAL that no server sends");
     }
-    Again(50)
+    let (host, ctx) = (&mut world.hosts[at], &world.ctx);
+    let elapsed_s =
+        measure(host, work, Step::Recovery, lacks_wal, ctx).report(host.local(ctx)).elapsed_s;
+    match gives_way(host, elapsed_s * 1000) {
+        true => Progress::failed("PostgreSQL has not started within primary_start_timeout"),
+        false => Again(50),
+    }
+}
+
+/// Measures the recovery that an operation awaits. It makes progress unless it is blocked or lacks
+/// WAL.
+pub(super) fn measure<'a>(
+    host: &mut Host,
+    work: &'a mut Work,
+    step: Step,
+    lacks_wal: bool,
+    ctx: &Context,
+) -> &'a StepProgress {
+    let now = host.local(ctx);
+    let recovery = work.recovery.get_or_insert_with(|| StepProgress::begin(step, now));
+    if !lacks_wal && !is_blocked(host) && host.postgres.is_active() {
+        recovery.observe(Measure::of_work(now), now);
+        record_progress(host, ctx);
+    }
+    recovery
+}
+
+fn gives_way(host: &Host, elapsed_ms: u64) -> bool {
+    let phase = host.state().map(status::phase).unwrap_or_default();
+    host.daemon.as_ref().is_some_and(|Daemon { core, .. }| {
+        start_gives_way(phase, elapsed_ms, core.dynamic(), core.another_can_lead())
+    })
 }
 
 fn restore_timeout_ms(host: &Host, start_as: &StartAs) -> Option<u64> {
@@ -127,7 +163,7 @@ fn begin(
     host.guard.notice_server(ctx);
     let ready = ctx.rng.between(100, ctx.plan.start_ms_max);
     ctx.on_host(host.at, ready, HostEvent::PgReady { generation });
-    Again(ready + 1)
+    Again(ready.min(MEASURE_MS_MAX) + 1)
 }
 
 /// Returns the synchronous_standby_names of this node's server while it is a standby.

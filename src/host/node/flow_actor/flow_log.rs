@@ -29,8 +29,9 @@ pub(super) struct Transition<'a> {
     pub(super) has_failed: bool,
     /// The delay that the target state has started, in ms.
     pub(super) delay_ms: Millis,
-    /// Whether there is no leader, or the leader has reported that its PostgreSQL is down.
-    pub(super) lacks_leader: bool,
+    /// Whether there is no leader that is ready, or this node must finish its recovery before it
+    /// can be compared with the leader.
+    pub(super) must_wait: bool,
 }
 
 /// The logging state that all flows of a node share.
@@ -70,8 +71,7 @@ impl FlowLog {
 
     fn describe(&self, transition: &Transition<'_>) -> Option<(Level, String)> {
         use replica_build::State as Build;
-        let Transition { flow, from, to, failure, has_failed, delay_ms, lacks_leader } =
-            *transition;
+        let Transition { flow, from, to, failure, has_failed, delay_ms, must_wait } = *transition;
         let retry = format!("retrying in {} s", delay_ms.div_ceil(1000));
         if flow == ReplicaBuild::ID {
             let failed = format!("could not build this replica: {failure}");
@@ -94,7 +94,7 @@ impl FlowLog {
         // The lack of a leader has its own line, and is normal during a switchover or a start.
         let follows = [node::State::Rejoining, node::State::Comparing].map(node::State::text);
         let needs_leader = flow == Rejoin::ID || flow == Node::ID && follows.contains(&from);
-        let of_wait = if needs_leader && lacks_leader { Level::INFO } else { Level::WARN };
+        let of_wait = if needs_leader && must_wait { Level::INFO } else { Level::WARN };
         let serious = |next: &str| match self.needs_operator {
             true => (Level::ERROR, format!("{failure}; {next}")),
             false => (of_wait, format!("{plain}; {next}")),
@@ -168,15 +168,7 @@ mod tests {
     use surus_pure::operation::Source;
 
     fn failed<'a>(flow: &'a str, [from, to]: [&'a str; 2], failure: &'a str) -> Transition<'a> {
-        Transition {
-            flow,
-            from,
-            to,
-            failure,
-            has_failed: true,
-            delay_ms: 2000,
-            lacks_leader: false,
-        }
+        Transition { flow, from, to, failure, has_failed: true, delay_ms: 2000, must_wait: false }
     }
 
     #[test]
@@ -196,7 +188,7 @@ mod tests {
         let transition = failed(Node::ID, ["rejoining", "waiting_to_retry"], "n2 is down");
         let expected = "failure while rejoining: n2 is down; retrying in 2 s";
         assert_eq!(FlowLog::default().describe(&transition), Some((Level::WARN, expected.into())));
-        let explained = Transition { lacks_leader: true, ..transition };
+        let explained = Transition { must_wait: true, ..transition };
         assert_eq!(FlowLog::default().describe(&explained), Some((Level::INFO, expected.into())));
     }
 

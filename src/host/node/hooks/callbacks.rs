@@ -77,7 +77,7 @@ fn run(context: &NodeContext, action: Action, role: Role) {
 pub fn started(context: &NodeContext, role: Role) {
     let (before, restarting) = {
         let mut seen = context.seen.borrow_mut();
-        seen.called.stop = false;
+        (seen.called.stop, seen.server.start_is_unreported) = (false, false);
         (seen.called.role.replace(role), seen.phase() == Phase::Restarting)
     };
     call(context, action_for_start(before, role, restarting), role);
@@ -140,12 +140,14 @@ fn has_lost_leadership(
 }
 
 /// Calls `on_start` for a server that was already running when the daemon started, as Patroni does.
-/// The next role change is then reported as such.
+/// The next role change is then reported as such. This also applies to a standby whose recovery has
+/// outlasted the operation that started it.
 pub fn adopted(context: &Rc<NodeContext>) {
     let is_unreported = {
         let seen = context.seen.borrow();
         let serves = seen.phase().serves();
-        let reported = seen.called.role.is_some();
+        let has_outlasted_start = seen.server.start_is_unreported && seen.shown.doing.is_none();
+        let reported = seen.called.role.is_some() && !has_outlasted_start;
         seen.server.sql.is_some() && serves && !reported
     };
     if is_unreported {

@@ -10,14 +10,16 @@ use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::postmaster::start::Ready;
+use surus_pure::cluster::Millis;
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::node::archive_bypass::Standby;
+use surus_pure::node::recovery::restarts_without_archive;
 use surus_pure::operation::{Source, StopMode};
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
-/// Timeout for a server to replay its WAL before it accepts connections.
-pub const RECOVERY_MAX: Duration = Duration::from_secs(24 * 3600);
+/// A recovery has no time limit. The flow or the promotion that awaits it detects a standstill.
+pub const RECOVERY_MAX: Duration = Duration::MAX;
 /// Interval between checks whether the standby is streaming.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -79,6 +81,32 @@ pub async fn start(
         tracing::warn!(%problem, "PostgreSQL started only without restore_command");
     }
     Ok(false)
+}
+
+/// Requests a restart if one run of restore_command, which has taken `running_ms`, blocks a recovery
+/// that no start operation awaits.
+pub(super) async fn restart_if_hung(
+    context: &NodeContext,
+    server: &Server,
+    running_ms: Millis,
+) -> Result<(), Problem> {
+    let needs_archive = config_files::needs_former_archive(context, server).await?;
+    let version = server.version().await?;
+    let has_upstream = context.flows.borrow().upstream_in_use().flatten().is_some();
+    if !has_upstream || context.view().cluster.is_paused() {
+        return Ok(());
+    }
+    let (config, dynamic) = (context.config(), context.dynamic());
+    let mut seen = context.seen.borrow_mut();
+    let standby = Standby { tags: &config.tags, dynamic: &dynamic, phase: seen.phase(), version };
+    if restarts_without_archive(&mut seen.archive_bypass, standby, needs_archive, running_ms) {
+        tracing::warn!(
+            "recovery is blocked by a restore_command that does not return; restarting PostgreSQL"
+        );
+        context.asked.requests.borrow_mut().restart = true;
+        context.wake.cycle.notify_one();
+    }
+    Ok(())
 }
 
 /// Records that the server will start without restore_command, and spawns a task to re-enable it.

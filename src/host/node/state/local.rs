@@ -189,6 +189,9 @@ pub struct Observed {
     /// The timeline on which the server crashed as a primary, if it was then started as a standby
     /// and has not been compared with a leader since.
     pub(crate) crashed_on: Option<u32>,
+    /// True from the launch of a standby until a callback has reported its start. The recovery may
+    /// outlast the operation.
+    pub(crate) start_is_unreported: bool,
 }
 
 /// The end of the WAL that a standby had when its recovery started.

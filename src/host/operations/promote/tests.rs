@@ -5,6 +5,7 @@ use super::*;
 use crate::guard::Guard;
 use crate::node::testing::FakeNode;
 use crate::postgres::testing::{Process, facts, server_with_columns, server_with_row};
+use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::Sync;
@@ -72,6 +73,14 @@ async fn reserved_timeline_is_not_started_twice() {
         promote(&node.context, 4).await == Ok(Report::HasLed)
     };
     assert_eq!((leads_again(4).await, leads_again(3).await), (true, false));
+}
+
+/// The promotion would fail, and the release of the lease would end the crash recovery (P9).
+#[actix::test]
+async fn recovering_former_primary_returns_its_lease() {
+    let node = FakeNode::armed("");
+    std::fs::write(node.dir.path().join("data/standby.signal"), "").expect("written");
+    assert_eq!(promote(&node.context, 1).await, Ok(Report::HasLed));
 }
 
 /// Such commits may be acknowledged, and a standby without them would count as synchronous (P2).
@@ -199,13 +208,18 @@ async fn promotion_is_abandoned_when_replay_stalls() {
     let node = FakeNode::new("");
     let server = node.context.server().expect("the node has a server");
     let polls = AtomicU32::new(1);
-    let moves = server_with_row(move |_| vec![format!("0/{:X}", polls.fetch_add(1, SeqCst))]);
-    let replays = Server { connection: moves.await, ..server.clone() };
-    // Longer than the poll interval.
-    let limit = 1_500;
-    let ends = tokio::time::timeout(Duration::from_secs(30), until_replay_stalls(&server, limit));
+    let moves = || {
+        let replay_lsn = Lsn(polls.fetch_add(1, SeqCst).into());
+        Some(SqlFacts { in_recovery: true, replay_lsn, ..SqlFacts::default() })
+    };
+    // Longer than the interval of the measurements.
+    let (limit, work) = (1_500, std::future::pending::<Result<(), Problem>>);
+    let (stalls, replays) = (Recovery::begin(Step::Promotion), Recovery::begin(Step::Promotion));
     tokio::select! {
-        ended = ends => assert!(ended.is_ok(), "the stall was not detected"),
-        () = until_replay_stalls(&replays, limit) => panic!("replay is making progress"),
+        biased;
+        _ = replays.supervise((&server, moves), limit, work()) => panic!("replay is progressing"),
+        ended = stalls.supervise((&server, || None), limit, work()) => {
+            assert!(ended.is_err_and(|problem| problem.says("has made no progress")));
+        }
     }
 }

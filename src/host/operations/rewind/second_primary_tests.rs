@@ -3,6 +3,7 @@
 use super::tests::on_timeline_2;
 use super::*;
 use crate::node::testing::FakeNode;
+use surus_pure::cluster::facts::Facts;
 use surus_pure::flow::node::Node;
 use surus_pure::machine::Machine;
 use surus_pure::postgres::wal::lsn::Lsn;

@@ -3,11 +3,10 @@ use serde_json::json;
 use super::*;
 use crate::node::testing::FakeNode;
 use crate::postgres::testing::{control_data, server_with_facts, server_with_row};
-use surus_pure::cluster::facts::RemoteFacts;
 use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::facts::{Facts, RemoteFacts};
 use surus_pure::cluster::state::Pause;
 use surus_pure::flow::node::State;
-use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
 
 /// A leader that was rewound never receives that timeline, and a replica would wait forever.
@@ -29,14 +28,6 @@ async fn standby_leader_is_awaited_only_if_it_can_get_timeline() {
     assert!(compares(&member, 4), "the remote has no timeline 5");
 }
 
-#[test]
-fn standby_leader_is_ready_without_accepting_writes() {
-    let sql = Some(SqlFacts { in_recovery: true, ..SqlFacts::default() });
-    let leads = Facts { phase: Phase::LeadingStandby, sql, ..Facts::default() };
-    assert!(is_ready(&leads, true) && !is_ready(&leads, false));
-    assert!(!is_ready(&Facts { phase: Phase::Following, ..leads }, true));
-}
-
 /// Puts the node's data on timeline 2, which forked from timeline 1 at 0/5000000.
 pub(super) fn on_timeline_2(node: &FakeNode) {
     node.install_programs();
@@ -46,6 +37,20 @@ pub(super) fn on_timeline_2(node: &FakeNode) {
     node.install("pg_controldata", &control);
     let history = server.data_dir.join("pg_wal/00000002.history");
     std::fs::write(history, "1\t0/5000000\ta\n").expect("written");
+}
+
+/// Otherwise it would be stopped as diverged, and pg_rewind would repeat its recovery (P9).
+#[actix::test]
+async fn former_primary_in_crash_recovery_is_not_compared() {
+    let node = FakeNode::new("");
+    node.context.seen.borrow_mut().server.postmaster_alive = true;
+    for (state, waits) in [("in crash recovery", true), ("in archive recovery", false)] {
+        node.install("pg_controldata", &control_data(state));
+        let server = node.context.server().expect("the node has a server");
+        let limit = if waits { 2 * WAIT_INTERVAL } else { Duration::from_secs(30) };
+        let ended = tokio::time::timeout(limit, await_crash_recovery(&node.context, &server)).await;
+        assert_eq!(ended.ok(), (!waits).then_some(Ok(())), "{state}");
+    }
 }
 
 /// Otherwise a rejoin would wait three seconds for it.

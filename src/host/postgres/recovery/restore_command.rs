@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::os::procfs::{blocking, parent, pids, read, start_ticks};
 use crate::postgres::{Postmaster, Server};
 use surus_pure::cluster::failover::promotion_progress::has_begun;
-use surus_pure::postgres::format::process_title::awaited_file;
+use surus_pure::postgres::format::process_title::{awaited_file, is_startup_process};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
@@ -182,17 +182,6 @@ impl SegmentWait {
     }
 }
 
-/// Returns true for the title of the startup process, such as `postgres: demo: startup recovering
-/// 000000010000000000000003`. The cluster_name is optional.
-fn is_startup_process(title: &str) -> bool {
-    let title = title.trim_end_matches(['\0', ' ']);
-    title.starts_with("postgres:")
-        && [" startup recovering ", " startup waiting for "]
-            .iter()
-            .any(|phrase| title.contains(phrase))
-        || title.ends_with(": startup")
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -247,6 +236,7 @@ mod tests {
                 && is_startup_process("postgres: startup waiting for 000000020000000000000003")
         );
         assert!(is_startup_process("postgres: demo: startup  \0"));
+        assert!(is_startup_process("postgres: startup performing end-of-recovery checkpoint"));
         assert!(
             !is_startup_process("postgres: demo: startup postgres 127.0.0.1(5) idle"),
             "a backend of a role named startup"

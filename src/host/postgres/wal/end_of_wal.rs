@@ -82,6 +82,13 @@ impl Server {
         Ok(last.map(|(_, last)| last.bytes()))
     }
 
+    /// Returns the end of the last segment in pg_wal, or `None` if none has been written.
+    pub(crate) async fn end_of_segments(&self) -> Result<Option<Lsn>, Problem> {
+        let server = self.clone();
+        let last = blocking(move || server.wal().last_segment(u32::MAX)).await??;
+        Ok(last.map(|(_, last)| last.end))
+    }
+
     /// Returns the end of the WAL up to the end of segment `last`, or `None` if no record starts at
     /// or after `begin`.
     async fn end_of_wal(&self, begin: Lsn, last: Segment) -> Result<Option<Lsn>, Problem> {

@@ -4,11 +4,12 @@
 //! takes. Stopping it would discard this work, because replay resumes from the last restartpoint.
 //! The next candidate, which is also chosen by received WAL, would have just as much to replay.
 use crate::cluster::Millis;
+use crate::cluster::progress::{Measure, Progress, Share, Step};
 use crate::cluster::state::ClusterState;
 use crate::cluster::sync::sync_set_has_standbys_of;
 use crate::postgres::wal::lsn::Lsn;
 
-/// Time for which replay may stall, in addition to the restore_command timeout.
+/// Time for which a promotion may stand still, in addition to the restore_command timeout.
 const REPLAY_STALL_MS: Millis = 110_000;
 /// Timeout for one run of restore_command when the archive may hold WAL that no member received.
 const NEEDED_ARCHIVE_TIMEOUT_MS: Millis = 300_000;
@@ -17,7 +18,7 @@ const NEEDED_ARCHIVE_TIMEOUT_MS: Millis = 300_000;
 pub struct PromotionTimeouts {
     /// Timeout for one restore_command run. After it, PostgreSQL is promoted without the archive.
     pub restore_ms: Millis,
-    /// Time without replay progress after which the promotion has failed, in ms.
+    /// Time without progress after which the promotion has failed, in ms.
     pub standstill_ms: Millis,
 }
 
@@ -31,17 +32,19 @@ impl PromotionTimeouts {
     }
 }
 
-/// The last observed progress of WAL replay.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReplayProgress {
-    position: Option<Lsn>,
-    segment: Option<String>,
-    moved_at: Millis,
+/// The last observed progress of WAL replay, as a [`Progress`] of positions and segment names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplayProgress(Progress);
+
+impl Default for ReplayProgress {
+    fn default() -> ReplayProgress {
+        ReplayProgress::begin(0)
+    }
 }
 
 impl ReplayProgress {
     pub fn begin(now: Millis) -> ReplayProgress {
-        ReplayProgress { moved_at: now, ..ReplayProgress::default() }
+        ReplayProgress(Progress::begin(Step::Promotion, now))
     }
 
     /// Records an observation at `now` and returns how long replay has been stalled, in ms. A value
@@ -52,14 +55,11 @@ impl ReplayProgress {
         position: Option<Lsn>,
         segment: Option<String>,
     ) -> Millis {
-        let has_moved = position.is_some() && position != self.position
-            || segment.is_some() && segment != self.segment;
-        if has_moved {
-            self.moved_at = now;
-        }
-        self.position = position.or(self.position);
-        self.segment = segment.or(self.segment.take());
-        now.saturating_sub(self.moved_at)
+        let digest = |sum: u64, byte: u8| sum.wrapping_mul(31).wrapping_add(byte.into());
+        let work = segment.map(|name| name.bytes().fold(0, digest));
+        let share = position.map(|position| Share { done: position.0, total: 0 });
+        self.0.observe(Measure { work, share }, now);
+        self.0.idle_ms(now)
     }
 }
 

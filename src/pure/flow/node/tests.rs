@@ -203,6 +203,58 @@ fn replica_behind_leader_timeline_is_compared_again() {
     assert_eq!(node.state(), State::Comparing);
 }
 
+/// Returns a node that has just inspected its data, and learns that member b leads.
+fn decides(was_primary: bool, local: LocalServer) -> Machine<Node> {
+    let (system_identifier, timeline, lsn, clean) = ("771".into(), 1, Lsn(0), false);
+    let data = DataDirectory::Present { system_identifier, timeline, lsn, was_primary, clean };
+    let inspection = Inspection { data, ..Inspection::default() };
+    let (_, step) = Machine::start(Node { inspection, ..Node::default() });
+    let (mut node, _) = Machine::resume(Record { to: "deciding".into(), ..step.record });
+    let Input::Event(Event::SituationChanged(situation)) = situation_changed(Some("b")) else {
+        panic!("the input is a situation")
+    };
+    node.handle(Input::Event(Event::SituationChanged(Box::new(Situation { local, ..*situation }))));
+    node
+}
+
+/// A start would change the control file of a former primary, on which its comparison relies.
+#[test]
+fn only_standby_is_started_while_leader_is_not_ready() {
+    for (was_primary, next) in [(false, State::StandingBy), (true, State::Inspecting)] {
+        let mut node = decides(was_primary, LocalServer::default());
+        node.handle(Input::Elapsed { visit: node.visit(), delay: Delay::StandByDelay });
+        assert_eq!(node.state(), next);
+    }
+}
+
+/// Checks promise P9.
+#[test]
+fn recovering_standby_is_stopped_only_if_it_has_diverged() {
+    for (yes, next) in [(false, State::Following), (true, State::Rejoining)] {
+        let mut node = decides(false, server(None));
+        assert_eq!(node.state(), State::Retargeting);
+        for report in [Report::Done, Report::Diverged { yes, because: String::new() }] {
+            node.handle(Input::Done { visit: node.visit(), report });
+        }
+        assert_eq!(node.state(), next);
+    }
+}
+
+/// A start has no time limit, so the operator must be able to end it.
+#[test]
+fn forced_reinitialization_ends_wait_for_start() {
+    for state_name in ["rejoining", "restarting"] {
+        let (_, step) = Machine::start(Node { upstream: Some(source("b")), ..Node::default() });
+        let (mut node, _) = Machine::resume(Record { to: state_name.into(), ..step.record });
+        let mut input = situation_changed(Some("b"));
+        if let Input::Event(Event::SituationChanged(situation)) = &mut input {
+            situation.requests.reinitialize = true;
+        }
+        node.handle(input);
+        assert_eq!(node.state(), State::Rebuilding, "{state_name}");
+    }
+}
+
 /// Returns the next state when the daemon is asked to stop while a server that it did not start is
 /// unresponsive.
 fn stop_with_unresponsive_server(state_name: &str, unmanaged: bool) -> State {

@@ -223,4 +223,7 @@ async fn already_running_server_is_reported_once_serving() {
     assert_eq!(reported(State::Leading, false, None), None);
     assert_eq!(reported(State::Deciding, true, None), None);
     assert_eq!(reported(State::Leading, true, Some(Role::Demoted)), Some(Role::Demoted));
+    node.context.seen.borrow_mut().server.start_is_unreported = true;
+    assert_eq!(reported(State::Leading, true, Some(Role::Demoted)), Some(Role::Primary));
+    assert!(!node.context.seen.borrow().server.start_is_unreported);
 }
