@@ -8,6 +8,11 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::progress::{Measure, Progress, Step, StepReport};
 use surus_pure::problem::Problem;
 
+/// The interval between cheap measurements.
+pub const INTERVAL: Duration = Duration::from_secs(1);
+/// The standstill after which a transfer of data from another server is considered hung.
+pub const TRANSFER_STANDSTILL: Duration = Duration::from_secs(600);
+
 /// The steps of this process, the newest last.
 static STEPS: Mutex<Vec<Weak<Mutex<Progress>>>> = Mutex::new(Vec::new());
 /// The time at which the step of an operation last made progress.

@@ -31,7 +31,8 @@ pub struct UpgradePostgresql {
     /// The number of parallel jobs of pg_upgrade; default: the leader's number of CPUs
     #[arg(long, value_name = "N", conflicts_with_all = ["cancel", "undo", "finish"])]
     pub jobs: Option<u32>,
-    /// Return to the old version if pg_upgrade takes longer; default: 10min
+    /// Return to the old version if pg_upgrade takes longer; default: only if it makes no progress
+    /// for 10 minutes
     #[arg(long, value_name = "DURATION", conflicts_with_all = ["cancel", "undo", "finish"])]
     pub timeout: Option<String>,
     /// Stop an upgrade before its switch, and start the old version again

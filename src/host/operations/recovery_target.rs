@@ -3,8 +3,9 @@ mod archive;
 pub(super) mod launch;
 pub(super) mod options;
 
+use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use jiff::Timestamp;
 
@@ -13,8 +14,10 @@ use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::datadir::bootstrap_marker::RestoreRecord;
 use crate::postgres::{Connection, Server};
+use crate::progress::RunningStep;
 use archive::Archive;
 use surus_pure::cluster::cutover::Stage;
+use surus_pure::cluster::progress::{Measure, Step};
 use surus_pure::operation::Report;
 use surus_pure::postgres::format::process_title::awaited_file;
 use surus_pure::postgres::guc::recovery_target::{
@@ -86,7 +89,7 @@ pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem
     let _doing = context.override_state(PgState::StartingAfterBootstrap);
     let _progress_guard = ProgressGuard(context.clone());
     let mut denials = Denials::default();
-    let (mut last, mut since) = (String::new(), Instant::now());
+    let (step, hasher) = (RunningStep::begin(Step::Restore), RandomState::new());
     let (mut examined_pause, mut pause) = (None, None);
     loop {
         let Some(held) = server.postmaster_handle().await? else {
@@ -105,15 +108,13 @@ pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem
                         return Ok(Report::Rejected(why));
                     }
                 }
-                let now = format!("{} {}", progress.lsn, progress.doing);
-                if now != last {
-                    (last, since) = (now, Instant::now());
-                }
+                step.observe(Measure::of_work(hasher.hash_one((progress.lsn.0, &progress.doing))));
                 // The reason is remembered, because only the end of the log is read.
                 if progress.paused && pause != Some(Pause::AtTarget) {
                     pause = latest_pause(&server.log().log_lines()).or(pause);
                 }
-                progress.hint = hint(&server, &progress, pause, since.elapsed() > STALL_THRESHOLD);
+                progress.hint =
+                    hint(&server, &progress, pause, step.check(STALL_THRESHOLD).is_err());
                 publish_progress(context, progress);
             }
         }

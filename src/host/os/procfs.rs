@@ -280,7 +280,11 @@ fn stat_field<T: std::str::FromStr>(pid: i32, number: usize) -> Result<Option<T>
     read(pid, "stat")?.map(|stat| field_of(pid, &stat, number)).transpose()
 }
 
-fn field_of<T: std::str::FromStr>(pid: i32, stat: &[u8], number: usize) -> Result<T, Problem> {
+pub(super) fn field_of<T: std::str::FromStr>(
+    pid: i32,
+    stat: &[u8],
+    number: usize,
+) -> Result<T, Problem> {
     let stat = String::from_utf8_lossy(stat);
     let after_name = stat.rsplit_once(')').map(|(_, after)| after).unwrap_or_default();
     let field = after_name.split_whitespace().nth(number - 3).and_then(|text| text.parse().ok());

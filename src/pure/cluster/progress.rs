@@ -30,6 +30,10 @@ pub enum Step {
     BaseBackup,
     Restore,
     Upgrade,
+    /// The flush of a file system to which a whole cluster was written.
+    Sync,
+    /// The deletion of a cluster's files.
+    Removal,
     /// A step that only a later version knows.
     #[serde(other)]
     Unknown,
@@ -48,6 +52,8 @@ impl Step {
             Step::BaseBackup => "base backup",
             Step::Restore => "restore",
             Step::Upgrade => "pg_upgrade",
+            Step::Sync => "sync to disk",
+            Step::Removal => "removal of the data",
             Step::Unknown => "unknown step",
         }
     }

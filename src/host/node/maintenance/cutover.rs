@@ -2,9 +2,10 @@
 pub(crate) mod follow_up;
 
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use surus_pure::cluster::cutover::{Change, Cutover, Job, Restore, Stage, Step, Upgrade};
+use surus_pure::cluster::progress::{self, Measure};
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::node::cutover_files::Goal;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -14,14 +15,14 @@ use crate::node::state::context::NodeContext;
 use crate::node::task::{Schedule, Scope, Task, during};
 use crate::operations::cutover::directories::arrange;
 use crate::operations::propose::propose_entry;
-use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::upgrade::{NewCluster, new_suffix};
 use crate::postgres::wal::archive_history::Archiving;
+use crate::progress::RunningStep;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The longest wait for the archiver. If it is stuck, the restore reports what recovery lacks.
-const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The permitted standstill of the archiver. If it is stuck, the restore reports what recovery lacks.
+const ARCHIVE_STANDSTILL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(crate) struct CutoverDuties {
@@ -51,8 +52,7 @@ impl Task for CutoverDuties {
                 stage(context, record, job).await.unwrap_or_else(|problem| Some(failed(problem)))
             }
             Job::Restore(job) if record.stage == Stage::Archiving => {
-                let archived =
-                    during(context, Scope::Primary, archive(&context.server()?, job)).await;
+                let archived = during(context, Scope::Primary, archive(context, record, job)).await;
                 let archived =
                     archived.map(|it| it.context("could not archive the current WAL segment"));
                 archived.map(|archived| archived.map_or_else(failed, |()| Step::Archived))
@@ -104,7 +104,8 @@ async fn stage(
 }
 
 /// Makes everything up to now recoverable. Recovery reaches a time only at a later commit.
-async fn archive(server: &Server, job: &Restore) -> Result<(), Problem> {
+async fn archive(context: &NodeContext, record: &Cutover, job: &Restore) -> Result<(), Problem> {
+    let server = context.server()?;
     let session = Session::open_without_timeout(&server.connection, "Surus restore").await?;
     if job.creates_target {
         let name = literal(&job.target.value);
@@ -117,10 +118,21 @@ async fn archive(server: &Server, job: &Restore) -> Result<(), Problem> {
         return Ok(());
     }
     let query = format!(
-        "SELECT last_archived_wal >= {file} COLLATE \"C\" FROM pg_catalog.pg_stat_archiver"
+        "SELECT last_archived_wal >= {file} COLLATE \"C\", archived_count \
+         FROM pg_catalog.pg_stat_archiver"
     );
-    let deadline = Instant::now() + ARCHIVE_TIMEOUT;
-    while session.value(&query).await?.as_deref() != Some("t") && Instant::now() < deadline {
+    let step = RunningStep::begin_in_background(progress::Step::Archiving);
+    while context.view().cluster.cutover().is_some_and(|it| it.version == record.version) {
+        let rows = session.rows(&query).await?;
+        let column = |at: usize| rows.first().and_then(|row| row.get(at));
+        if column(0) == Some("t") {
+            break;
+        }
+        step.observe(Measure { work: column(1).and_then(|count| count.parse().ok()), share: None });
+        if let Err(problem) = step.check(ARCHIVE_STANDSTILL) {
+            tracing::warn!("{problem}; the restore begins without the latest WAL");
+            break;
+        }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! Runs the copier of the built-in method `delta` as a child process, and reports its progress.
+use std::cell::Cell;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::mpsc::unbounded_channel;
 
@@ -13,6 +14,8 @@ use crate::postgres::client::session::Session;
 use crate::postgres::process::command::{OnLine, Program, Stream};
 use crate::postgres::provision::delta_target::DeltaRecord;
 use crate::postgres::provision::progress::{CopyEvent, CopyProgress, ThroughputMeter};
+use crate::progress::{INTERVAL, RunningStep, TRANSFER_STANDSTILL};
+use surus_pure::cluster::progress::{Measure, Share, Step};
 use surus_pure::config::DeltaSettings;
 use surus_pure::operation::Source;
 use surus_pure::postgres::delta::protocol::{COMMAND, Login, Phase, Progress, Request};
@@ -22,11 +25,10 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 const OWN_BINARY: &str = "/proc/self/exe";
 /// The copier's name in error messages.
 const COPIER: &str = "the delta copier";
-/// The time without progress after which a check or a transfer is considered hung.
-const STALL_TIMEOUT: Duration = Duration::from_secs(600);
-/// The same limit while the source writes a checkpoint or the copier flushes its files.
-const QUIET_PHASE_TIMEOUT: Duration = Duration::from_secs(2 * 3600);
-const STALL_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The limit for a check, which lists the source's files and reports nothing meanwhile.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(600);
+/// The permitted standstill while the source writes a checkpoint or the copier flushes its files.
+const QUIET_PHASE_STANDSTILL: Duration = Duration::from_secs(2 * 3600);
 
 /// Checks that a delta copy from `source` can start. Changes nothing.
 ///
@@ -73,7 +75,7 @@ pub(crate) async fn copy(
     }
     let pages_compared_by = if record.baseline.is_some() { "LSN" } else { "hash" };
     tracing::info!(source = source.member, pages_compared_by, "starting a delta copy");
-    let mut watch = Watch::new(Instant::now());
+    let mut watch = Watch::default();
     let request = Request { check_only: false, ..request };
     if let Err(problem) = supervise(context, server, &request, &mut record, &mut watch).await {
         record.attempts.record_failure(&watch.last);
@@ -150,9 +152,9 @@ fn login(context: &NodeContext, source: &Source) -> Result<Login, Problem> {
 async fn run_check(server: &Server, request: &Request) -> Result<Progress, Problem> {
     let mut last = Progress::default();
     let mut on_line = |stream, line: &str| report(stream, line).map(|it| last = it).is_none();
-    let checked = tokio::time::timeout(STALL_TIMEOUT, run(server, request, &mut on_line)).await;
+    let checked = tokio::time::timeout(CHECK_TIMEOUT, run(server, request, &mut on_line)).await;
     let host = &request.source.host;
-    checked.map_err(|_| problem!("{host} did not respond within {STALL_TIMEOUT:?}"))??;
+    checked.map_err(|_| problem!("{host} did not respond within {CHECK_TIMEOUT:?}"))??;
     Ok(last)
 }
 
@@ -182,19 +184,29 @@ async fn supervise(
         sender.send(report.ok_or_else(|| line.to_owned())).ok();
         report.is_none()
     };
-    let copying = run(server, request, &mut on_line);
-    tokio::pin!(copying);
+    let (step, phase) = (RunningStep::begin(Step::BaseBackup), Cell::new(Phase::Starting));
+    let flushed = async || match phase.get() {
+        Phase::Finishing => server.disk_work().await,
+        _ => Measure::default(),
+    };
+    let copying = step.measure_during(INTERVAL, flushed, run(server, request, &mut on_line));
+    let stalled = step.until_stalled(INTERVAL, || standstill(phase.get()));
+    tokio::pin!(copying, stalled);
     let mut outcome = None;
     loop {
-        if outcome.is_none() {
-            tokio::select! {
-                done = &mut copying => outcome = Some(done),
-                Some(line) = receiver.recv() => watch.publish(context, line),
-                () = tokio::time::sleep(STALL_POLL_INTERVAL) => {}
-            }
+        let before = watch.last;
+        tokio::select! {
+            done = &mut copying => outcome = Some(done),
+            problem = &mut stalled => outcome = Some(Err(problem)),
+            Some(line) = receiver.recv() => watch.publish(context, line),
         }
         while let Ok(line) = receiver.try_recv() {
             watch.publish(context, line);
+        }
+        // The copier repeats its report while it waits for a frozen source.
+        if watch.last != before {
+            phase.set(watch.last.phase);
+            step.observe(measure(&watch.last));
         }
         // The source may have switched to another history since the check.
         let ignores_baseline = watch.last.phase != Phase::Starting && !watch.last.uses_baseline;
@@ -204,30 +216,35 @@ async fn supervise(
         if let Some(done) = outcome {
             return done;
         }
-        watch.ensure_progress(Instant::now())?;
+    }
+}
+
+fn standstill(phase: Phase) -> Duration {
+    if phase == Phase::Copying { TRANSFER_STANDSTILL } else { QUIET_PHASE_STANDSTILL }
+}
+
+fn measure(report: &Progress) -> Measure {
+    Measure {
+        work: Some(report.fetched + report.phase as u64),
+        share: Some(Share { done: report.compared, total: report.total }),
     }
 }
 
 /// The reports of a running copier.
+#[derive(Default)]
 struct Watch {
     last: Progress,
-    /// The time of the last report that differed from its predecessor.
-    changed_at: Instant,
     meter: ThroughputMeter,
 }
 
 impl Watch {
-    fn new(now: Instant) -> Watch {
-        Watch { last: Progress::default(), changed_at: now, meter: ThroughputMeter::default() }
-    }
-
     /// Shows a report, or any other line of the copier's output, to operators.
     fn publish(&mut self, context: &NodeContext, line: Result<Progress, String>) {
         let report = match line {
             Ok(report) => report,
             Err(text) => return record_progress(context, CopyEvent::Said(text)),
         };
-        self.record(report, Instant::now());
+        self.last = report;
         if report.phase != Phase::Starting {
             let is_received = report.phase != Phase::Copying;
             let read = self.meter.read(report.compared, report.total);
@@ -235,41 +252,26 @@ impl Watch {
             record_progress(context, CopyEvent::Bytes(CopyProgress { is_received, ..read }));
         }
     }
-
-    fn record(&mut self, report: Progress, now: Instant) {
-        if report != self.last {
-            (self.last, self.changed_at) = (report, now);
-        }
-    }
-
-    fn ensure_progress(&self, now: Instant) -> Result<(), Problem> {
-        let is_transfer = self.last.phase == Phase::Copying;
-        let limit = if is_transfer { STALL_TIMEOUT } else { QUIET_PHASE_TIMEOUT };
-        match now.saturating_duration_since(self.changed_at) > limit {
-            true => Err(problem!("aborted after making no progress for {} s", limit.as_secs())),
-            false => Ok(()),
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use surus_pure::cluster::progress;
 
-    /// The copier keeps reporting while it waits for a frozen source. Promise P5.
+    /// The copier keeps reporting while it waits for a frozen source. Promises P5 and P9.
     #[test]
     fn copier_is_stalled_if_its_reports_stop_changing() {
-        let started = Instant::now();
-        let mut watch = Watch::new(started);
-        let mut is_stalled = |phase, compared, timeouts: u32| {
-            let now = started + STALL_TIMEOUT * timeouts;
-            watch.record(Progress { phase, compared, ..Progress::default() }, now);
-            watch.ensure_progress(now).is_err()
+        let mut step = progress::Progress::begin(Step::BaseBackup, 0);
+        let mut is_stalled = |phase, compared, minute: u64| {
+            let now = minute * 60_000;
+            step.observe(measure(&Progress { phase, compared, ..Progress::default() }), now);
+            step.check(standstill(phase).as_secs() * 1000, now).is_err()
         };
-        assert!(!is_stalled(Phase::Starting, 0, 3), "the source is writing a checkpoint");
-        assert!(!is_stalled(Phase::Copying, 1, 4) && !is_stalled(Phase::Copying, 2, 8));
-        assert!(is_stalled(Phase::Copying, 2, 10));
-        assert!(!is_stalled(Phase::Finishing, 2, 11) && !is_stalled(Phase::Finishing, 2, 14));
-        assert!(is_stalled(Phase::Finishing, 2, 30));
+        assert!(!is_stalled(Phase::Starting, 0, 0) && !is_stalled(Phase::Starting, 0, 30));
+        assert!(!is_stalled(Phase::Copying, 0, 50) && !is_stalled(Phase::Copying, 2, 80));
+        assert!(is_stalled(Phase::Copying, 2, 100));
+        assert!(!is_stalled(Phase::Finishing, 2, 110) && !is_stalled(Phase::Finishing, 2, 140));
+        assert!(is_stalled(Phase::Finishing, 2, 300));
     }
 }

@@ -13,11 +13,11 @@ use crate::postgres::datadir::size;
 use crate::postgres::provision::basebackup::{Call, Remote};
 use crate::postgres::provision::custom_method;
 use crate::postgres::provision::progress::{CopyEvent, CopyProgress, ThroughputMeter};
+use crate::progress::{INTERVAL, RunningStep, TRANSFER_STANDSTILL};
+use surus_pure::cluster::progress::{Measure, Step};
 use surus_pure::config::ReplicaMethod;
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::Problem;
 
-/// Time without new data after which pg_basebackup, which reports every second, is considered hung.
-const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Minimum interval between size measurements of a custom method's data. The actual interval is at
 /// least ten times the duration of a measurement.
 const SIZE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,53 +32,49 @@ pub async fn basebackup(
     remote: &Remote,
     options: &[String],
 ) -> Result<(), Problem> {
+    let step = RunningStep::begin(Step::BaseBackup);
     let (sender, mut receiver) = unbounded_channel();
     let mut on_news = move |news| {
         sender.send(news).ok();
     };
-    let copying = server.basebackup(remote, options, &mut on_news);
-    tokio::pin!(copying);
-    let mut last_progress = LastProgress { bytes_done: 0, at: Instant::now() };
-    loop {
-        tokio::select! {
-        done = &mut copying => {
-                        while let Ok(news) = receiver.try_recv() {
-                            progress::record_progress(context, news);
-                        }
-                        return done;
-                    }
-                    Some(news) = receiver.recv() => progress::record_progress(context, news),
-                    () = tokio::time::sleep(Duration::from_secs(5)) => {}
-                }
-        if last_progress.is_stalled(&context.copying.borrow().seen, Instant::now()) {
-            return Err(problem!(
-                "aborted after receiving no data for {} s",
-                STALL_TIMEOUT.as_secs()
-            ));
+    let recording = async {
+        while let Some(news) = receiver.recv().await {
+            record(context, &step, news);
         }
+        std::future::pending().await
+    };
+    let seen = || context.copying.borrow().seen;
+    let measure = async || match seen().is_received {
+        true => server.disk_work().await,
+        false => Measure::default(),
+    };
+    let copying = Box::pin(server.basebackup(remote, options, &mut on_news));
+    let result = tokio::select! {
+        done = step.measure_during(INTERVAL, measure, copying) => done,
+        problem = step.until_stalled(INTERVAL, || standstill(seen())) => Err(problem),
+        never = recording => never,
+    };
+    while let Ok(news) = receiver.try_recv() {
+        record(context, &step, news);
     }
+    result
 }
 
-/// The most recent progress of a base backup: the byte count and the time at which it was reached.
-struct LastProgress {
-    bytes_done: u64,
-    at: Instant,
+/// Returns the standstill after which pg_basebackup is considered hung. There is none before the
+/// first byte, while the source writes a checkpoint, or after the last byte, while all files are
+/// flushed. Both can take hours.
+fn standstill(seen: CopyProgress) -> Duration {
+    if seen.bytes_done > 0 && !seen.is_received { TRANSFER_STANDSTILL } else { Duration::MAX }
 }
 
-impl LastProgress {
-    /// Records a progress report and returns true if the base backup has stalled. The timeout does
-    /// not apply before the first byte, while the source writes a checkpoint, or after the last
-    /// byte, while all files are flushed. Both can take hours.
-    fn is_stalled(&mut self, progress: &CopyProgress, now: Instant) -> bool {
-        if progress.bytes_done != self.bytes_done {
-            *self = LastProgress { bytes_done: progress.bytes_done, at: now };
-        }
-        let since = now.saturating_duration_since(self.at);
-        progress.bytes_done > 0 && !progress.is_received && since > STALL_TIMEOUT
+fn record(context: &NodeContext, step: &RunningStep, news: CopyEvent) {
+    if let CopyEvent::Bytes(seen) = &news {
+        step.observe(Measure::of_share(seen.bytes_done, seen.bytes_total));
     }
+    progress::record_progress(context, news);
 }
 
-/// Runs a custom replica method.
+/// Runs a custom replica method. It may work without any visible sign, so no standstill ends it.
 ///
 /// # Errors
 /// Returns an error if the method fails.
@@ -105,9 +101,10 @@ pub async fn run_method(
     let mut on_news = move |news| {
         sender.send(news).ok();
     };
+    let step = RunningStep::begin(Step::BaseBackup);
     tokio::select! {
-        ran = server.run_method(&call, remote, &mut on_news) => ran.map(|_| ()),
-        never = track_size(context, server, receiver) => match never {},
+        ran = server.run_method_as(&step, &call, remote, &mut on_news) => ran.map(|_| ()),
+        never = track_size(context, server, &step, receiver) => match never {},
     }
 }
 
@@ -115,6 +112,7 @@ pub async fn run_method(
 async fn track_size(
     context: &Rc<NodeContext>,
     server: &Server,
+    step: &RunningStep,
     mut receiver: UnboundedReceiver<CopyEvent>,
 ) -> Infallible {
     let mut meter = ThroughputMeter::default();
@@ -127,7 +125,7 @@ async fn track_size(
                 let weigh = move || size::bytes_in(measured.files(), &measured.data_dir);
                 let bytes = blocking(weigh).await.unwrap_or(0);
                 interval = SIZE_POLL_INTERVAL.max(started.elapsed() * 10);
-                progress::record_progress(context, CopyEvent::Bytes(meter.read(bytes, 0)));
+                record(context, step, CopyEvent::Bytes(meter.read(bytes, 0)));
             }
         }
     }
@@ -138,27 +136,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn base_backup_is_not_stalled_while_flushing() {
-        let hangs = |bytes_done, is_received, since: Duration| {
-            let at = Instant::now();
-            let progress = CopyProgress { bytes_done, is_received, ..CopyProgress::default() };
-            LastProgress { bytes_done, at }.is_stalled(&progress, at + since)
+    fn base_backup_has_standstill_limit_only_during_transfer() {
+        let limit = |bytes_done, is_received| {
+            standstill(CopyProgress { bytes_done, is_received, ..CopyProgress::default() })
         };
-        assert!(hangs(5, false, STALL_TIMEOUT * 2) && !hangs(5, false, STALL_TIMEOUT / 2));
-        assert!(!hangs(5, true, STALL_TIMEOUT * 20));
-        assert!(!hangs(0, false, STALL_TIMEOUT * 20), "the source is writing a checkpoint");
-    }
-
-    /// Otherwise every base backup of a large cluster would be restarted after ten minutes.
-    #[test]
-    fn base_backup_continues_while_data_arrives() {
-        let started = Instant::now();
-        let mut last_progress = LastProgress { bytes_done: 0, at: started };
-        let mut hangs = |bytes_done, since: Duration| {
-            let progress = CopyProgress { bytes_done, ..CopyProgress::default() };
-            last_progress.is_stalled(&progress, started + since)
-        };
-        assert!(!(1..20_u32).any(|byte| hangs(byte.into(), STALL_TIMEOUT * byte)));
-        assert!(!hangs(19, STALL_TIMEOUT * 20) && hangs(19, STALL_TIMEOUT * 21));
+        assert_eq!(limit(5, false), TRANSFER_STANDSTILL);
+        assert_eq!(limit(5, true), Duration::MAX, "the files are being flushed");
+        assert_eq!(limit(0, false), Duration::MAX, "the source is writing a checkpoint");
     }
 }

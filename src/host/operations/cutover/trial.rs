@@ -2,6 +2,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use surus_pure::cluster::progress::{Measure, Step};
 use surus_pure::doctor::preflight::{Action, Obstacle, Report};
 use surus_pure::operation::StopMode;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -14,6 +15,7 @@ use crate::postgres::client::session::Session;
 use crate::postgres::conf::files::Signal;
 use crate::postgres::postmaster::start::Ready;
 use crate::postgres::{Connection, Server};
+use crate::progress::RunningStep;
 
 /// The databases that should accept a session. A limit of -2 marks a partly dropped database.
 const DATABASES_QUERY: &str =
@@ -62,7 +64,9 @@ async fn open_session(to: &Connection) -> Result<(), Problem> {
 /// that the tablespaces exist.
 pub(super) async fn open_sessions(server: &Server) -> Result<(), Problem> {
     let session = Session::open_with_retries(&server.connection, "Surus restore").await?;
-    for row in session.rows(DATABASES_QUERY).await? {
+    let (step, rows) = (RunningStep::begin(Step::Restore), session.rows(DATABASES_QUERY).await?);
+    for (done, row) in (0..).zip(&rows) {
+        step.observe(Measure::of_share(done, rows.len() as u64));
         let database = row.get(0).unwrap_or_default().to_owned();
         let to = Connection { database, ..server.connection.clone() };
         let opened = open_session(&to).await;

@@ -8,7 +8,9 @@ use crate::node::standby::stalled_replay::{self, Obstacle, ReplayWatch};
 use crate::node::{NodeContext, remote_choice, source};
 use crate::os::clock;
 use crate::postgres::Server;
+use crate::progress::RunningStep;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::progress::{Measure, Step};
 use surus_pure::doctor::wal::build_stalled;
 use surus_pure::node::archive_bypass::RUNNING_RESTORE_MS_MAX;
 use surus_pure::node::catch_up::{Completion, Supply, patience_ms};
@@ -16,6 +18,7 @@ use surus_pure::node::repair::FailedCopy;
 use surus_pure::operation::{Report, Source, StartAs};
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::format::process_title::awaited_file;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 
 /// Bounds of the polling interval, which grows because replaying an archive can take long.
@@ -59,10 +62,16 @@ fn build_upstream(context: &NodeContext) -> Option<Source> {
 
 async fn until_built(context: &Rc<NodeContext>) -> Result<(), Problem> {
     let (mut completion, started) = (Completion::default(), clock::now());
+    let (step, mut first) = (RunningStep::begin(Step::Recovery), None);
     loop {
         monitor::poll(context, 0).await;
         if is_built(context, &mut completion) {
             return Ok(());
+        }
+        if let Some(sql) = &context.seen.borrow().server.sql {
+            let first = *first.get_or_insert(sql.replay_lsn);
+            let total = upstream_end(context).map_or(0, |end| end.since(first));
+            step.observe(Measure::of_share(sql.replay_lsn.since(first), total));
         }
         if !context.seen.borrow().server.postmaster_alive {
             return Err("PostgreSQL exited before it started streaming".into());
@@ -72,15 +81,19 @@ async fn until_built(context: &Rc<NodeContext>) -> Result<(), Problem> {
     }
 }
 
+fn upstream_end(context: &NodeContext) -> Option<Lsn> {
+    let (view, upstream) = (context.view(), build_upstream(context)?);
+    let reported = context.reports(&view).named(&upstream.member)?;
+    reported.sql.as_ref().map(|sql| sql.position())
+}
+
 fn is_built(context: &NodeContext, completion: &mut Completion) -> bool {
-    let (view, upstream) = (context.view(), build_upstream(context));
-    let supply = match upstream {
+    let supply = match build_upstream(context) {
         _ if context.config().tags.nostream() => Supply::NoStream,
         Some(_) => Supply::Stream,
         None => Supply::Archive,
     };
-    let reported = upstream.and_then(|source| context.reports(&view).named(&source.member));
-    let end = reported.and_then(|facts| facts.sql.as_ref()).map(|sql| sql.position());
+    let end = upstream_end(context);
     let seen = context.seen.borrow();
     seen.server.sql.as_ref().is_some_and(|sql| completion.observe(clock::now(), sql, supply, end))
 }

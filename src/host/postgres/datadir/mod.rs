@@ -2,6 +2,7 @@
 //! any data (P4).
 pub mod bootstrap_marker;
 pub mod copy_id;
+mod disk_step;
 pub mod external_dirs;
 pub(crate) mod foreign_data;
 pub mod free_space;

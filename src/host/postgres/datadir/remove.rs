@@ -14,6 +14,7 @@ use super::inspect::CLEARING;
 use crate::os::account::Account;
 use crate::os::fs::Files;
 use crate::postgres::{DataDir, Server};
+use surus_pure::cluster::progress::Step;
 use surus_pure::doctor::preflight::{Action, Obstacle, Report};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -31,7 +32,8 @@ impl Server {
         self.save_local_files().await;
         let catalog = self.catalog_version().await;
         let server = self.clone();
-        self.held.changing(move || server.data().clear(catalog.as_deref())).await?
+        let clearing = self.held.changing(move || server.data().clear(catalog.as_deref()));
+        self.as_disk_step(Step::Removal, clearing).await?
     }
 
     pub(crate) async fn catalog_version(&self) -> Option<String> {

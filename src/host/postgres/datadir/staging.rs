@@ -9,6 +9,7 @@ use super::remove::{STAGING, make_data_dir};
 use crate::os::fs::Files;
 use crate::os::procfs::blocking;
 use crate::postgres::{DataDir, Postmaster, Server};
+use surus_pure::cluster::progress::Step;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// A directory that is being populated. This is the data directory itself, or a staging directory
@@ -97,7 +98,7 @@ impl Server {
     /// Syncs the file systems of the data directory, its WAL and its tablespaces.
     pub(crate) async fn flush(&self) -> Result<(), Problem> {
         let server = self.clone();
-        blocking(move || server.data().flush_blocking()).await?
+        self.as_disk_step(Step::Sync, blocking(move || server.data().flush_blocking())).await?
     }
 
     /// Moves any staged files into place and replaces the marker with `mark`.

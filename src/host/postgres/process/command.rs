@@ -10,6 +10,7 @@ mod group;
 mod output;
 mod passwd_entry;
 
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::FileExt;
@@ -23,8 +24,10 @@ use tokio::process::Command;
 
 use crate::os::account::Account;
 use crate::os::environment::{clean_environment, remove_libpq_overrides};
-use crate::os::procfs;
+use crate::os::{activity, procfs};
+use crate::progress::{INTERVAL, RunningStep};
 use group::{Group, watch};
+use surus_pure::cluster::progress::Measure;
 use surus_pure::config::command_words;
 use surus_pure::patroni::format::strip_output::TIMED_OUT;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -47,6 +50,7 @@ pub struct Program {
     /// User namespace mapping, if any, under which the command sees a different uid.
     uid_map: Option<String>,
     dir: Option<PathBuf>,
+    step: Option<RunningStep>,
 }
 
 impl Program {
@@ -63,6 +67,7 @@ impl Program {
             input: None,
             uid_map: None,
             dir: None,
+            step: None,
         }
     }
 
@@ -131,6 +136,12 @@ impl Program {
         self
     }
 
+    /// Counts the work of the command and of its descendants as progress of `step`.
+    pub(crate) fn measured_by(mut self, step: &RunningStep) -> Program {
+        self.step = Some(step.clone());
+        self
+    }
+
     pub fn timeout(mut self, limit: Duration) -> Program {
         self.timeout = Some(limit);
         self
@@ -179,7 +190,14 @@ impl Program {
             .context(format_args!("could not start {}", self.display_path()))?;
         let mut group = Group::of(&child, self.mark.is_none());
         let mut output = Output::default();
-        let work = watch(&mut child, &mut group, &mut output, on_line);
+        let measured = self.step.as_ref().zip(child.id().map(u32::cast_signed));
+        let watching = watch(&mut child, &mut group, &mut output, on_line);
+        let work = async {
+            tokio::select! {
+                status = watching => status,
+                never = keep_measuring(measured) => match never {},
+            }
+        };
         let result = match timeout {
             None => work.await,
             Some(limit) => match tokio::time::timeout(limit, work).await {
@@ -251,6 +269,15 @@ impl Program {
             });
         }
         command
+    }
+}
+
+async fn keep_measuring(measured: Option<(&RunningStep, i32)>) -> Infallible {
+    let Some((step, pid)) = measured else { return std::future::pending().await };
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let work = procfs::blocking(move || activity::work(&activity::family(pid))).await;
+        step.observe(Measure { work: work.ok().flatten(), share: None });
     }
 }
 

@@ -11,6 +11,8 @@ use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::process::backends::real_path;
 use crate::postgres::process::command::{Output, Stream, expand_option, option_name};
 use crate::postgres::{DataDir, Postmaster, Server, TOOL_TIMEOUT};
+use crate::progress::RunningStep;
+use surus_pure::cluster::progress::Step;
 use surus_pure::config::value::tool_options::BASEBACKUP_FORBIDDEN;
 use surus_pure::postgres::format::basebackup_progress;
 use surus_pure::postgres::format::controldata::Control;
@@ -186,8 +188,19 @@ impl Server {
         from: &Remote,
         on_event: OnCopyEvent<'_>,
     ) -> Result<Output, Problem> {
+        self.run_method_as(&RunningStep::begin(Step::BaseBackup), call, from, on_event).await
+    }
+
+    /// Like [`Server::run_method`], and counts the method's work as progress of `step`.
+    pub(crate) async fn run_method_as(
+        &self,
+        step: &RunningStep,
+        call: &Call<'_>,
+        from: &Remote,
+        on_event: OnCopyEvent<'_>,
+    ) -> Result<Output, Problem> {
         self.write_passfile(&from.passfile).await?;
-        let mut program = self.script(call.command)?.args(call.arguments.clone());
+        let mut program = self.script(call.command)?.args(call.arguments.clone()).measured_by(step);
         if let Some((name, path)) = self.passfile_env(&from.passfile) {
             program = program.env(name, path);
         }

@@ -6,7 +6,9 @@ use crate::os::procfs::{self, blocking, kill_all};
 use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase};
 use crate::postgres::process::command::{Output, Program, expand_option, option_name};
 use crate::postgres::{Connection, Server, TOOL_TIMEOUT};
+use crate::progress::RunningStep;
 use crate::tls::libpq::keyword;
+use surus_pure::cluster::progress::Step;
 use surus_pure::config::value::tool_options::INITDB_FORBIDDEN;
 use surus_pure::config::{CustomMethod, Secret};
 use surus_pure::postgres::conninfo::conninfo;
@@ -96,7 +98,8 @@ impl Server {
         let target = self.begin_restore(&bootstrap_marker.text()).await?;
         let server = self.clone();
         self.held.changing(move || server.move_generated_conf_aside()).await??;
-        let result = program.await?.env(PROCESS_TAG_VARIABLE, self.process_tag()).run().await;
+        let program = program.await?.measured_by(&RunningStep::begin(Step::Restore));
+        let result = program.env(PROCESS_TAG_VARIABLE, self.process_tag()).run().await;
         self.kill_bootstrap_method().await?;
         if result.is_err() {
             self.make_absent_data_dir().await;

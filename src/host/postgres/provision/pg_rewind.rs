@@ -1,4 +1,5 @@
 //! Runs pg_rewind, so that a diverged data directory can follow another server.
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::basebackup::Remote;
@@ -8,7 +9,10 @@ use crate::postgres::datadir::staging::syncfs_reports_errors;
 use crate::postgres::process::command::{Program, expand_option, option_name};
 use crate::postgres::recovery::restore_command::Run;
 use crate::postgres::{DataDir, Postmaster, Server, TOOL_TIMEOUT};
+use crate::progress::{INTERVAL, RunningStep, TRANSFER_STANDSTILL};
+use surus_pure::cluster::progress::{Measure, Step};
 use surus_pure::config::value::tool_options::REWIND_FORBIDDEN;
+use surus_pure::postgres::format::rewind_progress;
 use surus_pure::postgres::guc::session_options::{NO_IDLE_TIMEOUT, tool_options};
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, problem};
@@ -23,7 +27,7 @@ impl Server {
     /// first change removes the marker, unless the server was a crashed standby. A later failure
     /// leaves the marker, because the data is then inconsistent. On success, the marker is removed
     /// once all data is on disk. The rewind fails if pg_rewind waits for restore_command for longer
-    /// than `restore_max`.
+    /// than `restore_max`, or if its transfer stands still.
     pub async fn rewind(
         &self,
         from: &Remote,
@@ -78,8 +82,9 @@ impl Server {
         let was_standby = crashed && !control.out_of_recovery();
         let server = self.clone();
         self.held.changing(move || server.data().prepare_rewind(crashed, was_standby)).await??;
+        let step = RunningStep::begin(Step::Rewind);
         if crashed {
-            self.recover_single_user().await?;
+            self.recover_single_user(&step).await?;
         }
         let server = self.clone();
         let begin = move || {
@@ -87,12 +92,21 @@ impl Server {
         };
         self.held.changing(begin).await??;
         let mut has_modified = false;
+        let is_copying = AtomicBool::new(false);
         let mut on_line = |_, line: &str| {
             has_modified |= line.contains(FIRST_CHANGE);
-            !line.contains(" kB (")
+            let copied = rewind_progress::parse(line).map(|it| (it.bytes_done, it.bytes_total));
+            is_copying.store(copied.is_some_and(|(done, total)| done < total), Ordering::Relaxed);
+            copied.inspect(|(done, total)| step.observe(Measure::of_share(*done, *total))).is_none()
+        };
+        // Nothing here shows that the source lists its files, so only the flow limits that phase.
+        let standstill = || match is_copying.load(Ordering::Relaxed) {
+            true => TRANSFER_STANDSTILL,
+            false => Duration::MAX,
         };
         let mut result = tokio::select! {
-            result = program.run_with(&mut on_line) => result.map(|_| ()),
+            result = program.measured_by(&step).run_with(&mut on_line) => result.map(|_| ()),
+            problem = step.until_stalled(INTERVAL, standstill) => Err(problem),
             _ = self.wait_for_hang(restore_max, |it| it.postmaster().child_of_rewind()) => Err(problem!(
                 "pg_rewind needs WAL from the archive, but restore_command did not finish within \
                  {restore_max:?}"
@@ -322,6 +336,28 @@ mod tests {
             !disables_timeout(13).await,
             "PostgreSQL 13 refuses a session that sets this parameter"
         );
+    }
+
+    #[tokio::test]
+    async fn pg_rewind_reports_its_share() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let control = control_data("shut down");
+        let programs = [
+            ("postgres", "test $1 != --version || echo 'postgres (PostgreSQL) 15.1'"),
+            ("pg_controldata", control.as_str()),
+            ("pg_rewind", "test $1 = --help && exit; echo ' 25/100 kB (25%) copied' >&2; sleep 60"),
+        ];
+        let (server, from) = (with_programs(dir.path(), &programs), Remote::default());
+        let is_reported = async {
+            let shown = || crate::progress::current().map(|it| (it.step, it.percent()));
+            while shown() != Some((Step::Rewind, Some(25))) {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::select! {
+            ended = server.rewind(&from, &[], Duration::from_secs(90)) => panic!("{ended:?}"),
+            () = is_reported => {}
+        }
     }
 
     /// An unnecessary marker costs a full base backup, and a missing marker lets inconsistent data

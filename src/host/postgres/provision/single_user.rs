@@ -1,6 +1,7 @@
 //! Runs crash recovery in single-user mode before pg_rewind.
 use crate::postgres::Server;
 use crate::postgres::datadir::staging::syncfs_reports_errors;
+use crate::progress::RunningStep;
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -13,7 +14,7 @@ const USE_SYNCFS: &str = "recovery_init_sync_method=syncfs";
 impl Server {
     /// Runs the crash recovery that pg_rewind requires. pg_rewind can run it itself, but before
     /// PostgreSQL 15 it cannot find a configuration outside the data directory.
-    pub(crate) async fn recover_single_user(&self) -> Result<(), Problem> {
+    pub(crate) async fn recover_single_user(&self, step: &RunningStep) -> Result<(), Problem> {
         let file = self.conf().conf_file();
         let data_dir = self.data_dir.display().to_string();
         let config_file = format!("config_file={}", file.display());
@@ -23,7 +24,7 @@ impl Server {
             args.extend(["-c", USE_SYNCFS]);
         }
         args.extend(["-c", KEEP_WAL, "template1"]);
-        let result = self.tool("postgres").args(args).run().await;
+        let result = self.tool("postgres").args(args).measured_by(step).run().await;
         result.context("crash recovery before pg_rewind failed").map(|_| ())
     }
 }
@@ -32,6 +33,7 @@ impl Server {
 mod tests {
     use super::*;
     use crate::postgres::testing::with_programs;
+    use surus_pure::cluster::progress::Step;
 
     /// PostgreSQL 13 does not know the setting and would refuse to start.
     #[tokio::test]
@@ -43,7 +45,8 @@ mod tests {
             let record_args = format!("echo \"$*\" > {}", recorded.display());
             let script = format!("test $1 = --version && echo '{version}' || {record_args}");
             let server = with_programs(dir.path(), &[("postgres", script.as_str())]);
-            server.recover_single_user().await.expect("recovery succeeds");
+            let step = RunningStep::begin(Step::Rewind);
+            server.recover_single_user(&step).await.expect("recovery succeeds");
             let recorded = std::fs::read_to_string(recorded).expect("postgres was called");
             assert!(
                 recorded.starts_with("--single") && recorded.ends_with(" template1\n"),

@@ -1,7 +1,6 @@
 //! Finds the obstacles and the side effects of a major upgrade on one member, while its server
 //! keeps running.
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use serde::Serialize;
 use surus_pure::postgres::version::MANAGED;
@@ -17,7 +16,6 @@ use crate::postgres::provision::initdb::script_dsn;
 
 /// The suffix of the scratch data directory.
 const SCRATCH: &str = "upgrade-check";
-const DUMP_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Each row is an obstacle that exists only on the primary.
 const PRIMARY_QUERY: &str = "\
@@ -97,8 +95,8 @@ pub(crate) async fn check(
     match async { NewCluster::of(server, (major, bin_dir?), SCRATCH.into()).await }.await {
         Err(problem) => found.obstacles.push(problem),
         Ok(scratch) => {
-            let tried =
-                scratch.unless_disk_fills(scratch.try_upgrade(is_primary, &mut found)).await;
+            let trial = scratch.supervise_check(scratch.try_upgrade(is_primary, &mut found));
+            let tried = scratch.unless_disk_fills(trial).await;
             found.obstacles.extend(tried.err());
             found.obstacles.extend(scratch.discard().await.err());
         }
@@ -175,11 +173,11 @@ impl NewCluster {
         let options =
             ["--binary-upgrade", "--schema-only", "--no-tablespaces", "--no-role-passwords"];
         let pg_dumpall = pg_dumpall.args(options).args(["--quote-all-identifiers", "--no-sync"]);
-        pg_dumpall.arg("--file").arg(&dump).timeout(DUMP_TIMEOUT).run().await?;
+        pg_dumpall.arg("--file").arg(&dump).current_dir(&new.data_dir).run().await?;
         self.start(new, &["-F".into()]).await.context("the new version does not start")?;
         let psql = new.tool("psql").args(["-Xq", "-v", "ON_ERROR_STOP=1", "-o", "/dev/null"]);
         let psql = psql.arg("--dbname").arg(script_dsn(&new.connection)).arg("--file").arg(&dump);
-        let restored = psql.timeout(DUMP_TIMEOUT).run().await;
+        let restored = psql.current_dir(&new.data_dir).run().await;
         restored.map(drop).context("the new version cannot restore the schema")
     }
 }

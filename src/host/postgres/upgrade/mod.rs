@@ -12,6 +12,7 @@ mod disk_space;
 mod isolated;
 mod local_files;
 mod pg_upgrade;
+mod progress;
 pub(crate) mod replica;
 mod settings;
 mod subscriptions;
@@ -94,7 +95,7 @@ impl NewCluster {
             self.check_configuration().await?;
             self.check_with_pg_upgrade().await.map(drop)
         };
-        self.unless_disk_fills(work).await
+        self.unless_disk_fills(self.supervise_check(work)).await
     }
 
     /// Creates the directory with the properties of the running old server, in place of any
@@ -122,10 +123,12 @@ impl NewCluster {
 
     /// Upgrades the stopped old cluster, and adds what pg_upgrade or the first start would lose.
     pub(crate) async fn convert(&self, jobs: Option<u32>) -> Result<(), Problem> {
-        let work = async {
+        let programs = async {
             let subscriptions = self.read_subscriptions().await?;
             self.run_pg_upgrade(jobs).await?;
-            self.write_subscriptions(subscriptions).await?;
+            self.write_subscriptions(subscriptions).await
+        };
+        let files = async {
             let (old, new) = (self.old.clone(), self.new.clone());
             let complete = move || {
                 unlogged::keep(&new)?;
@@ -136,7 +139,7 @@ impl NewCluster {
             // `wal_level`. If a power failure loses that change, recovery fails at the next start.
             self.new.flush().await
         };
-        self.unless_disk_fills(work).await
+        self.unless_disk_fills(self.supervise_conversion(programs, files)).await
     }
 
     /// Returns the options with which the old cluster runs in isolation.

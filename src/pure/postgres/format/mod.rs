@@ -5,4 +5,5 @@ pub mod basebackup_progress;
 pub mod controldata;
 pub mod postmaster_pid;
 pub mod process_title;
+pub mod rewind_progress;
 pub mod slot_state;

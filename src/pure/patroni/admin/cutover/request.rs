@@ -102,6 +102,9 @@ impl Request {
     }
 }
 
+/// The timeout of an upgrade for which the operator has set none. Only a standstill ends it then.
+const NO_TIMEOUT_MS: u64 = 365 * 24 * 3_600_000;
+
 /// Parses the body of `POST /cutover`.
 ///
 /// # Errors
@@ -124,7 +127,7 @@ pub fn parse(body: &Map<String, Value>, now: Timestamp) -> Result<Request, Answe
             Action::Upgrade(Upgrade {
                 to: number(body, "to")?.ok_or_else(|| invalid("to must name the new version"))?,
                 jobs: number(body, "jobs")?,
-                timeout_ms: duration(body, "timeout")?.unwrap_or(600_000),
+                timeout_ms: duration(body, "timeout")?.unwrap_or(NO_TIMEOUT_MS),
                 ..Upgrade::default()
             })
         }
