@@ -8,9 +8,10 @@ use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::wal::archive_history::Archiving;
-use crate::postgres::wal::archive_pending::{ArchiveOutcome, Originals};
+use crate::postgres::wal::archive_pending::{ArchiveOutcome, Originals, Preservation};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::node::movable_wal::shared_until;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::settings::parameter_text;
 use surus_pure::postgres::state::Role;
@@ -27,6 +28,8 @@ const LEADERLESS_TOTAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that one attempt to archive retained files may spend on rejected files. The archive may
 /// already have them, and other files are queued behind them.
 const REJECTED_FILES_TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of pending files up to which copies cost less than finding out which can be moved.
+const COPIED_FILES_MAX: usize = 8;
 /// Interval between attempts to archive retained WAL.
 const RETRY_INTERVAL_MS: Millis = 10_000;
 /// Backoff after archive_library rejects a file. PostgreSQL archives no other WAL while it retries
@@ -120,12 +123,15 @@ async fn archive_or_retain(
     if waiting.is_empty() || server.postmaster_handle().await?.is_some() {
         return Ok(());
     }
+    let has_backlog = waiting.len() > COPIED_FILES_MAX && originals == Originals::Stay;
+    let first_needed = if has_backlog { first_needed(context, server).await } else { None };
+    let how = Preservation { originals, first_needed };
     let outcome = match archive(context, server).await {
         Archiving::Off => return Ok(()),
         Archiving::Command(command) => {
             let files = waiting.len();
             tracing::info!(files, "archiving the WAL that this server has not archived yet");
-            server.archive_waiting(&command, waiting, at_most).await?
+            server.archive_backlog(&command, waiting, at_most, &how).await?
         }
         Archiving::Library | Archiving::Waiting => left_to_library(waiting),
     };
@@ -133,15 +139,43 @@ async fn archive_or_retain(
         return Ok(());
     }
     may_remove()?;
-    let dir = server.preserve_unarchived(&outcome.left, originals).await?;
-    tracing::warn!(
-        files = ?outcome.left,
-        dir = %dir.display(),
-        problem = outcome.problem,
-        "could not archive this WAL, and no other node will archive it; it is retained in the \
-         given directory and will be retried"
-    );
+    let dir = server.preserve_backlog(&outcome.left, &how).await?;
+    let (files, dir) = (describe(&outcome.left), dir.display());
+    match outcome.problem.as_str() {
+        "" => {
+            tracing::info!(files, %dir, "retained the remaining WAL to archive it in the background")
+        }
+        problem => tracing::warn!(
+            files,
+            %dir,
+            problem,
+            "could not archive this WAL, and no other node will archive it; it is retained in the \
+             given directory and will be retried"
+        ),
+    }
     Ok(())
+}
+
+/// Returns the oldest segment that must stay in pg_wal, or `None` if all must.
+async fn first_needed(context: &NodeContext, server: &Server) -> Option<String> {
+    let shared_until = |timeline| {
+        let view = context.view();
+        let name = view.cluster.leader().filter(|name| *name != view.own_name)?;
+        let leader = context.reports(&view).named(name).and_then(|facts| facts.sql.as_ref());
+        shared_until(timeline, &view.cluster.history, leader)
+    };
+    server.first_needed_segment(shared_until).await.unwrap_or_else(|problem| {
+        tracing::info!(%problem, "could not determine which WAL can be moved instead of copied");
+        None
+    })
+}
+
+/// Names any number of files in a short text.
+fn describe(names: &[String]) -> String {
+    match names {
+        [first, _, .., last] => format!("{} files from {first} to {last}", names.len()),
+        _ => names.join(", "),
+    }
 }
 
 /// Only a running primary can call its archive library. History files are left in place, because
@@ -243,7 +277,7 @@ impl RetainedWal {
             self.library_at = clock::now() + LIBRARY_BACKOFF_MS;
         }
         if !outcome.archived.is_empty() {
-            tracing::info!(files = ?outcome.archived, "archived retained WAL");
+            tracing::info!(files = describe(&outcome.archived), "archived retained WAL");
         }
         match outcome.left.len() {
             0 => Ok(()),

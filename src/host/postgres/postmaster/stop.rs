@@ -229,6 +229,15 @@ impl Server {
         file: &str,
         timeout: Duration,
     ) -> Result<(), Problem> {
+        self.archive_program(command, path, file)?.timeout(timeout).run().await.map(drop)
+    }
+
+    pub(crate) fn archive_program(
+        &self,
+        command: &str,
+        path: &str,
+        file: &str,
+    ) -> Result<Program, Problem> {
         let quoted = |text: &str| {
             let quoted = shlex::try_quote(text).map(|text| text.into_owned());
             quoted.map_err(|error| error.to_string())
@@ -238,12 +247,8 @@ impl Server {
         let has_quotes = command.contains("\"%p\"") || command.contains("'%p'");
         let path = if has_quotes { path.to_owned() } else { quoted(path)? };
         let text = format!("cd {data_dir} && {}", expand_archive_command(command, &path, file));
-        Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref())
-            .args(["-c".to_owned(), text])
-            .timeout(timeout)
-            .run()
-            .await
-            .map(|_| ())
+        Ok(Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref())
+            .args(["-c".to_owned(), text]))
     }
 
     /// Waits until the current postmaster exits and returns its PID, or `None` if there is none.

@@ -5,9 +5,9 @@
 //! while the new leader treats the WAL that it received as already archived.
 //!
 //! Before a stopped primary changes its role, its archive_command is therefore run for all waiting
-//! files, as PostgreSQL would do. Files that fail are copied to `<data_dir>.unarchived` and retried
-//! later. After a long archive outage, the disk may not have space for a second copy. In that case
-//! nothing is copied, and a cluster that is about to be removed has its files moved instead.
+//! files, as PostgreSQL would do. Files that fail or would take too long are preserved in
+//! `<data_dir>.unarchived`, and archived while the server runs. They are moved there if the server
+//! no longer needs them, and otherwise copied if the disk has space for all copies.
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::os::unix::fs::MetadataExt;
@@ -15,31 +15,31 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::archive_history::Archiving;
+use super::prune::is_segment;
 use crate::os::fs::Files;
 use crate::os::procfs::{self, blocking};
 use crate::postgres::datadir::inspect::CLEARING;
 use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::process::command::Program;
 use crate::postgres::{Server, Wal};
+use crate::progress::{INTERVAL, RunningStep};
+use surus_pure::cluster::progress::{Measure, Step};
 use surus_pure::postgres::wal;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-/// Timeout for one run of archive_command, within the overall timeout.
+/// The permitted standstill of archive_command if the files cannot be preserved or already are.
 const COMMAND_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 /// Minimum timeout for one run if the files can be preserved instead. A short timeout keeps a hung
 /// archive from blocking the node.
 const COMMAND_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 /// Number of consecutive failures after which the archive is treated as unavailable.
 const FAILURES_MAX: u32 = 2;
-/// Timeout for preserving one file.
-const COPY_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Script that copies through a temporary name, so that the final file is complete and durable.
-const COPY_SCRIPT: &str = r#"set -e
-rm -f -- "$2"/*.part
-cp -p -- "$1" "$2/$3.part"
-sync -- "$2/$3.part" 2>/dev/null || sync
-mv -- "$2/$3.part" "$2/$3""#;
+/// The permitted standstill while files are copied.
+const COPY_STANDSTILL: Duration = Duration::from_secs(120);
+/// Number of files that are preserved with one sync of their directory.
+const BATCH_SIZE: usize = 16;
+/// Extension of a copy that is not yet complete and durable.
+const PARTIAL: &str = "part";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveOutcome {
@@ -59,6 +59,26 @@ pub enum Originals {
     /// The cluster is about to be removed, so the files are moved if possible, which needs no free
     /// space.
     Go,
+}
+
+/// Which files may be moved instead of copied when they are preserved.
+#[derive(Clone, Debug)]
+pub(crate) struct Preservation {
+    pub(crate) originals: Originals,
+    /// With [`Originals::Stay`], the oldest segment that must stay. `None` if all must.
+    pub(crate) first_needed: Option<String>,
+}
+
+impl Preservation {
+    fn of(originals: Originals) -> Preservation {
+        Preservation { originals, first_needed: None }
+    }
+
+    fn moves(&self, name: &str) -> bool {
+        // The segment number follows the timeline ID.
+        let is_before = |first: &String| is_segment(name) && name.get(8..) < first.get(8..);
+        self.originals == Originals::Go || self.first_needed.as_ref().is_some_and(is_before)
+    }
 }
 
 /// Sorts names in PostgreSQL's archiving order: histories first, then the oldest. Names that are
@@ -107,35 +127,70 @@ impl Server {
         waiting: Vec<String>,
         timeout: Duration,
     ) -> Result<ArchiveOutcome, Problem> {
-        let started = Instant::now();
-        let (server, names) = (self.clone(), waiting.clone());
-        let can_preserve = blocking(move || server.check_space_for_wal(&names)).await?.is_ok();
+        self.archive_backlog(command, waiting, timeout, &Preservation::of(Originals::Stay)).await
+    }
+
+    /// Like [`Server::archive_waiting`]. If the files can be preserved, gives up as soon as the rest
+    /// would exceed `timeout`. Otherwise only a standstill ends it, unless `timeout` is shorter.
+    pub(crate) async fn archive_backlog(
+        &self,
+        command: &str,
+        waiting: Vec<String>,
+        timeout: Duration,
+        how: &Preservation,
+    ) -> Result<ArchiveOutcome, Problem> {
+        let (step, started) = (RunningStep::begin(Step::Archiving), Instant::now());
+        let can_preserve = self.plan_preservation(&waiting, how).await.is_ok();
+        let is_patient = !can_preserve && timeout >= COMMAND_TIMEOUT_MAX;
         let command_timeout =
             if can_preserve { COMMAND_TIMEOUT_MIN.max(timeout / 6) } else { COMMAND_TIMEOUT_MAX };
-        let (mut outcome, mut refused) = (ArchiveOutcome::default(), 0);
-        for name in waiting {
-            let left = timeout.saturating_sub(started.elapsed());
-            if refused >= FAILURES_MAX || left.is_zero() {
-                outcome.left.push(name);
-                continue;
+        let (mut outcome, mut refused, total) = (ArchiveOutcome::default(), 0, waiting.len());
+        for (tried, name) in waiting.iter().enumerate() {
+            let (elapsed, path) = (started.elapsed(), format!("pg_wal/{name}"));
+            let left = if is_patient { Duration::MAX } else { timeout.saturating_sub(elapsed) };
+            let expected = elapsed.mul_f64(total as f64 / tried.max(1) as f64);
+            let is_slow = tried > 0 && elapsed > COMMAND_TIMEOUT_MIN && expected > timeout;
+            if refused >= FAILURES_MAX || left.is_zero() || can_preserve && is_slow {
+                outcome.left.extend_from_slice(&waiting[tried..]);
+                break;
             }
+            step.observe(Measure::of_share(outcome.archived.len() as u64, total as u64));
             let (limit, attempt_started) = (command_timeout.min(left), Instant::now());
-            match self.archive(command, &name, limit).await {
+            let archived = match is_patient {
+                true => self.archive_patiently(command, (&path, name), &step).await,
+                false => self.archive_from(command, &path, name, limit).await,
+            };
+            match archived {
                 Ok(()) => {
-                    self.mark_archived(&name).await?;
-                    outcome.archived.push(name);
+                    self.mark_archived(name).await?;
+                    outcome.archived.push(name.clone());
                     refused = 0;
                 }
                 Err(problem) => {
                     if outcome.left.is_empty() {
                         outcome.problem = problem.into();
                     }
-                    outcome.left.push(name);
+                    outcome.left.push(name.clone());
                     refused += if attempt_started.elapsed() < limit { 1 } else { FAILURES_MAX };
                 }
             }
         }
         Ok(outcome)
+    }
+
+    /// Runs archive_command for as long as its processes work.
+    async fn archive_patiently(
+        &self,
+        command: &str,
+        (path, name): (&str, &str),
+        step: &RunningStep,
+    ) -> Result<(), Problem> {
+        tokio::select! {
+            ran = self.archive_program(command, path, name)?.measured_by(step).run() => ran.map(drop),
+            problem = step.until_stalled(INTERVAL, || COMMAND_TIMEOUT_MAX) => {
+                Err(problem!("archive_command hangs for {name}: {problem}"))
+            }
+        }
     }
 
     async fn mark_archived(&self, name: &str) -> Result<(), Problem> {
@@ -145,7 +200,7 @@ impl Server {
 
     /// Copies or moves files from pg_wal to [`Server::unarchived_dir`] and marks them as archived,
     /// after which Surus is responsible for archiving them. Files that are missing from pg_wal are
-    /// only marked. Before the first file is moved, the data directory is marked as being removed.
+    /// skipped. Before the first file is moved, the data directory is marked as being removed.
     ///
     /// # Errors
     /// Returns an error without changing anything if there is not enough space for all files. On a
@@ -155,53 +210,88 @@ impl Server {
         files: &[String],
         originals: Originals,
     ) -> Result<PathBuf, Problem> {
-        let dir = self.wal().unarchived_dir();
-        let server = self.clone();
-        // The marker of an interrupted move records that the cluster must be preserved, so leave
-        // both the marker and the files in place.
-        let is_moving = blocking(move || server.data().interrupted_move()).await??.is_some();
-        let moves = originals == Originals::Go && !is_moving && self.wal().shares_disk_with(&dir);
-        if !moves {
-            let (server, files) = (self.clone(), files.to_vec());
-            blocking(move || server.check_space_for_wal(&files)).await??;
-        }
+        self.preserve_backlog(files, &Preservation::of(originals)).await
+    }
+
+    /// Like [`Server::preserve_unarchived`], but may also move the segments that are not needed.
+    pub(crate) async fn preserve_backlog(
+        &self,
+        files: &[String],
+        how: &Preservation,
+    ) -> Result<PathBuf, Problem> {
+        let (dir, how) = (self.wal().unarchived_dir(), self.plan_preservation(files, how).await?);
         self.create_sibling_dir(&dir).await?;
-        if moves {
-            let server = self.clone();
-            self.held.changing(move || server.data().mark_unfinished(CLEARING)).await??;
-        }
-        for name in files {
-            let source = self.data_dir.join("pg_wal").join(name);
-            if self.files().exists(&source)? {
-                let (server, from, to) = (self.clone(), source.clone(), dir.join(name));
-                self.held.changing(move || server.wal().rename_conflicting(&from, &to)).await??;
-                let preserved = match moves {
-                    true => self.move_wal(&source, dir.join(name)).await,
-                    false => self.copy_wal(&source, &dir, name).await,
-                };
-                preserved.context(format_args!(
-                    "could not preserve the unarchived file {name} in {}",
-                    dir.display()
-                ))?;
+        let (server, originals) = (self.clone(), how.originals);
+        let begin = move || {
+            server.wal().remove_partial_copies()?;
+            match originals {
+                Originals::Go => server.data().mark_unfinished(CLEARING),
+                Originals::Stay => Ok(()),
             }
-            let (server, to) = (self.clone(), dir.clone());
-            blocking(move || server.files().sync_dir(&to)).await??;
-            self.mark_archived(name).await?;
-        }
+        };
+        self.held.changing(begin).await??;
+        let step = RunningStep::begin(Step::Archiving);
+        let preserving = async {
+            for (number, batch) in files.chunks(BATCH_SIZE).enumerate() {
+                step.observe(Measure::of_share((number * BATCH_SIZE) as u64, files.len() as u64));
+                self.preserve_batch(batch, &how, &step).await?;
+            }
+            Ok(())
+        };
+        let preserved = tokio::select! {
+            preserved = preserving => preserved,
+            problem = step.until_stalled(INTERVAL, || COPY_STANDSTILL) => Err(problem),
+        };
+        preserved
+            .context(format_args!("could not preserve unarchived WAL in {}", dir.display()))?;
         Ok(dir)
     }
 
-    async fn move_wal(&self, source: &Path, to: PathBuf) -> Result<(), Problem> {
-        let (server, source) = (self.clone(), source.to_owned());
-        let rename = move || server.files().at(&source, || fs::rename(&source, &to));
-        Ok(self.held.changing(rename).await?.map_err(|error| error.to_string())?)
+    /// Returns the moves that are possible.
+    ///
+    /// # Errors
+    /// Returns an error if there is no space for copies of the other files.
+    async fn plan_preservation(
+        &self,
+        names: &[String],
+        wanted: &Preservation,
+    ) -> Result<Preservation, Problem> {
+        let (server, mut names, wanted) = (self.clone(), names.to_vec(), wanted.clone());
+        blocking(move || {
+            // The marker of an interrupted move records that the cluster must be preserved, so
+            // leave both the marker and the files in place.
+            let can_move = server.data().interrupted_move()?.is_none()
+                && server.wal().shares_disk_with(&server.wal().unarchived_dir());
+            let how = if can_move { wanted } else { Preservation::of(Originals::Stay) };
+            names.retain(|name| !how.moves(name));
+            if !names.is_empty() {
+                server.check_space_for_wal(&names)?;
+            }
+            Ok(how)
+        })
+        .await?
     }
 
-    async fn copy_wal(&self, source: &Path, dir: &Path, name: &str) -> Result<(), Problem> {
-        let program = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref());
-        let (source, dir) = (source.display().to_string(), dir.display().to_string());
-        let args = ["-c", COPY_SCRIPT, "keep", &source, &dir, name];
-        program.args(args).timeout(COPY_TIMEOUT).run().await.map(drop)
+    /// The copies are written without the data lock, which a hung destination would never release.
+    async fn preserve_batch(
+        &self,
+        names: &[String],
+        how: &Preservation,
+        step: &RunningStep,
+    ) -> Result<(), Problem> {
+        let (server, all, how) = (self.clone(), names.to_vec(), how.clone());
+        let to_copy = self.held.changing(move || server.wal().move_out(&all, &how)).await??;
+        let (server, copies, step) = (self.clone(), to_copy.clone(), step.clone());
+        let attempt = crate::os::rng::random_id();
+        let copy = move || {
+            copies.iter().zip(0..).try_for_each(|(name, number)| {
+                step.observe(Measure::of_work(number));
+                server.wal().copy_out(name, attempt).context(name)
+            })
+        };
+        blocking(copy).await??;
+        let (server, all) = (self.clone(), names.to_vec());
+        self.held.changing(move || server.wal().finish_preserving(&all, &to_copy, attempt)).await?
     }
 
     fn check_space_for_wal(&self, names: &[String]) -> Result<(), Problem> {
@@ -257,12 +347,14 @@ impl Server {
         let resume_after = std::mem::take(last);
         let first = preserved.iter().position(|name| *name == resume_after).map_or(0, |at| at + 1);
         preserved.rotate_left(first);
+        let (step, total) = (RunningStep::begin_in_background(Step::Archiving), preserved.len());
         let (mut preserved, mut refused) = (preserved.into_iter(), Duration::ZERO);
         for name in preserved.by_ref() {
+            step.observe(Measure::of_share(outcome.archived.len() as u64, total as u64));
             let (path, started) = (relative.join(&name).display().to_string(), Instant::now());
             let archived = match archiving {
                 Archiving::Command(command) => {
-                    self.archive_from(command, &path, &name, COMMAND_TIMEOUT_MAX).await
+                    self.archive_patiently(command, (&path, &name), &step).await
                 }
                 _ => self.archive_preserved_by_server(&name, COMMAND_TIMEOUT_MAX).await,
             };
@@ -332,6 +424,63 @@ impl Wal<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Removes the incomplete copies of an earlier attempt. This call blocks.
+    fn remove_partial_copies(&self) -> Result<(), Problem> {
+        let mut paths = self.files().entries(&self.unarchived_dir())?;
+        paths.retain(|path| path.extension().is_some_and(|it| it == PARTIAL));
+        paths.iter().try_for_each(|path| self.files().remove(path))
+    }
+
+    /// Moves the files that may be moved, and returns those that must be copied. This call blocks.
+    fn move_out(&self, names: &[String], how: &Preservation) -> Result<Vec<String>, Problem> {
+        let (files, mut to_copy) = (self.files(), Vec::new());
+        for name in names {
+            let (from, to) = (self.wal_dir().join(name), self.unarchived_dir().join(name));
+            if files.exists(&from)? {
+                self.rename_conflicting(&from, &to)?;
+                // A rename also fails between two mounts of one file system.
+                if !how.moves(name) || files.at(&from, || fs::rename(&from, &to)).is_err() {
+                    to_copy.push(name.clone());
+                }
+            }
+        }
+        Ok(to_copy)
+    }
+
+    /// Writes a durable copy under a temporary name. This call blocks.
+    fn copy_out(&self, name: &str, attempt: u64) -> io::Result<()> {
+        let (from, to) = (self.wal_dir().join(name), self.partial_path(name, attempt));
+        self.files().as_postgres_user(|| {
+            fs::copy(&from, &to)?;
+            File::open(&to)?.sync_all()
+        })
+    }
+
+    /// Gives the copies their names, and then withdraws all files from the archiver. This call blocks.
+    fn finish_preserving(
+        &self,
+        names: &[String],
+        copied: &[String],
+        attempt: u64,
+    ) -> Result<(), Problem> {
+        let (files, dir) = (self.files(), self.unarchived_dir());
+        for name in copied {
+            let from = self.partial_path(name, attempt);
+            files.at(&from, || fs::rename(&from, dir.join(name))).context(name)?;
+        }
+        files.sync_dir(&dir)?;
+        names.iter().try_for_each(|name| match copied.contains(name) {
+            true => self.mark_archived_blocking(name),
+            // PostgreSQL never removes a `.done` file whose segment is missing.
+            false => files.remove(&self.status_dir().join(format!("{name}.ready"))),
+        })
+    }
+
+    /// The thread of a canceled attempt may still be writing, so each attempt has its own names.
+    fn partial_path(&self, name: &str, attempt: u64) -> PathBuf {
+        self.unarchived_dir().join(format!("{name}.{attempt}.{PARTIAL}"))
     }
 
     /// Renames a preserved file that has the same name but different contents. It belongs to an

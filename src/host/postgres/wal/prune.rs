@@ -10,12 +10,15 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::statvfs;
 
+use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
 use crate::postgres::{Connection, Server};
+use surus_pure::node::movable_wal::first_needed;
 use surus_pure::postgres::format::controldata::Control;
+use surus_pure::postgres::format::slot_state;
 use surus_pure::postgres::wal;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::problem::Problem;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Default WAL segment size, which initdb can override.
 const SEGMENT_BYTES: u64 = 16 << 20;
@@ -66,6 +69,33 @@ impl Server {
         self.held.changing(make).await?
     }
 
+    /// Returns the name of the oldest segment that this stopped server needs for anything but the
+    /// archive, or `None` if it may need all. `shared_until` gets the server's timeline.
+    pub(crate) async fn first_needed_segment(
+        &self,
+        shared_until: impl FnOnce(u32) -> Option<Lsn>,
+    ) -> Result<Option<String>, Problem> {
+        let (control, server) = (self.control().await?, self.clone());
+        let keep_mb = self.configured("wal_keep_size").await?;
+        let keep_mb: u64 = keep_mb.parse().context("could not read wal_keep_size")?;
+        let slots = blocking(move || server.positions_of_readers()).await??;
+        let first = first_needed(&control, shared_until(control.timeline), (&slots, keep_mb << 20));
+        Ok(first.map(|first| wal::file_name(0, first, control.wal_segment_bytes)))
+    }
+
+    /// Returns the positions from which the slots and the WAL summarizer read. This call blocks.
+    fn positions_of_readers(&self) -> Result<Vec<Lsn>, Problem> {
+        let (files, mut positions) = (self.files(), Vec::new());
+        for slot in files.entries(&self.data_dir.join("pg_replslot"))? {
+            let state = files.read_bytes(&slot.join("state"))?.unwrap_or_default();
+            positions.push(slot_state::parse(&state)?.restart_lsn);
+        }
+        // The summarizer's position is not known, so all WAL stays.
+        let summarizes = !files.entries(&self.data_dir.join("pg_wal/summaries"))?.is_empty();
+        positions.extend(summarizes.then_some(Lsn(1)));
+        Ok(positions)
+    }
+
     /// Returns false if there is no space for another WAL segment. A promotion creates one, and
     /// would crash PostgreSQL. Returns true if the free space is unknown. This call blocks.
     pub fn has_space_for_segment(&self) -> bool {
@@ -111,7 +141,7 @@ fn name_of(path: &Path) -> &str {
 }
 
 /// Returns true for the name of a complete segment. No other WAL file name has 24 characters.
-fn is_segment(name: &str) -> bool {
+pub(super) fn is_segment(name: &str) -> bool {
     name.len() == 24 && wal::is_file_name(name)
 }
 

@@ -71,6 +71,33 @@ async fn hung_archive_command_is_tried_only_once() {
     assert!(started.elapsed() < MINUTE / 6, "took {:?}", started.elapsed());
 }
 
+#[tokio::test]
+async fn only_unneeded_segments_of_backlog_are_moved() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let names: Vec<String> = (1..=40).map(|number| segment(&server, number)).collect();
+    let how = Preservation { originals: Originals::Stay, first_needed: Some(names[20].clone()) };
+    let preserved_dir = server.preserve_backlog(&names, &how).await.expect("kept");
+    for (number, name) in (1..).zip(&names) {
+        assert_eq!(fs::read_to_string(preserved_dir.join(name)).ok(), Some(format!("{number}")));
+    }
+    let (files, wal) = (server.files(), server.wal());
+    assert_eq!(names_in(files, &wal.wal_dir(), "").expect("read"), names[20..]);
+    assert_eq!(names_in(files, &wal.status_dir(), ".done").expect("read"), names[20..]);
+    assert_eq!((server.waiting_for_archive(), server.unfinished()), (Ok(Vec::new()), Ok(None)));
+}
+
+/// The server stays stopped meanwhile, and the rest can be archived while it runs.
+#[tokio::test]
+async fn backlog_that_exceeds_timeout_is_given_up_early() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    let names: Vec<String> = (1..=900).map(|number| segment(&server, number)).collect();
+    let outcome = server.archive_waiting("sleep 1", names, MINUTE * 10).await.expect("handed");
+    assert!((1..=4).contains(&outcome.archived.len()), "{:?}", outcome.archived);
+    assert_eq!((outcome.archived.len() + outcome.left.len(), outcome.problem.as_str()), (900, ""));
+}
+
 /// The command is the example from the PostgreSQL manual.
 #[tokio::test]
 async fn already_archived_file_does_not_block_later_files() {
@@ -217,9 +244,14 @@ async fn wal_is_moved_under_the_data_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let name = segment(&server, 1);
-    let (from, to) = (server.data_dir.join("pg_wal").join(&name), dir.path().join(&name));
-    let moves = server.move_wal(&from, to.clone());
+    let (from, to) =
+        (server.data_dir.join("pg_wal").join(&name), server.unarchived_dir().join(&name));
+    fs::create_dir(server.unarchived_dir()).expect("mkdir");
+    let (names, how) = ([name], Preservation::of(Originals::Go));
+    let step = RunningStep::begin(Step::Archiving);
+    let moves = server.preserve_batch(&names, &how, &step);
     assert_eq!(appears_before_lock_release(&server, &to, moves).await, (false, Ok(())));
+    let name = segment(&server, 2);
     let done = server.wal().status_dir().join(format!("{name}.done"));
     let marks = server.mark_archived(&name);
     assert_eq!(appears_before_lock_release(&server, &done, marks).await, (false, Ok(())));
