@@ -10,6 +10,7 @@ use crate::ctl::schedule_time;
 use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, Stop, prompt, steps};
 use surus_host::rest_client::reachable_endpoint;
+use surus_pure::cluster::progress::Step;
 use surus_pure::config::SynchronousMode;
 use surus_pure::doctor::preflight::Report;
 use surus_pure::patroni::bodies::cluster::{Cluster, Lag};
@@ -62,6 +63,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     if at.is_some() && body.pause {
         return Err("Can't schedule switchover in the paused state".into());
     }
+    rewind_warnings(&body).filter(|_| at.is_none()).for_each(|text| line(&text));
     let mut force = task.force;
     if !task.force {
         print_findings(
@@ -119,6 +121,7 @@ fn dry_run(client: &Client, task: &Switchover, body: &Cluster) -> Outcome {
     let slots =
         slot_loss_warning(body, &in_site(&all, task.site.as_deref()), task.candidate.as_deref());
     result.warnings.extend(slots.filter(|_| at.is_none()));
+    result.warnings.extend(rewind_warnings(body).filter(|_| at.is_none()));
     let scheduled = body.scheduled_switchover.as_ref().map(|it| &it.at);
     let replaced =
         scheduled.map(|at| format!("the switchover scheduled at {at} would be replaced"));
@@ -160,6 +163,16 @@ fn print_findings(client: &Client, path: &str) {
     if let Some(Ok(report)) = report {
         report.lines().iter().for_each(|text| line(text));
     }
+}
+
+/// Returns a warning for each member whose pg_rewind would lose its source.
+fn rewind_warnings(body: &Cluster) -> impl Iterator<Item = String> {
+    body.surus.members.iter().filter_map(|(name, member)| {
+        let step = member.step.filter(|step| step.step == Step::Rewind)?.text();
+        Some(format!(
+            "A switchover ends the rewind of {name} ({step}), which may then need a new base backup"
+        ))
+    })
 }
 
 /// Returns a warning with the number of logical slots whose consumers would have to resynchronize
@@ -445,5 +458,14 @@ mod tests {
                 .expect("a warning about the unknown lag")
                 .contains("not known")
         );
+    }
+
+    #[test]
+    fn switchover_warns_of_rewind_that_it_ends() {
+        let member = |step| json!({"step": {"step": step, "elapsed_s": 9, "idle_s": 0}});
+        let members = json!({"n1": {}, "n2": member("rewind"), "n3": member("recovery")});
+        let body = crate::ctl::testing::typed(&json!({"surus": {"members": members}}));
+        let warnings: Vec<String> = rewind_warnings(&body).collect();
+        assert!(matches!(&warnings[..], [only] if only.contains("rewind of n2")), "{warnings:?}");
     }
 }
