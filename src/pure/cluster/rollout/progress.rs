@@ -10,6 +10,7 @@ use crate::cluster::failover::backlog::ReplayCost;
 use crate::cluster::failover::eligibility::{Candidate, Election};
 use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::schedule::is_stale;
+use crate::cluster::progress::Step as LongStep;
 use crate::cluster::state::FailoverRequest;
 use crate::cluster::stop::{UNCLEAN_TAG, notice};
 use crate::cluster::{Millis, RaftId};
@@ -94,11 +95,13 @@ pub(crate) fn cue(survey: &Survey, restart: &RollingRestart, now: Timestamp) -> 
     Cue { epoch, version, drain_ms: options.drain_ms, timeout_ms, next }
 }
 
-/// Returns true if the member in turn runs a long step that makes progress (P9).
+/// Returns true if the member in turn runs a long step that makes progress (P9). An archive backlog
+/// is processed next to a running server, so no wait depends on it.
 fn is_working(survey: &Survey, restart: &RollingRestart) -> bool {
     let turn = restart.turn.as_ref().filter(|turn| turn.stage != Stage::Draining);
     let facts = turn.and_then(|turn| survey.facts.get(&turn.member));
-    facts.and_then(|facts| FactAdditions::of(facts).step).is_some_and(|it| it.is_progressing())
+    let step = facts.and_then(|facts| FactAdditions::of(facts).step);
+    step.is_some_and(|it| it.is_progressing() && it.step != LongStep::Archiving)
 }
 
 /// Returns what a restart that a leader has taken up is waiting for, if anything.
