@@ -2,9 +2,11 @@
 pub mod config_changes;
 pub(crate) mod correlated;
 pub mod cutover;
+pub mod long_steps;
 pub(crate) mod mutate;
 pub(crate) mod random;
 pub mod scenario;
+pub mod schedule;
 pub(crate) mod sites;
 
 use serde::{Deserialize, Serialize};

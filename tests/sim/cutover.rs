@@ -7,8 +7,8 @@ use surus::sim::inject::inject;
 use surus::sim::plan::{Plan, PlanConstraints};
 use surus_pure::cluster::cutover::{Cutover, Restore, Stage, Step};
 use surus_sim::inject::cutover::{request, restore, upgrade};
-use surus_sim::plan::cutover::generate;
-use surus_sim::runner::run::with_cutovers;
+use surus_sim::plan::schedule::Schedule;
+use surus_sim::runner::run::with_schedule;
 
 use super::scenarios::{run_until, step};
 
@@ -205,8 +205,8 @@ fn stories_of_random_plans_keep_every_promise() {
     let mut edges = BTreeSet::new();
     for seed in 0..seeds {
         let plan = Plan::generate_with(seed, &wanted);
-        let schedule = generate(&plan, &wanted.kinds);
-        let summary = with_cutovers(plan, &schedule, false);
+        let schedule = Schedule::generate(&plan, &wanted.kinds);
+        let summary = with_schedule(plan, &schedule, false);
         edges.extend(summary.unwrap_or_else(|failure| panic!("{schedule:?}\n{failure}")).edges);
     }
     let edges = format!("{edges:?}");

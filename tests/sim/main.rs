@@ -9,6 +9,7 @@ mod exhaustive;
 mod fuzz;
 mod linearizability;
 mod long_recovery;
+mod long_steps;
 mod operations;
 mod repairs;
 mod replay;

@@ -21,7 +21,8 @@ pub fn watch(world: &mut World) {
     let plan = &world.ctx.plan;
     // Replicas restart automatically to load copies of logical slots.
     let is_checked = plan.stream_ms_max <= STREAM_MS_MAX && !plan.has_consumer;
-    let is_healthy = world.ctx.healed && is_checked && world.is_healthy();
+    let is_idle = world.ctx.long_steps.running.is_empty();
+    let is_healthy = world.ctx.healed && is_checked && is_idle && world.is_healthy();
     let catches_up = catches_up(world, is_healthy);
     let since = world.checks.calm.well_since.filter(|_| !catches_up).unwrap_or(now);
     world.checks.calm.well_since = is_healthy.then_some(since);

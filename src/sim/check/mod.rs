@@ -1,9 +1,10 @@
-//! Checks the promises P1 to P8 after every event. Each check is a separate module.
+//! Checks the promises P1 to P9 after every event. Each check is a separate module.
 //!
 //! The promises are: at most one writer (P1), no loss of acknowledged commits (P2), at most one
 //! initialization (P3), no removal of needed data (P4), every flow ends or reports what it waits
-//! for (P5), no effect before its cause is durable (P6), recovery after faults stop (P7), and no
-//! needless harm in a stall (P8). Codes that start with `I-` name invariants of individual features.
+//! for (P5), no effect before its cause is durable (P6), recovery after faults stop (P7), no
+//! needless harm in a stall (P8), and patience with work that advances (P9). Codes that start with
+//! `I-` name invariants of individual features.
 //!
 //! A check reads the simulation and returns a description of the violation, or `None`. The state
 //! that checks keep between events is part of the simulation like any other state.
@@ -25,13 +26,13 @@ use steady_state::SteadyState;
 use super::model::client::Commit;
 use super::runner::coverage::{CoveragePoint, CoveredStep};
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::state::ClusterState;
+use surus_pure::cluster::state::{ClusterState, FailoverRequest};
 use surus_pure::consensus::lease::Promise;
 
 /// A violated promise and a description of the violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The violated rule: `P1` to `P8`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
+    /// The violated rule: `P1` to `P9`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
     /// `I-WD`, `I-ROL`), a rule of the specification (`HA-4`), a scenario expectation or an
     /// assertion.
     pub promise: &'static str,
@@ -116,6 +117,8 @@ pub struct Checks {
     pub(crate) lineage: lineage::Lineage,
     pub(crate) rollout: safety::rollout_stops::Stops,
     pub(crate) lease_end: LeaseEnd,
+    /// The running long steps, by node.
+    pub(crate) long_steps: BTreeMap<usize, Watch>,
     /// The first violation during the current event.
     found: Option<Violation>,
 }
@@ -129,6 +132,23 @@ pub(crate) struct LeaseEnd {
     pub ttl_ms: Millis,
     /// The epoch of the last lease that was released after a clean shutdown, or 0.
     pub released_cleanly: u64,
+}
+
+/// The history of one running long step. All times are real times in ms.
+#[derive(Debug, Default)]
+pub(crate) struct Watch {
+    /// The last time at which Surus had a reason to end the step.
+    justified_at: Option<Millis>,
+    /// The last time at which a timeout of the step may have started again.
+    interrupted_at: Millis,
+    /// Whether the host has held the lease during the step.
+    has_led: bool,
+    /// The epoch of the lease when the step began.
+    lease: Option<u64>,
+    /// Whether the step is part of a stop that the operator has requested.
+    serves_stop: bool,
+    /// The request for a switchover and the version of the cutover at the previous check.
+    orders: (Option<FailoverRequest>, Option<u64>),
 }
 
 impl Checks {

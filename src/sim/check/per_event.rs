@@ -1,8 +1,8 @@
 //! Checks the promises that must hold at every instant and those that concern a new Raft log entry.
 use super::liveness::flow_termination;
 use super::safety::{
-    durability, leader_completeness, rollout, second_primary, single_bootstrap, single_writer,
-    state_agreement, watchdog_reset,
+    durability, leader_completeness, patience, rollout, second_primary, single_bootstrap,
+    single_writer, state_agreement, watchdog_reset,
 };
 use super::{Violation, operator_overrides};
 use crate::check::safety::{cutover, loss_bounds};
@@ -37,6 +37,7 @@ pub fn check(world: &mut World) -> Result<(), Violation> {
         ("P3", cutover::older_data_leads(world)),
         ("P4", cutover::reserve_has_changed(world)),
         ("I-ROL", rollout::second_server_down(world)),
+        ("P9", patience::ended_needlessly(world)),
     ];
     findings.into_iter().for_each(|(promise, finding)| world.checks.record(promise, finding));
     world.checks.end_event()

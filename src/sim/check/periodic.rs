@@ -2,13 +2,20 @@
 //! and changes that have no cause.
 use super::active_faults;
 use super::liveness::{
-    commit_progress, idle_log, lease_grant, poolers, quiescence, silent_standby, successor, votes,
+    commit_progress, idle_log, lease_grant, long_steps, poolers, quiescence, silent_standby,
+    successor, votes,
 };
-use super::safety::health_checks;
+use super::safety::{health_checks, patience};
 use crate::engine::world::World;
 
 pub fn check(world: &mut World) {
     active_faults::watch(world);
+    let finding = patience::ended_needlessly(world);
+    world.checks.record("P9", finding);
+    let finding = long_steps::endless_standstill(world);
+    world.checks.record("P5", finding);
+    let finding = long_steps::ignored_limit(world).or_else(|| long_steps::delayed_bystander(world));
+    world.checks.record("P7", finding);
     let finding = idle_log::written(world);
     world.checks.record("HA-4", finding);
     let finding = quiescence::first_busy_node(world);

@@ -8,7 +8,10 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use jiff::SignedDuration;
 
 use crate::fault::random::{ADDED_KINDS, BASIC_KINDS, ROLLOUT_KINDS};
+use crate::plan::Plan;
 use crate::plan::cutover::CUTOVER_KINDS;
+use crate::plan::long_steps::LONG_STEP_KIND;
+use crate::plan::schedule::Schedule;
 use crate::plan::sites::{SITE_KINDS, SiteLayout};
 use surus_pure::problem::{Problem, problem};
 
@@ -96,6 +99,7 @@ fn kinds() -> impl TypedValueParser<Value = String> {
         .chain(&SITE_KINDS)
         .chain(&ROLLOUT_KINDS)
         .chain(&CUTOVER_KINDS)
+        .chain(&[LONG_STEP_KIND])
         .map(|name| PossibleValue::new(*name));
     let former = RENAMED.map(|(name, _)| PossibleValue::new(name).hide(true));
     PossibleValuesParser::new(current.chain(former)).map(|name| {
@@ -105,6 +109,19 @@ fn kinds() -> impl TypedValueParser<Value = String> {
 }
 
 impl SimArgs {
+    /// Returns the kinds of `--faults` that restrict a plan. Long steps only accompany the faults.
+    pub(super) fn plan_kinds(&self) -> Vec<String> {
+        self.faults.iter().filter(|kind| *kind != LONG_STEP_KIND).cloned().collect()
+    }
+
+    /// Returns the schedule of a plan. Variations and the runs of a corpus have none.
+    pub(super) fn schedule(&self, plan: &Plan) -> Schedule {
+        match self.vary.is_some() || self.corpus.is_some() {
+            true => Schedule::default(),
+            false => Schedule::generate(plan, &self.faults),
+        }
+    }
+
     /// Returns the command that reproduces the run of one seed.
     pub fn repro_command(&self, seed: u64) -> String {
         if self.corpus.is_some() {

@@ -3,9 +3,9 @@ use std::time::Duration;
 
 use super::args::SimArgs;
 use super::output::print_line;
-use crate::plan::cutover;
+
 use crate::plan::scenario::Scenario;
-use crate::runner::run::{Failure, with_cutovers};
+use crate::runner::run::{Failure, with_schedule};
 use crate::runner::shrink::shrink_with;
 
 /// Time limit for minimization, which is enough for a few hundred runs.
@@ -19,8 +19,8 @@ pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
     print_line!("\n{failure}");
     print_line!("searching for the shortest scenario that breaks the same promise …");
     let source = failure.again.clone();
-    let schedule = cutover::generate(&failure.plan, &args.faults);
-    let fails = |plan| with_cutovers(plan, &schedule, false).err();
+    let schedule = args.schedule(&failure.plan);
+    let fails = |plan| with_schedule(plan, &schedule, false).err();
     let short = shrink_with(failure, SHRINK_TIMEOUT, &fails);
     let scenario = Scenario {
         title: format!("seed {seed}: {}", short.violation),
@@ -29,7 +29,7 @@ pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
         expects: Vec::new(),
     };
     print_line!("\n{}\n{}", short.violation, describe(&short));
-    match std::fs::write(&args.failure, scenario.text_with_cutovers(&schedule)) {
+    match std::fs::write(&args.failure, scenario.text_with_schedule(&schedule)) {
         Ok(()) => print_line!("to reproduce: surus sim --scenario {}", args.failure.display()),
         Err(error) => eprintln!("could not write {}: {error}", args.failure.display()),
     }

@@ -13,6 +13,7 @@ pub use scenarios::load_plans;
 
 use super::plan::correlated;
 use super::plan::cutover::CUTOVER_KINDS;
+use super::plan::long_steps::LONG_STEP_KIND;
 
 /// Returns exit code 0 if every promise held, 1 if one was broken, and 2 if nothing could be run.
 pub fn main(args: &SimArgs) -> i32 {
@@ -23,9 +24,12 @@ pub fn main(args: &SimArgs) -> i32 {
         }
         (Some(path), ..) => scenarios::scenarios(path, args),
         _ if args.corpus.is_some()
-            && args.faults.iter().any(|it| CUTOVER_KINDS.contains(&it.as_str())) =>
+            && args
+                .faults
+                .iter()
+                .any(|it| CUTOVER_KINDS.contains(&it.as_str()) || it == LONG_STEP_KIND) =>
         {
-            eprintln!("a corpus keeps no restore or major upgrade; omit --corpus or those faults");
+            eprintln!("a corpus keeps no cutover or long step; omit --corpus or those faults");
             2
         }
         (None, ..) => match missing_kind(args) {
@@ -42,6 +46,6 @@ pub fn main(args: &SimArgs) -> i32 {
 }
 
 /// Returns a requested fault kind that clustered scenarios never generate.
-fn missing_kind(args: &SimArgs) -> Option<&String> {
-    args.faults.iter().find(|kind| args.clustered && !correlated::has_kind(kind))
+fn missing_kind(args: &SimArgs) -> Option<String> {
+    args.plan_kinds().into_iter().find(|kind| args.clustered && !correlated::has_kind(kind))
 }

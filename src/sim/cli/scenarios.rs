@@ -3,11 +3,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::args::SimArgs;
-use super::output::{AGAIN, print_coverage, print_line, write_history_with_cutovers};
+use super::output::{AGAIN, print_coverage, print_line, write_history_with_schedule};
 use crate::input_file::{TEXT_BYTES_MAX, read_limited};
 use crate::plan::Plan;
-use crate::plan::cutover::Scheduled;
 use crate::plan::scenario::Scenario;
+use crate::plan::schedule::Schedule;
 use crate::runner::coverage::CoveredStep;
 use crate::runner::run::Summary;
 use surus_pure::input::{decode, first_invisible};
@@ -36,7 +36,7 @@ pub fn load_plans(path: &Path) -> Result<Vec<Plan>, Problem> {
     let files = files(path).map_err(|error| problem!("{}: {error}", path.display()))?;
     let plan = |file: &PathBuf| match read(file)? {
         (scenario, schedule) if schedule.is_empty() => Ok(scenario.plan),
-        _ => Err(problem!("{}: a scenario with `cutovers` cannot be varied", file.display())),
+        _ => Err(problem!("{}: `cutovers` and `long_steps` cannot be varied", file.display())),
     };
     let plans: Vec<Plan> = files.iter().map(plan).collect::<Result<_, _>>()?;
     match plans.is_empty() {
@@ -45,15 +45,15 @@ pub fn load_plans(path: &Path) -> Result<Vec<Plan>, Problem> {
     }
 }
 
-fn read(file: &Path) -> Result<(Scenario, Vec<Scheduled>), Problem> {
+fn read(file: &Path) -> Result<(Scenario, Schedule), Problem> {
     let bytes = read_limited(file, TEXT_BYTES_MAX).map_err(|error| problem!("{error}"));
     let scenario = bytes.and_then(|bytes| parse(&decode(&bytes)?));
     scenario.map_err(|error| problem!("{}: {error}", file.display()))
 }
 
 /// Parses a scenario. An error also names the first invisible character, which may be its cause.
-fn parse(text: &str) -> Result<(Scenario, Vec<Scheduled>), Problem> {
-    Scenario::parse_with_cutovers(text).map_err(|error| {
+fn parse(text: &str) -> Result<(Scenario, Schedule), Problem> {
+    Scenario::parse_with_schedule(text).map_err(|error| {
         let mut lines = text.lines().zip(1_usize..);
         match lines.find_map(|(line, number)| Some((first_invisible(line)?, number))) {
             Some((character, number)) => problem!("{error}; line {number} contains {character}"),
@@ -83,8 +83,8 @@ fn one_scenario(file: &Path, args: &SimArgs, walked: &mut BTreeSet<CoveredStep>)
     };
     let again = format!("surus sim --scenario {}", file.display());
     AGAIN.set(Some(again.clone()));
-    write_history_with_cutovers(scenario.plan.clone(), &schedule, args);
-    match scenario.run_with_cutovers(&schedule, args.verbose) {
+    write_history_with_schedule(scenario.plan.clone(), &schedule, args);
+    match scenario.run_with_schedule(&schedule, args.verbose) {
         Ok(summary) => {
             print_line!("{}: {}", scenario.title, format_summary(&summary));
             walked.extend(summary.edges);

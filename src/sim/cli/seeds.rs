@@ -9,9 +9,9 @@ use jiff::Timestamp;
 use super::args::SimArgs;
 use super::corpus::CorpusDir;
 use super::failure;
-use super::output::{AGAIN, print_coverage, print_line, write_history_with_cutovers};
+use super::output::{AGAIN, print_coverage, print_line, write_history_with_schedule};
 use super::scenarios::load_plans;
-use crate::plan::{Plan, PlanConstraints, cutover};
+use crate::plan::{Plan, PlanConstraints};
 use crate::runner::coverage::{CoveredStep, coverage};
 use crate::runner::run::{self, Failure, Summary};
 use crate::runner::seeds::{self, Outcome};
@@ -72,7 +72,7 @@ pub fn seeds(args: &SimArgs) -> i32 {
     };
     let wanted = PlanConstraints {
         nodes: args.nodes.map(|nodes| nodes as usize),
-        kinds: args.faults.clone(),
+        kinds: args.plan_kinds(),
         clustered: args.clustered,
         stories: scenarios,
     };
@@ -87,7 +87,7 @@ pub fn seeds(args: &SimArgs) -> i32 {
     let limit = args.time.or(args.seeds.is_none().then_some(Duration::from_secs(60)));
     print_line!("seeds from {}", range.start);
     if let Some(plan) = args.seed.map(plan) {
-        write_history_with_cutovers(plan.clone(), &cutover::generate(&plan, &args.faults), args);
+        write_history_with_schedule(plan.clone(), &args.schedule(&plan), args);
     }
     let (bar, mut tally, mut failed) = (bar(), Tally::default(), None::<Box<Failure>>);
     let one = |seed: u64| -> Outcome {
@@ -96,8 +96,8 @@ pub fn seeds(args: &SimArgs) -> i32 {
         }
         AGAIN.set(Some(args.repro_command(seed)));
         let plan = plan(seed);
-        let schedule = cutover::generate(&plan, &args.faults);
-        run::with_cutovers(plan, &schedule, args.verbose)
+        let schedule = args.schedule(&plan);
+        run::with_schedule(plan, &schedule, args.verbose)
     };
     seeds::seeds(range.clone(), threads, &one, &mut |outcome| {
         match outcome {

@@ -9,7 +9,7 @@ use crate::postgres::{Postgres, Sender};
 use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure, Walsender};
-use surus_pure::cluster::facts::{Facts, RemoteFacts};
+use surus_pure::cluster::facts::{FactAdditions, Facts, RemoteFacts};
 use surus_pure::cluster::failover::promotion_progress::has_declined;
 use surus_pure::cluster::slots::logical::wanted;
 use surus_pure::cluster::state::Purpose;
@@ -26,7 +26,7 @@ const STREAMS_MS: Millis = 1000;
 pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context) -> Facts {
     let postgres = &host.postgres;
     let (state, role) = state(postgres);
-    Facts {
+    let mut facts = Facts {
         raft_id: host.raft_id,
         name: host.name.clone(),
         serial: host.polls.facts_serial,
@@ -54,7 +54,11 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         failed_timeline: host.daemon.as_ref().map_or(0, Daemon::failed_timeline),
         remote: of_remote(host, remote, ctx).map(Box::new),
         ..Facts::default()
+    };
+    if let Some(step) = ctx.long_step(host.at) {
+        FactAdditions::of_mut(&mut facts).step = Some(step.report(ctx.now));
     }
+    facts
 }
 
 fn logical_slots_ready(host: &Host) -> usize {

@@ -291,7 +291,7 @@ impl FlowDriver<'_> {
     fn record_work(&mut self, serial: u64, visit: u64, unit: Option<WorkUnit>) -> u64 {
         let token = self.ctx.next_serial();
         if let Some(flow) = self.host.flow(serial) {
-            flow.work = Some(Work::of(token, visit, unit));
+            flow.work = Some(Work { requested_at: self.ctx.now, ..Work::of(token, visit, unit) });
         }
         token
     }

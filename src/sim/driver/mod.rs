@@ -3,6 +3,7 @@ pub mod consensus;
 mod cutover;
 pub(crate) mod facts;
 pub mod flows;
+pub(crate) mod long_step;
 pub(crate) mod monitor;
 pub(crate) mod pooler;
 pub(crate) mod rest;

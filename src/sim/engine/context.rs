@@ -10,8 +10,10 @@ use super::event::{DaemonEvent, Event, HostEvent};
 use super::queue::Queue;
 use super::rng::{Clock, Fingerprint, Rng};
 use crate::fault::Fault;
+use crate::model::long_steps::{LongSteps, Running, Worker};
 use crate::model::power_loss::Outages;
 use crate::plan::Plan;
+use crate::plan::long_steps::{Kind, LongStep};
 use surus_pure::cluster::Millis;
 use surus_pure::config::{Dynamic, PostgresSettings};
 
@@ -37,6 +39,7 @@ pub struct Context {
     pub verbose: bool,
     /// The hosts that have lost power without closing their connections.
     pub(crate) outages: Outages,
+    pub(crate) long_steps: LongSteps,
     queue: Queue,
     serial: u64,
     events: u64,
@@ -55,6 +58,7 @@ impl Context {
             healed: false,
             verbose: false,
             outages: Outages::default(),
+            long_steps: LongSteps::default(),
             queue: Queue::default(),
             serial: 0,
             events: 0,
@@ -157,6 +161,51 @@ impl Context {
             self.lines.pop_front();
         }
         self.lines.push_back(entry);
+    }
+
+    /// Returns the unfinished long step of a node.
+    pub(crate) fn long_step(&self, node: usize) -> Option<&Running> {
+        self.long_steps.running.iter().find(|step| step.node == node && self.now < step.ends_at)
+    }
+
+    /// Returns true if the node has a long step that makes no progress.
+    pub(crate) fn stands_still(&self, node: usize) -> bool {
+        self.long_step(node).is_some_and(|step| self.now >= step.advances_until)
+    }
+
+    /// Returns the time in ms that the node's long step still needs, if it is one of these kinds.
+    pub(crate) fn remaining_ms(&self, node: usize, kinds: &[Kind]) -> Option<Millis> {
+        let step = self.long_step(node).filter(|step| kinds.contains(&step.kind))?;
+        Some(step.ends_at - self.now)
+    }
+
+    /// Makes a step that begins now a long one, if the schedule has one that is due.
+    pub(crate) fn begin_step(
+        &mut self,
+        node: usize,
+        (kind, worker): (Kind, Worker),
+        requested_at: Millis,
+        source: Option<usize>,
+    ) {
+        let (now, steps) = (self.now, &mut self.long_steps);
+        let applies = |it: Kind| it == kind || (it, kind) == (Kind::Checkpoint, Kind::Shutdown);
+        let due = steps.pending.iter().position(|it| applies(it.step) && it.at_ms <= now);
+        let is_free = steps.running.iter().all(|step| step.node != node);
+        let Some(index) = due.filter(|_| is_free) else { return };
+        let LongStep { ms, progress_ms, .. } = steps.pending.remove(index);
+        let progress_ms = progress_ms.unwrap_or(ms).min(ms);
+        steps.running.push(Running {
+            node,
+            kind,
+            worker,
+            source,
+            requested_at,
+            began_at: now,
+            advances_until: now.saturating_add(progress_ms),
+            ends_at: now.saturating_add(ms),
+        });
+        let name = kind.step().name();
+        self.log(node, &format!("the {name} takes {ms} ms and advances for {progress_ms} ms"));
     }
 }
 

@@ -4,7 +4,8 @@
 //! resumes.
 use super::event::{DaemonEvent, Event, HostEvent};
 use super::world::World;
-use crate::check::safety::{no_needless_harm, watchdog_reset};
+use crate::check::liveness::long_steps;
+use crate::check::safety::{no_needless_harm, patience, watchdog_reset};
 use crate::check::{Violation, per_event, periodic};
 use crate::driver::{consensus, monitor, pooler, slot_maintenance, standby_maintenance, startup};
 use crate::fault::Fault;
@@ -52,11 +53,18 @@ impl World {
             }
             Event::Client => commits::write(self),
             Event::Watchdog { node } => check_watchdog(self, node),
-            Event::Fault(fault) => inject::inject(self, *fault),
+            Event::Fault(fault) => {
+                inject::inject(self, *fault);
+                patience::forget_abandoned(self);
+                long_steps::interrupt(self);
+            }
             Event::RemoteWrites => sites::remote_writes(self),
             Event::HandOver => sites::hand_over(self),
             Event::Heal => inject::heal(self),
-            Event::OperatorChecks => operator::check(self),
+            Event::OperatorChecks => {
+                operator::check(self);
+                patience::forget_abandoned(self);
+            }
         }
         moves_only_wal
     }

@@ -5,6 +5,7 @@ use surus_pure::cluster::state::log_entry::LogEntry;
 
 use crate::driver::consensus;
 use crate::engine::world::World;
+use crate::plan::long_steps::Kind;
 use crate::postgres::wal::lsn_of;
 
 /// Requests a restore on a replica, to a point `records` before the end of the leader's WAL.
@@ -24,7 +25,11 @@ pub fn restore(world: &mut World, replica: usize, records: usize, options: Resto
 pub fn upgrade(world: &mut World, reserve: usize) {
     let Some(leader) = world.leader() else { return };
     let reserve = Some(world.hosts[reserve].name.clone());
-    let job = Job::Upgrade(Upgrade { reserve, timeout_ms: 20_000, ..Upgrade::default() });
+    // For most seeds, the operator allows a long upgrade the time that it needs.
+    let is_long = world.ctx.long_steps.pending.iter().any(|it| it.step == Kind::Upgrade);
+    let is_patient = is_long && !world.ctx.plan.seed.is_multiple_of(4);
+    let timeout_ms = if is_patient { 24 * 3_600_000 } else { 20_000 };
+    let job = Job::Upgrade(Upgrade { reserve, timeout_ms, ..Upgrade::default() });
     request(world, Step::Start { job, member: world.hosts[leader].name.clone() });
 }
 

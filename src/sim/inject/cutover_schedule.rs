@@ -11,9 +11,9 @@ use crate::plan::cutover::{Request, Scheduled};
 
 /// The interval at which a request without a visible effect is repeated, in ms.
 const REPEAT_MS: Millis = 500;
-/// The time after the last fault, in ms, at which the operator drops the remaining requests.
+/// The time after the last fault or long step, in ms, at which the operator drops all requests.
 const PATIENCE_MS: Millis = 30_000;
-/// The time after the last fault, in ms, by which the operation must have ended.
+/// The time after the last fault or long step, in ms, by which the operation must have ended.
 const END_MS_MAX: Millis = 140_000;
 
 /// What the operator does about a request in the current stage.
@@ -43,7 +43,8 @@ impl Operator {
     /// # Errors
     /// Returns a violation if an operation does not end after the faults.
     pub(crate) fn act(&mut self, world: &mut World) -> Result<bool, Violation> {
-        let (now, heal_at) = (world.now(), world.ctx.plan.heal_at);
+        let (now, heal_at) =
+            (world.now(), world.ctx.plan.heal_at.max(world.ctx.long_steps.busy_at));
         if now > heal_at + PATIENCE_MS {
             self.pending.clear();
         }

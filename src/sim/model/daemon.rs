@@ -40,6 +40,8 @@ pub struct Work {
     pub visit: u64,
     /// The released operation in `unit`, if it is one.
     pub operation: Option<Operation>,
+    /// The real time in ms at which the flow asked for the operation.
+    pub(crate) requested_at: Millis,
     /// The number of polls so far.
     pub polls: u32,
     /// The real time in ms until which the operation hangs.

@@ -7,6 +7,7 @@ pub mod disk;
 pub mod guard;
 pub mod host;
 pub mod link;
+pub(crate) mod long_steps;
 pub mod network;
 pub(crate) mod pooler;
 pub(crate) mod power_loss;

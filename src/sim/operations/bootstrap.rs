@@ -1,9 +1,11 @@
 //! The bootstrap operations: initdb or a restore, the script, the roles and the final seal.
 use super::{data_directory, replica};
+use crate::driver::long_step::prolong;
 use crate::engine::context::Context;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::Work;
 use crate::model::host::Host;
+use crate::plan::long_steps::Kind;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::wal::Wal;
 use surus_pure::flow::bootstrap::{INITDB, RETRY_MS};
@@ -30,6 +32,9 @@ pub fn create_cluster(host: &mut Host, work: &Work, method: &str, ctx: &mut Cont
     if work.polls == 1 {
         host.postgres.data = Data::Incomplete;
         return Again(ctx.rng.between(300, 1500));
+    }
+    if restores && let Some(progress) = prolong(host, work, (Kind::Restore, None), ctx) {
+        return progress;
     }
     if ctx.fails() {
         return Progress::failed("initdb failed");

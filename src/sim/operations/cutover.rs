@@ -10,11 +10,14 @@ use surus_pure::operation::{CutoverWork, Operation, Report};
 use surus_pure::postgres::wal::lsn::Lsn;
 
 use super::propose;
+use crate::driver::long_step::prolong;
+use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::cutover::UPGRADED;
 use crate::model::daemon::Progress::{Again, Done};
 use crate::model::daemon::{Progress, Work};
 use crate::model::host::Host;
+use crate::plan::long_steps::Kind;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::wal::{RECORD_BYTES, lsn_of};
 use files::arrange;
@@ -76,13 +79,19 @@ fn bootstrap(
                 (host.postgres.data, host.cutover.restored_by) = (Data::Incomplete, Some(part.id));
                 Again(world.ctx.rng.between(300, 1500))
             }
-            None => match backup(world, part, job).filter(|_| !fails) {
-                Some(cluster) => {
-                    world.hosts[at].postgres.data = Data::Present(Cluster { copy: id, ..cluster });
-                    Done(Report::Done)
+            None => {
+                if let Some(progress) = prolong(host, work, (Kind::Restore, None), &mut world.ctx) {
+                    return Some(progress);
                 }
-                None => Progress::failed("the method found no backup"),
-            },
+                match backup(world, part, job).filter(|_| !fails) {
+                    Some(cluster) => {
+                        world.hosts[at].postgres.data =
+                            Data::Present(Cluster { copy: id, ..cluster });
+                        Done(Report::Done)
+                    }
+                    None => Progress::failed("the method found no backup"),
+                }
+            }
         },
         Operation::StartPostgres { .. } => start_isolated(host),
         Operation::AwaitRecovery | Operation::CheckTarget | Operation::CreateRoles
@@ -166,7 +175,7 @@ pub(super) fn perform(
         }),
         _ if is_running => return Progress::failed("PostgreSQL is running"),
         (CutoverWork::SetAside | CutoverWork::MoveBack, _) => return Done(Report::Done),
-        (CutoverWork::Convert, _) => return convert(host, work, part, fails),
+        (CutoverWork::Convert, _) => return convert(host, work, (part, fails), &mut world.ctx),
         (CutoverWork::Release, _) => {
             host.postgres.cluster_mut().filter(is_expected).map(|cluster| {
                 (cluster.sealed, cluster.standby) = (true, true);
@@ -205,10 +214,18 @@ fn goal_of(step: CutoverWork, part: &Assignment, can_reuse: bool) -> Option<Goal
 }
 
 /// The upgraded cluster keeps the WAL, so that the checks find the commits in it.
-fn convert(host: &mut Host, work: &Work, part: &Assignment, fails: bool) -> Progress {
+fn convert(
+    host: &mut Host,
+    work: &Work,
+    (part, fails): (&Assignment, bool),
+    ctx: &mut Context,
+) -> Progress {
     let Some(old) = host.postgres.cluster().filter(|it| it.clean && !fails) else {
         return Progress::failed("pg_upgrade failed");
     };
     host.cutover.upgraded = Some(Cluster::complete(UPGRADED + part.id, old.wal.clone(), true));
-    if work.polls == 1 { Again(1_500) } else { Done(Report::Done) }
+    if work.polls == 1 {
+        return Again(1_500);
+    }
+    prolong(host, work, (Kind::Upgrade, None), ctx).unwrap_or(Done(Report::Done))
 }

@@ -1,9 +1,11 @@
 //! Simulates `Rewind`.
 use super::rewind::conflicting_history;
+use crate::driver::long_step::prolong;
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::Work;
 use crate::model::remote_site::REMOTE;
+use crate::plan::long_steps::Kind;
 use crate::postgres::replication::{copy_of, responding_source};
 use crate::postgres::slots::Slots;
 use surus_pure::operation::{Report, Source};
@@ -21,6 +23,10 @@ pub fn rewind(world: &mut World, at: usize, work: &Work, source: &Source) -> Pro
     };
     if work.polls == 1 {
         return Again(world.ctx.rng.between(200, 1500));
+    }
+    let step = (Kind::Rewind, Some(from).filter(|from| *from != REMOTE));
+    if let Some(progress) = prolong(&mut world.hosts[at], work, step, &mut world.ctx) {
+        return progress;
     }
     let Some(source) = copy_of(world, from) else {
         return Progress::failed("the source has no data");

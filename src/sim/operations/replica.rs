@@ -1,12 +1,14 @@
 //! The operations that build a replica: `CheckMethod`, `CopyCluster`, `VerifyCopy`, `WatchReplay`
 //! and `ExamineCopy`.
 use crate::driver::facts;
+use crate::driver::long_step::{prolong, record_progress};
 use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::Work;
 use crate::model::host::Host;
 use crate::model::remote_site::REMOTE;
+use crate::plan::long_steps::Kind;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::replication::{copy_of, needs_more_wal, node_of, responding_source};
 use surus_pure::node::catch_up::{Activity, divergence_from, patience_ms};
@@ -63,11 +65,13 @@ pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) 
         return Progress::failed("pg_basebackup failed");
     }
     if work.polls <= COPY_POLLS {
-        if let Some(daemon) = &mut world.hosts[at].daemon {
-            daemon.advanced_at = Some(world.ctx.now);
-        }
+        record_progress(&mut world.hosts[at], &world.ctx);
         let longest = world.ctx.plan.copy_ms_max / u64::from(COPY_POLLS);
         return Again(world.ctx.rng.between(50, longest));
+    }
+    let step = (Kind::BaseBackup, Some(from).filter(|from| *from != REMOTE));
+    if let Some(progress) = prolong(&mut world.hosts[at], work, step, &mut world.ctx) {
+        return progress;
     }
     let Some(cluster) = copy_of(world, from) else {
         return Progress::failed("the source has no data");

@@ -1,5 +1,6 @@
 //! Simulates `StartPostgres`, `StopPostgres`, `Checkpoint`, `WriteBuffers` and `ShipWal`.
 use super::data_directory::adopt_if_ours;
+use crate::driver::long_step::{prolong, record_progress};
 use crate::driver::{facts, standby_maintenance};
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
@@ -7,6 +8,8 @@ use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::{Daemon, Work};
 use crate::model::host::Host;
+use crate::model::long_steps::Worker;
+use crate::plan::long_steps::Kind;
 use crate::postgres::Postgres;
 use crate::postgres::blocking::is_blocked;
 use crate::postgres::logical_slots::install;
@@ -80,8 +83,8 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
     }
 }
 
-/// Measures the recovery that an operation awaits. It makes progress unless it is blocked or lacks
-/// WAL.
+/// Measures the recovery that an operation awaits. It makes progress unless it is blocked, lacks
+/// WAL or is a long step that stands still.
 pub(super) fn measure<'a>(
     host: &mut Host,
     work: &'a mut Work,
@@ -91,7 +94,7 @@ pub(super) fn measure<'a>(
 ) -> &'a StepProgress {
     let now = host.local(ctx);
     let recovery = work.recovery.get_or_insert_with(|| StepProgress::begin(step, now));
-    if !lacks_wal && !is_blocked(host) && host.postgres.is_active() {
+    if !lacks_wal && !is_blocked(host) && host.postgres.is_active() && !ctx.stands_still(host.at) {
         recovery.observe(Measure::of_work(now), now);
         record_progress(host, ctx);
     }
@@ -161,6 +164,7 @@ fn begin(
     };
     work.generation = Some(generation);
     host.guard.notice_server(ctx);
+    ctx.begin_step(host.at, (Kind::Recovery, Worker::Server(generation)), work.requested_at, None);
     let ready = ctx.rng.between(100, ctx.plan.start_ms_max);
     ctx.on_host(host.at, ready, HostEvent::PgReady { generation });
     Again(ready.min(MEASURE_MS_MAX) + 1)
@@ -181,7 +185,8 @@ pub fn stop(host: &mut Host, work: &mut Work, mode: StopMode, ctx: &mut Context)
     };
     let generation = server.generation;
     if work.generation == Some(generation) {
-        let advances = work.shutdown.is_some() && ctx.now >= server.hangs_until;
+        let advances =
+            work.shutdown.is_some() && ctx.now >= server.hangs_until && !ctx.stands_still(host.at);
         if advances {
             record_progress(host, ctx);
         }
@@ -203,14 +208,17 @@ pub fn stop(host: &mut Host, work: &mut Work, mode: StopMode, ctx: &mut Context)
         }
         StopMode::Fast => (ctx.rng.between(30, 1200), true),
     };
+    if clean && server.accepts && !server.stopping {
+        ctx.begin_step(
+            host.at,
+            (Kind::Shutdown, Worker::Server(generation)),
+            work.requested_at,
+            None,
+        );
+    }
     server.stopping = true;
     ctx.on_host(host.at, took, HostEvent::PgStopped { generation, clean });
     Again(took.min(500) + 1)
-}
-
-/// Postpones the timeout of the flow's state.
-fn record_progress(host: &mut Host, ctx: &Context) {
-    host.daemon.iter_mut().for_each(|daemon| daemon.advanced_at = Some(ctx.now));
 }
 
 fn stop_limits(host: &Host) -> StopLimits {
@@ -270,7 +278,8 @@ fn write(host: &mut Host, work: &Work, ctx: &mut Context) -> Progress {
         _ if !host.postgres.runs() => Progress::failed("PostgreSQL is not running"),
         _ if host.disk.stuck => Again(200),
         1 => Again(ctx.rng.between(20, 400)),
-        _ => Done(position(&host.postgres)),
+        _ => prolong(host, work, (Kind::Checkpoint, None), ctx)
+            .unwrap_or_else(|| Done(position(&host.postgres))),
     }
 }
 

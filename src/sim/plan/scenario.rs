@@ -14,7 +14,8 @@
 //! Every key under `cluster` has a default ([`Plan::quiet`]), and `config` is the initial dynamic
 //! configuration. All promises are checked in addition to the expectations, and the cluster
 //! must become healthy after `heal_at`. The optional list `cutovers` has the operator's restores
-//! and major upgrades, such as `{at_ms: 10000, request: restore}`.
+//! and major upgrades, such as `{at_ms: 10000, request: restore}`. The optional list `long_steps`
+//! prolongs steps, such as `{at_ms: 10000, step: shutdown, ms: 600000, progress_ms: 60000}`.
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -22,11 +23,13 @@ use serde_saphyr::Spanned;
 
 use super::Plan;
 use super::cutover::Scheduled;
+use super::long_steps::LongStep;
+use super::schedule::Schedule;
 use crate::check::Violation;
 use crate::engine::world::World;
 use crate::fault::Fault;
 use crate::inject::cutover_schedule::Operator;
-use crate::runner::run::{self, Failure, Summary};
+use crate::runner::run::{self, Failure, Summary, Watch};
 use surus_pure::cluster::Millis;
 use surus_pure::problem::{Problem, problem};
 
@@ -41,6 +44,8 @@ struct File {
     story: Vec<Spanned<Moment>>,
     #[serde(default)]
     cutovers: Vec<Scheduled>,
+    #[serde(default)]
+    long_steps: Vec<LongStep>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -110,13 +115,13 @@ impl Scenario {
     /// # Errors
     /// Returns a one-line error with the line and column.
     pub fn parse(text: &str) -> Result<Scenario, Problem> {
-        match Scenario::parse_with_cutovers(text)? {
+        match Scenario::parse_with_schedule(text)? {
             (scenario, schedule) if schedule.is_empty() => Ok(scenario),
-            _ => Err("a scenario with `cutovers` can be run only by `surus sim --scenario`".into()),
+            _ => Err("only `surus sim --scenario` can run `cutovers` and `long_steps`".into()),
         }
     }
 
-    pub(crate) fn parse_with_cutovers(text: &str) -> Result<(Scenario, Vec<Scheduled>), Problem> {
+    pub(crate) fn parse_with_schedule(text: &str) -> Result<(Scenario, Schedule), Problem> {
         let file: File = serde_saphyr::from_str(text).map_err(|error| first_line(&error))?;
         let (mut plan, mut expects) = (file.cluster, Vec::new());
         if plan.nodes == 0 || plan.nodes > NODES_MAX {
@@ -147,14 +152,15 @@ impl Scenario {
         }
         expects.sort_by_key(|(at, _)| *at);
         plan.read_config();
-        Ok((Scenario { title: file.scenario, source: file.source, plan, expects }, file.cutovers))
+        let schedule = Schedule { cutovers: file.cutovers, long_steps: file.long_steps };
+        Ok((Scenario { title: file.scenario, source: file.source, plan, expects }, schedule))
     }
 
     pub fn text(&self) -> String {
-        self.text_with_cutovers(&[])
+        self.text_with_schedule(&Schedule::default())
     }
 
-    pub(crate) fn text_with_cutovers(&self, schedule: &[Scheduled]) -> String {
+    pub(crate) fn text_with_schedule(&self, schedule: &Schedule) -> String {
         let faults = self.plan.faults.iter().map(|(at_ms, fault)| Moment {
             at_ms: *at_ms,
             fault: Some(*fault),
@@ -170,8 +176,11 @@ impl Scenario {
         let mut file = serde_json::json!({
             "scenario": self.title, "source": self.source, "cluster": self.plan, "story": story,
         });
-        if !schedule.is_empty() {
-            file["cutovers"] = serde_json::json!(schedule);
+        if !schedule.cutovers.is_empty() {
+            file["cutovers"] = serde_json::json!(schedule.cutovers);
+        }
+        if !schedule.long_steps.is_empty() {
+            file["long_steps"] = serde_json::json!(schedule.long_steps);
         }
         serde_saphyr::to_string(&file).unwrap_or_else(|error| error.to_string())
     }
@@ -181,19 +190,19 @@ impl Scenario {
     /// # Errors
     /// Returns the promise or expectation that was violated.
     pub fn run(&self, verbose: bool) -> Result<Summary, Box<Failure>> {
-        self.run_with_cutovers(&[], verbose)
+        self.run_with_schedule(&Schedule::default(), verbose)
     }
 
-    pub(crate) fn run_with_cutovers(
+    pub(crate) fn run_with_schedule(
         &self,
-        schedule: &[Scheduled],
+        schedule: &Schedule,
         verbose: bool,
     ) -> Result<Summary, Box<Failure>> {
-        let mut operator = Operator::new(schedule);
+        let mut operator = Operator::new(&schedule.cutovers);
         let mut expects = self.expects.iter();
         let mut next = expects.next();
         let mut previous_leader = None;
-        run::watched(self.plan.clone(), verbose, &mut |world: &mut World, before: Millis| {
+        let watch: Watch = &mut |world: &mut World, before: Millis| {
             while let Some((at, expect)) = next.filter(|(at, _)| *at < before) {
                 expect.check(world, &mut previous_leader).map_err(|what| Violation {
                     promise: "expectation",
@@ -202,7 +211,8 @@ impl Scenario {
                 next = expects.next();
             }
             Ok(operator.act(world)? && next.is_none())
-        })
+        };
+        run::ended(self.plan.clone(), &schedule.long_steps, verbose, Some(watch))
     }
 }
 
@@ -282,6 +292,17 @@ mod tests {
         let one = Scenario::parse(&text).expect("the scenario parses");
         let two = Scenario::parse(&one.text()).unwrap_or_else(|e| panic!("{e}\n{}", one.text()));
         assert_eq!((one.plan, one.expects), (two.plan, two.expects));
+    }
+
+    #[test]
+    fn long_steps_round_trip() {
+        let step = "{at_ms: 1, step: base_backup, ms: 9000, progress_ms: 5}";
+        let text = format!("{VALID}long_steps:\n  - {step}\n");
+        let (scenario, one) = Scenario::parse_with_schedule(&text).expect("the scenario parses");
+        let saved = scenario.text_with_schedule(&one);
+        let (_, two) = Scenario::parse_with_schedule(&saved).expect("the saved scenario parses");
+        assert_eq!((one.long_steps.len(), &one), (1, &two));
+        assert!(Scenario::parse(&saved).is_err(), "the long step would be lost");
     }
 
     #[test]

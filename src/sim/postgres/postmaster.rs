@@ -5,6 +5,7 @@ use super::replication::{needs_more_wal, send_remaining_wal};
 use crate::check::safety::{durability, unique_timeline};
 use crate::engine::event::HostEvent;
 use crate::engine::world::World;
+use crate::plan::long_steps::Kind;
 
 /// The interval at which a standby that is not consistent yet is checked again, in ms.
 const CONSISTENT_MS: u64 = 200;
@@ -13,6 +14,9 @@ const CONSISTENT_MS: u64 = 200;
 pub fn ready(world: &mut World, at: usize, generation: u64) {
     if !world.hosts[at].postgres.is_generation(generation) {
         return;
+    }
+    if let Some(ms) = world.ctx.remaining_ms(at, &[Kind::Recovery]) {
+        return world.ctx.on_host(at, ms, HostEvent::PgReady { generation });
     }
     if world.hosts[at].postgres.is_suspended() {
         return world.ctx.on_host(at, CONSISTENT_MS, HostEvent::PgReady { generation });
@@ -46,6 +50,9 @@ pub fn ready(world: &mut World, at: usize, generation: u64) {
 /// Completes a promotion: the standby leaves recovery and starts its next timeline.
 pub fn promoted(world: &mut World, at: usize, generation: u64) {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
+    if let Some(ms) = ctx.remaining_ms(at, &[Kind::Recovery, Kind::Promotion]) {
+        return ctx.on_host(at, ms, HostEvent::PgPromoted { generation });
+    }
     if !host.postgres.is_generation(generation) || !blocking::try_archive(host, ctx) {
         return;
     }
@@ -94,6 +101,9 @@ pub fn stopped(world: &mut World, at: usize, generation: u64, clean: bool) {
     }
     let clean = clean && !world.hosts[at].postgres.is_suspended();
     if clean {
+        if let Some(ms) = world.ctx.remaining_ms(at, &[Kind::Shutdown]) {
+            return world.ctx.on_host(at, ms, HostEvent::PgStopped { generation, clean });
+        }
         world.hosts[at].postgres.flush_all();
         send_remaining_wal(world, at);
     }

@@ -5,18 +5,21 @@ use serde_json::{Map, Value};
 
 use super::coverage::{CoveragePoint, CoveredStep};
 use crate::check::Violation;
+use crate::check::liveness::recovery;
 use crate::engine::world::World;
 use crate::inject::cutover_schedule::Operator;
 use crate::plan::Plan;
-use crate::plan::cutover::Scheduled;
+use crate::plan::long_steps::LongStep;
+use crate::plan::schedule::Schedule;
 use surus_pure::cluster::Millis;
 use surus_pure::replay::history::History;
 
-/// The maximum time from the end of the faults until the cluster is healthy, in simulated ms.
+/// The maximum time from the end of the faults and long steps until the cluster is healthy, in
+/// simulated ms.
 ///
 /// Stopping PostgreSQL may take 70 s, and a replica build backs off for up to a minute after
 /// failures.
-pub const RECOVERY_MS_MAX: Millis = 150_000;
+pub const RECOVERY_MS_MAX: Millis = recovery::RECOVERY_MS_MAX;
 /// The time in ms for which the cluster must stay healthy to be considered recovered.
 const HEALTHY_MS: Millis = 1500;
 /// One in this many runs continues after the cluster is healthy.
@@ -86,7 +89,7 @@ pub type Watch<'a> = &'a mut dyn FnMut(&mut World, Millis) -> Result<bool, Viola
 /// # Errors
 /// Returns the broken promise together with the last events.
 pub fn run(plan: Plan, verbose: bool) -> Result<Summary, Box<Failure>> {
-    ended(plan, verbose, None)
+    ended(plan, &[], verbose, None)
 }
 
 /// Runs a plan to completion, and continues for as long as `watch` is waiting for something.
@@ -94,30 +97,36 @@ pub fn run(plan: Plan, verbose: bool) -> Result<Summary, Box<Failure>> {
 /// # Errors
 /// Returns the broken promise or the error from `watch`, together with the last events.
 pub fn watched(plan: Plan, verbose: bool, watch: Watch) -> Result<Summary, Box<Failure>> {
-    ended(plan, verbose, Some(watch))
+    ended(plan, &[], verbose, Some(watch))
 }
 
-/// Like [`run`], while an operator follows the `schedule` of cutovers.
+/// Like [`run`], with the cutovers and long steps of a `schedule`.
 ///
 /// # Errors
 /// Returns the broken promise together with the last events.
-pub fn with_cutovers(
+pub fn with_schedule(
     plan: Plan,
-    schedule: &[Scheduled],
+    schedule: &Schedule,
     verbose: bool,
 ) -> Result<Summary, Box<Failure>> {
-    let mut operator = Operator::new(schedule);
-    watched(plan, verbose, &mut |world, _| operator.act(world))
+    let mut operator = Operator::new(&schedule.cutovers);
+    ended(
+        plan,
+        &schedule.long_steps,
+        verbose,
+        Some(&mut |world: &mut World, _| operator.act(world)),
+    )
 }
 
 /// Runs a plan until it ends or breaks a promise, and returns a history file for `surus replay`.
 pub fn history(plan: Plan) -> Value {
-    history_with_cutovers(plan, &[])
+    history_with_schedule(plan, &Schedule::default())
 }
 
-pub(crate) fn history_with_cutovers(plan: Plan, schedule: &[Scheduled]) -> Value {
-    let mut operator = Operator::new(schedule);
+pub(crate) fn history_with_schedule(plan: Plan, schedule: &Schedule) -> Value {
+    let mut operator = Operator::new(&schedule.cutovers);
     let mut world = World::new(plan.clone());
+    world.ctx.long_steps.pending.clone_from(&schedule.long_steps);
     world.keep_history();
     let ended =
         run_to_completion(&mut world, Some(&mut |world: &mut World, _| operator.act(world)));
@@ -129,9 +138,15 @@ pub(crate) fn history_with_cutovers(plan: Plan, schedule: &[Scheduled]) -> Value
     History::file(about, &world.history)
 }
 
-fn ended(plan: Plan, verbose: bool, watch: Option<Watch>) -> Result<Summary, Box<Failure>> {
+pub(crate) fn ended(
+    plan: Plan,
+    long_steps: &[LongStep],
+    verbose: bool,
+    watch: Option<Watch>,
+) -> Result<Summary, Box<Failure>> {
     let mut world = World::new(plan);
     world.ctx.verbose = verbose;
+    world.ctx.long_steps.pending = long_steps.to_vec();
     let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         run_to_completion(&mut world, watch)
     }));
@@ -186,16 +201,17 @@ fn run_to_completion(world: &mut World, mut watch: Option<Watch>) -> Result<Mill
         step(world)?;
     }
     let healed_at = world.ctx.now;
+    let calm_since = |world: &World| healed_at.max(world.ctx.long_steps.busy_at);
     let mut healthy_since = None;
-    while world.ctx.now < healed_at + RECOVERY_MS_MAX {
+    while world.ctx.now < calm_since(world) + RECOVERY_MS_MAX {
         let watch_is_done = step(world)?;
-        if !world.is_healthy() {
+        if !world.is_healthy() || !world.ctx.long_steps.running.is_empty() {
             healthy_since = None;
         } else if world.ctx.now >= *healthy_since.get_or_insert(world.ctx.now) + HEALTHY_MS
             && watch_is_done
             && !is_rolling(world)
         {
-            let recovered_in_ms = world.ctx.now - HEALTHY_MS - healed_at;
+            let recovered_in_ms = (world.ctx.now - HEALTHY_MS).saturating_sub(calm_since(world));
             let is_extended = world.ctx.plan.seed.is_multiple_of(EXTENDED_RUN_ONE_IN);
             let until = world.ctx.now + if is_extended { EXTENDED_RUN_MS } else { 0 };
             while world.ctx.now < until {

@@ -4,6 +4,7 @@ pub mod flow_termination;
 pub mod idle_log;
 pub mod lease_grant;
 pub mod lease_stability;
+pub(crate) mod long_steps;
 pub mod no_spurious_stop;
 pub(crate) mod poolers;
 pub mod quiescence;

@@ -8,6 +8,8 @@ use surus_pure::cluster::Millis;
 use surus_pure::flow::node::{Node as NodeFlow, State};
 use surus_pure::machine::Flow;
 
+/// The longest time in ms that an undisturbed cluster may need to become healthy.
+pub(crate) const RECOVERY_MS_MAX: Millis = 150_000;
 /// The longest time without a message, in ms, for which a standby still counts as streaming.
 const STREAMS_MS: Millis = 2000;
 

@@ -8,6 +8,7 @@ pub mod leader_completeness;
 pub mod logical_continuity;
 pub(crate) mod loss_bounds;
 pub(crate) mod no_needless_harm;
+pub(crate) mod patience;
 pub mod pause;
 pub(crate) mod rollout;
 pub(crate) mod rollout_stops;

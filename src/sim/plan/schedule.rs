@@ -1,0 +1,24 @@
+//! The parts of a run that accompany a [`Plan`], because that released type cannot get a field.
+use super::Plan;
+use super::cutover::{self, Scheduled};
+use super::long_steps::{self, LongStep};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Schedule {
+    pub cutovers: Vec<Scheduled>,
+    pub long_steps: Vec<LongStep>,
+}
+
+impl Schedule {
+    /// Generates the schedule of a plan for the fault `kinds` that `--faults` lists.
+    pub fn generate(plan: &Plan, kinds: &[String]) -> Schedule {
+        Schedule {
+            cutovers: cutover::generate(plan, kinds),
+            long_steps: long_steps::generate(plan, kinds),
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.cutovers.is_empty() && self.long_steps.is_empty()
+    }
+}
