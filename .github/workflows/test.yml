@@ -51,6 +51,7 @@ jobs:
           - exhaustive-crash
           - differential
           - busy
+          - large
           - upgrade-0.2.0
           - upgrade-0.4.0
           - upgrade-0.5.0

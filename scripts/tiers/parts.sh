@@ -2,7 +2,7 @@
 # shellcheck shell=bash disable=SC2154 # scripts/test sets `target` and `filter`.
 
 readonly PARTS=(
-    lint core pg13 pg14 pg15 pg16 pg17 pg18 exhaustive-sim exhaustive-disk exhaustive-crash differential busy
+    lint core pg13 pg14 pg15 pg16 pg17 pg18 exhaustive-sim exhaustive-disk exhaustive-crash differential busy large
     upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 upgrade-0.6.0 patroni package backup kubernetes soak mutations builds
 )
 declare -rA RELEASES=([0.2.0]=f9640382 [0.4.0]=1d673039 [0.5.0]=3e23f449 [0.6.0]=85f1b9a7)
@@ -36,7 +36,7 @@ run_part() {
             SURUS_ALL=1 SURUS_SEED=${SURUS_SEED:-$((10#${SURUS_ROUND:-0}))} \
                 SURUS_SEEDS=$((PROPTEST_RNG_SEED * 300))..$((PROPTEST_RNG_SEED * 300 + 300)) check nextest "$1"
             ;;
-        differential | busy)
+        differential | busy | large)
             scripts/install-postgresql iproute2
             check nextest "$1" --run-ignored only
             ;;
