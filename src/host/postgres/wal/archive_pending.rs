@@ -440,9 +440,13 @@ impl Wal<'_> {
             let (from, to) = (self.wal_dir().join(name), self.unarchived_dir().join(name));
             if files.exists(&from)? {
                 self.rename_conflicting(&from, &to)?;
-                // A rename also fails between two mounts of one file system.
-                if !how.moves(name) || files.at(&from, || fs::rename(&from, &to)).is_err() {
-                    to_copy.push(name.clone());
+                match how.moves(name).then(|| files.at(&from, || fs::rename(&from, &to))) {
+                    Some(Ok(())) => {}
+                    // Two mounts of one file system also count as different devices.
+                    Some(Err(error)) if error.kind() != io::ErrorKind::CrossesDevices => {
+                        return Err(problem!("could not move {name}: {error}"));
+                    }
+                    Some(Err(_)) | None => to_copy.push(name.clone()),
                 }
             }
         }
