@@ -503,9 +503,17 @@ impl Cluster {
             .env_remove("COLUMNS")
             .output()
             .expect("the command runs");
-        let text = [output.stdout, output.stderr].concat();
-        (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&text).into_owned())
+        let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
+        // Whether a step lasts long enough to be printed depends on the machine.
+        let errors = String::from_utf8_lossy(&output.stderr);
+        text.extend(errors.split_inclusive('\n').filter(|line| !is_progress(line)));
+        (output.status.code().unwrap_or(-1), text)
     }
+}
+
+/// Returns true for a line such as `n3: recovery running for 3 s`.
+fn is_progress(line: &str) -> bool {
+    line.starts_with('n') && line.contains(" running for ")
 }
 
 impl Drop for Cluster {

@@ -144,7 +144,13 @@ async fn large_log_of_running_server_is_rotated() {
     assert_eq!(older.metadata().expect("kept").len(), 16 << 20, "the tail of the log is kept");
     let session = session(&server).await;
     session.run("SELECT 'after it'::int").await.expect_err("an error is logged");
-    let text = std::fs::read_to_string(&log).expect("the log is text without a sparse hole");
+    // The message reaches the file through a pipe.
+    let started = std::time::Instant::now();
+    let read = || std::fs::read_to_string(&log).expect("the log is text without a sparse hole");
+    while !read().contains("after it") && started.elapsed() < LONG {
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+    let text = read();
     assert!(text.len() < 10_000 && text.contains("after it"), "{} bytes", text.len());
 }
 
