@@ -7,7 +7,6 @@ pub mod cutover_part;
 pub mod cutover_role;
 pub mod held_replay;
 pub mod lease_in_pause;
-pub mod movable_wal;
 pub mod outdated_state;
 pub mod paused_replay;
 pub mod promotion_restarts;

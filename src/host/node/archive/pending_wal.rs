@@ -11,7 +11,7 @@ use crate::postgres::wal::archive_history::Archiving;
 use crate::postgres::wal::archive_pending::{ArchiveOutcome, Originals, Preservation};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::node::movable_wal::shared_until;
+use surus_pure::cluster::failover::movable_wal::shared_until;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::settings::parameter_text;
 use surus_pure::postgres::state::Role;

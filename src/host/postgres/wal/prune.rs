@@ -13,7 +13,7 @@ use rustix::fs::statvfs;
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
 use crate::postgres::{Connection, Server};
-use surus_pure::node::movable_wal::first_needed;
+use surus_pure::cluster::failover::movable_wal::first_needed;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::format::slot_state;
 use surus_pure::postgres::wal;
