@@ -265,7 +265,12 @@ impl FlowDriver<'_> {
                         pause::operation_begins(self.checks, self.host, operation);
                         let now = self.ctx.now;
                         no_spurious_stop::operation_begins(self.checks, self.host, operation, now);
-                        no_needless_harm::operation_begins(self.checks, self.host, operation);
+                        no_needless_harm::operation_begins(
+                            self.checks,
+                            self.host,
+                            operation,
+                            self.ctx,
+                        );
                     }
                     let token = self.record_work(serial, visit, Some(work));
                     let (checks, host) = (&mut *self.checks, &*self.host);

@@ -1,11 +1,12 @@
 //! Checks P8: Surus ends no session of a serving primary because of a stall, as long as the lease
 //! has not ended. Scenario files check that the lease itself survives.
 use crate::check::Checks;
+use crate::engine::context::Context;
 use crate::model::host::Host;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::flow::node::State;
 use surus_pure::operation::Operation;
-use surus_pure::suspension::{Order, StopReason};
+use surus_pure::suspension::{Action, Order, StopReason};
 
 /// Returns true if the host runs a primary under the lease that is current in the Raft log.
 fn is_rightful_primary(checks: &Checks, host: &Host) -> bool {
@@ -30,10 +31,17 @@ pub(crate) fn guard_stops(checks: &mut Checks, host: &Host, reason: StopReason) 
 }
 
 /// Checks an operation that begins. A demotion must not stop a server that the guard suspends.
-pub(crate) fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation) {
+pub(crate) fn operation_begins(
+    checks: &mut Checks,
+    host: &Host,
+    operation: &Operation,
+    ctx: &Context,
+) {
     let demotes = matches!(operation, Operation::StopPostgres { .. })
         && host.state() == Some(State::Demoting);
-    let is_stopped_anyway = host.guard.process.as_ref().is_none_or(|guard| guard.fires);
+    // The daemon can notice the end of `primary_suspend_timeout` before the guard's next poll.
+    let is_stopped_anyway =
+        matches!(host.guard_action(ctx), None | Some(Action::Stop(StopReason::Limit)));
     let is_suspended = host.postgres.is_suspended() && !is_stopped_anyway;
     let is_kept = is_suspended && matches!(host.guard.order, Order::Suspend { .. });
     if demotes && is_kept && is_rightful_primary(checks, host) {
