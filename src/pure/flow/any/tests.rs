@@ -60,7 +60,7 @@ fn delays_have_expected_durations() {
         delays(&read::<ClusterInit>(initial_knowledge(creation, Local::default()))),
     ];
     let expected = [
-        "compare 30 detach 10 inspect 60 leader 10 look_again 30 propose 10 retry 2 stand_by 10 \
+        "compare 30 detach 10 inspect 60 look_again 30 propose 10 retry 2 stand_by 10 \
          start 300 stop 120 vote 10",
         "create 31536000 recovery 31536000 script 31536000 start 600",
         "guard 10 hold 1 ship 60 stop 60",
