@@ -130,9 +130,12 @@ impl Node {
         matches!(self.inspection.data, DataDirectory::Present { was_primary: false, .. })
     }
 
-    fn allows_added(&self, guard: AddedGuard, _: &Input<Self>) -> bool {
+    fn allows_added(&self, guard: AddedGuard, input: &Input<Self>) -> bool {
         match guard {
             AddedGuard::IsStandby => self.is_standby(),
+            AddedGuard::SourceIsOutdated => {
+                situation(input).is_some_and(|it| guards::source_is_outdated(self, it))
+            }
         }
     }
 

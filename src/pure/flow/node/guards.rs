@@ -3,6 +3,16 @@ use super::{Guard, Node};
 use crate::node::assess::{Assessment, assess, may_be_rebuilt};
 use crate::node::situation::{LeaseStatus, Situation, TIMELINE_IS_CHANGING};
 
+/// Returns true if a rejoin must begin again with the desired upstream. A rejoin from the leader
+/// continues when a cascade's source becomes available, because ending pg_rewind ruins the data (P9).
+pub(super) fn source_is_outdated(node: &Node, s: &Situation) -> bool {
+    let current = node.upstream.as_ref().map(|source| &source.member);
+    let is_leader =
+        matches!(&s.lease, LeaseStatus::Theirs { leader } if leader.as_ref() == current);
+    let prefers_another = s.upstream.as_ref().map(|source| &source.member) != current;
+    evaluate_guard(node, Guard::LeaderChanged, s) && !(is_leader && prefers_another)
+}
+
 /// Returns true if `guard` holds in the situation `s`.
 pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
     if let Some(assessment) = assessed_by(guard) {
