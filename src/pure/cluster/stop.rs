@@ -62,6 +62,13 @@ pub fn writes_buffers_first(own: &Facts) -> bool {
     is_planned && own.state == PgState::Running && !own.hangs()
 }
 
+/// Returns true if commits wait for a missing standby. A leader does not replace that standby while
+/// it prepares a stop, so its checkpoint would prolong the outage.
+pub fn commits_wait(own: Option<&Facts>) -> bool {
+    let sql = own.and_then(|own| own.sql.as_ref());
+    sql.is_some_and(|sql| !sql.in_recovery && waits_for_absent_standbys(sql))
+}
+
 /// Why a switchover no longer waits for its checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interruption {
@@ -81,8 +88,7 @@ impl Interruption {
         if request.is_some() && request != cluster.failover.as_ref() {
             return Some(Interruption::Withdrawn);
         }
-        let sql = own.and_then(|own| own.sql.as_ref());
-        sql.is_some_and(waits_for_absent_standbys).then_some(Interruption::CommitsWait)
+        commits_wait(own).then_some(Interruption::CommitsWait)
     }
 }
 

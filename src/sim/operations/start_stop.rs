@@ -17,7 +17,7 @@ use crate::postgres::recovery::Blocker;
 use crate::postgres::replication::{needs_more_wal, node_of};
 use crate::postgres::wal::Wal;
 use surus_pure::cluster::progress::{Measure, Progress as StepProgress, Step};
-use surus_pure::cluster::stop::{Interruption, StopLimits, writes_buffers_first};
+use surus_pure::cluster::stop::{Interruption, StopLimits, commits_wait, writes_buffers_first};
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::Dynamic;
 use surus_pure::flow::node::State;
@@ -261,6 +261,10 @@ pub fn checkpoint(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Progre
 pub(super) fn write_buffers(world: &mut World, at: usize, work: &Work) -> Progress {
     let host = &mut world.hosts[at];
     if work.polls == 1 && !writes_buffers_first(&facts::of(host, None, &world.remote, &world.ctx)) {
+        return Done(Report::Done);
+    }
+    let (daemon, now) = (host.daemon.as_ref(), host.local(&world.ctx));
+    if commits_wait(daemon.and_then(|it| it.core.reports(now).get(host.raft_id))) {
         return Done(Report::Done);
     }
     match write(host, work, &mut world.ctx) {

@@ -11,7 +11,7 @@ use crate::postgres::Server;
 use crate::postgres::process::checkpointer::{is_checkpointer, sample};
 use crate::progress::RunningStep;
 use surus_pure::cluster::progress::{Measure, Step};
-use surus_pure::cluster::stop::{Interruption, writes_buffers_first};
+use surus_pure::cluster::stop::{Interruption, commits_wait, writes_buffers_first};
 use surus_pure::flow::node::State;
 use surus_pure::operation::Report;
 use surus_pure::postgres::checkpoints::is_worth_another;
@@ -63,9 +63,21 @@ pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
 
 /// Executes [`WorkUnit::WriteBuffers`](surus_pure::operation::WorkUnit::WriteBuffers).
 pub(crate) async fn write_buffers(context: &NodeContext) -> Result<Report, Problem> {
-    if writes_buffers_first(&context.facts(0))
-        && let Err(problem) = write(context, &context.server()?).await
-    {
+    if !writes_buffers_first(&context.facts(0)) {
+        return Ok(Report::Done);
+    }
+    let server = context.server()?;
+    let blocks_commits = async {
+        while !commits_wait(context.reports(&context.view()).get(context.id)) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Problem::new("commits wait for a missing standby")
+    };
+    let written = tokio::select! {
+        written = write(context, &server) => written,
+        problem = blocks_commits => Err(problem),
+    };
+    if let Err(problem) = written {
         tracing::info!("stopping PostgreSQL without a preceding checkpoint: {problem}");
     }
     Ok(Report::Done)
