@@ -19,6 +19,7 @@ use crate::postgres::Server;
 use crate::postgres::client::session::Session;
 use crate::postgres::recovery::progress::Recovery;
 use crate::postgres::replication::shared_monitor::session_after_poll;
+use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::failover::promotion_progress::{PromotionTimeouts, has_led_before};
 use surus_pure::cluster::progress::Step;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
@@ -109,12 +110,15 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     callbacks::started(context, Role::Primary);
     let context = context.clone();
     actix::spawn(async move {
-        // Other members rewind against this node, so the control file needs the new timeline soon.
-        if let Err(problem) = server.checkpoint().await {
-            tracing::warn!(%problem, "the checkpoint after the promotion failed");
-        }
         if let Some(files) = files {
             monitor::pending_restart(&context, &server, &files).await;
+        }
+        sync::await_first_standby(&context).await;
+        // Other members rewind against this node, so the control file needs the new timeline soon.
+        if let Err(problem) = server.checkpoint().await
+            && context.seen.borrow().phase() == Phase::Leading
+        {
+            tracing::warn!(%problem, "the checkpoint after the promotion failed");
         }
     });
     Ok(Report::Promoted { timeline, way: history })

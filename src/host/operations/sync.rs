@@ -14,6 +14,7 @@ use surus_pure::cluster::sync::{
     LEAVE_MS, STRICT_PLACEHOLDER, commits_wait_for, must_leave_before_stop, names_before_promotion,
     waits_for_absent_standbys, waits_for_nobody,
 };
+use surus_pure::config::SynchronousMode;
 use surus_pure::operation::Report;
 use surus_pure::problem::Problem;
 
@@ -65,6 +66,21 @@ pub(super) async fn apply_before_promotion(
     server.await_setting(SETTING, wanted, APPLY_TIMEOUT).await?;
     // Commits wait only after the checkpointer has read the setting, which precedes a restartpoint.
     server.checkpoint().await
+}
+
+/// Waits briefly until a new primary in a synchronous mode names a standby. An immediate checkpoint
+/// must not begin earlier, because the checkpointer reads no setting until it has finished.
+pub(super) async fn await_first_standby(context: &NodeContext) {
+    let names_nobody = || {
+        let seen = context.seen.borrow();
+        seen.server.sql.as_ref().is_some_and(|sql| waits_for_nobody(&sql.synchronous_standby_names))
+    };
+    let named = async {
+        while context.dynamic().synchronous_mode != SynchronousMode::Off && names_nobody() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(APPLY_TIMEOUT, named).await.ok();
 }
 
 /// Lets the leader replace this standby in the synchronous set before a shutdown of the daemon or a
