@@ -118,10 +118,6 @@ impl Large {
         self.settle();
         let observed = observer.finish();
         eprintln!("{name} took {:.0?}: {observed:#?}", started.elapsed());
-        for node in &observed {
-            let distinct: BTreeSet<_> = node.long_steps.iter().collect();
-            assert_eq!(distinct.len(), node.long_steps.len(), "{name}: a step was begun again");
-        }
         let rows =
             self.run(&format!("SELECT count(*) FROM logged WHERE updates = {}", self.updates));
         assert_eq!(rows, Some(PAGES.to_string()), "{name}: a commit was lost");
@@ -134,25 +130,35 @@ impl Large {
     }
 }
 
-/// Checks that some member showed `step`, and the total number of unclean starts.
-#[track_caller]
-fn check(observed: &[Observed], step: &str, unclean_starts_max: usize) {
-    assert!(observed.iter().flat_map(|it| &it.long_steps).any(|it| it == step), "no long {step}");
-    let is_too_often = observed.iter().any(|it| it.unclean_starts > 1);
+/// Returns what is wrong with an event in which some member must have shown `step`.
+fn faults(observed: &[Observed], step: &str, unclean_starts_max: usize) -> Vec<String> {
+    let mut faults = Vec::new();
+    if !observed.iter().flat_map(|it| &it.long_steps).any(|it| it == step) {
+        faults.push(format!("no member showed a long {step}"));
+    }
     let total: usize = observed.iter().map(|it| it.unclean_starts).sum();
-    assert!(!is_too_often && total <= unclean_starts_max, "Surus has caused a crash recovery");
+    if total > unclean_starts_max || observed.iter().any(|it| it.unclean_starts > 1) {
+        faults.push(format!("Surus caused a crash recovery in an event with a long {step}"));
+    }
+    for Observed { long_steps, .. } in observed {
+        if BTreeSet::from_iter(long_steps).len() < long_steps.len() {
+            faults.push(format!("a step was begun again: {long_steps:?}"));
+        }
+    }
+    faults
 }
 
-#[track_caller]
-fn check_planned(observed: &[Observed], step: &str, unclean_starts_max: usize) {
-    check(observed, step, unclean_starts_max);
-    assert!(observed.iter().all(|it| it.warnings.is_empty()), "planned work logged a warning");
+/// Like [`faults`], for planned work.
+fn planned_faults(observed: &[Observed], step: &str, unclean_starts_max: usize) -> Vec<String> {
+    let warnings = observed.iter().flat_map(|it| it.warnings.clone());
+    faults(observed, step, unclean_starts_max).into_iter().chain(warnings).collect()
 }
 
 #[test]
 #[ignore = "run by scripts/test part large"]
 fn large_server_completes_every_long_step() {
     let Some(mut large) = Large::start() else { return };
+    let mut found = Vec::new();
 
     // Only a shutdown checkpoint writes the pages of an unlogged table.
     large.create_table("UNLOGGED TABLE unlogged");
@@ -161,15 +167,15 @@ fn large_server_completes_every_long_step() {
         large.cluster.wait_writable(EVENT_S);
         large.cluster.start(primary);
     });
-    check_planned(&observed, "shutdown", 0);
+    found.extend(planned_faults(&observed, "shutdown", 0));
 
     let observed = large.event("a rolling restart", 20, |large, _| {
         large.ctl(&["restart", "e2e", "--rolling"]);
     });
-    check_planned(&observed, "checkpoint", 0);
+    found.extend(planned_faults(&observed, "checkpoint", 0));
 
     let observed = large.event("a switchover", 130, |large, _| large.ctl(&["switchover", "e2e"]));
-    check_planned(&observed, "checkpoint", 0);
+    found.extend(planned_faults(&observed, "checkpoint", 0));
 
     // A rewound or copied data directory has never been shut down.
     let observed = large.event("a failover", 20, |large, primary| {
@@ -177,17 +183,18 @@ fn large_server_completes_every_long_step() {
         large.run("UPDATE logged SET updates = updates");
         large.cluster.start(primary);
     });
-    check(&observed, "rewind", 1);
+    found.extend(faults(&observed, "rewind", 1));
 
     let observed = large.event("a power failure", 50, |large, _| {
         large.cluster.nodes.iter_mut().for_each(|node| node.kill());
         large.cluster.numbers().into_iter().for_each(|k| large.cluster.start(k));
     });
-    check(&observed, "recovery", 3);
+    found.extend(faults(&observed, "recovery", 3));
 
     let observed = large.event("a replica build", 10, |large, primary| {
         let replica = large.cluster.nodes[large.cluster.others(primary)[0]].name.clone();
         large.ctl(&["reinit", "e2e", &replica, "--wait"]);
     });
-    check_planned(&observed, "base_backup", 1);
+    found.extend(planned_faults(&observed, "base_backup", 1));
+    assert_eq!(found, [""; 0]);
 }

@@ -40,8 +40,10 @@ static ssize_t delayed(ssize_t transferred) {
     return transferred;
 }
 
+/* A server uses this call to copy a WAL segment, whose size does not depend on the database. */
 ssize_t write(int file, const void *buffer, size_t size) {
-    return delayed(syscall(SYS_write, file, buffer, size));
+    ssize_t written = syscall(SYS_write, file, buffer, size);
+    return strstr(title, "pg_rewind") ? delayed(written) : written;
 }
 
 ssize_t pread(int file, void *buffer, size_t size, off_t offset) {
