@@ -84,7 +84,8 @@ impl Large {
         self.sessions.follow(primary);
         let count = "SELECT count(*) FROM pg_replication_slots WHERE slot_type = 'logical'";
         wait_until("the slots and the sessions", EVENT_S, || {
-            // The copy of a slot becomes ready when its consumer has advanced.
+            // The copy of a slot becomes ready when its consumer has passed a newer checkpoint.
+            self.run("SELECT txid_current(); CHECKPOINT");
             self.run(
                 "SELECT pg_replication_slot_advance(slot_name, pg_current_wal_flush_lsn()) \
                  FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT active",
