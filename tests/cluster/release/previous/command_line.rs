@@ -103,9 +103,14 @@ fn commands_without_a_cluster_keep_their_exit_codes() {
     }
 }
 
-/// Before 0.6.0, this scenario expects a promotion at a fixed time. A suspended former primary
-/// restarts only when it learns that its lease has ended, so the promotion comes later.
-const RETIMED: &str = "leader_leads_again_and_is_cut_off_at_once.yaml";
+/// The scenarios whose expectations a later version does not meet, with that version.
+const RETIMED: [(&str, &str); 2] = [
+    // A suspended former primary restarts only when it learns that its lease has ended, so the
+    // promotion comes later.
+    ("leader_leads_again_and_is_cut_off_at_once.yaml", "0.6.0"),
+    // The stall exceeds the default `primary_suspend_timeout` of 30 s.
+    ("stall_of_all_links.yaml", "0.7.0"),
+];
 
 #[test]
 fn charts_and_scenarios_are_still_accepted() {
@@ -118,9 +123,9 @@ fn charts_and_scenarios_are_still_accepted() {
         for file in files {
             let check = |program: &Path| run(program, dir.path(), &[command[0], command[1], &file]);
             let now = check(&Node::program());
-            let is_retimed = release.version.as_str() < "0.6.0"
-                && file.ends_with(RETIMED)
-                && now.stdout.contains("expectation is broken");
+            let applies = |(name, since)| file.ends_with(name) && release.version.as_str() < since;
+            let is_retimed =
+                RETIMED.into_iter().any(applies) && now.stdout.contains("expectation is broken");
             if now.code != Some(0) && !is_retimed && check(&release.program).code == Some(0) {
                 breaks.push((file, now));
             }
