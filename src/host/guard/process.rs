@@ -254,8 +254,8 @@ impl Guard {
     /// Signals the tracked server before the first scan, whose duration depends on the other
     /// processes of the host. Returns false if there is no such server.
     ///
-    /// All backends are stopped first, because an exiting process competes with the guard for the
-    /// CPU much longer than a stopping one. A process handles the second signal before it continues.
+    /// All backends get SIGSTOP before SIGQUIT, because exiting backends would take CPU time from
+    /// the guard. After SIGCONT, each backend handles SIGQUIT before it runs other code.
     fn end_commits(&mut self) -> bool {
         let Some(pid) = self.postmaster.as_pid().filter(|_| !self.postmaster.is_gone()) else {
             return false;

@@ -94,8 +94,8 @@ impl Scan {
     /// Calls `each` for every child of the postmaster, and returns false if some may be missing. The
     /// cost does not depend on the other processes of the host.
     ///
-    /// A postmaster that can run changes the list meanwhile. One that is stopped neither creates nor
-    /// reaps a child, so the list is then exact and no PID is reused.
+    /// The list is exact only while the postmaster is stopped. A stopped postmaster cannot fork or
+    /// reap a child, so no listed PID is reused.
     pub fn visit_children(&self, postmaster: Pid, mut each: impl FnMut(Pid)) -> bool {
         let (mut name, pid) = ([0; 48], postmaster.as_raw_nonzero());
         let name = write!(&mut name[..], "{pid}/task/{pid}/children\0").ok().map(|()| &name);

@@ -55,8 +55,8 @@ impl StopLimits {
     }
 }
 
-/// Returns true if the member should write its dirty buffers before it stops PostgreSQL. The stop
-/// of a server that serves no clients is urgent. A cutover has its own checkpoint.
+/// Returns true if the member should write its dirty buffers before it stops PostgreSQL. The
+/// checkpoint is skipped if the server is out of service. A cutover runs a separate checkpoint.
 pub fn writes_buffers_first(own: &Facts) -> bool {
     let is_planned = own.leaving || own.phase == Phase::Restarting;
     is_planned && own.state == PgState::Running && !own.hangs()

@@ -179,7 +179,7 @@ impl Context {
         Some(step.ends_at - self.now)
     }
 
-    /// Makes a step that begins now a long one, if the schedule has one that is due.
+    /// Begins a long step if the schedule has a due entry for this kind of step.
     pub(crate) fn begin_step(
         &mut self,
         node: usize,

@@ -65,8 +65,8 @@ impl Freezer {
     /// Suspends the prepared server. Returns true if none of its processes can run any more.
     /// Otherwise call this again, or kill the server.
     ///
-    /// The guard competes for the CPU with the backends that still run, so it reads no file for
-    /// them. Attaching costs as little as sending a signal.
+    /// The guard competes with the running backends for the CPU, so it does not inspect them before
+    /// it attaches. Attaching takes about as long as sending a signal.
     pub(super) fn suspend(&mut self, scan: &Scan, postmaster: Pid) -> bool {
         let cgroup = self.cgroup.as_ref().filter(|_| self.method == Method::Cgroup);
         let tracer = &mut self.tracer;

@@ -170,7 +170,7 @@ async fn first_needed(context: &NodeContext, server: &Server) -> Option<String> 
     })
 }
 
-/// Names any number of files in a short text.
+/// Returns a short description of a list of files, for a log message.
 fn describe(names: &[String]) -> String {
     match names {
         [first, _, .., last] => format!("{} files from {first} to {last}", names.len()),

@@ -37,7 +37,7 @@ fn current() -> Option<Rc<Recovery>> {
     CURRENT.with_borrow(Weak::upgrade)
 }
 
-/// Measures a recovery that no start operation awaits, and reports any that stands still.
+/// Measures a recovery while no start operation is running, and warns if a recovery has stalled.
 #[derive(Default)]
 pub(crate) struct RecoveryWatch {
     recovery: Option<Rc<Recovery>>,

@@ -110,7 +110,7 @@ struct Policy<'a> {
     limits: StopLimits,
     occasion: Occasion,
     is_primary: bool,
-    /// Whether the server accepted connections. One that is starting has no clean state to keep.
+    /// Whether the server accepted connections. If not, only an escalation is reported.
     was_running: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Reports the progress of work that only the disk of the data directory can show.
+//! Measures the progress of a step by the activity of the data directory's disk.
 use crate::os::activity;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;

@@ -99,7 +99,7 @@ impl Server {
             is_copying.store(copied.is_some_and(|(done, total)| done < total), Ordering::Relaxed);
             copied.inspect(|(done, total)| step.observe(Measure::of_share(*done, *total))).is_none()
         };
-        // Nothing here shows that the source lists its files, so only the flow limits that phase.
+        // Listing the source's files shows no progress, so only the flow's timeout limits it.
         let standstill = || match is_copying.load(Ordering::Relaxed) {
             true => TRANSFER_STANDSTILL,
             false => Duration::MAX,

@@ -482,7 +482,7 @@ impl Wal<'_> {
         })
     }
 
-    /// The thread of a canceled attempt may still be writing, so each attempt has its own names.
+    /// Returns a path that is unique to the attempt, because a canceled copy may still be running.
     fn partial_path(&self, name: &str, attempt: u64) -> PathBuf {
         self.unarchived_dir().join(format!("{name}.{attempt}.{PARTIAL}"))
     }

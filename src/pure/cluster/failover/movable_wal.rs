@@ -54,7 +54,7 @@ mod tests {
         assert_eq!(first(None, &[], 0), None);
     }
 
-    /// A primary on the same timeline has written WAL of its own.
+    /// A primary on the same timeline may have different WAL, so its position is not used.
     #[test]
     fn wal_is_shared_until_switch_point_or_position_of_standby() {
         let (reason, timestamp, new_leader) = Default::default();

@@ -62,7 +62,7 @@ pub struct WalUse {
 }
 
 impl WalUse {
-    /// `files` are the names in pg_wal, and `waiting` are those that the archiver has yet to copy.
+    /// `files` lists the files in pg_wal, and `waiting` lists the files that are not archived yet.
     pub fn of<'a>(
         sql: &SqlFacts,
         settings: WalSettings,
