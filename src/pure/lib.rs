@@ -24,6 +24,7 @@ pub mod problem;
 pub mod random;
 pub mod replay;
 pub mod shared;
+pub mod stuck_pods;
 pub mod suspension;
 pub mod view;
 pub mod watchdog;

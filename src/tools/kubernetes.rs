@@ -1,9 +1,11 @@
-//! Implements `surus kubernetes`, the sidecar that directs the Helm chart's Services.
+//! Implements `surus kubernetes`, the sidecar that directs the Helm chart's Services and deletes
+//! the pods that block an update.
 //!
-//! The sidecar only reads its member's health checks, so its failure cannot affect the daemon or
+//! The sidecar only reads its member's state, so its failure cannot affect the daemon or
 //! PostgreSQL. It never exits because of an error.
 mod api;
 mod health;
+mod stuck_pods;
 mod targets;
 #[cfg(test)]
 mod tests;
@@ -16,6 +18,7 @@ use clap::Args;
 
 use self::api::{Api, Object};
 use self::health::Member;
+use self::stuck_pods::StuckPods;
 use self::targets::{ReplicaLabel, Selector, Target};
 use crate::ctl::render::terminal::printable;
 use surus_host::os::clock;
@@ -72,6 +75,7 @@ pub(crate) fn run(args: &KubernetesArgs) -> i32 {
     // Each target has a thread, so that a slow request for the label cannot delay the Service.
     thread::scope(|scope| {
         scope.spawn(|| Follower::new(&label, &member, &api).run());
+        scope.spawn(|| StuckPods::new(&args.pod, &member, &api).run());
         Follower::new(&selector, &member, &api).run()
     })
 }

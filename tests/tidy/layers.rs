@@ -59,6 +59,7 @@ const PURE: Rows = &[
     ("flow/replica_build", "chart machine operation node postgres cluster config random"),
     ("flow/any", "chart machine operation postgres cluster config"),
     ("guard", "cluster"),
+    ("stuck_pods", "cluster"),
     ("suspension", "cluster config consensus guard"),
     ("watchdog", "cluster config consensus"),
     ("consensus", "machine postgres cluster config view random shared"),

@@ -1,9 +1,9 @@
-//! Reads and patches objects on the Kubernetes API server.
+//! Reads, patches and deletes objects on the Kubernetes API server.
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fmt, fs};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use ureq::Agent;
 use ureq::http::Request;
 
@@ -13,12 +13,15 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Time limit of a request, including the connection.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The status of a patch whose `resourceVersion` is outdated.
+/// The status of a change whose `resourceVersion` is outdated.
 const CONFLICT: u16 = 409;
+const NOT_FOUND: u16 = 404;
 
 /// An object in the pod's namespace.
 pub(super) struct Object {
     kind: &'static str,
+    /// The path of the kind's API group and version.
+    group: &'static str,
     /// The kind's segment in a URL.
     resource: &'static str,
     name: String,
@@ -26,11 +29,16 @@ pub(super) struct Object {
 
 impl Object {
     pub(super) fn service(name: &str) -> Object {
-        Object { kind: "Service", resource: "services", name: name.to_owned() }
+        Object { kind: "Service", group: "api/v1", resource: "services", name: name.to_owned() }
     }
 
     pub(super) fn pod(name: &str) -> Object {
-        Object { kind: "pod", resource: "pods", name: name.to_owned() }
+        Object { kind: "pod", group: "api/v1", resource: "pods", name: name.to_owned() }
+    }
+
+    pub(super) fn stateful_set(name: &str) -> Object {
+        let name = name.to_owned();
+        Object { kind: "StatefulSet", group: "apis/apps/v1", resource: "statefulsets", name }
     }
 }
 
@@ -42,8 +50,8 @@ impl fmt::Display for Object {
 
 pub(super) struct Api {
     agent: Agent,
-    /// The URL of the namespace.
-    url: String,
+    server: String,
+    namespace: String,
     token_file: PathBuf,
 }
 
@@ -67,14 +75,21 @@ impl Api {
             .timeout_global(Some(TIMEOUT));
         Api {
             agent: verifying_agent(config.build(), credentials.join("ca.crt")),
-            url: format!("{server}/api/v1/namespaces/{namespace}"),
+            server: server.to_owned(),
+            namespace: namespace.to_owned(),
             token_file: credentials.join("token"),
         }
     }
 
     pub(super) fn get(&self, object: &Object) -> Result<Value, Problem> {
+        self.find(object)?.ok_or_else(|| refusal(NOT_FOUND, &Value::Null))
+    }
+
+    /// Returns `None` if the object does not exist.
+    pub(super) fn find(&self, object: &Object) -> Result<Option<Value>, Problem> {
         match self.send("GET", object, String::new())? {
-            (200, body) if body["metadata"]["resourceVersion"].is_string() => Ok(body),
+            (200, body) if body["metadata"]["resourceVersion"].is_string() => Ok(Some(body)),
+            (NOT_FOUND, _) => Ok(None),
             (code, body) => Err(refusal(code, &body)),
         }
     }
@@ -94,6 +109,18 @@ impl Api {
         }
     }
 
+    /// Deletes an object with its own grace period. Returns false if the object has changed or
+    /// disappeared since `current` was read.
+    pub(super) fn delete(&self, object: &Object, current: &Value) -> Result<bool, Problem> {
+        let version = &current["metadata"]["resourceVersion"];
+        let options = json!({"preconditions": {"resourceVersion": version}});
+        match self.send("DELETE", object, options.to_string())? {
+            (200 | 202, _) => Ok(true),
+            (CONFLICT | NOT_FOUND, _) => Ok(false),
+            (code, body) => Err(refusal(code, &body)),
+        }
+    }
+
     /// Returns the status and the body, which is null unless it is JSON.
     fn send(&self, method: &str, object: &Object, body: String) -> Result<(u16, Value), Problem> {
         // The kubelet replaces the token before it expires.
@@ -101,11 +128,13 @@ impl Api {
         let token = fs::read_to_string(&self.token_file).map_err(|error| {
             problem!("could not read {file}: {error}; mount the ServiceAccount's token there")
         })?;
+        let Object { group, resource, name, .. } = object;
+        let format = if method == "PATCH" { "merge-patch+json" } else { "json" };
         let request = Request::builder()
             .method(method)
-            .uri(format!("{}/{}/{}", self.url, object.resource, object.name))
+            .uri(format!("{}/{group}/namespaces/{}/{resource}/{name}", self.server, self.namespace))
             .header("Authorization", format!("Bearer {}", token.trim()))
-            .header("Content-Type", "application/merge-patch+json")
+            .header("Content-Type", format!("application/{format}"))
             .header("User-Agent", "surus")
             .body(body)
             .context(format_args!("{file} does not contain a token"))?;
@@ -126,10 +155,10 @@ fn refusal(code: u16, body: &Value) -> Problem {
         401 => "the API server refused the token; run `helm upgrade` if the ServiceAccount is \
                 missing, and then delete this pod to get a new token"
             .into(),
-        403 => "the ServiceAccount may not read or patch it; run `helm upgrade` to restore the \
+        403 => "the ServiceAccount may not read or change it; run `helm upgrade` to restore the \
                 Role and the RoleBinding"
             .into(),
-        404 => "it does not exist; run `helm upgrade` to create it again".into(),
+        NOT_FOUND => "it does not exist; run `helm upgrade` to create it again".into(),
         _ => {
             let message = body["message"].as_str().unwrap_or("the body is not an object");
             problem!("the API server responded with status {code}: {message}")

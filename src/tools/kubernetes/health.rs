@@ -45,6 +45,13 @@ impl Member {
         Ok(self.check("/replica")?.code == 200)
     }
 
+    /// Returns false if the member has a quorum or does not respond.
+    pub(super) fn reports_no_quorum(&self) -> bool {
+        let response = self.client.get(&self.base, "/cluster").ok();
+        let body = response.and_then(|it| serde_json::from_str::<Value>(&it.body).ok());
+        body.is_some_and(|body| body["surus"]["quorum"] == false)
+    }
+
     /// Runs a health check. Any status but its two results is an error.
     fn check(&self, path: &str) -> Result<Response, Problem> {
         let response = self.client.get(&self.base, &format!("{path}?{NOT_A_BALANCER}"))?;

@@ -1,4 +1,5 @@
 //! Tests the sidecar against one fake server, which acts as the member and as the API server.
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,6 +11,7 @@ use super::*;
 
 const SERVICE: &str = "/api/v1/namespaces/db/services/main-rw";
 const POD: &str = "/api/v1/namespaces/db/pods/main-0";
+const STATEFUL_SET: &str = "/apis/apps/v1/namespaces/db/statefulsets/main";
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
 #[derive(Default)]
@@ -25,15 +27,22 @@ struct World {
     /// Runs once, after the next read of an object.
     after_read: Option<fn(&mut World)>,
     reads: usize,
+    has_quorum: bool,
+    /// Further objects by their paths. They can be read and deleted.
+    objects: BTreeMap<String, Value>,
 }
 
 impl World {
     fn respond(&mut self, request: &str) -> Option<(u16, Value)> {
         let mut words = request.split([' ', '?']);
         let (method, path) = (words.next()?, words.next()?);
-        if ![SERVICE, POD].contains(&path) {
+        if !path.starts_with("/api") {
             let (role, passes) = self.member?;
-            return Some((if path == passes { 200 } else { 503 }, json!({"role": role})));
+            let body = json!({"role": role, "surus": {"quorum": self.has_quorum}});
+            return Some((if path == passes { 200 } else { 503 }, body));
+        }
+        if ![SERVICE, POD].contains(&path) {
+            return Some(self.read_or_delete(method, path, request));
         }
         let is_known = request.contains(&format!(": Bearer {}\r\n", self.token));
         if let Some(code) = self.refusal.or((!is_known).then_some(401)) {
@@ -61,6 +70,16 @@ impl World {
         }
         self.version += 1;
         Some((200, json!({})))
+    }
+
+    fn read_or_delete(&mut self, method: &str, path: &str, request: &str) -> (u16, Value) {
+        let Some(mut object) = self.objects.get(path).cloned() else { return (404, json!({})) };
+        object["metadata"]["resourceVersion"] = json!("7");
+        if method == "DELETE" {
+            assert!(request.ends_with(r#"{"preconditions":{"resourceVersion":"7"}}"#), "{request}");
+            self.objects.remove(path);
+        }
+        (200, object)
     }
 }
 
@@ -200,5 +219,54 @@ fn pod_has_label_while_member_is_replica() {
         fixture.world().member = member;
         follower.round(Instant::now());
         assert_eq!(fixture.world().label.as_deref(), expected, "{member:?}");
+    }
+}
+
+#[test]
+fn outdated_pods_that_do_not_run_are_deleted_without_quorum() {
+    let daemon = |state: &str| {
+        json!({"phase": "Running", "containerStatuses": [
+            {"name": "backup", "state": {"running": {}}}, {"name": "postgres", "state": {state: {}}},
+        ]})
+    };
+    let init = json!({"phase": "Pending", "initContainerStatuses": [{"state": {"running": {}}}]});
+    // The pod main-1 does not exist, and main-2 is the sidecar's own.
+    let pods = [
+        (2, "new", daemon("running")),
+        (3, "old", json!({"phase": "Pending"})),
+        (4, "old", daemon("waiting")),
+        (5, "old", daemon("running")),
+        (6, "old", init),
+        (7, "old", json!({"phase": "Unknown"})),
+        (8, "new", daemon("waiting")),
+    ];
+    let path = |number: &u8| format!("/api/v1/namespaces/db/pods/main-{number}");
+    let wait = Duration::from_millis(surus_pure::stuck_pods::QUORUM_WAIT_MS);
+    for (member, has_quorum, observed, expected) in [
+        (REPLICA, false, 2, vec![3, 4]),
+        (REPLICA, true, 2, vec![]),
+        (None, false, 2, vec![]),
+        (REPLICA, false, 1, vec![]),
+    ] {
+        let fixture = Fixture::new(member, None);
+        fixture.world().has_quorum = has_quorum;
+        let set = json!({"metadata": {"generation": 2}, "spec": {"replicas": 9},
+            "status": {"observedGeneration": observed, "updateRevision": "new"}});
+        fixture.world().objects.insert(STATEFUL_SET.into(), set);
+        for (number, revision, status) in &pods {
+            let metadata = json!({"labels": {"controller-revision-hash": revision}});
+            let pod = json!({"metadata": metadata, "status": status});
+            fixture.world().objects.insert(path(number), pod);
+        }
+        let deleted = || -> Vec<u8> {
+            let numbers = pods.iter().map(|pod| pod.0);
+            numbers.filter(|it| !fixture.world().objects.contains_key(&path(it))).collect()
+        };
+        let mut task = StuckPods::new("main-2", &fixture.member, &fixture.api);
+        let start = Instant::now();
+        assert_eq!(task.round(start), Ok(()));
+        assert!(deleted().is_empty());
+        assert_eq!(task.round(start + wait), Ok(()));
+        assert_eq!(deleted(), expected, "{member:?}, quorum {has_quorum}, generation {observed}");
     }
 }
