@@ -393,6 +393,18 @@ impl<'a> FaultInjector<'a> {
         });
     }
 
+    /// Reinitializes each member whose upstream has removed WAL that it needs. The manual leaves
+    /// this to the operator. It happens when all other members are rebuilt during an absence.
+    pub fn reinitialize_stranded_members(&mut self) {
+        for k in self.cluster.numbers() {
+            let doctor = http::get(&self.cluster.nodes[k].rest(), "/doctor");
+            if doctor.is_some_and(|(_, findings)| findings.contains("\"wal_removed\"")) {
+                self.log_event(&format!("the operator reinitializes n{}, which lacks WAL", k + 1));
+                self.send_request(Fault::Reinitialize, k, k);
+            }
+        }
+    }
+
     /// Reverts all faults immediately.
     pub fn heal(&mut self) {
         self.log_event("REVERTING ALL FAULTS");

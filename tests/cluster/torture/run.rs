@@ -30,6 +30,8 @@ pub const DEFAULT_TIMINGS_S: (u32, u32) = (TTL_S, 1);
 const LAG_MAX: u64 = 131_072;
 /// All replicas must stream again within this many seconds after the faults are reverted.
 const RECOVERY_TIMEOUT_S: u64 = 120;
+/// The interval at which the operator runs `doctor` while a replica does not stream.
+const DOCTOR_INTERVAL: Duration = Duration::from_secs(10);
 /// The duration of the faults, divided by the duration of the stalls that follow them.
 const STALL_SHARE: u64 = 5;
 
@@ -198,6 +200,7 @@ fn inject_faults(
     injector.run_until(started + Duration::from_secs(settings.seconds));
     injector.heal();
     let healed = Instant::now();
+    let mut examined = healed;
     while healed.elapsed() < Duration::from_secs(RECOVERY_TIMEOUT_S) {
         injector.run_until(Instant::now() + Duration::from_millis(200));
         if is_paused(injector.cluster) {
@@ -208,6 +211,9 @@ fn inject_faults(
             let back = healed.elapsed();
             injector.log_event(&format!("healthy {back:.1?} after the faults were reverted"));
             return Some(back);
+        } else if examined.elapsed() > DOCTOR_INTERVAL {
+            injector.reinitialize_stranded_members();
+            examined = Instant::now();
         }
     }
     injector.log_event("NOT HEALTHY IN TIME");
