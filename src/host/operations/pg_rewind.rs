@@ -16,10 +16,13 @@ use crate::node::{NodeContext, config_files};
 use crate::postgres::Server;
 use crate::postgres::process::command::Program;
 use crate::postgres::provision::basebackup::Remote;
+use surus_pure::cluster::failover::data_loss::divergence_point;
 use surus_pure::config::{CommandOption, HostPort, Postgresql};
+use surus_pure::node::catch_up::fork_segment;
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::conninfo::user_conninfo;
 use surus_pure::postgres::state::PgState;
+use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
 
 /// Timeout for one run of restore_command during pg_rewind. After a timeout the replica is rebuilt.
@@ -34,8 +37,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Postcondition: the data has a new copy ID, or the report requests another comparison.
 ///
 /// # Errors
-/// Returns an error on a timeline ID collision, or if pg_rewind failed although the source is
-/// available.
+/// Returns an error on a timeline ID collision, if the WAL after the point of divergence is gone,
+/// or if pg_rewind failed although the source is available.
 pub async fn rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report, Problem> {
     let leader = context.view().cluster.leader().map(str::to_owned);
     let report = try_rewind(context, source).await;
@@ -79,12 +82,7 @@ async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report,
     };
     match prepare(context, &server, &source).await {
         Ok(None) => {}
-        // pg_rewind relies on timeline IDs and WAL file names.
-        Ok(Some(because)) => {
-            return Err(problem!(
-                "pg_rewind would mix two different timeline histories: {because}"
-            ));
-        }
+        Ok(Some(obstacle)) => return Err(obstacle),
         Err(problem) => return Ok(postponed(&problem)),
     }
     let own = context.postgresql()?;
@@ -124,8 +122,8 @@ fn postponed(problem: &Problem) -> Report {
     Report::Diverged { yes: true, because: format!("the rewind is postponed: {problem}") }
 }
 
-/// Archives pending WAL, writes a standby's configuration files and prepares the source. Describes
-/// the collision if the source's history and the local one differ for the same timeline ID.
+/// Archives pending WAL, writes a standby's configuration files and prepares the source. Returns
+/// the obstacle if no rewind from this source can succeed.
 ///
 /// # Errors
 /// Returns an error if pg_rewind cannot be attempted now.
@@ -133,17 +131,20 @@ async fn prepare(
     context: &Rc<NodeContext>,
     server: &Server,
     source: &Source,
-) -> Result<Option<String>, Problem> {
+) -> Result<Option<Problem>, Problem> {
     if let Some(major) = server.inspect().await?.major
         && let Some(unfit) = server.version_mismatch(major).await
     {
         return Err(unfit);
     }
     let own = context.postgresql()?;
-    let lineage = server.lineage(&source::replication_remote(context, source).await?).await?;
-    let found = timeline_collision(context, server, (source, &lineage)).await?;
-    if found.is_some() {
-        return Ok(found);
+    let remote = source::replication_remote(context, source).await?;
+    let lineage = server.lineage(&remote).await?;
+    // pg_rewind relies on timeline IDs and WAL file names.
+    if let Some(because) = timeline_collision(context, server, (source, &lineage)).await? {
+        return Ok(Some(problem!(
+            "pg_rewind would mix two different timeline histories: {because}"
+        )));
     }
     ensure_loss_reported(context, server, (source, &lineage)).await?;
     server.ensure_exclusive().await?;
@@ -157,8 +158,44 @@ async fn prepare(
     }
     checkpoint_source(server, &own, (source, lineage.timeline)).await;
     // Check after the checkpoint, which recycles the source's old WAL files.
+    if let Some(missing) = missing_wal(server, &remote, (source, &lineage)).await? {
+        return Ok(Some(missing));
+    }
     free_space::for_rewind_from(context, server, (source, &lineage)).await?;
     source::transient_refusal(&own, source).await.map_or(Ok(None), Err)
+}
+
+/// Describes the first WAL segment that the rewound server needs, if neither the source nor the
+/// archive provides it. pg_rewind itself does not check this.
+async fn missing_wal(
+    server: &Server,
+    remote: &Remote,
+    (source, lineage): (&Source, &Lineage),
+) -> Result<Option<Problem>, Problem> {
+    let control = server.control().await?;
+    let timeline = control.position().0;
+    let ours = server.own_history(timeline)?;
+    let Some(fork) = divergence_point(timeline, ours.as_deref(), lineage, false) else {
+        return Ok(None);
+    };
+    let segment = fork_segment(lineage, fork.at, control.wal_segment_bytes.max(1));
+    if !server.has_removed(remote, &segment).await? {
+        return Ok(None);
+    }
+    let is_archived = match server.restore_command_in_files().await? {
+        Some(command) => server.is_in_archive(&command, &segment, RESTORE_MAX).await,
+        None => Ok(false),
+    };
+    let archive = match is_archived {
+        Ok(true) => return Ok(None),
+        Ok(false) => String::from("no restore_command provides it"),
+        Err(problem) => problem.to_string(),
+    };
+    Ok(Some(problem!(
+        "the rewound server could not catch up: {} does not have WAL segment {segment}, and \
+         {archive}",
+        source.member
+    )))
 }
 
 /// Requests a checkpoint on the source. Its control file must contain the new timeline, or

@@ -4,6 +4,7 @@
 //! also confirm that it has removed the next WAL segment, or that the copy has diverged from it.
 use crate::cluster::Millis;
 use crate::cluster::facts::sql::SqlFacts;
+use crate::postgres::wal::file_name;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::{LastRun, Lineage, Switch, divergence};
 
@@ -129,6 +130,15 @@ pub fn timeline_at(upstream: &Lineage, position: Lsn) -> u32 {
     ends_later.map_or(upstream.timeline, |switch| switch.timeline)
 }
 
+/// Returns the name of the first WAL file that a server needs from `upstream` after a rewind to
+/// `fork`. The file belongs to the last timeline that begins in that segment. Without it, the
+/// server replays its own diverged copy of the segment and never becomes consistent.
+pub fn fork_segment(upstream: &Lineage, fork: Lsn, segment_bytes: u64) -> String {
+    let start = Lsn(fork.0 - fork.0 % segment_bytes);
+    let last_byte = Lsn(start.0.saturating_add(segment_bytes - 1));
+    file_name(timeline_at(upstream, last_byte), start, segment_bytes)
+}
+
 /// Returns the start of the segment that a title of the startup process names, such as `waiting for
 /// 000000010000000000000003`.
 pub fn segment_in(title: &str, segment_bytes: u64) -> Option<Lsn> {
@@ -200,6 +210,17 @@ mod tests {
         assert!(diverges(1, false) && diverges(3, true));
         assert!(!diverges(2, true) && !diverges(3, false));
         assert_eq!([49, 50].map(|at| timeline_at(&upstream, Lsn(at))), [1, 2]);
+    }
+
+    #[test]
+    fn rewind_needs_fork_segment_of_last_timeline_in_it() {
+        let switch = |timeline, at| Switch { timeline, at: Lsn(at) };
+        let history = vec![switch(1, 0x300_0100), switch(2, 0x300_0200), switch(3, 0x400_0000)];
+        let upstream = Lineage { timeline: 4, history, ..Lineage::default() };
+        let needed = |fork| fork_segment(&upstream, Lsn(fork), 16 << 20);
+        assert_eq!(needed(0x2FF_FFF8), "000000010000000000000002");
+        assert_eq!(needed(0x300_0100), "000000030000000000000003");
+        assert_eq!(needed(0x400_0000), "000000040000000000000004");
     }
 
     #[test]

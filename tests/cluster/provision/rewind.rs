@@ -108,6 +108,35 @@ fn wal_missing_on_new_leader_is_reported() {
     });
 }
 
+/// Makes the leader forget its WAL before a new checkpoint, like a primary that was built from a
+/// recent base backup.
+fn remove_wal_since_promotion(cluster: &Cluster, leader: usize) {
+    run(cluster, leader, &["SELECT pg_switch_wal()", "CHECKPOINT", "INSERT INTO acked VALUES (9)"]);
+    let has_row = |k: &usize| cluster.stored(*k).contains(&9);
+    wait_until("the row on the replica", 30, || cluster.others(leader).iter().any(has_row));
+    let redo = "SELECT pg_walfile_name(redo_lsn) FROM pg_control_checkpoint()";
+    let needed = cluster.nodes[leader].sql(redo).expect("the leader responds");
+    assert!(remove_old_wal(cluster, leader, &needed) > 0, "before {needed}");
+}
+
+/// pg_rewind would succeed, but the server would never become consistent.
+#[test]
+fn member_is_rebuilt_if_wal_after_divergence_is_gone() {
+    let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 3, ..Spec::default() }) else {
+        return;
+    };
+    let old = cluster.leader();
+    freeze_walsenders(&cluster, old);
+    run(&cluster, old, &["INSERT INTO acked VALUES (2)"]);
+    cluster.nodes[old].kill();
+    let next = cluster.wait_writable(60);
+    remove_wal_since_promotion(&cluster, next);
+    cluster.start(old);
+    cluster.wait_settled(60);
+    cluster.wait_same_rows();
+    assert!(cluster.nodes[old].log_count("does not have WAL segment") > 0);
+}
+
 /// Spec: RW-5, RW-6.
 #[test]
 fn rewind_fetches_missing_wal_from_archive() {
@@ -139,6 +168,12 @@ fn rewind_fetches_missing_wal_from_archive() {
         cluster.writable().is_some_and(|k| k != old)
     });
     assert!(remove_old_wal(&cluster, old, &needed) > 0, "before {needed}");
+    // The WAL after the point of divergence is then only in the archive, too.
+    let next = cluster.leader();
+    let first = cluster.nodes[next].sql("SELECT pg_walfile_name(pg_switch_wal())");
+    let first = dir.path().join(first.expect("the leader responds"));
+    wait_until("the new timeline in the archive", 30, || first.exists());
+    remove_wal_since_promotion(&cluster, next);
     cluster.start(old);
     cluster.wait_settled(60);
     cluster.wait_same_rows();

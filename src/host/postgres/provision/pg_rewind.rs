@@ -148,16 +148,21 @@ impl Server {
         if !named && self.conf().conf_argument().is_some() {
             return Ok(Vec::new());
         }
+        if self.restore_command_in_files().await?.is_none() {
+            return Ok(Vec::new());
+        }
+        let file = self.conf().conf_file();
+        let own_file = named.then(|| format!("--config-file={}", file.display()));
+        Ok(std::iter::once(String::from("--restore-target-wal")).chain(own_file).collect())
+    }
+
+    /// Returns the restore_command that the configuration files set.
+    pub(crate) async fn restore_command_in_files(&self) -> Result<Option<String>, Problem> {
         let file = self.conf().conf_file().display().to_string();
         let data_dir = self.data_dir.display().to_string();
         let args = ["-D", &data_dir, "-C", "restore_command", "-c", &format!("config_file={file}")];
-        let restore_command =
-            self.tool("postgres").args(args).timeout(TOOL_TIMEOUT).run().await?.stdout;
-        if restore_command.trim().is_empty() {
-            return Ok(Vec::new());
-        }
-        let own_file = named.then(|| format!("--config-file={file}"));
-        Ok(std::iter::once(String::from("--restore-target-wal")).chain(own_file).collect())
+        let output = self.tool("postgres").args(args).timeout(TOOL_TIMEOUT).run().await?.stdout;
+        Ok(Some(output.trim().to_owned()).filter(|command| !command.is_empty()))
     }
 }
 

@@ -1,4 +1,5 @@
-//! Reads timeline history files through restore_command, as PostgreSQL does during recovery.
+//! Reads files from the archive through restore_command, as PostgreSQL does during recovery.
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use surus_pure::node::recovery_timeline::History;
 use surus_pure::postgres::wal::{expand_archive_command, timeline_history};
 use surus_pure::problem::Problem;
 
-/// The value that PostgreSQL substitutes for `%r` when it requests a history file.
+/// The value that PostgreSQL substitutes for `%r` before it knows a restartpoint.
 const NO_RESTART_POINT: &str = "000000000000000000000000";
 /// The highest exit code with which restore_command reports a missing file.
 const NOT_FOUND_CODE_MAX: i32 = 125;
@@ -29,23 +30,49 @@ impl Server {
         timeline: u32,
         timeout: Duration,
     ) -> Result<Option<String>, Problem> {
+        let read = |server: &Server, path: &Path| server.files().read(path);
+        self.fetch_from_archive(command, &name(timeline), timeout, read).await
+    }
+
+    /// Returns true if the restore `command` provides the WAL file `segment`.
+    ///
+    /// # Errors
+    /// Returns an error if the command cannot be run, is killed or times out.
+    pub(crate) async fn is_in_archive(
+        &self,
+        command: &str,
+        segment: &str,
+        timeout: Duration,
+    ) -> Result<bool, Problem> {
+        let exists = |server: &Server, path: &Path| server.files().exists(path).map(Some);
+        Ok(self.fetch_from_archive(command, segment, timeout, exists).await? == Some(true))
+    }
+
+    /// Fetches `file` to a temporary path, and returns what `examine` finds there.
+    async fn fetch_from_archive<T: Send + 'static>(
+        &self,
+        command: &str,
+        file: &str,
+        timeout: Duration,
+        examine: fn(&Server, &Path) -> Result<Option<T>, Problem>,
+    ) -> Result<Option<T>, Problem> {
         // PostgreSQL removes files with this prefix after a crash.
-        let path = format!("pg_wal/xlogtemp.history{}", FETCHES.fetch_add(1, Ordering::Relaxed));
+        let path = format!("pg_wal/xlogtemp.fetched{}", FETCHES.fetch_add(1, Ordering::Relaxed));
         let command = command.replace("%r", NO_RESTART_POINT);
-        let command = expand_archive_command(&command, &path, &name(timeline));
+        let command = expand_archive_command(&command, &path, file);
         let script = format!("cd \"$1\" && rm -f {path} || exit 126\nshift\n{command}");
         let program = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref());
         let program = program.args(["-c", &script, "sh"]).arg(&self.data_dir).timeout(timeout);
         let output = program.run_any(&mut |_, _| true).await;
         let (server, path) = (self.clone(), self.data_dir.join(path));
         let take = move || {
-            let text = server.files().read(&path);
-            server.files().remove(&path).and(text)
+            let found = examine(&server, &path);
+            server.files().remove(&path).and(found)
         };
-        let (text, output) = (blocking(take).await?, output?);
+        let (found, output) = (blocking(take).await?, output?);
         match output.code {
             1..=NOT_FOUND_CODE_MAX => Ok(None),
-            _ => output.successful("restore_command").and(text),
+            _ => output.successful("restore_command").and(found),
         }
     }
 
