@@ -70,7 +70,7 @@ pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<Situ
 #[allow(deprecated)]
 pub fn warn_of_expiry(context: &NodeContext) {
     let warnings = std::mem::take(&mut context.seen.borrow_mut().upkeep.certificates);
-    let mut task = CertificateExpiry { warnings, last_read: None };
+    let mut task = CertificateExpiry { warnings, ..CertificateExpiry::default() };
     task.check(context);
     context.seen.borrow_mut().upkeep.certificates = task.warnings;
 }

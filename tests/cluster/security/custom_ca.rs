@@ -11,6 +11,7 @@ use surus::pure::config::HostPort;
 use super::identity::{member_record, raft_addr, run, stored_keys};
 use crate::authority::{Authority, KEY_TYPES};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::http;
 
 /// Returns the configuration change that gives a node a certificate from this CA.
 fn certificate_config(cluster: &Cluster, k: usize, by: &Authority, verifies_peers: bool) -> Value {
@@ -89,6 +90,22 @@ fn peer_needs_both_valid_certificate_and_known_key() {
     assert_eq!(cluster.wait_settled(40), leader);
 }
 
+/// Replaces the files that a node is using, and waits until it has loaded them without a reload.
+fn renew_in_place(cluster: &Cluster, k: usize, by: &Authority) {
+    let node = &cluster.nodes[k];
+    let expiry = || {
+        let metrics = http::get(&node.rest(), "/metrics").unwrap_or_default().1;
+        metrics.lines().find(|line| line.contains("raft.tls.certfile")).map(String::from)
+    };
+    let before = expiry().expect("the metric exists");
+    let tls = load_file(&node.config()).expect("a valid file").raft.tls.expect("raft.tls is set");
+    let new = by.sign("renewed", &format!("URI:surus:e2e/{}", node.name), KEY_TYPES[0]);
+    for (from, to) in [(new.certfile, tls.certfile), (new.keyfile, tls.keyfile)] {
+        std::fs::copy(from, to).expect("the file is replaced");
+    }
+    wait_until("the renewed certificate", 30, || expiry().is_some_and(|line| line != before));
+}
+
 /// Follows the procedure in docs/security.md. No daemon is restarted, and a renewal closes no
 /// connection.
 /// Spec: SEC-18.
@@ -112,6 +129,7 @@ fn certificates_are_introduced_and_renewed_under_load() {
             std::thread::sleep(Duration::from_secs(1));
         }
     }
+    renew_in_place(&cluster, leader, &ours);
     assert_eq!(lost(), before, "the renewal closed a connection");
     assert!(before > 0, "no connection was reopened when certificates became required");
     let refused = "presented no certificate";

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::node::NodeContext;
 use crate::node::diagnostics::certificate_files;
+use crate::node::diagnostics::certificate_renewal::Renewal;
 use crate::node::state::expiry_warnings::ExpiryWarnings;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
@@ -12,15 +13,16 @@ use surus_pure::config::Config;
 use surus_pure::patroni::metrics::certificates;
 use surus_pure::problem::Problem;
 
-/// Interval at which the certificate files are read if no configuration is reloaded.
+/// Interval at which the certificate files are read if nothing has changed.
 const READ_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Warns about each certificate that this node depends on, once at each warning threshold and once
-/// after a daemon start.
+/// after a daemon start. Also loads renewed certificates.
 #[derive(Default)]
 pub(crate) struct CertificateExpiry {
     pub(crate) warnings: ExpiryWarnings,
     pub(crate) last_read: Option<LastRead>,
+    pub(crate) renewal: Renewal,
 }
 
 /// The time of the last inspection of the files, and the configurations that were in effect.
@@ -47,12 +49,14 @@ impl Task for CertificateExpiry {
                 && Arc::ptr_eq(&last.config, &config)
                 && last.loaded == loaded
         });
-        if !is_current {
-            certificate_files::inspect(context).await;
+        let mut result = Ok(());
+        if self.renewal.has_changed().await || !is_current {
+            let found = certificate_files::inspect(context).await;
+            result = self.renewal.load(context, found).await;
             self.last_read = Some(LastRead { at: Instant::now(), config, loaded });
         }
         self.check(context);
-        Ok(())
+        result
     }
 }
 

@@ -1,5 +1,5 @@
 //! Inspects the certificate files on which the connections of Surus and PostgreSQL depend.
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
@@ -50,6 +50,10 @@ pub(super) struct Inspection {
     pub(super) findings: Vec<Finding>,
     /// True if PostgreSQL presents another certificate than the one in its file.
     pub(super) needs_reload: bool,
+    /// Like `needs_reload`, but false if the running server does not use TLS yet.
+    pub(super) is_renewed: bool,
+    /// PostgreSQL's certificate and key; empty if `ssl` is off.
+    pub(super) server_files: Vec<PathBuf>,
 }
 
 /// Inspects the files, and publishes their expiry times. Waits for the disks without a timeout.
@@ -61,11 +65,12 @@ pub(super) async fn inspect(context: &NodeContext) -> Inspection {
         Ok(inventory) => inventory,
         Err(problem) => {
             let findings = vec![unchecked("the certificates", problem)];
-            return Inspection { findings, needs_reload: false };
+            return Inspection { findings, ..Inspection::default() };
         }
     };
     let (mut ends, now_s) = (inventory.expiry_times(), clock::epoch_s() as i64);
-    let mut found = Inspection { findings: inventory.findings, needs_reload: false };
+    let (findings, server_files) = (inventory.findings, inventory.server_files);
+    let mut found = Inspection { findings, server_files, ..Inspection::default() };
     found
         .findings
         .extend(ends.iter().filter_map(|(key, end)| certificates::expiry(key, end - now_s)));
@@ -73,6 +78,7 @@ pub(super) async fn inspect(context: &NodeContext) -> Inspection {
         match served(context).await {
             Ok(served) => {
                 found.needs_reload = served.as_ref() != Some(written);
+                found.is_renewed = found.needs_reload && served.is_some();
                 let entry = ends.iter_mut().find(|(key, _)| *key == SERVER_CERTIFICATE);
                 if let Some(((_, end), served)) = entry.zip(served.as_ref().and_then(expires_at)) {
                     *end = served.min(*end);
@@ -98,6 +104,7 @@ struct Inventory {
     presented: Chain,
     /// PostgreSQL's chain; empty if `ssl` is off.
     server_chain: Chain,
+    server_files: Vec<PathBuf>,
     authorities: Vec<(&'static str, Chain)>,
     /// The expiry times of the chains and revocation lists.
     ends: Vec<(&'static str, i64)>,
@@ -166,7 +173,7 @@ impl Inventory {
         let chain = self.add_chain(files, SERVER_CERTIFICATE, &certificate);
         let key = path("ssl_key_file").unwrap_or_else(|| dir.join("server.key"));
         self.check_key(files, "ssl_key_file", &key, &chain);
-        self.server_chain = chain;
+        (self.server_chain, self.server_files) = (chain, vec![certificate, key]);
         if let Some(file) = path("ssl_ca_file") {
             self.add_authorities(files, "ssl_ca_file", &file);
             let [file, dir] = ["ssl_crl_file", "ssl_crl_dir"]

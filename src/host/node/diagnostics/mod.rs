@@ -2,6 +2,7 @@
 pub mod adoption;
 pub mod certificate_expiry;
 mod certificate_files;
+mod certificate_renewal;
 mod failures;
 pub mod host;
 pub(crate) mod memory;
