@@ -6,6 +6,8 @@
 pub const LOG: &str = "log";
 /// The database with the records of the flows. A damaged one is moved aside.
 pub const JOURNAL: &str = "journal";
+/// Holds disk space for the two databases.
+pub(crate) const RESERVE: &str = "reserve";
 /// The directory of the daily snapshots.
 pub(crate) const SNAPSHOTS: &str = "backup";
 /// The beginning of the name of a directory with an earlier state.
@@ -63,8 +65,6 @@ pub(crate) const LINKS: &str = "own.links";
 pub(crate) const TLS_FILES: &str = "own-certificate";
 /// The directory with this node's configuration files during a restore.
 pub(crate) const MEMBER_FILES: &str = "own-files";
-/// Holds disk space for the daemon during a restore.
-pub(crate) const SPARE_SPACE: &str = "spare-space";
 /// Exists while the files in `config_dir` come from an unfinished bootstrap.
 pub(crate) const GENERATED_CONF: &str = "conf.made";
 /// Each line has a directory and the prefix of an unfinished base backup's names in it.

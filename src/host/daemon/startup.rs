@@ -26,6 +26,7 @@ use crate::rest;
 use crate::rest::backend::Backend;
 use crate::rest::handle::{Handle, Request};
 use crate::state_files;
+use crate::storage::durable::reserve;
 use crate::storage::journal::Journal;
 use crate::storage::load::restored;
 use crate::storage::raft_log::{Loaded, SledLog};
@@ -71,10 +72,11 @@ pub(super) async fn build_node(
 ) -> Result<(Built, Option<String>), Problem> {
     let config = node_config.released.clone();
     let state_dir = make_state_dir(&config.raft.data_dir)?;
+    // The daemon also works without a reserve, as long as the disk has space.
+    reserve::make_room(&state_dir).ok();
+    reserve::refill(&state_dir).ok();
     let server = config.postgresql.as_ref().map(|p| server_at_start(p, &state_dir)).transpose()?;
     if let Some(server) = &server {
-        // A restore may have filled the disk.
-        server.release_spare_space();
         server.lock_data_dir().await?;
         outdated_state::resolve(&config, &state_dir, server).await?;
     }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use actix::Addr;
 
 use crate::node::NodeContext;
-use crate::node::archive::{history_files, pending_wal};
+use crate::node::archive::{backlog, history_files, pending_wal};
 use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
 use crate::node::ha_loop::{self, guard_report, rejoin_note, second_primaries, status_log};
@@ -32,6 +32,7 @@ pub(super) fn start_for_member(context: &Rc<NodeContext>) {
 
 /// Starts the tasks of a node with PostgreSQL, after its first inspection.
 pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
+    start::<backlog::ArchiveBacklog>(context);
     start::<cutover::CutoverDuties>(context);
     start::<cutover::follow_up::FollowUp>(context);
     start::<disk_probe::DiskProbe>(context);

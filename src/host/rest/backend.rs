@@ -9,6 +9,7 @@ use super::handle::Handle;
 use surus_pure::cluster::state::command::Outcome;
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::config::NodeConfig;
+use surus_pure::patroni::metrics::storage::DirectorySpace;
 use surus_pure::problem::Problem;
 
 /// Maximum number of proposals that wait for the node's thread.
@@ -23,6 +24,10 @@ pub(crate) struct FileStatus {
     /// The setting that names each certificate file, and its last valid second (Unix time). The
     /// certificates of the REST API and of Raft are in the views instead.
     pub(crate) certificates: Vec<(&'static str, i64)>,
+    /// The file systems of the data, the WAL and `raft.data_dir`.
+    pub(crate) spaces: Vec<DirectorySpace>,
+    /// True while the primary's archiver makes no progress.
+    pub(crate) is_archive_failing: bool,
     /// The errors of the last reload.
     pub(crate) reload_problems: Vec<String>,
 }

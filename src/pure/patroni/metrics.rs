@@ -7,6 +7,7 @@ mod cutover;
 pub mod guard;
 mod own;
 mod replacements;
+pub mod storage;
 
 use super::PATRONI_VERSION;
 use super::keys;

@@ -173,9 +173,9 @@ fn obstacles_to_next_start_are_reported_by_another_member() {
     cluster.edit(replica, &json!({"postgresql": {"parameters": tls}}));
     assert_eq!(reload().0, 0);
     wait_for(&["certificate_expires"]);
+    // The daemon loads the renewed certificate without a reload by the operator.
     issue("90");
-    wait_for(&["certificate_waits"]);
-    assert_eq!(reload().0, 0);
+    wait_for(&[]);
 
     node.column("ALTER SYSTEM SET max_connections = 200").expect("accepted");
     node.column("SELECT pg_reload_conf()").expect("accepted");
@@ -196,7 +196,11 @@ impl SmallDisk {
     }
 
     fn fill(&self) {
-        let mut file = fs::File::create(self.0.join("filler")).expect("created");
+        let mut file = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.0.join("filler"))
+            .expect("opened");
         let block = vec![0; 1 << 20];
         while file.write_all(&block).is_ok() {}
     }
@@ -251,26 +255,41 @@ fn full_disk_is_named_first_through_crash_and_failover() {
 }
 
 #[test]
-fn full_raft_disk_is_named_first_after_daemon_has_exited() {
+fn full_raft_disk_stops_daemon_only_when_reserve_is_used_up() {
     let Some((mut cluster, disks)) = on_small_disks(|cluster, k| cluster.nodes[k].state()) else {
         return;
     };
     let primary = cluster.leader();
     let replica = cluster.others(primary)[0];
-    // A transition on the full disk would stop the daemon before its next disk check.
-    wait_until("the replica's flows to be idle", 30, || {
-        let status = http::get_json(&cluster.nodes[replica].rest(), "/patroni");
-        status.is_some_and(|status| status["surus"]["node_state"] == "following")
-    });
     disks[replica].fill();
     wait_until("the notice arrives", 30, || {
         cluster.ctl(primary, &["list"]).1.contains("disk full")
     });
-    let mut changes = 0;
-    wait_until("the daemon exits", 60, || {
-        changes += 1;
-        let change = json!({"comment": "x".repeat(4096 + changes)}).to_string();
-        http::patch(&cluster.nodes[primary].rest(), "/config", &change);
+    let (to, at) = (cluster.nodes[primary].rest(), cluster.nodes[replica].rest());
+    let metrics = http::get(&at, "/metrics").unwrap_or_default().1;
+    assert!(metrics.contains("directory=\"raft\"} 0\n"), "{metrics}");
+    // The disk is filled again after each change, as a growing table would fill it.
+    let mut length = 100_000;
+    let mut change_and_fill = || {
+        length += 1;
+        http::patch(&to, "/config", &json!({"comment": "x".repeat(length)}).to_string());
+        disks[replica].fill();
+        length
+    };
+    let applies = |length: usize| {
+        let config = http::get_json(&at, "/config").unwrap_or_default();
+        config["comment"].as_str().is_some_and(|comment| comment.len() == length)
+    };
+    let last = (0..30).map(|_| change_and_fill()).last().unwrap_or_default();
+    wait_until("the changes on the full disk", 30, || applies(last));
+    cluster.nodes[replica].kill();
+    disks[replica].fill();
+    cluster.start(replica);
+    wait_until("a start on the full disk", 60, || applies(last));
+    let reserve = fs::File::create(disks[replica].0.join("reserve"));
+    reserve.expect("the reserve is emptied");
+    wait_until("the daemon exits", 120, || {
+        change_and_fill();
         !cluster.nodes[replica].is_running()
     });
     // The first finding replaces the second if the daemon's last report has arrived.

@@ -6,6 +6,7 @@ use std::process::{Command, Output};
 
 use surus::pure::cluster::failover::phases::{LeaderChange, Phases};
 use surus::pure::patroni::metrics;
+use surus_pure::patroni::metrics::storage::{self, DirectorySpace};
 
 use super::node::replica;
 use crate::prerequisite::require;
@@ -43,7 +44,9 @@ fn page() -> String {
     let guard = surus_pure::patroni::metrics::guard::text(&node.snapshot(), &Default::default());
     let reload = surus_pure::patroni::metrics::last_reload(&node.snapshot(), true);
     let passwords = metrics::wrong_passwords(&node.snapshot(), 0);
-    metrics::text(&node.snapshot()) + &passwords + &reload + &guard
+    let spaces = [DirectorySpace { name: "data", free: 1, size: 2 }];
+    let storage = storage::text(&node.snapshot(), &spaces, false);
+    metrics::text(&node.snapshot()) + &passwords + &reload + &storage + &guard
 }
 
 fn all_metrics() -> Vec<Metric> {

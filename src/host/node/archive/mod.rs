@@ -1,3 +1,4 @@
-//! Completes the WAL archive after a change of primary.
+//! Watches the WAL archive, and completes it after a change of primary.
+pub(crate) mod backlog;
 pub mod history_files;
 pub mod pending_wal;

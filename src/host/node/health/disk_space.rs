@@ -13,10 +13,12 @@ use crate::node::task::{Schedule, Scope, Task};
 use crate::os::fs::Files;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::storage::durable::reserve;
 use surus_pure::cluster::slots::retention::Space;
 use surus_pure::config::Config;
 use surus_pure::doctor::disk::{DATA, RAFT, WAL, full_notice};
 use surus_pure::doctor::{Disk, Trend};
+use surus_pure::patroni::metrics::storage::DirectorySpace;
 use surus_pure::problem::Problem;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
@@ -26,7 +28,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RELAXED_INTERVAL: Duration = Duration::from_secs(10);
 const AMPLE_BYTES: u64 = 10 << 30;
 
-/// Records the free space once per minute, and publishes a notice while a disk is full.
+/// Records the free space and refills the reserve once per minute, and publishes a notice while a
+/// disk is full.
 #[derive(Default)]
 pub(crate) struct FreeSpace {
     interval: Option<Duration>,
@@ -45,6 +48,8 @@ impl Task for FreeSpace {
         if self.sampled_at.get_or_insert_with(Instant::now).elapsed() >= SAMPLE_INTERVAL {
             self.sampled_at = Some(Instant::now());
             record_free_space(context).await;
+            let state_dir = context.config().raft.data_dir.clone();
+            blocking(move || reserve::refill(&state_dir)).await.ok();
         }
         Ok(())
     }
@@ -57,9 +62,10 @@ async fn publish_full_disks(context: &NodeContext) -> Duration {
         let found = Vec::from_iter(disks(&config, server.as_ref()).into_values());
         let wal = found.iter().find(|disk| disk.holds.contains(&WAL));
         let space = wal.map(|disk| Space { free: disk.free, size: disk.size });
-        (full_notice(&config, &found), check_interval(&found), space)
+        (full_notice(&config, &found), check_interval(&found), space, found)
     };
-    let Ok((notice, interval, space)) = blocking(check).await else { return CHECK_INTERVAL };
+    let Ok((notice, interval, space, found)) = blocking(check).await else { return CHECK_INTERVAL };
+    context.rest.backend.files().spaces = directory_spaces(&found);
     context.seen.borrow_mut().wal_space = space;
     let remarks = &mut context.seen.borrow_mut().remarks;
     if remarks.full_disk.is_some() != notice.is_some() {
@@ -67,6 +73,14 @@ async fn publish_full_disks(context: &NodeContext) -> Duration {
     }
     remarks.full_disk = notice;
     interval
+}
+
+fn directory_spaces(disks: &[Disk]) -> Vec<DirectorySpace> {
+    let space = |(name, content)| {
+        let disk = disks.iter().find(|disk| disk.holds.contains(&content))?;
+        Some(DirectorySpace { name, free: disk.free, size: disk.size })
+    };
+    [("data", DATA), ("wal", WAL), ("raft", RAFT)].into_iter().filter_map(space).collect()
 }
 
 fn check_interval(disks: &[Disk]) -> Duration {

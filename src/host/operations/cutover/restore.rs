@@ -1,6 +1,7 @@
 //! The steps of a restore around the `bootstrap` flow, which restores and recovers the backup.
 use std::rc::Rc;
 
+use crate::storage::durable::reserve;
 use surus_pure::cluster::cutover::{Restore, Restored, Step};
 use surus_pure::config::section::restore;
 use surus_pure::config::{CommandOption, quote_word};
@@ -83,7 +84,8 @@ pub(crate) async fn while_space_remains(
     if server.postmaster_handle().await.is_ok_and(|handle| handle.is_some()) {
         start_stop::stop(context, StopMode::Immediate).await.ok();
     }
-    server.release_spare_space();
+    let state_dir = context.config().raft.data_dir.clone();
+    blocking(move || reserve::make_room(&state_dir)).await.ok();
     Err(problem)
 }
 

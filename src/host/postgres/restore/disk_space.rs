@@ -1,24 +1,18 @@
 //! Detects that a restore is about to fill a disk. The size of a backup and of its WAL is not known
-//! in advance, and the daemon exits if it cannot write the Raft log or the journal.
-//!
-//! A fast method can fill the disk between two checks, or while no daemon runs. A file therefore
-//! holds spare space, with which the daemon can record the failure or start again.
-use std::fs::File;
+//! in advance.
 use std::path::PathBuf;
 use std::time::Duration;
 
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use rustix::fs::statvfs;
 use surus_pure::problem::{Problem, problem};
 
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::remove::STAGING;
-use crate::state_files::SPARE_SPACE;
 
 const MB: u64 = 1024 * 1024;
 /// The free bytes below which a restore ends.
 const FREE_BYTES_MIN: u64 = 16 * MB;
-const SPARE_BYTES: u64 = 8 * MB;
 /// The highest expected write rate, which determines the interval between two checks.
 const BYTES_PER_MS_MAX: u64 = 4 * MB;
 
@@ -70,26 +64,5 @@ impl Server {
     fn free_bytes(&self, dir: &std::path::Path) -> Option<u64> {
         let space = self.files().at(dir, || Ok(statvfs(dir)?)).ok()?;
         (space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize))
-    }
-
-    /// Allocates the spare space, if the file system has plenty. This call blocks.
-    pub(super) fn allocate_spare_space(&self) {
-        self.release_spare_space();
-        if self.free_bytes(&self.state_dir) < Some(FREE_BYTES_MIN + SPARE_BYTES) {
-            return;
-        }
-        let path = self.state_dir.join(SPARE_SPACE);
-        let allocate =
-            || Ok(fallocate(File::create_new(&path)?, FallocateFlags::empty(), 0, SPARE_BYTES)?);
-        if let Err(error) = self.files().at(&path, allocate) {
-            tracing::debug!(%error, "could not allocate spare disk space for the restore");
-        }
-    }
-
-    /// Frees the spare space, if there is any. A failure is only logged. This call blocks.
-    pub(crate) fn release_spare_space(&self) {
-        if let Err(problem) = self.files().remove(&self.state_dir.join(SPARE_SPACE)) {
-            tracing::warn!(%problem, "could not free the spare disk space of a restore");
-        }
     }
 }

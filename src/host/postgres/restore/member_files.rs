@@ -54,7 +54,6 @@ impl Server {
     /// Deletes what a restore keeps outside the data directory. A failure is only logged, because
     /// it must not keep the member out of service. This call blocks.
     pub(crate) fn forget_member_files(&self) {
-        self.release_spare_space();
         let staging = self.member_waldir().ok().flatten().map(|wal| wal.join(STAGING));
         let removed = staging.map_or(Ok(()), |dir| remove(self.files(), &dir));
         if let Err(problem) = removed.and(self.remove_member_files()) {

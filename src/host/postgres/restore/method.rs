@@ -38,7 +38,6 @@ impl Server {
     }
 
     fn prepare_method(&self, method: &CustomMethod, scope: &str) -> Result<Program, Problem> {
-        self.allocate_spare_space();
         let (mut staged, mut target, mut environment) = (Vec::new(), self.data_dir.clone(), vec![]);
         if self.files().is_empty(&self.data_dir)? && self.has_hidden_entries(&self.data_dir)? {
             target.push(STAGING);

@@ -160,6 +160,7 @@ pub(crate) fn metrics(backend: &Backend) -> Reply {
         metrics::text_with_certificates(snapshot, &files.certificates)
             + &metrics::wrong_passwords(snapshot, lockout::total())
             + &metrics::last_reload(snapshot, files.reload_problems.is_empty())
+            + &metrics::storage::text(snapshot, &files.spaces, files.is_archive_failing)
             + &metrics::guard::text(snapshot, &suspension::totals())
     }))
 }

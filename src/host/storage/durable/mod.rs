@@ -11,6 +11,7 @@
 //! commits. A database with fewer commits is reported as corrupt.
 mod commit_marker;
 pub mod record;
+pub(crate) mod reserve;
 mod waker;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ use rustix::fs::{Dir, FlockOperation, flock};
 use sled::{Batch, Config, Db, Mode, Tree};
 
 use self::commit_marker::Mark;
+use self::reserve::Headroom;
 use self::waker::Waker;
 use crate::os::timer_slack::with_long_slack;
 
@@ -47,6 +49,7 @@ pub struct Database {
     file: File,
     /// Kept open so that a commit needs no new descriptor; connections may exhaust them (SEC-40).
     blobs: Dir,
+    headroom: Option<Headroom>,
     mark: Mark,
     counts: BTreeMap<Vec<u8>, u64>,
     failed: Option<String>,
@@ -91,6 +94,10 @@ impl Database {
         let count = self.counts.entry(tree.name().to_vec()).or_default();
         *count += 1;
         record::put_fresh(&mut batch, COUNT_KEY, &count.to_be_bytes());
+        // The commit may succeed without headroom, and otherwise reports the error itself.
+        if let Some(headroom) = &self.headroom {
+            headroom.allocate().ok();
+        }
         self.waker.watch(|| {
             tree.apply_batch(batch).map_err(from_sled)?;
             self.db.flush().map_err(from_sled)
@@ -135,8 +142,8 @@ fn open(path: &Path) -> io::Result<Database> {
         sync_directory(path)?;
     }
     let blobs = Dir::new(File::open(path.join("blobs"))?)?;
-    let path = path.to_owned();
-    Ok(Database { path, waker, db, file, blobs, mark, counts, failed: None, _lock: lock })
+    let (headroom, path) = (Headroom::of(path), path.to_owned());
+    Ok(Database { path, waker, db, file, blobs, headroom, mark, counts, failed: None, _lock: lock })
 }
 
 /// Removes the file that sled writes before its database. sled reports corruption if a process

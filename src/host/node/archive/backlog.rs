@@ -1,0 +1,70 @@
+//! Detects that the primary's archiver makes no progress, whether its command fails or hangs.
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::node::NodeContext;
+use crate::node::task::{Schedule, Scope, Task};
+use crate::os::clock;
+use crate::os::procfs::blocking;
+use crate::postgres::wal::archive_history::Archiving;
+use surus_pure::cluster::Millis;
+use surus_pure::problem::Problem;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(20);
+/// The time for which one file may be the next in line. PostgreSQL retries once a minute.
+const STANDSTILL_MS: Millis = 90_000;
+
+/// Publishes the value of the metric `surus_archive_failing`.
+#[derive(Default)]
+pub(crate) struct ArchiveBacklog {
+    /// The oldest waiting file, and the time since which it has been the oldest.
+    oldest: Option<(String, Millis)>,
+}
+
+impl Task for ArchiveBacklog {
+    const SCOPE: Scope = Scope::Primary;
+
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(CHECK_INTERVAL)
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let server = context.server()?;
+        let waiting = blocking(move || server.wal().waiting_for_archive()).await??;
+        // Status files can remain from a time when archive_mode was on.
+        let is_failing = self.stands_still(clock::now(), waiting.into_iter().min())
+            && context.server()?.archiving().await? != Archiving::Off;
+        context.rest.backend.files().is_archive_failing = is_failing;
+        Ok(())
+    }
+
+    fn withdraw(&mut self, context: &NodeContext) {
+        self.oldest = None;
+        context.rest.backend.files().is_archive_failing = false;
+    }
+}
+
+impl ArchiveBacklog {
+    fn stands_still(&mut self, now: Millis, oldest: Option<String>) -> bool {
+        if self.oldest.as_ref().map(|(name, _)| name) != oldest.as_ref() {
+            self.oldest = oldest.map(|name| (name, now));
+        }
+        self.oldest.as_ref().is_some_and(|(_, since)| now >= since + STANDSTILL_MS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn archive_is_failing_only_while_one_file_stays_oldest() {
+        let mut backlog = ArchiveBacklog::default();
+        let mut at = |steps: u64, oldest: Option<&str>| {
+            backlog.stands_still(steps * STANDSTILL_MS, oldest.map(String::from))
+        };
+        assert!(!at(0, Some("1")) && !at(1, Some("2")), "a backlog that advances is no failure");
+        assert!(at(2, Some("2")));
+        assert!(!at(3, None) && !at(4, None));
+    }
+}

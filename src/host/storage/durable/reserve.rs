@@ -1,0 +1,89 @@
+//! Reserves disk space, so that the daemon can write its state while the disk is full.
+//!
+//! Space that is merely freed goes to whatever has filled the disk. Each database therefore
+//! allocates blocks beyond the end of its file before a commit needs them. If the disk is full, it
+//! takes them from the file [`RESERVE`], which the daemon refills when there is space again.
+//! This has no effect on a copy-on-write file system.
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::Path;
+
+use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
+use rustix::io::Errno;
+
+use crate::state_files::RESERVE;
+
+const MB: u64 = 1 << 20;
+const RESERVE_BYTES: u64 = 16 * MB;
+/// The reserve grows only if this much remains free, which is two WAL segments of the default size.
+const FREE_BYTES_MIN: u64 = 32 * MB;
+/// The space that a database allocates in advance, and the amount that is freed at a time.
+const STEP_BYTES: u64 = MB;
+/// The unit of `st_blocks`.
+const BLOCK_BYTES: u64 = 512;
+
+/// Creates the reserve in `state_dir`, or restores its size if the disk has enough space.
+pub(crate) fn refill(state_dir: &Path) -> io::Result<()> {
+    let reserve = open(&state_dir.join(RESERVE), true)?;
+    let missing = RESERVE_BYTES.saturating_sub(reserve.metadata()?.len());
+    if missing == 0 || free_bytes(&reserve)? < missing + FREE_BYTES_MIN {
+        return Ok(());
+    }
+    Ok(fallocate(&reserve, FallocateFlags::empty(), 0, RESERVE_BYTES)?)
+}
+
+/// Frees a part of the reserve if the disk is full, so that small files can be created.
+pub(crate) fn make_room(state_dir: &Path) -> io::Result<()> {
+    let reserve = open(&state_dir.join(RESERVE), false)?;
+    while free_bytes(&reserve)? < STEP_BYTES && shrink(&reserve)? {}
+    Ok(())
+}
+
+/// The blocks that one database has allocated in advance.
+pub(super) struct Headroom {
+    /// sled's file.
+    file: File,
+    reserve: File,
+}
+
+impl Headroom {
+    /// Returns `None` if there is no reserve next to the directory `database`.
+    pub(super) fn of(database: &Path) -> Option<Headroom> {
+        let reserve = open(&database.with_file_name(RESERVE), false).ok()?;
+        Some(Headroom { file: open(&database.join("db"), false).ok()?, reserve })
+    }
+
+    /// Allocates the blocks for the next commit. sled releases them when it truncates its file.
+    pub(super) fn allocate(&self) -> io::Result<()> {
+        let found = self.file.metadata()?;
+        if found.blocks() * BLOCK_BYTES >= found.len() + STEP_BYTES {
+            return Ok(());
+        }
+        let wanted = found.len() + 2 * STEP_BYTES;
+        loop {
+            match fallocate(&self.file, FallocateFlags::KEEP_SIZE, 0, wanted) {
+                Err(Errno::NOSPC | Errno::DQUOT) if shrink(&self.reserve)? => {}
+                result => return Ok(result?),
+            }
+        }
+    }
+}
+
+/// Frees one step of the reserve. Returns false if it was empty.
+fn shrink(reserve: &File) -> io::Result<bool> {
+    let bytes = reserve.metadata()?.len();
+    reserve.set_len(bytes.saturating_sub(STEP_BYTES))?;
+    Ok(bytes > 0)
+}
+
+fn free_bytes(file: &File) -> io::Result<u64> {
+    let space = fstatvfs(file)?;
+    Ok(space.f_bavail.saturating_mul(space.f_frsize))
+}
+
+fn open(path: &Path, creates: bool) -> io::Result<File> {
+    let mut options = File::options();
+    options.write(true).create(creates).truncate(false).mode(0o600);
+    options.custom_flags(libc::O_NOFOLLOW).open(path)
+}

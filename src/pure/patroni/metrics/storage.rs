@@ -1,0 +1,26 @@
+//! The series about disk space and the WAL archive. Only the daemon knows their values.
+use super::Page;
+use crate::patroni::snapshot::Snapshot;
+
+/// The space on the file system of one directory, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct DirectorySpace {
+    /// The value of the label `directory`.
+    pub name: &'static str,
+    pub free: u64,
+    pub size: u64,
+}
+
+/// Returns the series. A directory that could not be measured has no sample.
+pub fn text(snapshot: &Snapshot, spaces: &[DirectorySpace], is_archive_failing: bool) -> String {
+    let mut page = Page::new(snapshot);
+    let help = "Available space on the file system of the directory data, wal or raft.";
+    let samples = spaces.iter().map(|space| (space.name, space.free.to_string()));
+    page.gauges("surus_disk_free_bytes", help, "directory", samples);
+    let help = "Used and available space on the file system of the directory data, wal or raft.";
+    let samples = spaces.iter().map(|space| (space.name, space.size.to_string()));
+    page.gauges("surus_disk_size_bytes", help, "directory", samples);
+    let help = "1 on a primary that has failed to archive the next WAL file for 90 s.";
+    page.flag("surus_archive_failing", help, is_archive_failing);
+    page.text
+}
