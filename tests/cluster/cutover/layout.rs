@@ -135,7 +135,9 @@ fn restore_that_could_not_serve_fails_before_switch() {
     back_up(&cluster, Tool::Script, leader);
     let replica = cluster.others(leader)[0];
     let hba = cluster.nodes[replica].dir.join("own_hba.conf");
-    let rules = "host all all 127.0.0.1/32 trust\nhost replication all 127.0.0.1/32 trust";
+    // Without `ssl`, PostgreSQL only warns about the last rule.
+    let rules = "host all all 127.0.0.1/32 trust\nhost replication all 127.0.0.1/32 trust\n\
+        hostssl all all 192.0.2.0/24 reject";
     append(&cluster, &hba, rules);
     cluster.edit(replica, &json!({"postgresql": {"parameters": {"hba_file": hba}}}));
     // PostgreSQL reads `hba_file` only when it starts.
@@ -150,7 +152,7 @@ fn restore_that_could_not_serve_fails_before_switch() {
 
     // A running server ignores an invalid file, and only its next start fails.
     append(&cluster, &hba, "host all all nonsense");
-    fails("pg_hba.conf is invalid at line 3");
+    fails("pg_hba.conf is invalid at line 4");
     fs::write(&hba, rules).expect("written");
     let method = fs::read_to_string(node.dir.join("restore")).expect("the script exists");
     script(&node.dir, "restore", &format!("{method}echo ' nonsense' >> {}", hba.display()));
@@ -159,6 +161,11 @@ fn restore_that_could_not_serve_fails_before_switch() {
     fs::write(&hba, rules).expect("written");
     assert_replicas_match(&cluster, leader, None);
 
+    // This name is not UTF-8. It precedes `shop`, and must not fail the restore.
+    run(&cluster, leader, "CREATE DATABASE cafe");
+    run(&cluster, leader, "CREATE CAST (bytea AS text) WITHOUT FUNCTION");
+    let rename = r"UPDATE pg_database SET datname = 'caf\351'::bytea::text WHERE datname = 'cafe'";
+    run(&cluster, leader, rename);
     run(&cluster, leader, "CREATE DATABASE shop");
     run(&cluster, leader, "ALTER DATABASE shop SET session_preload_libraries = missing");
     fails("database shop accepts no session");

@@ -1,10 +1,10 @@
 //! Omits stored settings and rules that PostgreSQL rejects, so that the node stays in service. The
 //! earlier value of a rejected setting stays in effect.
 use super::{SETTING, operator_sets_names};
-use crate::log::redact;
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::postgres::client::hba_rules::{self, InvalidRule};
 use crate::postgres::conf::validate::{Refusal, Subject, Verdict};
 use surus_pure::postgres::guc::entries::{Entry, Kind};
 use surus_pure::postgres::guc::fallback::generated_settings;
@@ -13,11 +13,6 @@ use surus_pure::postgres::guc::settings::{Parameters, parameter_text, raise};
 use surus_pure::postgres::hba::{file_text, is_ours};
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
-
-/// Queries the first rule that the running server cannot parse. A parsed rule has a type even if it
-/// can never match.
-const REFUSED_RULE: &str = "SELECT 'line ' || line_number || ': ' || coalesce(error, 'it is refused') \
-    FROM pg_catalog.pg_hba_file_rules WHERE type IS NULL ORDER BY line_number LIMIT 1";
 
 /// Checks the entries that are about to be written, logs the rejected ones, and records the result
 /// for `doctor`. If the check fails, only the entries that are known to be invalid are rejected,
@@ -124,13 +119,10 @@ pub(super) fn ident_text(entries: &[Entry], verdict: &Verdict) -> Option<String>
 /// keeps its previous rules, but its next start fails.
 pub(super) async fn warn_about_rejected_rule(context: &NodeContext, server: &Server) {
     match refused_rule(server).await {
-        Ok(Some(refused)) => {
-            let refused = redact::redact(&refused).unwrap_or_default();
-            context.warn_once(&format!(
-                "PostgreSQL could not load pg_hba.conf ({refused}); the previous rules remain in \
-                 effect; correct the file, or the next start will fail"
-            ));
-        }
+        Ok(Some(InvalidRule { line, error })) => context.warn_once(&format!(
+            "PostgreSQL could not load pg_hba.conf (line {line}: {error}); the previous rules \
+             remain in effect; correct the file, or the next start will fail"
+        )),
         Ok(None) => {}
         Err(problem) => context.warn_once(&format!(
             "could not check whether PostgreSQL can load pg_hba.conf, which it requires to start: \
@@ -139,9 +131,9 @@ pub(super) async fn warn_about_rejected_rule(context: &NodeContext, server: &Ser
     }
 }
 
-async fn refused_rule(server: &Server) -> Result<Option<String>, Problem> {
+async fn refused_rule(server: &Server) -> Result<Option<InvalidRule>, Problem> {
     let session = server.session("Surus rules").await?;
-    session.value(REFUSED_RULE).await
+    Ok(hba_rules::invalid(&session).await?.into_iter().next())
 }
 
 /// Raises limits that are too low for the contents of the data directory, and logs a warning. Every
@@ -205,7 +197,7 @@ mod tests {
     async fn rule_rejected_only_by_running_server_is_logged() {
         let node = FakeNode::new("");
         let answer = |asked: &str| match asked.contains("pg_hba_file_rules") {
-            true => vec![String::from("line 3: no gss")],
+            true => vec![String::from("3"), String::from("no gss")],
             false => vec![String::new()],
         };
         node.runs_at(server_with_row(answer).await);

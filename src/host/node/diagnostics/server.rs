@@ -5,6 +5,7 @@ use tokio::time::timeout;
 
 use crate::node::NodeContext;
 use crate::postgres::Server;
+use crate::postgres::client::hba_rules;
 use surus_pure::config::{PostgresSettings, overridden};
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::next_start::{ignored_setting, invalid_hba, unchecked};
@@ -41,10 +42,6 @@ const RECENT_RESTART: &str = "SELECT pid::text FROM pg_catalog.pg_stat_activity
     WHERE backend_type = 'checkpointer' AND backend_start > pg_catalog.now() - interval '1 min'
     AND backend_start > pg_catalog.pg_postmaster_start_time() + interval '10 s'
     AND pg_catalog.current_setting('server_version_num')::int >= 150000";
-
-/// Lists the lines that PostgreSQL cannot parse. A rule that merely never matches has a type.
-const INVALID_RULES: &str = "SELECT pg_catalog.string_agg(line_number::text, ', ')
-    FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL AND type IS NULL";
 
 /// The query results; empty while PostgreSQL is not running.
 #[derive(Default)]
@@ -90,17 +87,20 @@ impl ServerFacts {
         };
         let refused_wal = value("WAL archiving", REFUSED_WAL).await;
         let has_restarted = value("for a recent crash", RECENT_RESTART).await.is_some();
-        let invalid_rules = value("pg_hba.conf", INVALID_RULES).await;
         let other_collations = match Version(version).has(Feature::DATABASE_COLLATION_VERSION) {
             true => value("the collation versions", OTHER_COLLATIONS).await,
             false => None,
         };
         (self.refused_wal, self.other_collations) = (refused_wal, other_collations);
         self.has_restarted = has_restarted;
-        // Surus rewrites a file that it generates before each start.
-        let settings = context.settings();
-        let is_generated = settings.pg_hba.is_some() && settings.parameter("hba_file").is_none();
-        self.findings.extend(invalid_rules.filter(|_| !is_generated).as_deref().map(invalid_hba));
+        match hba_rules::invalid_at_next_start(&session, &context.settings()).await {
+            Ok(rules) if rules.is_empty() => {}
+            Ok(rules) => {
+                let lines: Vec<String> = rules.into_iter().map(|rule| rule.line).collect();
+                self.findings.push(invalid_hba(&lines.join(", ")));
+            }
+            Err(problem) => self.findings.push(unchecked("pg_hba.conf", problem)),
+        }
         let rules = session.value(TRUST_RULES).await;
         self.trust_rules = Some(rules.map(Option::unwrap_or_default).map_err(String::from));
         Ok(())

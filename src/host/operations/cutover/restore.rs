@@ -33,7 +33,7 @@ pub(super) async fn check(context: &Rc<NodeContext>, job: &Restore) -> Result<Re
     }
     if preflight::is_serving(context) {
         preflight::for_running(context, Action::Restart).await.result()?;
-        trial::check_rules(&server).await?;
+        trial::check_rules(context, &server).await?;
     }
     // A mount point inside the data directory would move with it, and could not be moved back.
     let mounts = server.obstacles_to_removal().await;

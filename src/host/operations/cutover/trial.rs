@@ -12,28 +12,24 @@ use crate::node::state::context::NodeContext;
 use crate::operations::bootstrap::isolation;
 use crate::operations::start_stop;
 use crate::postgres::client::session::Session;
+use crate::postgres::client::{catalog, hba_rules};
 use crate::postgres::conf::files::Signal;
 use crate::postgres::postmaster::start::Ready;
 use crate::postgres::{Connection, Server};
 use crate::progress::RunningStep;
 
-/// The databases that should accept a session. A limit of -2 marks a partly dropped database.
-const DATABASES_QUERY: &str =
-    "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2";
-const INVALID_RULE_QUERY: &str = "SELECT 'line ' || line_number || ': ' || error \
-    FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL";
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Fails if the running server would not start again with its pg_hba.conf, which a reload only
 /// logs. A server that cannot be queried prevents nothing, because the trial start follows.
-pub(super) async fn check_rules(server: &Server) -> Result<(), Problem> {
+pub(super) async fn check_rules(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let Ok(session) = Session::open(&server.connection, "Surus restore").await else {
         return Ok(());
     };
-    match session.value(INVALID_RULE_QUERY).await {
-        Ok(Some(error)) => Err(problem!("this member's pg_hba.conf is invalid at {error}")),
-        Ok(None) | Err(_) => Ok(()),
-    }
+    let rules = hba_rules::invalid_at_next_start(&session, &context.settings()).await;
+    rules.unwrap_or_default().first().map_or(Ok(()), |rule| {
+        Err(problem!("this member's pg_hba.conf is invalid at line {}: {}", rule.line, rule.error))
+    })
 }
 
 /// Starts and stops the isolated server with the files of a primary. Recovery uses neither
@@ -64,10 +60,17 @@ async fn open_session(to: &Connection) -> Result<(), Problem> {
 /// that the tablespaces exist.
 pub(super) async fn open_sessions(server: &Server) -> Result<(), Problem> {
     let session = Session::open_with_retries(&server.connection, "Surus restore").await?;
-    let (step, rows) = (RunningStep::begin(Step::Restore), session.rows(DATABASES_QUERY).await?);
-    for (done, row) in (0..).zip(&rows) {
-        step.observe(Measure::of_share(done, rows.len() as u64));
-        let database = row.get(0).unwrap_or_default().to_owned();
+    let (step, names) = (RunningStep::begin(Step::Restore), catalog::databases(&session).await?);
+    let count = names.len() as u64;
+    for (done, name) in (0..).zip(names) {
+        step.observe(Measure::of_share(done, count));
+        let database = match name {
+            Ok(database) => database,
+            Err(problem) => {
+                tracing::warn!(%problem, "skipping the check of a restored database");
+                continue;
+            }
+        };
         let to = Connection { database, ..server.connection.clone() };
         let opened = open_session(&to).await;
         opened.context(format_args!("the restored database {} accepts no session", to.database))?;

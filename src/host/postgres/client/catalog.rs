@@ -1,6 +1,6 @@
 //! Reads the catalogs of all databases for a restore or major upgrade.
 use surus_pure::patroni::admin::cutover::losses::Inventory;
-use surus_pure::problem::{Problem, ResultExt};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 use super::session::Session;
 use crate::postgres::{Connection, Server};
@@ -8,7 +8,10 @@ use crate::postgres::{Connection, Server};
 const APPLICATION_NAME: &str = "Surus cutover";
 
 /// An interrupted DROP DATABASE leaves the connection limit -2, and such a database takes no session.
-const DATABASES: &str = "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1";
+/// The names are read as bytes, because each is in the encoding of the session that created it.
+const DATABASES: &str = r"SELECT pg_catalog.encode(
+        pg_catalog.decode(pg_catalog.replace(datname, '\', '\\'), 'escape'), 'hex')
+    FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY datname";
 const SUBSCRIPTIONS: &str = "SELECT subname FROM pg_catalog.pg_subscription ORDER BY 1";
 const UNLOGGED_TABLES: &str = "\
     SELECT pg_catalog.format('%I.%s.%I', pg_catalog.current_database(), \
@@ -29,8 +32,8 @@ impl Server {
         let session = self.session_in(&self.connection.database).await?;
         let subscriptions = column(&session, SUBSCRIPTIONS).await?;
         let mut unlogged_tables = Vec::new();
-        for database in column(&session, DATABASES).await? {
-            let session = self.session_in(&database).await?;
+        for database in databases(&session).await? {
+            let session = self.session_in(&database?).await?;
             unlogged_tables.extend(column(&session, UNLOGGED_TABLES).await?);
         }
         Ok(Inventory { unlogged_tables, subscriptions })
@@ -39,10 +42,10 @@ impl Server {
     /// Collects the missing statistics of partitioned tables, which vacuumdb and autovacuum skip.
     /// Continues after a table has failed, and returns the first error. There is no timeout.
     pub(crate) async fn analyze_partitioned_tables(&self) -> Result<(), Problem> {
-        let databases =
-            column(&self.session_in(&self.connection.database).await?, DATABASES).await?;
+        let listed = databases(&self.session_in(&self.connection.database).await?).await?;
         let mut result = Ok(());
-        for database in databases {
+        for database in listed {
+            let database = database?;
             let session = self.session_in(&database).await?;
             for table in column(&session, UNANALYZED_PARTITIONED_TABLES).await? {
                 let analyzed = session.run(&format!("ANALYZE {table}")).await;
@@ -57,6 +60,20 @@ impl Server {
         let connection = Connection { database: database.into(), ..self.connection.clone() };
         Ok(Session::open_without_timeout(&connection, APPLICATION_NAME).await?)
     }
+}
+
+/// Returns the name of each database that should accept a session. An element is an error if the
+/// name is not UTF-8, because Surus cannot connect to such a database.
+pub(crate) async fn databases(session: &Session) -> Result<Vec<Result<String, Problem>>, Problem> {
+    Ok(column(session, DATABASES).await?.iter().map(|hex| name_of(hex)).collect())
+}
+
+fn name_of(hex: &str) -> Result<String, Problem> {
+    let byte = |at: usize| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
+    String::from_utf8((0..hex.len()).step_by(2).filter_map(byte).collect()).map_err(|error| {
+        let name = String::from_utf8_lossy(error.as_bytes());
+        problem!("could not connect to the database {name}, because its name is not UTF-8")
+    })
 }
 
 async fn column(session: &Session, query: &str) -> Result<Vec<String>, Problem> {

@@ -1,8 +1,9 @@
 //! SQL connections to PostgreSQL, and the libpq files that they use.
 pub(crate) mod blocked;
-mod catalog;
+pub(crate) mod catalog;
 pub mod connect;
 pub mod error;
+pub(crate) mod hba_rules;
 pub mod libpq_defaults;
 pub mod passfile;
 pub mod probe;
