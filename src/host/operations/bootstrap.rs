@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::node::NodeContext;
 use crate::node::config_files::{self, recovery_files, restored};
 use crate::operations::recovery_target::{launch, options};
-use crate::operations::{data_directory, guard};
+use crate::operations::{data_directory, guard, inspect};
 use crate::postgres::conf::files::{ConfFiles, Signal};
 use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase, RestoreRecord};
 use crate::postgres::datadir::remove::make_data_dir;
@@ -155,14 +155,14 @@ async fn append_hba(context: &Rc<NodeContext>, lines: &[String]) -> Result<(), P
 /// contains the lines of `bootstrap.pg_hba` unless `postgresql.pg_hba` replaces it.
 ///
 /// # Errors
-/// Returns an error if there is no cluster, it has a different version, or recovery would end with
-/// a shutdown.
+/// Returns an error if there is no cluster, its version cannot be selected, or recovery would end
+/// with a shutdown.
 pub(crate) async fn verify_restored(
     context: &Rc<NodeContext>,
     mode: &Mode,
     method: &str,
 ) -> Result<Report, Problem> {
-    let server = context.server()?;
+    let server = inspect::server_of_copy(context).await?;
     let method = mode.method(context, method)?;
     let dir = server.data_dir.display().to_string();
     if !server.files().exists(&server.data_dir.join("PG_VERSION"))? {
@@ -177,7 +177,8 @@ pub(crate) async fn verify_restored(
         Mode::Member => None,
         Mode::Restore { .. } => context.view().cluster.system_identifier().map(String::from),
     };
-    server.verify_copy(cluster.as_deref()).await?;
+    let verified = server.verify_copy(cluster.as_deref()).await;
+    verified.map_err(|why| options::with_options(context, why))?;
     // the backup contains another copy ID
     context.seen.borrow_mut().local_copy.id = server.assign_copy_id().await?;
     server.complete_restored(triggers(&method)).await?;

@@ -4,7 +4,7 @@
 //! neither that PostgreSQL is running nor that it is stopped.
 use std::rc::Rc;
 
-use crate::config::bin_dir::find_bin_dir_of;
+use crate::config::bin_dir::{data_version, find_bin_dir_of};
 use crate::node::{NodeContext, takeover};
 use crate::operations::guard;
 use crate::os::procfs::blocking;
@@ -141,6 +141,16 @@ pub async fn select_binaries(context: &NodeContext, major: u32) -> Result<bool, 
         server.bin_dir = bin_dir;
     }
     Ok(is_another)
+}
+
+/// Returns the server with the binaries of the version that a method has restored, if those are
+/// installed. The version of a backup is not known before it is in the data directory.
+pub(super) async fn server_of_copy(context: &NodeContext) -> Result<Server, Problem> {
+    let dir = context.server()?.data_dir;
+    if let Some(version) = blocking(move || data_version(&dir)).await? {
+        select_binaries(context, version.major()).await?;
+    }
+    context.server()
 }
 
 #[cfg(test)]

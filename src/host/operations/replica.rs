@@ -238,7 +238,7 @@ pub async fn verify_copy(
 ) -> Result<Report, Problem> {
     let cluster = context.view().cluster.system_identifier().map(str::to_string);
     let wanted = wanted.or(cluster);
-    let server = context.server()?;
+    let server = inspect::server_of_copy(context).await?;
     if server.postmaster_handle().await?.is_some() && wanted.is_none() {
         // A running server was verified before it started, so only its identifier is read.
         // Bootstrapped or adopted data has no copy ID yet. On a retry it has one, and the

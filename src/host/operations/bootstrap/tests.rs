@@ -6,7 +6,7 @@ use super::*;
 use crate::guard::Guard;
 use crate::node::testing::FakeNode;
 use crate::os::clock;
-use crate::postgres::testing::control_data;
+use crate::postgres::testing::{control_data, install};
 use surus_pure::postgres::guc::recovery::Restored;
 
 /// Returns a node that bootstraps its cluster with the method `pitr`, which runs `restore`.
@@ -280,4 +280,26 @@ async fn recovery_does_not_start_without_hba_rules() {
     let prepared =
         prepare_recovery(&node.context, &Mode::Member, &server, &CustomMethod::default()).await;
     assert!(prepared.is_err_and(|problem| problem.says("without a pg_hba.conf")));
+}
+
+/// The newest version is selected while the data directory is empty.
+#[actix::test]
+async fn backup_selects_binaries_of_its_version() {
+    let node = FakeNode::new(
+        "  bin_dir: DIR/{major}/bin\n\
+         bootstrap: {dcs: {ttl: 30}, method: pitr, pitr: {command: restore}}\n",
+    );
+    node.install_programs();
+    std::fs::write(node.dir.path().join("data/PG_VERSION"), "15\n").expect("written");
+    let refused = verify_restored(&node.context, &Mode::Member, "pitr").await;
+    assert!(refused.is_err_and(|why| why.says("postgresql.bin_dir")));
+
+    let dir = node.dir.path().join("15");
+    std::fs::create_dir(&dir).expect("mkdir");
+    for name in crate::config::bin_dir::PROGRAMS {
+        install(&dir, name, "echo 'postgres (PostgreSQL) 15.1'");
+    }
+    install(&dir, "pg_controldata", &control_data("shut down"));
+    assert_eq!(verify_restored(&node.context, &Mode::Member, "pitr").await, Ok(Report::Done));
+    assert_eq!(node.context.server().map(|it| it.bin_dir), Ok(dir.join("bin")));
 }

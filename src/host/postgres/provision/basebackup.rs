@@ -313,7 +313,8 @@ impl Server {
         let version = blocking(read).await??.unwrap_or_default();
         if version.trim() != major.to_string() {
             return Ok(Err(problem!(
-                "the copy's PG_VERSION is `{}`, but the binaries are version {major}",
+                "the copy's PG_VERSION is `{}`, but the binaries are version {major}; correct the \
+                 source, or install the copy's version and select it with postgresql.bin_dir",
                 version.trim()
             )));
         }
