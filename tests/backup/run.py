@@ -205,7 +205,7 @@ def restore_twice(cluster: Cluster) -> None:
     cluster.control("--cancel")
     timeline = re.findall(r"--timeline (\d+)", cluster.restore("--to-xid 800", succeeds=False))[-1]
     failure = cluster.restore(f"--to-xid 800 --timeline {timeline}", succeeds=False)
-    assert "--backup" in failure and "ERROR: [058]" in failure, "pgBackRest chooses the latest backup"
+    assert "--backup" in failure and "not an ancestor" in failure, "pgBackRest chooses the latest backup"
     cluster.settle()
 
 

@@ -35,7 +35,7 @@ postgresql:
   callbacks:
     on_cutover: bash /usr/local/lib/surus/backup.sh
 restore:
-  args: --type={type} --target={target} --target-timeline={timeline} --set={backup}
+  args: --type={type} --target={target} --target-timeline=current --set={backup}
 {{- end }}
 {{- end }}
 

@@ -101,7 +101,7 @@ fn use_pgbackrest(cluster: &Cluster, k: usize) {
             "recovery_conf": {"restore_command": format!("{tool} archive-get %f \"%p\"")},
             "pgbackrest": {"command": format!("{tool} --delta restore"), "no_params": true, "keep_data": true},
         },
-        "restore": {"method": "pgbackrest", "args": "--type={type} --target={target} --target-timeline={timeline} --set={backup}"},
+        "restore": {"method": "pgbackrest", "args": "--type={type} --target={target} --target-timeline=current --set={backup}"},
     });
     cluster.edit(k, &file);
 }

@@ -1,6 +1,6 @@
 //! Adds the options of `surus ctl restore` that help to the errors of a restore. The errors of a
 //! bootstrap stay unchanged, because its method is chosen in the configuration file.
-use surus_pure::cluster::cutover::timeline_choice::{has_abandoned_history, other_histories};
+use surus_pure::cluster::cutover::timeline_choice::{other_histories, remedies_for_method};
 use surus_pure::problem::{Problem, problem};
 
 use crate::node::NodeContext;
@@ -14,14 +14,11 @@ pub(crate) fn with_options(context: &NodeContext, why: Problem) -> Problem {
     problem!("{why}; --backup selects the backup{others}")
 }
 
-/// Extends the error of a restore's method. pgBackRest chooses a backup without regard to
-/// timelines, and version 2.55 then fails if that backup belongs to another history.
+/// Extends the error of a restore's method.
 pub(crate) fn explain_failed_method(context: &NodeContext, why: Problem) -> Problem {
-    if !has_abandoned_history(&context.view().cluster) {
-        return why;
+    match context.restore().and_then(|(job, _)| remedies_for_method(&context.view().cluster, &job))
+    {
+        Some(remedies) => problem!("could not restore a backup ({remedies}): {why}"),
+        None => why,
     }
-    problem!(
-        "could not restore a backup (if the method chose a backup of another timeline, select an \
-         older backup with --backup): {why}"
-    )
 }

@@ -5,7 +5,7 @@
 //! named by its last timeline, because only that timeline leads to all of its WAL.
 use jiff::Timestamp;
 
-use super::{PastSwitch, Restore, Target, TargetKind};
+use super::{Job, PastSwitch, Restore, Target, TargetKind};
 use crate::cluster::state::{ClusterState, HistoryRow};
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
@@ -77,7 +77,7 @@ fn in_use_at(cluster: &ClusterState, current: u32, time: Timestamp) -> Result<u3
             false => Err(choices(doubt, Some(current), &abandoned(cluster))),
         };
     }
-    let (switches, second) = (cluster.cutover_history(), time.as_second().try_into().unwrap_or(0));
+    let (switches, second) = (cluster.cutover_history(), second_of(time));
     // The time of a switch is known only to the second, so the target may be on either side.
     let earliest = switches.iter().take_while(|it| it.at < second).count();
     let latest = switches.iter().take_while(|it| it.at <= second).count();
@@ -150,6 +150,10 @@ fn fork(cluster: &ClusterState, one: u32, other: u32) -> Lsn {
     shared.last().map_or(Lsn(0), |(one, other)| one.at.min(other.at))
 }
 
+fn second_of(time: Timestamp) -> u64 {
+    time.as_second().try_into().unwrap_or(0)
+}
+
 fn time_of(row: &HistoryRow) -> Option<Timestamp> {
     row.timestamp.parse().ok()
 }
@@ -206,9 +210,26 @@ fn lost_commits(cluster: &ClusterState, restore: &Restore) -> Option<String> {
     })
 }
 
-/// Returns true if the repository may have backups that do not belong to the cluster's history.
-pub fn has_abandoned_history(cluster: &ClusterState) -> bool {
-    cluster.origin().is_some()
+/// Returns the remedies for a method that has failed, if the repository has several histories.
+///
+/// pgBackRest chooses a backup without regard to timelines. It then looks for the history file only
+/// in that backup's archive directory, and each upgrade or undo starts a new directory.
+pub fn remedies_for_method(cluster: &ClusterState, restore: &Restore) -> Option<String> {
+    cluster.origin()?;
+    let time = Some(&restore.target).filter(|it| it.kind == TargetKind::Time);
+    let time = time.and_then(|it| it.value.parse().ok()).map_or(0, second_of);
+    let is_undone_upgrade = |it: &&PastSwitch| {
+        matches!(it.job, Job::Upgrade(_)) && is_of_cluster(cluster, it) && it.switches == 1
+    };
+    let later = cluster.cutover_history().iter().filter(is_undone_upgrade).find(|it| it.at > time);
+    let earlier = later.filter(|it| it.left < restore.timeline).map(|it| {
+        format!(", or add {} for a target before the upgrade", Abandoned::by(it).option())
+    });
+    Some(format!(
+        "if the method chose a backup of another history, select an older backup with --backup; if \
+         pgBackRest lacks a history file, set --target-timeline=current in restore.args{}",
+        earlier.unwrap_or_default()
+    ))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::cluster::cutover::Job;
+use crate::cluster::cutover::Upgrade;
 use crate::cluster::cutover::tests::{restore_steps, take, three};
 use crate::cluster::failover::data_loss::{Found, Loss};
 
@@ -159,4 +159,22 @@ fn commits_lost_in_next_failover_are_named() {
     assert!(warned(&past, 5, 2) && !warned(&past, 15, 2) && !warned(&past, 5, 1));
     past.0.losses[0].found = Some(Found { member: "n1".into(), commits: 0 });
     assert!(!warned(&past, 5, 2));
+}
+
+#[test]
+fn failed_method_names_timeline_before_undone_upgrade() {
+    let mut cluster = three(json!({}));
+    let remedies = |cluster: &ClusterState, second| {
+        let target = target(TargetKind::Time, &time(second));
+        remedies_for_method(cluster, &Restore { target, timeline: 3, ..Restore::default() })
+    };
+    assert_eq!(remedies(&cluster, 15), None);
+    take(&mut cluster, restore_steps());
+    for switch in Past::new().switch(20, 1, "7").switch(30, 2, "8").0.cutover_history() {
+        cluster
+            .record_switch(PastSwitch { job: Job::Upgrade(Upgrade::default()), ..switch.clone() });
+    }
+    let [before, after] = [15, 35].map(|it| remedies(&cluster, it).expect("there was a switch"));
+    assert!(before.contains("add --timeline 1 "), "{before}");
+    assert!(after.contains("--target-timeline=current") && !after.contains("add --"), "{after}");
 }
