@@ -5,6 +5,7 @@
 //! named by its last timeline, because only that timeline leads to all of its WAL.
 use jiff::Timestamp;
 
+use super::text::is_switch;
 use super::{Job, PastSwitch, Restore, Target, TargetKind};
 use crate::cluster::state::{ClusterState, HistoryRow};
 use crate::postgres::wal::lsn::Lsn;
@@ -67,15 +68,12 @@ pub(crate) fn choose(cluster: &ClusterState, current: u32, target: &Target) -> R
 }
 
 fn in_use_at(cluster: &ClusterState, current: u32, time: Timestamp) -> Result<u32, String> {
-    if let Some(first) = unlisted_switch(cluster) {
-        let parent = cluster.timelines.first_between(first, u32::MAX).map(|it| it.timeline);
-        let is_since_switch = |row: &&HistoryRow| parent.is_some_and(|it| row.timeline >= it);
-        let mut promotions = cluster.history.iter().filter(is_since_switch).filter_map(time_of);
+    if let Some(others) = before_unlisted_switch(cluster, time) {
         let doubt = "the target precedes a cutover whose timelines Surus 0.5.0 did not record";
-        return match promotions.any(|at| at <= time) {
-            true => Ok(current),
-            false => Err(choices(doubt, Some(current), &abandoned(cluster))),
-        };
+        return Err(choices(doubt, Some(current), &others));
+    }
+    if unlisted_switch(cluster).is_some() {
+        return Ok(current);
     }
     let (switches, second) = (cluster.cutover_history(), second_of(time));
     // The time of a switch is known only to the second, so the target may be on either side.
@@ -118,13 +116,31 @@ fn unlisted_switch(cluster: &ClusterState) -> Option<u32> {
     cluster.cutover_history().last().is_none_or(|last| last.first != first).then_some(first)
 }
 
-/// Returns the abandoned histories, newest first. Before an unlisted switch, any timeline may have
-/// ended one.
+/// Returns the histories that may contain `time`, if a switch that the list lacks may follow it.
+fn before_unlisted_switch(cluster: &ClusterState, time: Timestamp) -> Option<Vec<Abandoned>> {
+    if let Some(first) = unlisted_switch(cluster) {
+        let parent = cluster.timelines.first_between(first, u32::MAX).map(|it| it.timeline);
+        let is_since_switch = |row: &&HistoryRow| parent.is_some_and(|it| row.timeline >= it);
+        let mut promotions = cluster.history.iter().filter(is_since_switch).filter_map(time_of);
+        return (!promotions.any(|at| at <= time)).then(|| timelines_below(cluster, first));
+    }
+    // Only the events show a switch from before the listed ones.
+    let listed = cluster.cutover_history();
+    let event = cluster.events.iter().rev().filter(|it| is_switch(it)).nth(listed.len())?;
+    let (at, next) = (event.at.parse::<Timestamp>().ok()?, listed.first()?);
+    (time <= at).then(|| timelines_below(cluster, next.left + 1))
+}
+
+/// Returns the known timelines below `end`, newest first. An unlisted switch may have ended any.
+fn timelines_below(cluster: &ClusterState, end: u32) -> Vec<Abandoned> {
+    let known = (1..end).rev().filter(|it| *it == 1 || cluster.timelines.began(*it).is_some());
+    known.map(|timeline| Abandoned { timeline, at: None }).collect()
+}
+
+/// Returns the abandoned histories, newest first.
 fn abandoned(cluster: &ClusterState) -> Vec<Abandoned> {
     if let Some(first) = unlisted_switch(cluster) {
-        let known =
-            (1..first).rev().filter(|it| *it == 1 || cluster.timelines.began(*it).is_some());
-        return known.map(|timeline| Abandoned { timeline, at: None }).collect();
+        return timelines_below(cluster, first);
     }
     let switches = cluster.cutover_history();
     let is_undone = |index: usize| switches.get(index + 1).is_some_and(|next| next.switches > 1);

@@ -5,6 +5,8 @@ use super::*;
 use crate::cluster::cutover::Upgrade;
 use crate::cluster::cutover::tests::{restore_steps, take, three};
 use crate::cluster::failover::data_loss::{Found, Loss};
+use crate::cluster::state::additions::StateAdditions;
+use crate::cluster::state::events::Event;
 
 fn time(second: u64) -> String {
     format!("1970-01-01 00:{:02}:{:02}.5+00", second / 60, second % 60)
@@ -146,6 +148,15 @@ fn time_before_unlisted_switch_is_refused() {
     let past = past.promote(21, 3, &[(1, 0x80), (2, 0x90)]);
     assert!(past.at(15).is_err_and(|why| why.ends_with("--timeline 2 or --timeline 1")));
     assert_eq!(past.at(22), Ok(3));
+
+    let mut past = past.switch(30, 1, "7").promote(31, 5, &[(1, 0x70), (4, 0x78)]);
+    let event = past.0.events.pop().expect("the switch is an event");
+    for second in [20, 30] {
+        past.0.events.push(Event { at: time(second), ..Event::clone(&event) }.into());
+    }
+    StateAdditions::of_mut(&mut past.0).cutover = None;
+    assert!(past.at(15).is_err_and(|why| why.ends_with("--timeline 2 or --timeline 1")));
+    assert_eq!((past.at(22), past.at(35)), (Ok(3), Ok(5)));
 }
 
 #[test]
