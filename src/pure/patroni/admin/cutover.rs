@@ -147,20 +147,21 @@ fn start_restore(
     let current = leader.map_or(recorded, |sql| sql.timeline);
     let in_use = || timeline_choice::choose(cluster, current, &wanted.restore.target);
     let timeline = wanted.timeline.map_or_else(in_use, Ok)?;
-    if ![1, current].contains(&timeline) && cluster.timelines.began(timeline).is_none() {
+    // The archive may have a history from before this cluster was created from a backup.
+    if timeline > current.max(recorded) {
         return Err(format!("timeline {timeline} is unknown; see `surus ctl history`"));
     }
     let restore = Restore { timeline, ..wanted.restore.clone() };
     let chosen = || choose_member(snapshot, &survey, restore.is_drill).map(String::from);
     let member = wanted.member.clone().or_else(chosen).ok_or(
-        "no replica that can be promoted responds; with one server, restore the backup by hand as \
-         the manual describes",
+        "no replica that can be promoted responds; name another replica with --on, or restore the \
+         backup by hand as the manual describes",
     )?;
     let job = Job::Restore(restore.clone());
     cluster.check_cutover_may_start(&job, &member)?;
     let id = snapshot.id_of(&member).unwrap_or_default();
     let facts = survey.facts.get(&id).ok_or_else(|| format!("{member} is down or unreachable"))?;
-    if facts.nofailover() && !restore.is_drill {
+    if facts.nofailover() && restore.switch {
         return Err(format!("{member} is tagged nofailover, so it could not become the leader"));
     }
     if leader.is_none() && (restore.overwrite || restore.is_drill) {

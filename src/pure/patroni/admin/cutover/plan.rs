@@ -33,6 +33,8 @@ pub(super) fn of(snapshot: &Snapshot, step: &Step) -> Plan {
         plan.warnings = losses::of_consumers(&survey, *step == Step::Undo);
     }
     if let Step::Start { job: Job::Restore(_), member } = step {
+        let obstacle = copies::check_successor(snapshot, member).err().filter(|_| restores);
+        plan.warnings.extend(obstacle.map(|why| format!("a switch would be refused: {why}")));
         plan.warnings.extend(snapshot.id_of(member).and_then(|id| losses::of_absence(&survey, id)));
     }
     if let (Step::Accept | Step::Undo, Some(record)) = (step, survey.cluster.cutover()) {

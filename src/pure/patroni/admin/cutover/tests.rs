@@ -150,6 +150,20 @@ fn bad_request_is_refused_with_its_cause() {
     assert!(answer.is_err_and(|it| it.text.contains("is a witness")));
 }
 
+#[test]
+fn restore_may_use_unrecorded_timeline_and_member_that_cannot_lead() {
+    let mut cluster = three(json!({}));
+    cluster.timeline = 2;
+    promote(&mut cluster, 1, 1);
+    let mut seen = Seen::of(&cluster, &[]);
+    let report = seen.view.facts.get_mut(&2).expect("the member is up");
+    report.facts.tags.insert("nofailover".into(), true.into());
+    let mut body = restore(json!({"to_name": "a", "timeline": 2, "member": "n2"}));
+    assert!(seen.warnings(body.clone()).contains("n2 is tagged nofailover"));
+    body["switch"] = true.into();
+    assert!(seen.request(&body).is_err_and(|it| it.text.contains("tagged nofailover")));
+}
+
 /// Spec: CUT-1, CUT-2.
 #[test]
 fn dry_run_and_repeated_request_change_nothing() {
