@@ -26,7 +26,7 @@ use surus_host::storage::load::{founding_record_of, restored};
 use surus_host::storage::raft_log::{Identity, Loaded, LogStore, LogWrite, SledLog};
 use surus_pure::cluster::RaftId;
 use surus_pure::config::Config;
-use surus_pure::consensus::recovery::quorum_loss::{Recovery, recover};
+use surus_pure::consensus::recovery::quorum_loss::{Recovery, cutover_obstacle, recover};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Name of the journal that holds the audit entry.
@@ -74,11 +74,15 @@ fn perform(args: &RecoverArgs) -> ctl::Outcome {
     if !args.yes {
         prompt::confirm("Are the lost nodes shut down, and will they stay down? Continue?")?;
     }
+    let next = match cutover_obstacle(&prepared.recovery) {
+        Some(_) => "`surus ctl why` then names the command that makes it the leader",
+        None => "it becomes the leader automatically",
+    };
     prepared.write()?;
-    line(
-        "Recovery complete. Start the daemon on this node; it becomes the leader automatically. \
-         Then run `surus rejoin` on every other node before you start its daemon.",
-    );
+    line(&format!(
+        "Recovery complete. Start the daemon on this node; {next}. Then run `surus rejoin` on \
+         every other node before you start its daemon."
+    ));
     Ok(())
 }
 
@@ -187,6 +191,7 @@ fn describe(name: &str, id: RaftId, recovery: &Recovery) -> String {
             set.join(", ")
         ));
     }
+    lines.extend(cutover_obstacle(recovery).map(|why| format!("WARNING: {why}")));
     lines.push(String::from(
         "Run this on one node only: the node with the most data. A lost node that is still \
          running would continue to accept clients. A lost node that returns is rejected until \

@@ -116,6 +116,19 @@ pub fn recover(
     })
 }
 
+/// Returns why the survivor does not become the leader automatically, if a cutover is the reason.
+pub fn cutover_obstacle(recovery: &Recovery) -> Option<String> {
+    withheld_survivor(&serde_json::from_slice(&recovery.snapshot.data).ok()?)
+}
+
+fn withheld_survivor(cluster: &ClusterState) -> Option<String> {
+    let name = &cluster.members.values().next()?.name;
+    Some(format!(
+        "{name} {}, so it does not become the leader automatically",
+        cluster.withheld(name)?
+    ))
+}
+
 fn not_synchronous(cluster: &ClusterState, own: &Member) -> Option<Vec<String>> {
     let sync = cluster.sync.as_ref().filter(|sync| !sync.sync_standby.is_empty())?;
     // With quorum commit, no single standby is known to have all commits.
@@ -263,6 +276,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::cluster::cutover::tests::{restore_steps, take, three};
     use crate::cluster::membership::node_key::NodeKey;
     use crate::cluster::state::{Lease, Pause, Purpose, Sync};
     use crate::consensus::io::Proposal;
@@ -275,6 +289,19 @@ mod tests {
         assert_eq!((original_id("cafe+2.1"), original_id("cafe")), ("cafe", "cafe"));
         assert_eq!((epoch_of("cafe+2.1"), epoch_of("cafe")), (2, 0));
         assert_eq!(recovered_id("cafe+2.1", 3, 0xab), "cafe+3.ab");
+    }
+
+    #[test]
+    fn survivor_with_part_in_cutover_is_not_promised_leadership() {
+        let obstacle = |steps: usize, id: RaftId| {
+            let mut cluster = three(json!({}));
+            take(&mut cluster, restore_steps().into_iter().take(steps));
+            cluster.members.retain(|member, _| *member == id);
+            withheld_survivor(&cluster).unwrap_or_default()
+        };
+        assert!(obstacle(4, 2).starts_with("n2 is restoring a backup, so"));
+        assert!(obstacle(7, 1).starts_with("n1 keeps the previous data for an undo, so"));
+        assert_eq!([obstacle(4, 1), obstacle(7, 2)], ["", ""]);
     }
 
     #[test]

@@ -23,6 +23,7 @@ use crate::config::effective;
 use crate::config::section::restore;
 use crate::patroni::Answer;
 use crate::patroni::bodies::cutover::{Plan, Progress};
+use crate::patroni::members::count_votes;
 use crate::patroni::snapshot::Snapshot;
 use crate::patroni::why::outage::{self, OutageKind};
 use crate::postgres::version::Version;
@@ -240,7 +241,9 @@ pub(crate) fn status(snapshot: &Snapshot) -> Option<Progress> {
 /// Returns what the operator can do now. Without a primary, the way to one comes first.
 fn next(snapshot: &Snapshot, record: &Cutover) -> Option<String> {
     let of_stage = advice::of_stage(snapshot, record)?;
-    if !snapshot.fresh() {
+    // The view stays fresh for one ttl after the loss of the majority.
+    let votes = count_votes(snapshot);
+    if !snapshot.fresh() || votes.voters - votes.dead.len() < votes.majority {
         return Some(outage::no_quorum(snapshot).remedy);
     }
     let is_switched = record.stage == Stage::Switched;

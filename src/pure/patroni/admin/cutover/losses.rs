@@ -11,6 +11,8 @@ const NAMES_MAX: usize = 10;
 
 const RESYNCHRONIZE: &str = "afterwards, create the slot again and let the consumer copy its data \
     again; on a subscriber, empty the tables and recreate the subscription";
+const STANDBY: &str = "a standby cluster follows the switch and stops serving the abandoned \
+    commits, and any other standby needs a rewind or a new copy";
 
 /// The objects in the databases that do not survive a restore or an undo.
 #[derive(Clone, Debug, Default)]
@@ -57,12 +59,12 @@ fn listed(names: &[String]) -> String {
     }
 }
 
-/// Names the slots and the replication clients that cannot follow a restore or an undo.
+/// Names the slots and the replication clients that a restore or an undo affects.
 pub(super) fn of_consumers(survey: &Survey, is_undo: bool) -> Vec<String> {
     let Ok((_, sql)) = survey.running(survey.leader) else {
         return vec![
             "could not list the slots and subscribers, because no primary responds; after the \
-             switch, each subscriber and each standby outside the cluster must copy its data again"
+             switch, each subscriber and each standby without Surus must copy its data again"
                 .into(),
         ];
     };
@@ -70,9 +72,9 @@ pub(super) fn of_consumers(survey: &Survey, is_undo: bool) -> Vec<String> {
     let describe = |Slot { name, physical, active, .. }: &Slot| match is_undo {
         // The client of an active physical slot is named below.
         _ if *physical && (*active || is_member(name)) => None,
-        _ if *physical => Some(format!(
-            "the client of the physical slot {name} cannot follow the switch; rebuild it afterwards"
-        )),
+        _ if *physical => {
+            Some(format!("the switch loses the position of the physical slot {name}; {STANDBY}"))
+        }
         false => Some(format!(
             "the switch loses the logical slot {name}, so its subscriber or other consumer stops \
              and keeps the abandoned changes; {RESYNCHRONIZE}"
@@ -84,12 +86,9 @@ pub(super) fn of_consumers(survey: &Survey, is_undo: bool) -> Vec<String> {
     };
     let is_logical = |name: &str| sql.slots.iter().any(|it| !it.physical && it.name == name);
     let names = sql.replication.iter().map(|sender| sender.application_name.as_str());
-    let clients = names.filter(|name| !is_member(name) && !is_logical(name)).map(|name| {
-        format!(
-            "the replication client {name} is not a member; if it is a standby, it cannot follow \
-             the switch, so rebuild it afterwards"
-        )
-    });
+    let clients = names
+        .filter(|name| !is_member(name) && !is_logical(name))
+        .map(|name| format!("the replication client {name} is not a member; {STANDBY}"));
     sql.slots.iter().filter_map(describe).chain(clients).collect()
 }
 

@@ -233,6 +233,12 @@ fn switch_to_member_that_is_down_is_refused() {
 }
 
 #[test]
+fn advice_without_majority_is_to_regain_it() {
+    let next = status(&Seen::of(&switched(), &[2, 3]).snapshot()).and_then(|it| it.next);
+    assert!(next.as_ref().is_some_and(|it| it.starts_with("start n2, n3 ")), "{next:?}");
+}
+
+#[test]
 fn reserve_cannot_be_reinitialized() {
     let body = json!({"force": true});
     let seen = Seen::of(&switched(), &[]);
