@@ -47,8 +47,9 @@ pub struct Built {
     pub requests: mpsc::Receiver<Request>,
 }
 
-/// Builds a node as the daemon does. Reads the keys that `Config` cannot hold from
-/// `config.path`. They have their defaults if that is not a valid configuration.
+/// Builds a node as the daemon does. `restore.*` and `on_cutover` come from the text from which
+/// `config` was loaded. The keys that were added after 0.5.0 are read from `config.path`, and have
+/// their defaults if that is not a valid configuration.
 ///
 /// # Errors
 /// Returns an error if a directory, a store, an address or the PostgreSQL binaries are unusable.

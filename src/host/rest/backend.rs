@@ -62,7 +62,7 @@ impl Backend {
     pub(crate) fn config(&self) -> NodeConfig {
         let added = self.config.read().unwrap_or_else(PoisonError::into_inner);
         let released = self.handle.config.read().unwrap_or_else(PoisonError::into_inner).clone();
-        NodeConfig { released, ..added.clone() }
+        added.clone().with_released(released)
     }
 
     pub(crate) fn set_config(&self, config: NodeConfig) {
@@ -73,11 +73,35 @@ impl Backend {
     }
 }
 
-/// Serves the released functions that take a `Handle`. The added keys have their defaults, and
-/// proposals go through `Handle::requests`.
+/// Serves the released functions that take a `Handle`. The keys that its `Config` does not carry
+/// have their defaults, and proposals go through `Handle::requests`.
 impl From<Handle> for Backend {
     fn from(handle: Handle) -> Backend {
         let released = handle.config.read().unwrap_or_else(PoisonError::into_inner).clone();
         Backend::new(handle, NodeConfig::with_defaults(released)).0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No file has this text. A program may also replace the configuration of its handle.
+    #[test]
+    fn released_config_provides_keys_of_restore() {
+        let text = "scope: s\nname: n\nrestapi: {listen: '127.0.0.1:1'}\n\
+            raft: {data_dir: /r, self_addr: '127.0.0.1:2'}\n\
+            postgresql: {listen: '127.0.0.1:3', data_dir: /d, callbacks: {on_cutover: d}, \
+            authentication: {replication: {username: r}}}\n";
+        let handle = Handle::fake(&format!("{text}restore: {{method: a, args: b, check: c}}\n"));
+        let backend = Backend::from(handle.clone());
+        let keys = |it: NodeConfig| {
+            [it.restore_method, it.restore_args, it.restore_check, it.on_cutover]
+                .map(Option::unwrap_or_default)
+        };
+        assert_eq!(keys(backend.config()), ["a", "b", "c", "d"]);
+        let other = Handle::fake(text).config.read().expect("not poisoned").clone();
+        *handle.config.write().expect("not poisoned") = other;
+        assert_eq!(keys(backend.config()), ["", "", "", "d"]);
     }
 }

@@ -10,6 +10,7 @@ use super::parse::diagnostics::Report;
 use super::parse::reader::Section;
 use super::parse::tree::Node;
 use super::section::restore;
+use super::section::restore_keys::{Carried, RestoreKeys};
 
 /// Long enough for the full backup of a large database.
 const CUTOVER_TASK_TIMEOUT_S: u64 = 12 * 3600;
@@ -67,8 +68,27 @@ impl NodeConfig {
         NodeConfig::read(released, &Section::top(&empty, &Report::default()))
     }
 
+    /// Returns the released keys. They carry those of a restore for [`NodeConfig::with_released`].
     pub fn into_released(self) -> Config {
-        Arc::unwrap_or_clone(self.released)
+        let keys = RestoreKeys {
+            method: self.restore_method,
+            args: self.restore_args,
+            check: self.restore_check,
+            on_cutover: self.on_cutover,
+        };
+        let is_set = [&keys.method, &keys.args, &keys.check, &keys.on_cutover].map(Option::is_some);
+        let mut config = Arc::unwrap_or_clone(self.released);
+        config.log.format.restore_keys = Carried(is_set.contains(&true).then(|| Arc::new(keys)));
+        config
+    }
+
+    /// Replaces the released keys, and the keys of a restore if `released` carries them.
+    pub fn with_released(mut self, released: Arc<Config>) -> NodeConfig {
+        if let Some(keys) = &released.log.format.restore_keys.0 {
+            (self.restore_method, self.restore_args) = (keys.method.clone(), keys.args.clone());
+            (self.restore_check, self.on_cutover) = (keys.check.clone(), keys.on_cutover.clone());
+        }
+        NodeConfig { released, ..self }
     }
 }
 

@@ -2,12 +2,20 @@
 use serde::Serialize;
 use serde_json::Value;
 
+use super::restore_keys::Carried;
+
 /// Patroni's default template.
 const DEFAULT: &str = "%(asctime)s %(levelname)s: %(message)s";
 
 /// A parsed log line template.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct LogFormat(Vec<Piece>);
+#[serde(transparent)]
+pub struct LogFormat {
+    pieces: Vec<Piece>,
+    /// Kept here because the only other type with private fields in every `Config` is replicated.
+    #[serde(skip)]
+    pub(crate) restore_keys: Carried,
+}
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
 enum Piece {
@@ -61,11 +69,15 @@ impl LogField {
 
 impl Default for LogFormat {
     fn default() -> LogFormat {
-        LogFormat::parse(DEFAULT).unwrap_or(LogFormat(Vec::new()))
+        LogFormat::parse(DEFAULT).unwrap_or(LogFormat::of(Vec::new()))
     }
 }
 
 impl LogFormat {
+    fn of(pieces: Vec<Piece>) -> LogFormat {
+        LogFormat { pieces, restore_keys: Carried::default() }
+    }
+
     /// Parses a template. An empty template yields only the message.
     ///
     /// # Errors
@@ -89,13 +101,13 @@ impl LogFormat {
             };
         }
         pieces.push(Piece::Text(rest.to_owned()));
-        Ok(LogFormat(pieces))
+        Ok(LogFormat::of(pieces))
     }
 
     /// Formats a log line, without the trailing newline.
     pub fn render(&self, value: impl Fn(LogField) -> String) -> String {
         let mut line = String::new();
-        for piece in &self.0 {
+        for piece in &self.pieces {
             match piece {
                 Piece::Text(text) => line += text,
                 Piece::Field { field, width, left: true, .. } => {
