@@ -19,6 +19,8 @@ use surus_pure::config::{Dynamic, PostgresSettings};
 
 /// The number of log lines that are kept for a failure report.
 const LINES_MAX: usize = 400;
+/// The node number of a log line that concerns no particular node.
+pub(crate) const NO_NODE: usize = usize::MAX;
 
 /// The time, random generator, plan, event queue and log of one run.
 pub struct Context {
@@ -99,7 +101,7 @@ impl Context {
     /// Returns up to `count` of the latest log lines, oldest first.
     pub fn last_lines(&self, count: usize) -> Vec<String> {
         let last = self.lines.iter().skip(self.lines.len().saturating_sub(count));
-        last.map(line).collect()
+        last.map(|entry| self.line(entry)).collect()
     }
 
     /// Schedules an event after `ms` milliseconds of real time.
@@ -155,12 +157,17 @@ impl Context {
         self.fingerprint.add_text(text);
         let entry = (self.now, node, text.to_owned());
         if self.verbose {
-            eprintln!("{}", line(&entry));
+            eprintln!("{}", self.line(&entry));
         }
         if self.lines.len() == LINES_MAX {
             self.lines.pop_front();
         }
         self.lines.push_back(entry);
+    }
+
+    fn line(&self, (at, node, text): &(Millis, usize, String)) -> String {
+        let name = if *node == NO_NODE { String::from("--") } else { self.plan.name_of(*node) };
+        format!("{at:>7} {name} {text}")
     }
 
     /// Returns the unfinished long step of a node.
@@ -207,8 +214,4 @@ impl Context {
         let name = kind.step().name();
         self.log(node, &format!("the {name} takes {ms} ms and advances for {progress_ms} ms"));
     }
-}
-
-fn line((at, node, text): &(Millis, usize, String)) -> String {
-    format!("{at:>7} n{node} {text}")
 }

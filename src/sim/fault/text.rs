@@ -8,6 +8,9 @@ impl fmt::Display for Fault {
         if let Some(request) = self.request() {
             return write!(f, "the operator {request}");
         }
+        if let Some((node, text)) = self.ending() {
+            return write!(f, "on n{node}, {text}");
+        }
         match self.of_process().or_else(|| self.of_host()).or_else(|| self.of_network_or_site()) {
             Some(text) => f.write_str(&text),
             None => write!(f, "{self:?}"),
@@ -16,6 +19,22 @@ impl fmt::Display for Fault {
 }
 
 impl Fault {
+    /// Returns the node and the text of an event that ends a fault of one host.
+    pub(crate) fn ending(&self) -> Option<(usize, &'static str)> {
+        Some(match *self {
+            Fault::Thaw { node } => (node, "the daemon is no longer frozen"),
+            Fault::PowerBack { node } => (node, "the host has power again"),
+            Fault::MendNode { node } => (node, "all links work again"),
+            Fault::Unstick { node } => (node, "the disk works again"),
+            Fault::Start { node } => (node, "the operator starts the daemon"),
+            Fault::PutDataBack { node } => (node, "the data directory is moved back"),
+            Fault::Wake { node } => (node, "the host resumes"),
+            Fault::MemberMoved { node } => (node, "the operator announces the new address"),
+            Fault::OrderRemoval { by, .. } => (by, "the operator removes the lost member"),
+            _ => return None,
+        })
+    }
+
     /// Returns the text that follows "the operator", or `None` if this is not an operator action.
     fn request(&self) -> Option<String> {
         Some(match self {
@@ -138,6 +157,9 @@ impl Fault {
             Fault::Isolate { target, ms } => format!("{target} is isolated for {ms} ms"),
             Fault::BothSitesWrite => "the other site is promoted by mistake".into(),
             Fault::RemoteDown { ms } => format!("the other site is unreachable for {ms} ms"),
+            Fault::RemoteBack => "the other site responds again".into(),
+            Fault::SectionBack => "the standby_cluster section is restored".into(),
+            Fault::StallStreams { ms } => format!("no standby receives WAL for {ms} ms"),
             Fault::RemoteReplaced { ms } => {
                 format!("a different cluster responds at the other site's address for {ms} ms")
             }

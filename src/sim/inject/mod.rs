@@ -10,6 +10,7 @@ mod resume;
 mod rollout;
 pub mod sites;
 
+use super::engine::context::NO_NODE;
 use super::engine::event::{Event, HostEvent};
 use super::engine::world::World;
 use super::fault::{Fault, Tag, Target};
@@ -18,9 +19,16 @@ use super::postgres::blocking;
 use super::postgres::recovery::Blocker;
 use surus_pure::cluster::Millis;
 
-/// Applies a fault, or the event that ends one.
+/// Logs and applies a fault, or the event that ends one.
 pub fn inject(world: &mut World, fault: Fault) {
-    world.ctx.log(0, &format!("FAULT {fault:?}"));
+    match fault.ending() {
+        Some((node, text)) => world.ctx.log(node, text),
+        None => world.ctx.log(NO_NODE, &format!("FAULT: {fault}")),
+    }
+    apply(world, fault);
+}
+
+pub(crate) fn apply(world: &mut World, fault: Fault) {
     world.ctx.last_fault = Some(std::mem::discriminant(&fault));
     world.checks.calm.disturbed_at = world.ctx.now;
     if targets_suspended_host(world, fault) {
@@ -325,7 +333,7 @@ fn operate(world: &mut World, fault: Fault) {
 
 /// Ends all faults, so that every host is powered on, connected and has a working disk.
 pub fn heal(world: &mut World) {
-    world.ctx.log(0, "ALL FAULTS END");
+    world.ctx.log(NO_NODE, "ALL FAULTS END");
     world.ctx.healed = true;
     world.checks.calm.disturbed_at = world.ctx.now;
     world.network.heal();

@@ -40,6 +40,16 @@ pub struct Polls {
     pub wanted: BTreeSet<u64>,
 }
 
+/// Faults of a real member that last for an entire run of `surus what-if`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Impairments {
+    /// Whether the standby receives no WAL from any member.
+    pub cannot_stream: bool,
+    pub watchdog_failed: bool,
+    /// The wall-clock time at which `pre_promote` failed.
+    pub pre_promote_failed: Option<String>,
+}
+
 /// One host of the cluster.
 pub struct Host {
     /// The node number, starting at 0.
@@ -59,6 +69,7 @@ pub struct Host {
     /// The host's pooler, which is used only if the plan has poolers.
     pub(crate) pooler: Pooler,
     pub(crate) cutover: CutoverFiles,
+    pub(crate) impairments: Impairments,
     /// The daemon, or `None` if it is not running.
     pub daemon: Option<Daemon>,
     /// The number of boots so far.
@@ -128,6 +139,7 @@ impl Host {
             guard: Guard::new(at, clock),
             pooler: Pooler::default(),
             cutover: CutoverFiles::default(),
+            impairments: Impairments::default(),
             daemon: None,
             boot: 0,
             powered: true,

@@ -79,7 +79,8 @@ pub fn stream(world: &mut World, at: usize) {
     let (ctx, connects_in) = (&mut world.ctx, if receives.is_some() { 0 } else { CONNECTS_MS_MAX });
     let wait = ctx.rng.between(10, ctx.plan.stream_ms_max.max(connects_in));
     ctx.on_host(at, wait, HostEvent::Stream);
-    let streams = has_replayed && may_receive && world.network.streams(ctx.now);
+    let is_able = has_replayed && may_receive && !world.hosts[at].impairments.cannot_stream;
+    let streams = is_able && world.network.streams(ctx.now);
     let Some(server) = receives.filter(|_| streams) else { return };
     match server.upstream.filter(|from| *from != at) {
         Some(REMOTE) => stream_from_remote(world, at),
@@ -151,6 +152,9 @@ fn stream_from_remote(world: &mut World, at: usize) {
 pub fn send_remaining_wal(world: &mut World, from: usize) {
     let Some(theirs) = world.hosts[from].postgres.cluster().cloned() else { return };
     for at in 0..world.hosts.len() {
+        if world.hosts[at].impairments.cannot_stream {
+            continue;
+        }
         let replays = world.ctx.now >= world.hosts[at].replay_delayed_until;
         let postgres = &mut world.hosts[at].postgres;
         let server = postgres.server.as_ref().filter(|s| s.in_recovery && s.accepts);

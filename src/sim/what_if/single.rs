@@ -2,11 +2,11 @@
 //! [`action`](super::action).
 use std::collections::BTreeMap;
 
-use super::start::Dumped;
+use super::dump::Dumped;
 
 /// Returns the failure of each member, of each zone that has several but not all members, and of
 /// each connection between two members.
-pub fn single_failures(dumped: &Dumped) -> Vec<Vec<String>> {
+pub(super) fn single_failures(dumped: &Dumped) -> Vec<Vec<String>> {
     let names = dumped.names();
     let members = names.iter().map(|name| vec![format!("kill {name}")]);
     let zones = zones(dumped).into_values();

@@ -1,268 +1,161 @@
 //! Builds a simulated cluster in the state that a dump recorded for a real cluster.
 //!
-//! The members, votes, lease, dynamic configuration, synchronous set, tags, timelines and lag come
-//! from the dump. Clocks, network and disks are those of a fault-free simulation. Only the end of
-//! the WAL, where members may differ, is modeled.
-use std::collections::BTreeMap;
-
-use serde_json::Value;
-
+//! The members, their conditions, the votes, lease, dynamic configuration, synchronous set, tags
+//! and lag come from the dump. Clocks, network and disks are those of a fault-free simulation. Only
+//! the end of the WAL, where members may differ, is modeled.
+use super::condition::Condition;
+use super::dump::{Dumped, DumpedMember};
 use crate::engine::world::World;
 use crate::model::disk::DurableLog;
 use crate::model::guard::GuardProcess;
-use crate::model::host::raft_id;
 use crate::model::network::addr_of;
+use crate::model::remote_site::REMOTE;
 use crate::plan::Plan;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::wal::{RECORD_BYTES, Wal};
-use surus_pure::cluster::RaftId;
-use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::state::ClusterState;
-use surus_pure::config::Dynamic;
+use surus_pure::cluster::state::{ClusterState, Member};
+use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::consensus::lease::MARGIN_MS;
 use surus_pure::consensus::membership::founding::FoundingRecord;
-use surus_pure::problem::{Problem, problem};
 
 /// The number of records that all members have in common.
-const COMMON_RECORDS: u64 = 200;
-/// The largest lag that affects the result, in records.
+const COMMON_RECORDS: usize = 200;
+/// The largest simulated lag, in records.
 const LAG_RECORDS_MAX: u64 = 200_000;
 
-/// The parts of a dump that the simulator needs.
-#[derive(Clone, Debug)]
-pub struct Dumped {
-    pub cluster: ClusterState,
-    pub cluster_id: String,
-    /// The Raft term, at least 1.
-    pub term: u64,
-    /// The members, ordered by simulated node number.
-    pub members: Vec<DumpedMember>,
-    /// Notes for the user about aspects of the real cluster that are not simulated.
-    pub left_out: Vec<String>,
+/// Returns a simulation in the dumped state, with randomness from `seed`.
+pub(super) fn world(dumped: &Dumped, seed: u64) -> World {
+    let wal = leader_wal(dumped);
+    let state = simulated_state(dumped, &wal);
+    let mut world = World::new(plan(dumped, &state, seed));
+    let identity = state.system_identifier().and_then(|text| text.parse().ok());
+    world.checks.cluster_id = Some(dumped.cluster_id.clone());
+    world.checks.identity = identity;
+    (world.checks.applied, world.checks.epoch) = (state.applied, state.epoch);
+    world.checks.synchronous_epochs.extend(state.sync.as_ref().map(|_| state.epoch));
+    for at in 0..dumped.members.len() {
+        set_up_daemon(dumped, &mut world, at, &state);
+        set_up_postgres(dumped, &mut world, at, &wal);
+    }
+    for (one, other) in &dumped.cuts {
+        world.network.cut(*one, *other);
+        world.network.cut(*other, *one);
+    }
+    (world.remote.system_identifier, world.remote.wal) = (identity.unwrap_or_default(), wal);
+    world
 }
 
-/// One member as the dump shows it.
-#[derive(Clone, Debug)]
-pub struct DumpedMember {
-    pub id: RaftId,
-    pub name: String,
-    pub votes: bool,
-    /// The member's facts, or `None` if it did not report shortly before the dump.
-    pub facts: Option<Facts>,
-    /// The number of records by which the member lags the most advanced member.
-    pub lag_records: u64,
+fn plan(dumped: &Dumped, state: &ClusterState, seed: u64) -> Plan {
+    let (dynamic, config) = (state.dynamic(), &dumped.config);
+    let quiet = Plan::quiet(seed, dumped.members.len());
+    let rewinds = config["postgresql"]["settings"]["use_pg_rewind"].as_bool();
+    Plan {
+        names: dumped.names(),
+        config: state.config.clone().unwrap_or_default(),
+        ttl_ms: state.lease.as_ref().map_or(dynamic.ttl_ms, |lease| lease.ttl_ms),
+        loop_wait_ms: dynamic.loop_wait_ms.max(1),
+        synchronous: state.sync.is_some(),
+        standby: dumped.is_standby_cluster(),
+        use_pg_rewind: rewinds.or(dynamic.postgresql.use_pg_rewind).unwrap_or(false),
+        watchdog: config["watchdog"]["mode"] == "required",
+        voters_max: config["raft"]["voters_max"].as_u64().map_or(quiet.voters_max, |n| n as usize),
+        one_disk: true,
+        silent_power_cuts: true,
+        heal_at: Millis::MAX / 2,
+        ..quiet
+    }
 }
 
-impl Dumped {
-    /// Parses the output of `surus dump --json`.
-    ///
-    /// # Errors
-    /// Returns an error with the line and column of invalid JSON, or with the name of a missing
-    /// part.
-    pub fn parse(text: &str) -> Result<Dumped, Problem> {
-        let dump: Value = serde_json::from_str(text).map_err(|error| {
-            format!(
-                "line {}, column {}: invalid or truncated JSON: {error}",
-                error.line(),
-                error.column()
-            )
-        })?;
-        // The first of several dumps is from the queried node, which has the other nodes' facts.
-        let dump = dump["dumps"].get(0).unwrap_or(&dump);
-        let missing = |what: &str| problem!("the file is not a node's dump: {what}");
-        let cluster = dump.get("cluster").ok_or_else(|| missing("`cluster` is missing"))?;
-        let cluster: ClusterState = serde_json::from_value(cluster.clone())
-            .map_err(|error| missing(&format!("`cluster`: {error}")))?;
-        if cluster.system_identifier().is_none() {
-            return Err("the dumped cluster is not initialized yet".into());
-        }
-        let heard: BTreeMap<RaftId, Facts> = facts(dump);
-        let ids = |key: &str| -> Vec<RaftId> {
-            let list = dump["raft"][key].as_array().into_iter().flatten();
-            list.filter_map(Value::as_u64).collect()
-        };
-        let (voters, learners) = (ids("voters"), ids("learners"));
-        if voters.is_empty() {
-            return Err(missing("`raft.voters` is empty"));
-        }
-        let ahead = heard.values().filter_map(position).max().unwrap_or(0);
-        let members: Vec<DumpedMember> = cluster
-            .members
-            .iter()
-            .filter(|(id, _)| voters.contains(id) || learners.contains(id))
-            .map(|(id, member)| DumpedMember {
-                id: *id,
-                name: member.name.clone(),
-                votes: voters.contains(id),
-                facts: heard.get(id).cloned(),
-                lag_records: heard.get(id).and_then(position).map_or(0, |at| {
-                    (ahead.saturating_sub(at)).div_ceil(RECORD_BYTES).min(LAG_RECORDS_MAX)
-                }),
-            })
-            .collect();
-        let left_out = left_out(dump, &cluster, &members);
-        Ok(Dumped {
-            cluster_id: dump["raft"]["cluster_id"].as_str().unwrap_or("dumped").to_owned(),
-            term: dump["raft"]["term"].as_u64().unwrap_or(1).max(1),
-            cluster,
-            members,
-            left_out,
-        })
-    }
+/// Returns the number of real bytes for each simulated byte of lag. The same factor applies to
+/// `maximum_lag_on_failover`, so that a lag beyond [`LAG_RECORDS_MAX`] stays on its side of it.
+fn lag_scale(dumped: &Dumped) -> u64 {
+    let most = dumped.members.iter().map(|member| member.lag_bytes).max().unwrap_or(0);
+    let relevant = most.min(dumped.cluster.dynamic().maximum_lag_on_failover.saturating_mul(2));
+    relevant.div_ceil(LAG_RECORDS_MAX * RECORD_BYTES).max(1)
+}
 
-    /// Returns the simulated node number of a member.
-    pub fn number_of(&self, name: &str) -> Option<usize> {
-        self.members.iter().position(|member| member.name == name)
-    }
+fn lag_records(dumped: &Dumped, member: &DumpedMember) -> usize {
+    member.lag_bytes.div_ceil(lag_scale(dumped) * RECORD_BYTES).min(LAG_RECORDS_MAX) as usize
+}
 
-    /// Returns the member names, ordered by simulated node number.
-    pub fn names(&self) -> Vec<String> {
-        self.members.iter().map(|member| member.name.clone()).collect()
-    }
+/// Returns the WAL of the current or last leader at the time of the dump.
+pub(super) fn leader_wal(dumped: &Dumped) -> Wal {
+    let most = dumped.members.iter().map(|member| lag_records(dumped, member)).max().unwrap_or(0);
+    let mut wal = Wal::default();
+    (0..COMMON_RECORDS + most).for_each(|id| wal.push(dumped.timeline, 1_000_000_000 + id as u64));
+    wal
+}
 
-    /// Returns the simulated node number of the lease holder.
-    pub fn leader(&self) -> Option<usize> {
-        let lease = self.cluster.lease.as_ref()?;
-        self.members.iter().position(|member| member.id == lease.holder)
+/// Returns the replicated state with simulated addresses and WAL positions.
+fn simulated_state(dumped: &Dumped, wal: &Wal) -> ClusterState {
+    let mut state = dumped.cluster.clone();
+    state.applied = state.applied.max(1);
+    state.members.clear();
+    for (at, member) in dumped.members.iter().enumerate() {
+        let mut own = dumped.cluster.members[&member.id].clone();
+        own.raft_addr = addr_of(at);
+        own.conn_url = format!("postgres://10.0.0.{}:5432/postgres", at + 1);
+        state.members.insert(member.id, own);
     }
-
-    fn dynamic(&self) -> Dynamic {
-        Dynamic::from_value(self.cluster.config.as_ref())
+    state.lease.take_if(|_| dumped.holder().is_none());
+    // The verdicts record real WAL positions, which the lags already account for.
+    state.decisions.iter_mut().for_each(|decision| decision.verdicts.clear());
+    (state.status.timeline, state.status.optime) = (dumped.timeline, wal.lsn());
+    let (limit, scale) = (state.dynamic().maximum_lag_on_failover, lag_scale(dumped));
+    if let Some(config) = state.config.as_mut().and_then(|config| config.as_object_mut()) {
+        config.insert("maximum_lag_on_failover".into(), (limit / scale).into());
     }
+    state
+}
 
-    /// Returns a simulation in the dumped state, with randomness from `seed`.
-    pub fn world(&self, seed: u64) -> World {
-        let mut plan = Plan::quiet(seed, self.members.len());
-        let dynamic = self.dynamic();
-        plan.names = self.names();
-        plan.config = self.cluster.config.clone().unwrap_or_default();
-        plan.ttl_ms = self.cluster.lease.as_ref().map_or(dynamic.ttl_ms, |lease| lease.ttl_ms);
-        plan.loop_wait_ms = dynamic.loop_wait_ms.max(1);
-        plan.synchronous = self.cluster.sync.is_some();
-        plan.heal_at = u64::MAX / 2;
-        let mut world = World::new(plan);
-        let state = self.simulated_state();
-        for at in 0..self.members.len() {
-            self.set_up_host(&mut world, at, &state);
-        }
-        world.checks.cluster_id = Some(self.cluster_id.clone());
-        world.checks.identity = state.system_identifier().and_then(|text| text.parse().ok());
-        (world.checks.applied, world.checks.epoch) = (state.applied, state.epoch);
-        world.checks.synchronous_epochs.extend(state.sync.as_ref().map(|_| state.epoch));
-        world
-    }
+fn set_up_daemon(dumped: &Dumped, world: &mut World, at: usize, state: &ClusterState) {
+    let votes = |wanted: bool| -> Vec<RaftId> {
+        dumped.members.iter().filter(|it| it.votes == wanted).map(|it| it.id).collect()
+    };
+    let (member, host) = (&dumped.members[at], &mut world.hosts[at]);
+    host.raft_id = member.id;
+    host.disk.log = DurableLog::from_state(state, dumped.term, (votes(true), votes(false)));
+    host.disk.founding_record =
+        FoundingRecord { cluster_id: Some(dumped.cluster_id.clone()), ..FoundingRecord::default() };
+    host.member = Member { left: false, ..state.members[&member.id].clone() };
+    host.is_away = member.condition == Condition::Down;
+}
 
-    /// Returns the replicated state with simulated IDs and addresses.
-    fn simulated_state(&self) -> ClusterState {
-        let mut state = self.cluster.clone();
-        state.applied = state.applied.max(1);
-        state.members.clear();
-        for (at, member) in self.members.iter().enumerate() {
-            let mut own = self.cluster.members[&member.id].clone();
-            own.raft_addr = addr_of(at);
-            own.conn_url = format!("postgres://10.0.0.{}:5432/postgres", at + 1);
-            state.members.insert(raft_id(at), own);
-        }
-        match self.leader() {
-            Some(at) => {
-                state.lease.iter_mut().for_each(|lease| lease.holder = raft_id(at));
-            }
-            None => state.lease = None,
-        }
-        state
-    }
-
-    fn set_up_host(&self, world: &mut World, at: usize, state: &ClusterState) {
-        let votes = |wanted: bool| -> Vec<RaftId> {
-            let of = self.members.iter().enumerate().filter(move |(_, m)| m.votes == wanted);
-            of.map(|(number, _)| raft_id(number)).collect()
-        };
-        let log = DurableLog::from_state(state, self.term, (votes(true), votes(false)));
-        let leads = self.leader() == Some(at);
-        let incarnation = world.ctx.next_serial();
-        let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
-        host.disk.log = log;
-        host.disk.founding_record = FoundingRecord {
-            cluster_id: Some(self.cluster_id.clone()),
-            ..FoundingRecord::default()
-        };
-        host.member = state.members[&raft_id(at)].clone();
-        let member = &self.members[at];
-        host.held_back = member.lag_records as usize;
-        host.is_away = member.facts.is_none();
-        let sql = member.facts.as_ref().and_then(|facts| facts.sql.as_ref());
-        host.postgres.data = Data::Present(self.data(member, sql, leads));
-        if host.is_away || sql.is_none() && !leads {
-            return;
-        }
-        let upstream = self.leader().filter(|leader| *leader != at);
-        host.postgres.start(!leads, upstream);
-        if let Some(server) = &mut host.postgres.server {
-            (server.accepts, server.streamed_at) = (true, Some(ctx.now));
-        }
-        if let Some(lease) = state.lease.as_ref().filter(|_| leads) {
-            let deadline = host.local(ctx) + lease.ttl_ms.saturating_sub(MARGIN_MS);
-            host.guard.process = Some(GuardProcess::new(lease.epoch, deadline, incarnation));
-            host.guard.set_timer(true, ctx);
-        }
-    }
-
-    fn data(&self, member: &DumpedMember, sql: Option<&SqlFacts>, leads: bool) -> Cluster {
-        let newest = self.members.iter().filter_map(|m| m.facts.as_ref()?.sql.as_ref());
-        let timeline = newest.map(|sql| sql.timeline).max().unwrap_or(1).max(1);
-        let mut wal = Wal::default();
-        let most = self.members.iter().map(|m| m.lag_records).max().unwrap_or(0);
-        for id in 0..COMMON_RECORDS + most - member.lag_records {
-            wal.push(timeline, 1_000_000_000 + id);
-        }
-        let identity = self.cluster.system_identifier().and_then(|text| text.parse().ok());
-        Cluster {
+fn set_up_postgres(dumped: &Dumped, world: &mut World, at: usize, wal: &Wal) {
+    let (member, incarnation) = (&dumped.members[at], world.ctx.next_serial());
+    let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
+    let holds_lease = dumped.holder() == Some(at);
+    let is_primary = holds_lease && !ctx.plan.standby;
+    let lag = lag_records(dumped, member);
+    if member.has_data {
+        let mut own = wal.clone();
+        own.truncate(wal.len() - lag);
+        let sql = member.sql().filter(|sql| sql.names_are_ours);
+        let names = sql.map(|sql| sql.synchronous_standby_names.clone());
+        host.postgres.data = Data::Present(Cluster {
             clean: false,
             copy: member.facts.as_ref().map_or(0, |facts| facts.copy),
-            synchronous_standby_names: sql
-                .map(|sql| sql.synchronous_standby_names.clone())
-                .unwrap_or_default(),
-            ..Cluster::complete(identity.unwrap_or_default(), wal, !leads)
+            synchronous_standby_names: names.unwrap_or_default(),
+            ..Cluster::complete(world.checks.identity.unwrap_or_default(), own, !is_primary)
+        });
+    }
+    let Condition::Running(impairments) = &member.condition else {
+        // While the port is taken, every start fails, also that of a new replica.
+        if member.condition != Condition::Down || !member.has_data {
+            host.port_taken_until = Millis::MAX;
         }
-    }
-}
-
-fn facts(dump: &Value) -> BTreeMap<RaftId, Facts> {
-    let heard = dump["facts"].as_object().into_iter().flatten();
-    let read = |(id, heard): (&String, &Value)| {
-        let facts = serde_json::from_value::<Facts>(heard["facts"].clone()).ok()?;
-        Some((id.parse().ok()?, facts))
+        return;
     };
-    heard.filter_map(read).collect()
-}
-
-/// Returns the member's WAL position in bytes.
-fn position(facts: &Facts) -> Option<u64> {
-    let sql = facts.sql.as_ref()?;
-    let at = if sql.in_recovery { sql.receive_lsn.max(sql.replay_lsn) } else { sql.flush_lsn };
-    Some(at.0)
-}
-
-fn left_out(dump: &Value, cluster: &ClusterState, members: &[DumpedMember]) -> Vec<String> {
-    let mut left_out = Vec::new();
-    if dump["facts"].as_object().is_none_or(serde_json::Map::is_empty) {
-        left_out.push(String::from(
-            "the dump is from a stopped node, so every member is treated as down",
-        ));
+    (host.held_back, host.impairments) = (lag, impairments.clone());
+    let upstream = if holds_lease { ctx.plan.standby.then_some(REMOTE) } else { dumped.holder() };
+    host.postgres.start(!is_primary, upstream);
+    if let Some(server) = &mut host.postgres.server {
+        server.accepts = true;
+        server.streamed_at = Some(ctx.now).filter(|_| !impairments.cannot_stream);
     }
-    for member in members.iter().filter(|member| member.facts.is_none()) {
-        left_out
-            .push(format!("the dump has no report from {}, so it is treated as down", member.name));
+    if let Some(lease) = dumped.cluster.lease.as_ref().filter(|_| is_primary) {
+        let deadline = host.local(ctx) + lease.ttl_ms.saturating_sub(MARGIN_MS);
+        host.guard.process = Some(GuardProcess::new(lease.epoch, deadline, incarnation));
+        host.guard.set_timer(true, ctx);
     }
-    let witnesses = cluster.members.values().filter(|member| member.witness);
-    for witness in witnesses {
-        left_out.push(format!("{} is a witness", witness.name));
-    }
-    if cluster.standby.is_some() {
-        left_out.push(String::from(
-            "the remote site that this standby cluster follows is a generic simulation",
-        ));
-    }
-    left_out
 }
