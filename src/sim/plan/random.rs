@@ -191,7 +191,7 @@ impl Plan {
         if self.adopts != Adopts::Nothing || rng.in_thousand(500) {
             return;
         }
-        self.witnesses = self.nodes / 2 + 1;
+        self.witnesses = (self.nodes / 2 + 1).min(self.nodes - 1);
         for _ in 0..rng.between(1, 2) {
             let at = rng.between(6_000, self.heal_at.max(6_001));
             let ms = self.ttl_ms * rng.between(1, 5);
@@ -262,5 +262,18 @@ fn bad_links(rng: &mut Rng) -> LinkProfile {
         lost: rng.between(0, 40),
         doubled: rng.between(0, 30),
         late: rng.between(0, 40),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_cluster_has_a_server() {
+        for (nodes, seed) in (1..=2).flat_map(|nodes| (0..200).map(move |seed| (nodes, seed))) {
+            let wanted = PlanConstraints { nodes: Some(nodes), ..PlanConstraints::default() };
+            assert!(Plan::generate_with(seed, &wanted).witnesses < nodes, "seed {seed}");
+        }
     }
 }
