@@ -15,9 +15,9 @@ impl Rng {
         random::next(&mut self.0)
     }
 
-    /// Returns a number from `low` to `high`, inclusive.
+    /// Returns a number from `low` to `high`, inclusive, or `low` if `high` is less.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
-        low + self.any() % (high - low + 1)
+        low + self.any() % (high.saturating_sub(low) + 1)
     }
 
     /// Returns a random index into a list of this length.

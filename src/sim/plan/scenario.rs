@@ -1,21 +1,5 @@
 //! Scenario files, which contain a cluster's settings, a sequence of faults and the expected
-//! results.
-//!
-//! ```yaml
-//! scenario: The leader's host dies.
-//! source: example
-//! cluster: {nodes: 3, seed: 7, config: {ttl: 3, loop_wait: 1, synchronous_mode: true}}
-//! story:
-//!   - {at_ms: 9950, expect: {leader: some}}
-//!   - {at_ms: 10000, fault: {power_cut: {target: leader, ms: 300000}}}
-//!   - {at_ms: 15000, expect: {leader: another, lost: 0}}
-//! ```
-//!
-//! Every key under `cluster` has a default ([`Plan::quiet`]), and `config` is the initial dynamic
-//! configuration. All promises are checked in addition to the expectations, and the cluster
-//! must become healthy after `heal_at`. The optional list `cutovers` has the operator's restores
-//! and major upgrades, such as `{at_ms: 10000, request: restore}`. The optional list `long_steps`
-//! prolongs steps, such as `{at_ms: 10000, step: shutdown, ms: 600000, progress_ms: 60000}`.
+//! results. `docs/scenarios.md` describes the format, and [`Plan::quiet`] has the defaults.
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -130,6 +114,9 @@ impl Scenario {
                 plan.nodes
             ));
         }
+        if plan.witnesses >= plan.nodes {
+            return Err("cluster.witnesses must be less than cluster.nodes".into());
+        }
         plan.ppm.resize(plan.nodes, 0);
         for moment in file.story {
             let place = moment.referenced;
@@ -152,6 +139,15 @@ impl Scenario {
         }
         expects.sort_by_key(|(at, _)| *at);
         plan.read_config();
+        if plan.heal_at == Plan::default().heal_at {
+            // The run could otherwise end before the story does.
+            let faults = plan.faults.iter().map(|(at, _)| *at);
+            let is_unreachable = |at: &Millis| *at >= plan.heal_at + run::RECOVERY_MS_MAX;
+            let late = expects.iter().map(|(at, _)| *at).filter(is_unreachable);
+            let late = late.filter(|_| file.long_steps.is_empty());
+            plan.heal_at =
+                faults.chain(late).map(|at| at.saturating_add(1)).fold(plan.heal_at, Millis::max);
+        }
         let schedule = Schedule { cutovers: file.cutovers, long_steps: file.long_steps };
         Ok((Scenario { title: file.scenario, source: file.source, plan, expects }, schedule))
     }
@@ -269,15 +265,18 @@ impl Expect {
     }
 }
 
-fn same<T: PartialEq + std::fmt::Debug>(
+fn same<T: PartialEq + std::fmt::Display>(
     what: &str,
     wanted: Option<T>,
     found: Option<T>,
 ) -> Result<(), Problem> {
-    if wanted.is_none() || wanted == found {
-        return Ok(());
+    match (wanted, found) {
+        (Some(wanted), None) => Err(problem!("{what}: found none, expected {wanted}")),
+        (Some(wanted), Some(found)) if found != wanted => {
+            Err(problem!("{what}: found {found}, expected {wanted}"))
+        }
+        _ => Ok(()),
     }
-    Err(problem!("{what}: found {found:?}, expected {wanted:?}"))
 }
 
 #[cfg(test)]
@@ -325,6 +324,13 @@ mod tests {
             assert!(error.says(expected) && error.says("line"), "{text}: {error}");
             assert_eq!(error.to_string().lines().count(), 1, "{error}");
         }
+    }
+
+    #[test]
+    fn faults_end_after_the_last_one_by_default() {
+        let text = format!("{VALID}  - {{at_ms: 90000, fault: switchover}}\n");
+        let scenario = Scenario::parse(&text).expect("the scenario parses");
+        assert_eq!(scenario.run(false).expect("every promise holds").promotions, 3);
     }
 
     #[test]
