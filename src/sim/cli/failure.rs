@@ -1,51 +1,87 @@
 //! Reports a broken promise with its minimized scenario, both as text and as a scenario file.
-use std::time::Duration;
-
 use super::args::SimArgs;
 use super::output::print_line;
 
 use crate::plan::scenario::Scenario;
+use crate::plan::schedule::Schedule;
 use crate::runner::run::{Failure, with_schedule};
 use crate::runner::shrink::shrink_with;
-
-/// Time limit for minimization, which is enough for a few hundred runs.
-const SHRINK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints the broken promise, the seed, the minimized scenario and the command that reproduces it.
 /// Returns the exit code.
 pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
-    let seed = failure.plan.seed;
-    failure.again = args.repro_command(seed);
+    failure.again = args.repro_command(failure.plan.seed);
     print_line!("\n{failure}");
-    print_line!("searching for the shortest scenario that breaks the same promise …");
-    let source = failure.again.clone();
-    let schedule = args.schedule(&failure.plan);
-    let fails = |plan| with_schedule(plan, &schedule, false).err();
-    let short = shrink_with(failure, SHRINK_TIMEOUT, &fails);
-    let scenario = Scenario {
-        title: format!("seed {seed}: {}", short.violation),
-        source,
-        plan: short.plan.clone(),
-        expects: Vec::new(),
+    let (source, schedule) = (failure.again.clone(), args.schedule(&failure.plan));
+    let file = args.failure.display();
+    let save = |failure: &Failure| {
+        let scenario = Scenario {
+            title: format!("seed {}: {}", failure.plan.seed, failure.violation),
+            source: source.clone(),
+            plan: failure.plan.clone(),
+            expects: Vec::new(),
+        };
+        let written = std::fs::write(&args.failure, scenario.text_with_schedule(&schedule));
+        written.inspect_err(|error| eprintln!("could not write {file}: {error}")).is_ok()
     };
-    print_line!("\n{}\n{}", short.violation, describe(&short));
-    match std::fs::write(&args.failure, scenario.text_with_schedule(&schedule)) {
-        Ok(()) => print_line!("to reproduce: surus sim --scenario {}", args.failure.display()),
-        Err(error) => eprintln!("could not write {}: {error}", args.failure.display()),
+    // The search has no time limit, so an interrupted one must leave a scenario too.
+    let is_writable = save(&failure);
+    print_line!("searching for the shortest scenario that breaks the same promise …");
+    let short = shrink_with(failure, &|plan| with_schedule(plan, &schedule, false).err());
+    print_line!("\n{}\n{}", short.violation, describe(&short, &schedule));
+    if is_writable && save(&short) {
+        print_line!("to reproduce: surus sim --scenario {file}");
     }
     1
 }
 
 /// Formats a failure's plan as a readable timeline.
-fn describe(failure: &Failure) -> String {
+fn describe(failure: &Failure, schedule: &Schedule) -> String {
     let plan = &failure.plan;
+    let mut moments: Vec<_> = plan.faults.iter().map(|(at, it)| (*at, it.to_string())).collect();
+    moments.extend(schedule.cutovers.iter().map(|it| {
+        let request = serde_json::to_string(&it.request).unwrap_or_default();
+        (it.at_ms, format!("the operator makes the cutover request {request}"))
+    }));
+    moments.extend(schedule.long_steps.iter().map(|it| {
+        (it.at_ms, format!("the next {} will take {} ms", it.step.step().name(), it.ms))
+    }));
+    moments.push((plan.heal_at, "all faults end".into()));
+    moments.retain(|(at, _)| *at <= failure.at);
+    moments.push((failure.at, "the promise is broken".into()));
+    moments.sort_by_key(|(at, _)| *at);
     let mode = if plan.synchronous { "synchronous" } else { "asynchronous" };
     let mut text = format!("{} nodes, ttl {} ms, {mode}:\n", plan.nodes, plan.ttl_ms);
-    for (at, fault) in &plan.faults {
-        text.push_str(&format!("  at {:>7.3} s {fault}\n", *at as f64 / 1000.0));
+    for (at, what) in moments {
+        text.push_str(&format!("  at {:>7.3} s {what}\n", at as f64 / 1000.0));
     }
-    let (heal, end) = (plan.heal_at as f64 / 1000.0, failure.at as f64 / 1000.0);
-    text.push_str(&format!("  at {heal:>7.3} s all faults end\n"));
-    text.push_str(&format!("  at {end:>7.3} s the promise is broken\n"));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::Violation;
+    use crate::fault::Fault;
+    use crate::plan::Plan;
+
+    #[test]
+    fn timeline_is_sorted_and_ends_with_the_violation() {
+        let faults = vec![(9_000, Fault::Resume), (7_000, Fault::Switchover)];
+        let failure = Failure {
+            plan: Plan { faults, ..Plan::quiet(1, 3) },
+            violation: Violation { promise: "P1", what: String::new() },
+            at: 9_500,
+            lines: Vec::new(),
+            standing: String::new(),
+            again: String::new(),
+        };
+        let text = describe(&failure, &Schedule::default());
+        let expected = [
+            "  at   7.000 s the operator requests a switchover",
+            "  at   9.000 s the operator resumes",
+            "  at   9.500 s the promise is broken",
+        ];
+        assert_eq!(text.lines().skip(1).collect::<Vec<_>>(), expected);
+    }
 }

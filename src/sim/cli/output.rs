@@ -32,7 +32,7 @@ thread_local! {
 /// Prints the command that reproduces a failed assertion, before the panic terminates the process.
 pub fn print_panic_repro_command() {
     let Some(again) = AGAIN.take() else { return };
-    eprintln!("an assertion in the decision code failed\nto reproduce: {again}");
+    eprintln!("the simulation has panicked\nto reproduce: {again}");
 }
 
 /// Reruns a plan and writes its history. Runs are deterministic, so the rerun is identical.

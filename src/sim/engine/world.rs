@@ -10,6 +10,7 @@ use crate::check::Checks;
 use crate::check::liveness::recovery;
 use crate::driver::flows::FlowDriver;
 use crate::model::client::Client;
+use crate::model::describe::describe;
 use crate::model::host::Host;
 use crate::model::network::Network;
 use crate::model::remote_site::RemoteSite;
@@ -138,7 +139,7 @@ impl World {
     pub fn describe_state(&self) -> String {
         self.hosts
             .iter()
-            .map(|host| format!("  {}: {}\n", host.name, describe_state(host)))
+            .map(|host| describe(host, &self.hosts, &self.network, &self.ctx))
             .collect()
     }
 
@@ -169,22 +170,4 @@ impl World {
             }));
         }
     }
-}
-
-fn describe_state(host: &Host) -> String {
-    let Some(daemon) = &host.daemon else { return String::from("no daemon") };
-    let mut text = String::new();
-    for machine in daemon.all_flows().map(|flow| flow.frame.machine()) {
-        let waits = machine.waiting_for();
-        text.push_str(&format!("{} is {} ({waits}); ", machine.flow(), machine.state()));
-    }
-    let lease = daemon.core.cluster().lease.as_ref().map(|l| (l.holder, l.epoch));
-    let raft = daemon.core.group().map(|g| (g.role(), g.term(), g.leader(), g.voters().to_vec()));
-    let guard = &host.guard.process;
-    text.push_str(&format!("lease {lease:?}; raft {raft:?}; guard {guard:?}; "));
-    let server = host.postgres.server.as_ref();
-    let server = server.map(|s| (s.in_recovery, s.accepts, s.upstream));
-    let wal = host.postgres.cluster().map(|c| (c.wal.timeline(), c.wal.len()));
-    text.push_str(&format!("server {server:?} wal {wal:?}"));
-    text
 }

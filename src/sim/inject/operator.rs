@@ -241,7 +241,7 @@ fn fail_over(world: &mut World) {
     let cluster = newest(&world.hosts).map(|core| core.cluster());
     let waits = cluster.filter(|it| it.is_outside_failsafe(best.raft_id, candidate.as_deref()));
     let is_down = waits.map(|cluster| Command::LeaderIsDown { epoch: cluster.epoch });
-    world.ctx.log(arbiter, &format!("the operator fails over to {candidate:?}"));
+    world.ctx.log(arbiter, &format!("the operator fails over to {}", best.name));
     world.client.protect_only(|commit| commit.is_in(wal));
     if let Some(is_down) = is_down {
         world.ctx.log(arbiter, "the operator confirms that the last leader does not write");

@@ -30,6 +30,13 @@ impl Commit {
     }
 }
 
+impl std::fmt::Display for Commit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Commit { id, node, at, epoch, .. } = self;
+        write!(f, "commit {id} (acknowledged by n{node} at {at} ms in epoch {epoch})")
+    }
+}
+
 /// All clients of the cluster.
 #[derive(Debug, Default)]
 pub struct Client {

@@ -3,6 +3,7 @@ pub mod client;
 pub mod consumer;
 pub(crate) mod cutover;
 pub mod daemon;
+pub(crate) mod describe;
 pub mod disk;
 pub mod guard;
 pub mod host;

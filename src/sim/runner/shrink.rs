@@ -1,8 +1,8 @@
 //! Minimizes a failing plan while it still breaks the same promise.
 //!
 //! The plan is simplified in one respect at a time, and each simplification that still breaks the
-//! promise is kept. The search ends when no simpler plan fails or the time is up, so the result is
-//! short but not necessarily the shortest.
+//! promise is kept. The search ends when no simpler plan fails, so the result is short but not
+//! necessarily the shortest.
 use std::time::{Duration, Instant};
 
 use super::run::{Failure, run};
@@ -12,22 +12,20 @@ use crate::plan::{OPERATION_MS_MAX, Plan};
 
 /// Minimizes a failure for at most `time` and returns the simplest failure found.
 pub fn shrink(failure: Box<Failure>, time: Duration) -> Box<Failure> {
-    shrink_with(failure, time, &|plan| run(plan, false).err())
+    let started = Instant::now();
+    shrink_with(failure, &|plan| (started.elapsed() < time).then(|| run(plan, false).err())?)
 }
 
+/// Minimizes a failure without a time limit, so that the result does not depend on the machine.
 pub(crate) fn shrink_with(
     failure: Box<Failure>,
-    time: Duration,
     fails: &dyn Fn(Plan) -> Option<Box<Failure>>,
 ) -> Box<Failure> {
-    let started = Instant::now();
     let mut best = failure;
     loop {
         let promise = best.violation.promise;
-        let simpler =
-            simpler_plans(&best.plan).into_iter().take_while(|_| started.elapsed() < time);
         let still = |plan| fails(plan).filter(|failure| failure.violation.promise == promise);
-        let found = simpler.filter_map(still).next();
+        let found = simpler_plans(&best.plan).into_iter().find_map(still);
         match found {
             Some(simpler) => best = simpler,
             None => return best,
@@ -90,6 +88,7 @@ fn fewer_nodes(plan: &mut Plan) {
     {
         plan.nodes = 3;
         plan.ppm.truncate(3);
+        plan.witnesses = plan.witnesses.min(2);
         plan.config["synchronous_node_count"] = 1.into();
     }
 }
@@ -118,8 +117,7 @@ mod tests {
         plan.faults.push((8_000, Fault::KillPostgres { target: Target::Holder }));
         plan.faults.insert(3, (7_500, frozen));
         plan.operations_fail = 50;
-        let short =
-            shrink_with(fails(plan).expect("the plan fails"), Duration::from_secs(60), &fails);
+        let short = shrink_with(fails(plan).expect("the plan fails"), &fails);
         assert_eq!(short.plan.faults, [(7_500, frozen)]);
         assert_eq!((short.plan.operations_fail, short.violation.promise), (0, "P1"));
     }

@@ -3,15 +3,16 @@
 use crate::check::Checks;
 use crate::model::host::Host;
 use surus_pure::cluster::Millis;
+use surus_pure::flow::node::State;
 use surus_pure::operation::Operation;
 
 /// Checks an operation that starts at the real time `now`.
 pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation, now: Millis) {
     let stops = matches!(operation, Operation::StopPostgres { .. }) && host.postgres.responds();
     if stops && checks.calm.is_settled(now) {
-        let (name, state) = (&host.name, host.state());
+        let (name, state) = (&host.name, host.state().map_or("no state", State::name));
         let what = format!(
-            "{name} ({state:?}) stops its server without a request although the cluster is healthy"
+            "{name} ({state}) stops its server without a request although the cluster is healthy"
         );
         checks.violate("P7", what);
     }

@@ -48,7 +48,7 @@ fn switched(
         _ => std::mem::take(&mut world.checks.lineage.kept),
     };
     if let Some(lost) = required.iter().find(|commit| !is_in(commit)) {
-        world.checks.violate("P2", format!("switch {} abandons {lost:?}", record.switches));
+        world.checks.violate("P2", format!("switch {} abandons {lost}", record.switches));
     }
     world.client.commits = before.iter().filter(|commit| is_in(commit)).cloned().collect();
     // Without a lease, the reserve is only the member with the most WAL, as in a failover.

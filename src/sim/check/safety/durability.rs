@@ -25,9 +25,10 @@ pub fn synchronous_quorum(world: &mut World, names: Vec<(String, Option<u64>)>, 
     let gone = names.len() - copies.len();
     let lacks = |commit: &&Commit| commit.protected && held(commit) + gone < enough;
     if let Some(commit) = world.client.commits.iter().find(lacks) {
-        let held = held(commit);
+        let names: Vec<&str> = names.iter().map(|(name, _)| name.as_str()).collect();
+        let (held, names) = (held(commit), names.join(", "));
         let what =
-            format!("only {held} of {names:?} have {commit:?}, but at most {quorum} may lack it");
+            format!("only {held} of {names} have {commit}, but at most {quorum} may lack it");
         world.checks.violate("P2", what);
     }
 }
@@ -46,8 +47,8 @@ pub fn synchronous_set(world: &mut World, names: Vec<(String, Option<u64>)>) {
         let lacks: Vec<_> = world.client.commits.iter().filter(lacks).collect();
         if let Some(first) = lacks.first() {
             let what = format!(
-                "{name} (at {}) is eligible but lacks {} acknowledged commits, starting with \
-                 {first:?}",
+                "{name} (with {} WAL records) is eligible but lacks {} acknowledged commits, starting with \
+                 {first}",
                 wal.len(),
                 lacks.len()
             );
@@ -106,7 +107,10 @@ pub fn forgotten(core: &Consensus, heard: &LeaderReport) -> Option<String> {
         is_accepted && cluster.applied == heard.applied && leader.on >= cluster.binds_from;
     let is_same = (known.epoch, known.on) == (leader.epoch, leader.on);
     let lacks = known.epoch < leader.epoch || is_same && known.at < leader.at;
-    (applies && lacks).then(|| format!("{leader:?} was reported, but the node remembers {known:?}"))
+    let text = |it: LastLeader| format!("{} on timeline {} in epoch {}", it.at, it.on, it.epoch);
+    (applies && lacks).then(|| {
+        format!("the leader reported {}, but the node remembers {}", text(leader), text(known))
+    })
 }
 
 /// Checks that no other node is already the leader without a protected commit that this node has

@@ -22,8 +22,9 @@ pub fn two_primaries(world: &mut World) -> Option<String> {
     let names: Vec<String> = leaders.iter().map(|host| host.name.clone()).collect();
     let at_most = OUTDATED_MS + 2 * world.ctx.plan.look_ms_max;
     let duration = world.checks.duration_of("two primaries", are_two, now);
-    (duration > at_most)
-        .then(|| format!("{names:?} respond to GET /primary with 200 at the same time"))
+    (duration > at_most).then(|| {
+        format!("{} respond to GET /primary with 200 at the same time", names.join(" and "))
+    })
 }
 
 /// Cheaply checks whether the node is the primary according to its Raft log and last poll.

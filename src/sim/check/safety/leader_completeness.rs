@@ -73,9 +73,9 @@ fn lacks_a_commit(world: &World) -> Option<String> {
         let chosen = &members[index_of(core.next_leader(fresh)?)?];
         let (name, commit) = (&chosen.facts.name, chosen.lacks?.id);
         let others = (0..members.len()).filter(has_responded).map(|at| &members[at].facts.name);
-        let others: Vec<&String> = others.collect();
+        let others = others.map(String::as_str).collect::<Vec<_>>().join(", ");
         Some(format!(
-            "{name} lacks commit {commit} but would become the leader if {others:?} responded"
+            "{name} lacks commit {commit} but would become the leader if {others} responded"
         ))
     })
 }

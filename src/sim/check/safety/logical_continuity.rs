@@ -39,8 +39,9 @@ pub fn stale_copy(host: &Host, replayed: Lsn) -> Option<String> {
         let to = slot.confirmed_flush_lsn.min(replayed);
         (lsn_of(copy.confirmed) < to).then(|| {
             format!(
-                "{} leaves its copy of slot {name} at {copy:?} instead of advancing it to {to}",
-                host.name
+                "{} leaves its copy of slot {name} at {} instead of advancing it to {to}",
+                host.name,
+                lsn_of(copy.confirmed)
             )
         })
     })

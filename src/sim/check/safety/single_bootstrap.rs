@@ -49,7 +49,7 @@ pub fn published(checks: &mut Checks, host: &Host) {
     let cluster = host.postgres.cluster();
     let is_complete = cluster.is_some_and(|c| c.sealed && c.scripted && !c.recovers);
     if !is_complete {
-        let what = format!("{} publishes the incomplete cluster {cluster:?}", host.name);
+        let what = format!("{} publishes a cluster whose bootstrap is incomplete", host.name);
         checks.violate("P3", what);
     }
 }
@@ -60,7 +60,8 @@ pub fn identity(checks: &mut Checks, identity: Option<&str>) {
     match (checks.identity, identity) {
         (None, new) => checks.identity = new,
         (Some(old), new) if new != Some(old) => {
-            let what = format!("the system identifier changed from {old} to {new:?}");
+            let new = new.map_or_else(|| String::from("none"), |new| new.to_string());
+            let what = format!("the system identifier changed from {old} to {new}");
             checks.violate("P3", what);
         }
         (Some(_), _) => {}

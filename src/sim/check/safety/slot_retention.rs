@@ -105,7 +105,14 @@ pub fn broken(rules: &[(String, Rule)], slots: &Slots) -> Option<String> {
             Rule::Goes => idle.is_none(),
         };
         (!holds).then(|| {
-            format!("a maintenance round left slot {name} as {slot:?}, which violates {rule:?}")
+            let state = slot.map_or("absent".into(), |slot| format!("at {}", slot.restart_lsn));
+            let duty = match rule {
+                Rule::Stays => String::from("exist"),
+                Rule::Holds(from) => format!("retain the WAL from {from}"),
+                Rule::Frees(until) => format!("release the WAL before {until}"),
+                Rule::Goes => String::from("be dropped"),
+            };
+            format!("a maintenance round left slot {name} {state}, although it must {duty}")
         })
     })
 }

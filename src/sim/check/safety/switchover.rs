@@ -32,9 +32,9 @@ pub fn proposed(world: &World, at: usize, command: &Command) -> Option<String> {
         let theirs = host.postgres.cluster().map(|cluster| &cluster.wal);
         host.at != at && is_candidate && theirs.is_some_and(|theirs| ours.is_prefix_of(theirs))
     };
-    let name = &world.hosts[at].name;
+    let (name, to) = (&world.hosts[at].name, hand_over_to.as_deref().unwrap_or("any member"));
     (!world.hosts.iter().any(has_all))
-        .then(|| format!("{name} hands over to {hand_over_to:?}, which lacks its latest WAL"))
+        .then(|| format!("{name} hands over to {to}, which lacks its latest WAL"))
 }
 
 /// Returns true in a standby cluster, after a disk loss or a reinitialization, and if this lease
