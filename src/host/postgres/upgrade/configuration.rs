@@ -10,10 +10,8 @@ use crate::postgres::client::session::Session;
 use crate::postgres::local_files;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// The settings that keep the server away from the memory and the archive of the running one, and
-/// that prevent extensions from running jobs.
-const OVERRIDES: &str = "--shared_buffers=16MB --huge_pages=off --archive_mode=off \
-    --max_worker_processes=0 --fsync=off";
+/// The settings that keep the server away from the memory and the archive of the running one.
+const OVERRIDES: &str = "--shared_buffers=16MB --huge_pages=off --archive_mode=off --fsync=off";
 /// Returns the TLS settings whose paths are relative to the data directory.
 const RELATIVE_QUERY: &str = "SELECT format('--%s=%s/%s', name, \
         current_setting('data_directory'), setting) \

@@ -7,17 +7,42 @@ use surus_pure::problem::{Problem, problem};
 use super::{NewCluster, PORT};
 use crate::log::redact::redact;
 use crate::postgres::client::session::Session;
+use crate::postgres::process::command::Program;
 use crate::postgres::{Connection, Server};
 
 const LOG_FILE: &str = "surus_upgrade.log";
 /// The most lines of the server's log that an error quotes.
 const LOG_LINES_MAX: usize = 8;
-/// The parts of the log lines that every start has.
-const ROUTINE: [&str; 3] = ["starting PostgreSQL", "listening on", "database system is shut down"];
+/// The parts of the log lines that a successful start has too.
+const ROUTINE: [&str; 5] = [
+    "starting PostgreSQL",
+    "listening on",
+    "database system is shut down",
+    "background workers",
+    "Consider increasing the configuration parameter",
+];
 /// The timeout of a login or statement. These sessions only read or write catalogs.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(120);
-/// Before version 17, binary upgrade mode does not stop subscriptions from applying changes.
-pub(super) const NO_SUBSCRIPTIONS: &str = "--max_logical_replication_workers=0";
+/// The first version with login event triggers, and with the parameter that disables them.
+const LOGIN_TRIGGERS_FROM: u32 = 17;
+/// Replaces pg_ctl's limit of 60 s. The caller ends a start or a stop that stands still.
+const PG_CTL_TIMEOUT_S: &str = "86400";
+
+/// Returns the options with which `server` runs no subscription, job scheduler or event trigger.
+/// Binary upgrade mode does not prevent these. In the new cluster, they would write to the files
+/// that it shares with the old one. In the old cluster, they would commit what the reserve lacks.
+pub(super) async fn idle_options(server: &Server) -> Result<String, Problem> {
+    let mut options = String::from("--max_worker_processes=0 --max_logical_replication_workers=0");
+    if server.major().await? >= LOGIN_TRIGGERS_FROM {
+        options.push_str(" --event_triggers=off");
+    }
+    Ok(options)
+}
+
+/// Returns a command for pg_ctl, or for a program that runs it.
+pub(super) fn patient_tool(server: &Server, name: &str) -> Program {
+    server.tool(name).env("PGCTLTIMEOUT", PG_CTL_TIMEOUT_S)
+}
 
 impl NewCluster {
     /// Starts `server` with additional `options`. An error quotes the server's log.
@@ -26,7 +51,8 @@ impl NewCluster {
         files.remove(&log)?;
         let sockets = self.new.connection.host.replace('"', "\"\"");
         let own = [
-            format!("-b -p {PORT} --listen_addresses= {NO_SUBSCRIPTIONS}"),
+            format!("-b -p {PORT} --listen_addresses="),
+            idle_options(server).await?,
             quote_word(&format!("--unix_socket_directories=\"{sockets}\"")),
             "--unix_socket_permissions=0700 --synchronous_standby_names=".into(),
             "--logging_collector=off --log_destination=stderr --log_min_messages=warning".into(),
@@ -35,8 +61,8 @@ impl NewCluster {
         // pg_ctl passes the options to a shell.
         let all: Vec<String> =
             own.into_iter().chain(options.iter().map(|it| quote_word(it))).collect();
-        let pg_ctl = server.tool("pg_ctl").args(["start", "--wait", "-o", &all.join(" "), "-D"]);
-        let pg_ctl = pg_ctl.arg(&server.data_dir).arg("--log").arg(&log);
+        let pg_ctl = patient_tool(server, "pg_ctl").args(["start", "--wait", "-o", &all.join(" ")]);
+        let pg_ctl = pg_ctl.arg("-D").arg(&server.data_dir).arg("--log").arg(&log);
         let Err(problem) = pg_ctl.allow_background_processes().run().await else { return Ok(()) };
         let causes = causes(&files.read(&log).ok().flatten().unwrap_or_default());
         // The operator must correct the original of a file, not its copy.
@@ -46,7 +72,7 @@ impl NewCluster {
     }
 
     pub(super) async fn stop(&self, server: &Server) -> Result<(), Problem> {
-        let pg_ctl = server.tool("pg_ctl").args(["stop", "--wait", "--mode=fast", "-D"]);
+        let pg_ctl = patient_tool(server, "pg_ctl").args(["stop", "--wait", "--mode=fast", "-D"]);
         pg_ctl.arg(&server.data_dir).run().await?;
         server.files().remove(&self.new.data_dir.join(LOG_FILE))
     }

@@ -3,8 +3,9 @@
 //! That directory is a sibling of the data directory, or is inside it if the data directory is a
 //! mount point. The same applies to a separate WAL directory.
 //!
-//! Until the new version has run on the linked files, the old cluster stays usable: pg_upgrade only
-//! renames its control file.
+//! The old cluster must stay usable until the switch, although the new one shares the files of its
+//! user relations. The new version therefore runs no code of the user, and changes only its
+//! catalogs, which are not shared.
 mod checks;
 mod configuration;
 pub(crate) mod debian;
@@ -142,11 +143,19 @@ impl NewCluster {
         self.unless_disk_fills(self.supervise_conversion(programs, files)).await
     }
 
-    /// Returns the options with which the old cluster runs in isolation.
-    fn old_options(&self) -> [String; 3] {
+    /// Returns the options with which the old cluster runs in isolation. The reserve does not get
+    /// the WAL of that server, so a standby that read it from the archive could not follow an undo.
+    /// PostgreSQL keeps the segments, and archives them if the old version returns.
+    async fn old_options(&self) -> Result<Vec<String>, Problem> {
         let (hba, conf) = (self.new.data_dir.join(HBA_FILE), self.old.conf().conf_file());
-        [("hba_file", &hba), ("config_file", &conf), ("data_directory", &self.old.data_dir)]
-            .map(|(name, path)| format!("--{name}={}", path.display()))
+        let paths =
+            [("hba_file", &hba), ("config_file", &conf), ("data_directory", &self.old.data_dir)];
+        let mut options = Vec::from(paths.map(|(name, at)| format!("--{name}={}", at.display())));
+        options.push("--archive_command=".into());
+        if self.old.major().await? >= 15 {
+            options.push("--archive_library=".into());
+        }
+        Ok(options)
     }
 
     async fn discard(&self) -> Result<(), Problem> {

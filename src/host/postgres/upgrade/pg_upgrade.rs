@@ -4,7 +4,7 @@ use std::path::Path;
 use surus_pure::config::quote_word;
 use surus_pure::problem::{Problem, problem};
 
-use super::isolated::NO_SUBSCRIPTIONS;
+use super::isolated::{idle_options, patient_tool};
 use super::{NewCluster, PORT};
 use crate::log::redact::redact;
 use crate::postgres::process::command::Program;
@@ -28,21 +28,18 @@ impl NewCluster {
         let port = self.old.connection.port;
         let new_port = if port == PORT { PORT + 1 } else { PORT };
         let ports = [format!("--old-port={port}"), format!("--new-port={new_port}")];
-        let program = self.with_password(self.pg_upgrade());
+        let program = self.with_password(self.pg_upgrade().await?);
         self.run(program.arg("--check").args(ports)).await.map(|()| true)
     }
 
     pub(super) async fn run_pg_upgrade(&self, jobs: Option<u32>) -> Result<(), Problem> {
         let cpus = std::thread::available_parallelism().map_or(1, |count| count.get() as u32);
-        // pg_upgrade passes these options to a shell.
-        let options = self.old_options().map(|option| quote_word(&option)).join(" ");
-        let program = self.pg_upgrade().arg(format!("--jobs={}", jobs.unwrap_or(cpus)));
-        self.run(program.arg("--old-options").arg(format!("{options} {NO_SUBSCRIPTIONS}"))).await
+        self.run(self.pg_upgrade().await?.arg(format!("--jobs={}", jobs.unwrap_or(cpus)))).await
     }
 
-    fn pg_upgrade(&self) -> Program {
+    async fn pg_upgrade(&self) -> Result<Program, Problem> {
         let (old, new) = (&self.old, &self.new);
-        let program = new.tool("pg_upgrade").current_dir(&new.data_dir).arg("--link");
+        let program = patient_tool(new, "pg_upgrade").current_dir(&new.data_dir).arg("--link");
         let paths = [
             ("--old-bindir", &old.bin_dir),
             ("--new-bindir", &new.bin_dir),
@@ -51,7 +48,12 @@ impl NewCluster {
         ];
         let program = paths.iter().fold(program, |it, (option, path)| it.arg(option).arg(path));
         let program = program.arg("--socketdir").arg(&new.connection.host);
-        program.arg(format!("--username={}", old.connection.user))
+        // pg_upgrade passes these options to a shell.
+        let mut options = vec![idle_options(old).await?];
+        options.extend(self.old_options().await?.iter().map(|option| quote_word(option)));
+        let program = program.arg("--old-options").arg(options.join(" "));
+        let program = program.arg("--new-options").arg(idle_options(new).await?);
+        Ok(program.arg(format!("--username={}", old.connection.user)))
     }
 
     pub(super) fn with_password(&self, program: Program) -> Program {

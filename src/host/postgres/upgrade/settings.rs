@@ -15,8 +15,8 @@ const QUERY: &str = "SELECT pg_catalog.json_build_object(\
     'segment_bytes', pg_catalog.pg_size_bytes(pg_catalog.current_setting('wal_segment_size')), \
     'parameters', (SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings \
         WHERE name IN ('shared_preload_libraries', 'dynamic_library_path', 'wal_level', \
-        'max_locks_per_transaction', 'max_replication_slots', 'max_worker_processes', \
-        'max_connections', 'max_wal_senders', 'max_prepared_transactions'))) \
+        'max_locks_per_transaction', 'max_replication_slots', 'max_connections', \
+        'max_wal_senders', 'max_prepared_transactions'))) \
     FROM pg_catalog.pg_database d WHERE datname = 'template0'";
 
 #[derive(Deserialize)]

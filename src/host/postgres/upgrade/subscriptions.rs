@@ -20,7 +20,8 @@ pub(super) const COPYING_QUERY: &str = "SELECT format('the subscription %I is st
     FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid \
     WHERE srsubstate IN ('d', 'f')";
 
-/// Each row is a statement that restores a part of the current database's state.
+/// Each row is a statement that restores a part of the current database's state. None of them is
+/// DDL, which would fire event triggers.
 const STATE_QUERY: &str = "WITH s AS (\
         SELECT s.oid, subname, subenabled, format('FROM pg_subscription s JOIN pg_database d \
             ON d.oid = subdbid WHERE datname = current_database() AND subname = %L', subname) \
@@ -34,7 +35,9 @@ const STATE_QUERY: &str = "WITH s AS (\
         remote_lsn, s.new) \
     FROM s JOIN pg_replication_origin_status ON external_id = 'pg_' || s.oid \
     WHERE remote_lsn <> '0/0' \
-    UNION ALL SELECT format('ALTER SUBSCRIPTION %I ENABLE', subname) FROM s WHERE subenabled";
+    UNION ALL SELECT format('UPDATE pg_subscription SET subenabled = true \
+        WHERE oid = (SELECT s.oid %s)', s.new) \
+    FROM s WHERE subenabled";
 
 /// The name of each database with subscriptions, and the statements that restore their state.
 pub(super) struct Subscriptions(Vec<(String, String)>);
@@ -46,9 +49,8 @@ impl NewCluster {
         if self.old.major().await? >= KEPT_FROM {
             return Ok(Subscriptions(scripts));
         }
-        self.start(&self.old, &self.old_options())
-            .await
-            .context("the old version does not start")?;
+        let options = self.old_options().await?;
+        self.start(&self.old, &options).await.context("the old version does not start")?;
         let to = &self.new.connection;
         let databases = column(&session(to, "template1").await?, DATABASES_QUERY).await?;
         for database in databases {
@@ -67,7 +69,9 @@ impl NewCluster {
         if state.0.is_empty() {
             return Ok(());
         }
-        self.start(&self.new, &[]).await.context("the new version does not start")?;
+        // The hook of an extension could write to a table.
+        let options = ["--shared_preload_libraries=".to_owned()];
+        self.start(&self.new, &options).await.context("the new version does not start")?;
         for (database, script) in &state.0 {
             let written = session(&self.new.connection, database).await?.run(script).await;
             written.context(format!("could not restore the subscriptions of {database}"))?;
