@@ -97,7 +97,9 @@ pub(crate) async fn check(
         Ok(scratch) => {
             let trial = scratch.supervise_check(scratch.try_upgrade(is_primary, &mut found));
             let tried = scratch.unless_disk_fills(trial).await;
-            found.obstacles.extend(tried.err());
+            // The rehearsal also fails on a subscription that is still copying.
+            let failure = tried.err().filter(|it| !found.obstacles.contains(it));
+            found.obstacles.extend(failure);
             found.obstacles.extend(scratch.discard().await.err());
         }
     }
@@ -135,7 +137,7 @@ async fn of_server(server: &Server, found: &mut Findings) -> Result<bool, Proble
 }
 
 /// Checks that the primary's data directory can be exchanged, which happens after the switch.
-pub(super) async fn check_layout(server: &Server) -> Result<(), Problem> {
+async fn check_layout(server: &Server) -> Result<(), Problem> {
     let real = server.data_dir().await?;
     let linked = external_dirs(server.files(), &real, None)?.into_iter().map(|dir| dir.target);
     let mut inside: Vec<PathBuf> = linked.filter(|dir| dir.starts_with(&real)).collect();
@@ -152,7 +154,27 @@ pub(super) async fn check_layout(server: &Server) -> Result<(), Problem> {
 }
 
 impl NewCluster {
+    /// Creates the new cluster of the real run. Repeats the checks of the dry run, except for the
+    /// rehearsal, because an obstacle may have appeared since then.
+    pub(crate) async fn prepare(&self) -> Result<(), Problem> {
+        let work = async {
+            let mut found = Findings::default();
+            let is_primary = of_server(&self.old, &mut found).await?;
+            self.create_checked(is_primary, &mut found).await?;
+            let join = |first, second| problem!("{first}; {second}");
+            found.obstacles.into_iter().reduce(join).map_or(Ok(()), Err)
+        };
+        self.unless_disk_fills(self.supervise_check(work)).await
+    }
+
     async fn try_upgrade(&self, is_primary: bool, found: &mut Findings) -> Result<(), Problem> {
+        self.create_checked(is_primary, found).await?;
+        // A replica converts nothing, but it needs the libraries that the schema uses.
+        if is_primary { self.rehearse().await } else { self.restore_schema().await }
+    }
+
+    /// Creates the new cluster, and adds the findings that need the new binaries.
+    async fn create_checked(&self, is_primary: bool, found: &mut Findings) -> Result<(), Problem> {
         self.initialize().await?;
         found.obstacles.extend(self.check_configuration().await.err());
         if is_primary {
@@ -161,12 +183,12 @@ impl NewCluster {
                 Err(problem) => found.obstacles.push(problem),
             }
         }
-        self.restore_schema().await
+        Ok(())
     }
 
     /// Restores the schema as pg_upgrade would. `pg_upgrade --check` misses some causes that make
     /// this step fail, such as a catalog change in a later minor version of the old server.
-    async fn restore_schema(&self) -> Result<(), Problem> {
+    pub(super) async fn restore_schema(&self) -> Result<(), Problem> {
         let (dump, new) = (self.new.data_dir.join("schema.sql"), &self.new);
         let dsn = script_dsn(&self.old.script_connection().await?);
         let pg_dumpall = self.with_password(new.tool("pg_dumpall")).args(["--dbname", &dsn]);
@@ -178,6 +200,7 @@ impl NewCluster {
         let psql = new.tool("psql").args(["-Xq", "-v", "ON_ERROR_STOP=1", "-o", "/dev/null"]);
         let psql = psql.arg("--dbname").arg(script_dsn(&new.connection)).arg("--file").arg(&dump);
         let restored = psql.current_dir(&new.data_dir).run().await;
-        restored.map(drop).context("the new version cannot restore the schema")
+        restored.context("the new version cannot restore the schema")?;
+        self.stop(new).await
     }
 }

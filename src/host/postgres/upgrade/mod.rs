@@ -88,17 +88,6 @@ impl NewCluster {
         Ok(NewCluster { old, new, suffix, is_nested })
     }
 
-    /// Creates the new cluster, and makes the checks that are possible while the primary runs.
-    pub(crate) async fn prepare(&self) -> Result<(), Problem> {
-        let work = async {
-            checks::check_layout(&self.old).await?;
-            self.initialize().await?;
-            self.check_configuration().await?;
-            self.check_with_pg_upgrade().await.map(drop)
-        };
-        self.unless_disk_fills(self.supervise_check(work)).await
-    }
-
     /// Creates the directory with the properties of the running old server, in place of any
     /// earlier attempt.
     async fn initialize(&self) -> Result<(), Problem> {
@@ -123,24 +112,39 @@ impl NewCluster {
     }
 
     /// Upgrades the stopped old cluster, and adds what pg_upgrade or the first start would lose.
+    /// Each step must also be part of [`NewCluster::rehearse`].
     pub(crate) async fn convert(&self, jobs: Option<u32>) -> Result<(), Problem> {
         let programs = async {
-            let subscriptions = self.read_subscriptions().await?;
+            let subscriptions = self.read_final_subscriptions().await?;
             self.run_pg_upgrade(jobs).await?;
             self.write_subscriptions(subscriptions).await
         };
         let files = async {
-            let (old, new) = (self.old.clone(), self.new.clone());
-            let complete = move || {
-                unlogged::keep(&new)?;
-                local_files::copy(&old, &new)
-            };
-            self.old.held.changing(complete).await??;
+            self.complete_files().await?;
             // pg_upgrade syncs the new cluster, and then starts it with `fsync` off to set
             // `wal_level`. If a power failure loses that change, recovery fails at the next start.
             self.new.flush().await
         };
         self.unless_disk_fills(self.supervise_conversion(programs, files)).await
+    }
+
+    /// Runs the steps of [`NewCluster::convert`] while the primary is running. A restore of the
+    /// schema replaces pg_upgrade. Nothing is flushed, because that would slow down the primary.
+    async fn rehearse(&self) -> Result<(), Problem> {
+        self.restore_schema().await?;
+        let subscriptions = self.read_subscriptions(&self.old.connection).await?;
+        self.write_subscriptions(subscriptions).await?;
+        self.complete_files().await
+    }
+
+    /// Prepares the stopped new cluster for its first start, which is as a standby.
+    async fn complete_files(&self) -> Result<(), Problem> {
+        let (old, new) = (self.old.clone(), self.new.clone());
+        let complete = move || {
+            unlogged::keep(&new)?;
+            local_files::copy(&old, &new)
+        };
+        self.old.held.changing(complete).await?
     }
 
     /// Returns the options with which the old cluster runs in isolation. The reserve does not get
@@ -159,6 +163,8 @@ impl NewCluster {
     }
 
     async fn discard(&self) -> Result<(), Problem> {
+        // The thread of a canceled step may still be copying files.
+        self.old.held.changing(|| ()).await?;
         self.old.discard_upgrade(&self.suffix).await
     }
 }

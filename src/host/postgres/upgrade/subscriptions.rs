@@ -7,6 +7,7 @@ use surus_pure::problem::{Problem, ResultExt};
 
 use super::NewCluster;
 use super::isolated::{column, session};
+use crate::postgres::Connection;
 
 /// The first version from which pg_upgrade keeps the state.
 const KEPT_FROM: u32 = 17;
@@ -44,15 +45,27 @@ pub(super) struct Subscriptions(Vec<(String, String)>);
 
 impl NewCluster {
     /// Reads the state from the stopped old cluster, where it can no longer change.
-    pub(super) async fn read_subscriptions(&self) -> Result<Subscriptions, Problem> {
+    pub(super) async fn read_final_subscriptions(&self) -> Result<Subscriptions, Problem> {
+        if self.old.major().await? >= KEPT_FROM {
+            return Ok(Subscriptions(Vec::new()));
+        }
+        let options = self.old_options().await?;
+        self.start(&self.old, &options).await.context("the old version does not start")?;
+        let state = self.read_subscriptions(&self.new.connection).await?;
+        self.stop(&self.old).await.map(|()| state)
+    }
+
+    /// Reads the state from a running server of the old cluster.
+    pub(super) async fn read_subscriptions(
+        &self,
+        to: &Connection,
+    ) -> Result<Subscriptions, Problem> {
         let mut scripts = Vec::new();
         if self.old.major().await? >= KEPT_FROM {
             return Ok(Subscriptions(scripts));
         }
-        let options = self.old_options().await?;
-        self.start(&self.old, &options).await.context("the old version does not start")?;
-        let to = &self.new.connection;
-        let databases = column(&session(to, "template1").await?, DATABASES_QUERY).await?;
+        let first = &self.old.connection.database;
+        let databases = column(&session(to, first).await?, DATABASES_QUERY).await?;
         for database in databases {
             let session = session(to, &database).await?;
             if let Some(obstacle) = column(&session, COPYING_QUERY).await?.pop() {
@@ -60,7 +73,7 @@ impl NewCluster {
             }
             scripts.push((database, column(&session, STATE_QUERY).await?.join(";")));
         }
-        self.stop(&self.old).await.map(|()| Subscriptions(scripts))
+        Ok(Subscriptions(scripts))
     }
 
     /// Writes the state to the upgraded cluster. Only its catalogs change, which are not linked to
