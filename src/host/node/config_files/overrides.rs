@@ -6,7 +6,8 @@ use crate::postgres::Server;
 use surus_pure::config::PostgresSettings;
 use surus_pure::postgres::guc::inherited::{DATA_DIRECTORY, Setting};
 use surus_pure::postgres::guc::overrides::overrides;
-use surus_pure::postgres::guc::settings::Parameters;
+use surus_pure::postgres::guc::settings::{Parameters, default_origin_limit};
+use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
 const WAL_KEEP_SIZE: &str = "wal_keep_size";
@@ -25,6 +26,17 @@ pub(super) fn take_defaults(
         defaults.extend(parameters.remove_entry(WAL_KEEP_SIZE));
     }
     defaults
+}
+
+/// Returns the default that depends on the replication origins in the data directory.
+pub(super) async fn origin_limit(
+    server: &Server,
+    version: Version,
+    parameters: &Parameters,
+) -> Result<Option<(String, String)>, Problem> {
+    let server = server.clone();
+    let stored = blocking(move || server.data().origins()).await??;
+    Ok(default_origin_limit(version, parameters, stored))
 }
 
 /// Logs each setting of the operator that the values in `used` override.

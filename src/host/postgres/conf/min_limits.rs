@@ -33,7 +33,8 @@ impl DataDir<'_> {
         Ok(all.iter().filter(|path| path.extension().is_none()).count() as u64)
     }
 
-    fn origins(&self) -> Result<u64, Problem> {
+    /// Returns the number of replication origins whose progress is stored. This call blocks.
+    pub(crate) fn origins(&self) -> Result<u64, Problem> {
         let file = self.files().read_bytes(&self.data_dir.join(ORIGINS))?.unwrap_or_default();
         Ok((file.len() as u64).saturating_sub(8) / 16)
     }

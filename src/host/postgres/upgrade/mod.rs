@@ -98,12 +98,13 @@ impl NewCluster {
             initdb = initdb.arg("--waldir").arg(create_destination(files, &dir, &self.suffix)?);
         }
         // pg_upgrade flushes the directory when it has finished.
-        let arguments = found.initdb_arguments(self.new.major().await?);
+        let major = self.new.major().await?;
+        let arguments = found.initdb_arguments(major);
         let initdb = initdb.args(["--auth=trust", "--no-sync"]).args(arguments);
         // The progress messages would hide the cause of a failure.
         initdb.run_with(&mut |stream, _| stream == Stream::Stderr).await?;
         let conf = self.new.data_dir.join("postgresql.conf");
-        files.write(&conf, &(files.read(&conf)?.unwrap_or_default() + &found.conf_text()))?;
+        files.write(&conf, &(files.read(&conf)?.unwrap_or_default() + &found.conf_text(major)))?;
         files.write(&self.new.data_dir.join(HBA_FILE), "local all all trust\n")
     }
 

@@ -1,6 +1,7 @@
 //! Reads the properties of the old cluster that the new one must share.
 use serde::Deserialize;
-use surus_pure::postgres::guc::settings::{Parameters, conf_settings};
+use surus_pure::postgres::guc::settings::{Parameters, conf_settings, default_origin_limit};
+use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, ResultExt};
 
 use crate::postgres::Server;
@@ -16,7 +17,7 @@ const QUERY: &str = "SELECT pg_catalog.json_build_object(\
     'parameters', (SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings \
         WHERE name IN ('shared_preload_libraries', 'dynamic_library_path', 'wal_level', \
         'max_locks_per_transaction', 'max_replication_slots', 'max_connections', \
-        'max_wal_senders', 'max_prepared_transactions'))) \
+        'max_wal_senders', 'max_prepared_transactions', 'max_active_replication_origins'))) \
     FROM pg_catalog.pg_database d WHERE datname = 'template0'";
 
 #[derive(Deserialize)]
@@ -75,7 +76,8 @@ impl Settings {
         arguments
     }
 
-    pub(super) fn conf_text(&self) -> String {
-        conf_settings(&self.parameters)
+    pub(super) fn conf_text(&self, major: u32) -> String {
+        let default = default_origin_limit(Version::major_release(major), &self.parameters, 0);
+        conf_settings(&default.into_iter().chain(self.parameters.clone()).collect())
     }
 }

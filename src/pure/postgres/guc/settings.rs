@@ -211,6 +211,23 @@ pub fn raise(
     raised
 }
 
+/// Returns Surus's default for `max_active_replication_origins`, unless PostgreSQL's suffices.
+///
+/// Before version 18, `max_replication_slots` also limits the origins, and the new parameter cannot
+/// be set. The default keeps that limit across an upgrade. It is at least the number of `stored`
+/// origins, with fewer of which PostgreSQL does not start.
+pub fn default_origin_limit(
+    version: Version,
+    parameters: &Parameters,
+    stored: u64,
+) -> Option<(String, String)> {
+    const BUILT_IN: u64 = 10;
+    let slots = parameters.get("max_replication_slots").and_then(|text| text.parse().ok());
+    let limit = stored.max(slots.unwrap_or_default());
+    (version.has(Feature::LIMIT_OF_ORIGINS) && limit > BUILT_IN)
+        .then(|| ("max_active_replication_origins".to_owned(), limit.to_string()))
+}
+
 /// Returns arguments that raise the values in `given` to their bounds in the control file.
 pub fn raised_arguments(given: &[String], control: &BTreeMap<String, String>) -> Vec<String> {
     let pair = |argument: &String| {

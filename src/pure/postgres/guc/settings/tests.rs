@@ -241,3 +241,15 @@ fn every_standby_limit_is_raised() {
         assert_eq!(raised, [format!("--{name}=900")]);
     }
 }
+
+/// Otherwise a cluster with more than ten subscriptions could not be upgraded to version 18.
+#[test]
+fn origin_limit_follows_slot_limit_and_stored_origins() {
+    let limit = |major: u32, slots: &str, stored: u64| {
+        let parameters = Parameters::from([("max_replication_slots".into(), slots.into())]);
+        default_origin_limit(Version::major_release(major), &parameters, stored).map(|it| it.1)
+    };
+    assert_eq!(limit(18, "20", 11).as_deref(), Some("20"));
+    assert_eq!(limit(18, "10", 11).as_deref(), Some("11"));
+    assert_eq!([limit(18, "10", 10), limit(18, "4", 0), limit(17, "20", 11)], [None, None, None]);
+}
