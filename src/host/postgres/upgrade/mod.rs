@@ -23,6 +23,7 @@ use std::path::PathBuf;
 
 pub(crate) use checks::{Findings, check};
 use surus_pure::operation::StopMode;
+use surus_pure::postgres::wal;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 use crate::os::procfs::blocking;
@@ -143,6 +144,7 @@ impl NewCluster {
         let (old, new) = (self.old.clone(), self.new.clone());
         let complete = move || {
             unlogged::keep(&new)?;
+            new.exclude_wal_from_archive()?;
             local_files::copy(&old, &new)
         };
         self.old.held.changing(complete).await?
@@ -180,6 +182,17 @@ impl Server {
     fn external_wal_dir(&self) -> Result<Option<PathBuf>, Problem> {
         let outside = external_dirs(self.files(), &self.data_dir, None)?;
         Ok(outside.into_iter().find(|dir| dir.wal).map(|dir| dir.target))
+    }
+
+    /// Marks the WAL of a new cluster as archived, so that its promotion archives no `.partial`
+    /// file. No backup needs that WAL. It is on timeline 1 after every upgrade, so the archive may
+    /// already have other files with these names. This call blocks.
+    fn exclude_wal_from_archive(&self) -> Result<(), Problem> {
+        let (files, dir) = (self.files(), self.data_dir.join("pg_wal"));
+        let all = files.entries(&dir)?;
+        let names = all.iter().filter_map(|path| path.file_name()?.to_str());
+        let mut segments = names.filter(|name| wal::is_file_name(name));
+        segments.try_for_each(|it| files.write(&dir.join(format!("archive_status/{it}.done")), ""))
     }
 
     /// Returns true if the server on this data directory is in binary upgrade mode.
