@@ -188,18 +188,23 @@ async fn add_remote_problems(
     if facts.answered_by.is_none() {
         return;
     }
+    let theirs = facts.server_version / 10_000;
+    let ours = server.major().await.ok().filter(|ours| *ours != theirs);
     if facts.relation(identity) == RemoteRelation::Foreign {
         let own = identity.unwrap_or_default();
+        let remedy = match ours.filter(|ours| *ours < theirs) {
+            Some(ours) => format!(
+                "if the primary cluster was upgraded from PostgreSQL {ours} to {theirs}, remove \
+                 this standby cluster and its data, and set it up again with version {theirs}"
+            ),
+            None => "correct standby_cluster.host and port".into(),
+        };
         facts.problems.push(format!(
             "the remote {address} has system identifier {}, but this cluster has {own}; it is a \
-             different cluster and is not followed; correct standby_cluster.host and port",
+             different cluster and is not followed; {remedy}",
             facts.system_identifier
         ));
-    }
-    let theirs = facts.server_version / 10_000;
-    if let Ok(ours) = server.major().await
-        && ours != theirs
-    {
+    } else if let Some(ours) = ours {
         facts.problems.push(format!(
             "the remote {address} runs PostgreSQL {theirs}, but this node runs {ours}; only the \
              same major version can be followed"

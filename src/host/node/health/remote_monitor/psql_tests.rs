@@ -117,6 +117,18 @@ async fn different_cluster_is_never_followed() {
 }
 
 #[actix::test]
+async fn upgraded_remote_is_reported_once_with_rebuild_as_remedy() {
+    let node = node("10.1.0.3");
+    let psql = PSQL.replace("DIR", &node.dir.path().display().to_string());
+    node.install("psql", &psql.replace("160001", "180001"));
+    node.lease(1);
+    must_be_same_cluster(&node.context).await.expect_err("the remote is a different cluster");
+    let problems = node.context.seen.borrow().remote.clone().expect("a result").problems;
+    assert_eq!(problems.len(), 1, "{problems:?}");
+    assert!(problems[0].contains("set it up again with version 18"), "{problems:?}");
+}
+
+#[actix::test]
 async fn standby_leader_inspects_remote_at_intervals() {
     let node = node("10.1.0.3");
     node.lease(1);
