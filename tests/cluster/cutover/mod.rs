@@ -1,6 +1,7 @@
 //! Tests of `surus ctl restore` and `surus ctl upgrade postgresql`.
 pub(crate) mod fixture;
 mod histories;
+mod isolation;
 mod layout;
 mod restore;
 pub(crate) mod upgrade;

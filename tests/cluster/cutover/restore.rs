@@ -10,6 +10,7 @@ use super::fixture::{
     self, Tool, assert_no_leftovers, assert_replicas_match, back_up, ctl, progress, query_restored,
     run, script,
 };
+use super::isolation::{self, Observer};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, major_version, wait_until};
 use crate::harness::process;
 use crate::provision::origin::{as_postgres, is_installed};
@@ -21,6 +22,15 @@ fn start(tool: Tool, spec: Spec) -> Option<(Cluster, usize)> {
     let leader = fixture::start(&mut cluster);
     back_up(&cluster, tool, leader);
     Some((cluster, leader))
+}
+
+fn start_observed(tool: Tool) -> Option<(Cluster, usize, Observer)> {
+    let mut cluster = fixture::plan(tool, Spec::steady())?;
+    isolation::equip(&cluster);
+    let leader = fixture::start(&mut cluster);
+    let observer = Observer::start(&cluster, leader);
+    back_up(&cluster, tool, leader);
+    Some((cluster, leader, observer))
 }
 
 #[track_caller]
@@ -67,7 +77,7 @@ fn assert_reserve_is_readable_but_never_primary(cluster: &Cluster, reserve: usiz
 /// Spec: CUT-1, CUT-4, CUT-5, CUT-6, CUT-7, CUT-9, CUT-11, CUT-12, CUT-13, RES-2, RES-3, RES-5,
 /// RES-6, RES-7.
 fn dropped_table_is_recovered_and_undone(tool: Tool) {
-    let Some((cluster, old)) = start(tool, Spec::steady()) else { return };
+    let Some((cluster, old, observer)) = start_observed(tool) else { return };
     let daemons: Vec<i32> = cluster.nodes.iter().map(|node| node.daemon()).collect();
     let (writers, since) = (cluster.writers(), Instant::now());
     wait_until("commits", 30, || writers.acked_since(since) > 5);
@@ -119,6 +129,7 @@ fn dropped_table_is_recovered_and_undone(tool: Tool) {
     // The first backup reaches the present through the archive.
     restore(&cluster, old, 0, &["--verify"]);
     assert_eq!(daemons, cluster.nodes.iter().map(|node| node.daemon()).collect::<Vec<_>>());
+    observer.assert_isolated();
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 
 use super::fixture::{self, Tool, assert_no_leftovers, assert_replicas_match, ctl, progress, run};
+use super::isolation::{self, Observer};
 use crate::admin::pooler::{Pooler, without_errors};
 use crate::disk;
 use crate::harness::cluster::{Cluster, Spec, bin_dir, major_version, wait_until};
@@ -87,7 +88,9 @@ fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
             .edit(node, &json!({"postgresql": {"parameters": {"unix_socket_directories": dir}}}));
     }
     let Some(pooler) = Pooler::create(&cluster, 0) else { return };
+    isolation::equip(&cluster);
     let leader = fixture::start(&mut cluster);
+    let observer = Observer::start(&cluster, leader);
     // The hint bits of these pages differ between the servers.
     run(&cluster, leader, "CHECKPOINT; SELECT count(*)::text FROM kept");
     run(&cluster, leader, "CREATE TABLE stale (at regproc)");
@@ -131,6 +134,7 @@ fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
     upgrade(&cluster, reserve, 0, &["--finish"]);
     assert_replicas_match(&cluster, reserve, None);
     assert_no_leftovers(&cluster);
+    observer.assert_isolated();
 }
 
 fn assert_obstacles_are_reported_together(cluster: &Cluster, leader: usize, to: &str) {
