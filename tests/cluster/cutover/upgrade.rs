@@ -14,6 +14,9 @@ use crate::ports::free_ports;
 use crate::prerequisite::require;
 use crate::provision::origin::{Origin, as_postgres};
 
+const CREATE_PARTITIONED: &str = "CREATE TABLE parted (id int) PARTITION BY LIST (id); \
+    CREATE TABLE part PARTITION OF parted DEFAULT; INSERT INTO parted VALUES (1)";
+
 /// Returns the directory that has each version's binaries under its number, and the new version.
 pub fn link_versions(cluster: &Cluster) -> Option<(PathBuf, u32)> {
     let (old, new) = (major_version()?, 18);
@@ -71,14 +74,23 @@ fn fetch_new_history(cluster: &Cluster, leader: usize, reserve: usize) {
     cluster.chown_to_daemon_user(&fetched);
 }
 
+/// Checks that the promotion has offered no segment of the upgraded data's timeline 1, whose name
+/// the next upgrade could repeat.
+#[track_caller]
+fn assert_no_partial_segment(cluster: &Cluster, k: usize) {
+    let query = "SELECT count(*)::text FROM pg_ls_waldir() WHERE name LIKE '%.partial'";
+    assert_eq!(cluster.nodes[k].sql(query).as_deref(), Some("0"));
+    let archive = fs::read_dir(cluster.root().join("archive")).expect("the archive exists");
+    let mut names = archive.flatten().map(|entry| entry.file_name());
+    assert_eq!(names.find(|name| name.to_string_lossy().ends_with(".partial")), None);
+}
+
 /// Spec: CUT-11, UPG-1, UPG-2, UPG-3, UPG-5, UPG-6, UPG-7.
 #[test]
 fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
     let dcs = json!({"bootstrap": {"dcs": {"pooler_hold_max": 120, "pooler_drain_timeout": 30}}});
-    let Some(mut cluster) = fixture::plan(Tool::Script, Spec { file: dcs, ..Spec::steady() })
-    else {
-        return;
-    };
+    let spec = Spec { file: dcs, ..Spec::steady() };
+    let Some(mut cluster) = fixture::plan(Tool::Script, spec) else { return };
     let Some((versions, new)) = link_versions(&cluster) else { return };
     let (old, to) = (major_version().expect("a version"), new.to_string());
     use_versions(&cluster, &versions, &old.to_string());
@@ -94,9 +106,7 @@ fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
     // The hint bits of these pages differ between the servers.
     run(&cluster, leader, "CHECKPOINT; SELECT count(*)::text FROM kept");
     run(&cluster, leader, "CREATE TABLE stale (at regproc)");
-    let partitioned = "CREATE TABLE parted (id int) PARTITION BY LIST (id); \
-        CREATE TABLE part PARTITION OF parted DEFAULT; INSERT INTO parted VALUES (1)";
-    run(&cluster, leader, partitioned);
+    run(&cluster, leader, CREATE_PARTITIONED);
     create_unlogged(&cluster, leader, "space");
 
     let output = upgrade(&cluster, leader, 1, &["--to", &to]);
@@ -113,6 +123,7 @@ fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
         upgrade(&cluster, leader, 0, &["--to", &to]);
     });
     assert_eq!((cluster.writable(), version(&cluster, leader)), (Some(leader), new));
+    assert_no_partial_segment(&cluster, leader);
     cluster.assert_has_rows(leader, &rows);
     assert_unlogged_is_kept(&cluster, leader);
     assert_eq!(cluster.nodes[leader].sql("SHOW max_connections").as_deref(), Some("40"));
@@ -198,6 +209,28 @@ fn wait_for_orders(cluster: &Cluster, k: usize, wanted: &str) {
     wait_until("the orders", 60, || cluster.nodes[k].sql(query).as_deref() == Some(wanted));
 }
 
+/// Creates event triggers that write to the table `audit` on a server of another version, and an
+/// enabled subscription without a publisher.
+fn create_audit(cluster: &Cluster, k: usize) {
+    let old = version(cluster, k);
+    let source = format!("CONNECTION 'host={}' PUBLICATION shop", cluster.root().display());
+    run(cluster, k, &format!("CREATE SUBSCRIPTION lost {source} WITH (connect = off)"));
+    let create = format!(
+        "ALTER SUBSCRIPTION lost ENABLE; CREATE TABLE audit (event text); \
+         CREATE FUNCTION audit() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN \
+         IF current_setting('server_version_num')::int / 10000 > {old} AND NOT pg_is_in_recovery() \
+         THEN INSERT INTO public.audit VALUES (tg_event); END IF; END $$"
+    );
+    run(cluster, k, &create);
+    for event in ["ddl_command_end"].into_iter().chain((old >= 17).then_some("login")) {
+        run(
+            cluster,
+            k,
+            &format!("CREATE EVENT TRIGGER {event} ON {event} EXECUTE FUNCTION audit()"),
+        );
+    }
+}
+
 /// Spec: UPG-2, UPG-4.
 #[test]
 fn failure_or_crash_before_switch_keeps_old_version_and_crash_after_it_completes() {
@@ -220,10 +253,13 @@ fn failure_or_crash_before_switch_keeps_old_version_and_crash_after_it_completes
     let assert_canceled = |cluster: &Cluster| {
         wait_until("the return", 120, || progress(cluster, leader)["state"] == "canceled");
         assert_eq!((cluster.wait_settled(60), version(cluster, leader)), (leader, old));
+        let written = cluster.nodes[leader].sql("SELECT pg_relation_size('audit')::text");
+        assert_eq!(written.as_deref(), Some("0"), "the new version wrote to a linked file");
         assert_replicas_match(cluster, leader, None);
         assert_no_leftovers(cluster);
     };
 
+    create_audit(&cluster, leader);
     assert_obstacles_are_reported_together(&cluster, leader, &to);
 
     // pg_upgrade's checks pass, but the new version cannot restore this function.
@@ -307,8 +343,9 @@ fn in_data_dir(cluster: &Cluster, k: usize, command: &str) -> String {
     as_postgres("sh", &["-c", &command])
 }
 
-/// Checks that neither the dry run nor a direct request lets the primary stop.
-fn assert_refused_while_running(cluster: &Cluster, leader: usize, new: u32, cause: &str) {
+/// Checks that neither the dry run nor a direct request lets the primary stop. Returns the output
+/// of the dry run.
+fn assert_refused_while_running(cluster: &Cluster, leader: usize, new: u32, cause: &str) -> String {
     let postmaster = cluster.nodes[leader].postmaster();
     let output = upgrade(cluster, leader, 1, &["--to", &new.to_string(), "--dry-run"]);
     assert!(output.contains(cause), "{output}");
@@ -324,11 +361,28 @@ fn assert_refused_while_running(cluster: &Cluster, leader: usize, new: u32, caus
         (cluster.wait_settled(60), cluster.nodes[leader].postmaster()),
         (leader, postmaster)
     );
+    output
+}
+
+/// Adds ten subscriptions that have a position, and an event trigger that refuses all DDL.
+fn add_subscriptions_and_freeze_schema(cluster: &Cluster, k: usize) {
+    for n in 0..10 {
+        let source = "CONNECTION '' PUBLICATION shop WITH (connect = off)";
+        run(cluster, k, &format!("CREATE SUBSCRIPTION extra{n} {source}"));
+    }
+    let statements = "SELECT pg_replication_origin_advance('pg_' || oid, '0/10')::text \
+            FROM pg_subscription WHERE subname LIKE 'extra%'; \
+        CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql \
+            AS $$ BEGIN RAISE 'the schema is frozen'; END $$; \
+        CREATE EVENT TRIGGER frozen ON ddl_command_start EXECUTE FUNCTION refuse()";
+    run(cluster, k, statements);
 }
 
 #[test]
 fn mount_points_local_files_and_subscriptions_are_kept() {
-    let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..Spec::steady() }) else { return };
+    let dcs = json!({"postgresql": {"parameters": {"max_replication_slots": 20}}});
+    let spec = Spec { nodes: 2, file: json!({"bootstrap": {"dcs": dcs}}), ..Spec::steady() };
+    let Some(mut cluster) = Cluster::plan(spec) else { return };
     let Some((versions, new)) = link_versions(&cluster) else { return };
     let Some(_volumes) = require("root", Volumes::mount(&cluster)) else { return };
     let old = major_version().expect("a version").to_string();
@@ -340,6 +394,7 @@ fn mount_points_local_files_and_subscriptions_are_kept() {
     ctl(&cluster, leader, 0, &["reload", "e2e", "--force"]);
     let Some(publisher) = subscribe(&cluster, leader) else { return };
     create_unlogged(&cluster, leader, "pg_default");
+    add_subscriptions_and_freeze_schema(&cluster, leader);
     let edit = |command: &str| in_data_dir(&cluster, leader, command);
     edit("mkdir base.d && echo \"work_mem = '7MB'\" > base.d/a.conf && echo app > global_users");
     edit("echo \"include_dir 'base.d'\" >> postgresql.base.conf");
@@ -347,8 +402,10 @@ fn mount_points_local_files_and_subscriptions_are_kept() {
     edit("echo stale > update_extensions.sql");
 
     edit("echo 'hostssl all all ::1/128 md5 clientcert=1' >> pg_hba.conf");
-    assert_refused_while_running(&cluster, leader, new, "clientcert");
-    edit("sed -i /clientcert=1/d pg_hba.conf");
+    edit("touch unreadable && chmod 0 unreadable");
+    let output = assert_refused_while_running(&cluster, leader, new, "clientcert");
+    assert!(output.contains("could not copy") && output.contains("/unreadable"), "{output}");
+    edit("sed -i /clientcert=1/d pg_hba.conf && rm -f unreadable");
     // There is enough space for the work to begin, but not for initdb to finish.
     edit("fallocate -l $(($(df -B1 --output=avail . | tail -1) - 40000000)) filler");
     assert_refused_while_running(&cluster, leader, new, "not enough disk space");
@@ -374,6 +431,9 @@ fn mount_points_local_files_and_subscriptions_are_kept() {
     upgrade(&cluster, leader, 0, &["--finish"]);
     assert_eq!((cluster.wait_settled(120), version(&cluster, reserve)), (leader, new));
     wait_for_orders(&cluster, reserve, "1 2");
+    let origins =
+        "SELECT count(*)::text FROM pg_replication_origin_status WHERE remote_lsn = '0/10'";
+    assert_eq!(cluster.nodes[reserve].sql(origins).as_deref(), Some("10"));
     for node in &cluster.nodes {
         assert_eq!(fs::read_link(node.data().join("pg_wal")).ok(), Some(node.dir.join("wal")));
     }
