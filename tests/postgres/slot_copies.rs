@@ -1,10 +1,11 @@
-//! Tests the copies of logical slots that Surus makes on PostgreSQL 16 and earlier.
+//! Tests the slots that Surus adds to or removes from the data directory of a standby.
 use surus::host::postgres::Server;
-use surus::host::postgres::conf::files::ConfFiles;
+use surus::host::postgres::conf::files::{ConfFiles, Signal};
 use surus::host::postgres::postmaster::start::Ready;
 use surus::pure::config::Decoding;
 use surus::pure::operation::StopMode;
 use surus::pure::postgres::version::Feature;
+use surus_pure::postgres::slot::reserved_slot;
 
 use crate::harness::*;
 
@@ -89,4 +90,23 @@ async fn abandoned_statement_releases_its_slot() {
         _ = facts_when(&one, |facts| facts.slots.len() == 1) => {}
     }
     facts_when(&one, |facts| facts.slots.is_empty()).await;
+}
+
+#[tokio::test]
+async fn slot_for_conflict_detection_exists_only_on_a_primary() {
+    let Some(mut fixture) = Fixture::new() else { return };
+    let one = fixture.primary("one").await;
+    if reserved_slot(one.version().await.expect("a version")).is_none() {
+        return eprintln!("not applicable: retain_dead_tuples needs PostgreSQL 19");
+    }
+    let subscribe = "CREATE SUBSCRIPTION s CONNECTION 'dbname=shop' PUBLICATION p \
+                     WITH (connect = off, retain_dead_tuples)";
+    sql(&one, subscribe).await;
+    facts_when(&one, |facts| facts.slots.len() == 1).await;
+    one.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
+    let standby = ConfFiles { signal: Signal::Standby, ..files(&one, None) };
+    one.start(&standby, LONG, Ready::Accepting).await.expect("start");
+    assert_eq!(facts(&one).await.slots, []);
+    one.promote(LONG).await.expect("promoted");
+    facts_when(&one, |facts| facts.slots.len() == 1).await;
 }

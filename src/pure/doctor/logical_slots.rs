@@ -1,4 +1,4 @@
-//! Findings about logical slots of the leader that would not survive a failover.
+//! Findings about slots that would not survive a failover, or that a failover has left behind.
 use super::{Finding, warning};
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
@@ -6,6 +6,8 @@ use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::slots::logical::wanted;
 use crate::cluster::slots::synchronization::{blocks_worker, streams_from_leader};
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
+use crate::postgres::slot::{reserved_slot, slot_name};
+use crate::postgres::version::Version;
 
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
@@ -40,6 +42,42 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let is_reported =
         |slot: &&Slot| has_successor && !slot.is_ignored(&snapshot.dynamic.ignored_slots);
     found.extend(uncopied.into_iter().filter(is_reported).map(not_copied));
+    found
+}
+
+/// Reports the slots on standbys that retain rows, and that nothing has advanced since the last
+/// promotion. Surus does not drop them, because a consumer may still return to that member.
+pub(super) fn left_behind(snapshot: &Snapshot) -> Vec<Finding> {
+    let Some(promotion) = snapshot.view.cluster.history.last() else { return Vec::new() };
+    let members = snapshot.view.cluster.members.values().map(|member| slot_name(&member.name));
+    let permanent = snapshot.dynamic.permanent_slots.iter().map(|slot| slot.name.clone());
+    let maintained: Vec<String> = members.chain(permanent).collect();
+    let is_left = |slot: &&Slot| {
+        let is_idle = !slot.active && !slot.synced && !maintained.contains(&slot.name);
+        let retains_rows = !slot.lost && (slot.xmin, slot.catalog_xmin) != (0, 0);
+        is_idle && retains_rows && slot.restart_lsn.max(slot.confirmed_flush_lsn) <= promotion.lsn
+    };
+    let mut found = Vec::new();
+    for (_, member, heard) in snapshot.members() {
+        let sql = heard.and_then(|heard| valid_sql_facts(&heard.facts));
+        let Some(standby) = sql.filter(|sql| sql.in_recovery) else { continue };
+        for Slot { name, .. } in standby.slots.iter().filter(is_left) {
+            let text = format!(
+                "the replication slot {name} on this standby has not advanced since the last \
+                 promotion; with hot_standby_feedback, it holds back VACUUM on the primary"
+            );
+            let remedy = match reserved_slot(Version(standby.server_version)) {
+                Some(reserved) if reserved == name.as_str() => {
+                    "restart PostgreSQL on this member with `surus ctl restart`".to_owned()
+                }
+                _ => format!(
+                    "unless its consumer will return to this member, run SELECT \
+                     pg_drop_replication_slot('{name}') there"
+                ),
+            };
+            found.push(warning("slot_left_behind", text, remedy).of(&member.name));
+        }
+    }
     found
 }
 
@@ -93,4 +131,37 @@ fn missing_copy(
          the slot"
     );
     warning("slot_copy_missing", text, remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::state::HistoryRow;
+    use crate::doctor::tests::{fixture, found};
+    use crate::postgres::wal::lsn::Lsn;
+
+    #[test]
+    fn slot_that_a_former_primary_has_kept_is_reported() {
+        let mut made = fixture();
+        let (reason, timestamp, new_leader) = Default::default();
+        let promotion = HistoryRow { timeline: 1, lsn: Lsn(50), reason, timestamp, new_leader };
+        made.view.cluster.history.push(promotion);
+        made.sql(2).server_version = 190_000;
+        let mut remedies = |slot: Slot| -> Vec<String> {
+            made.sql(2).slots = vec![slot];
+            let left = found(&made).into_iter().filter(|finding| finding.id == "slot_left_behind");
+            left.map(|finding| finding.remedy).collect()
+        };
+        let cdc = |at| {
+            let confirmed_flush_lsn = Lsn(at);
+            Slot { name: "cdc".into(), catalog_xmin: 7, confirmed_flush_lsn, ..Slot::default() }
+        };
+        let physical =
+            |name: &str| Slot { name: name.into(), physical: true, xmin: 7, ..Slot::default() };
+        assert!(remedies(cdc(50))[0].contains("pg_drop_replication_slot('cdc')"));
+        assert!(remedies(physical("pg_conflict_detection"))[0].contains("surus ctl restart"));
+        for harmless in [cdc(51), Slot { synced: true, ..cdc(50) }, physical("n3")] {
+            assert_eq!(remedies(harmless), [""; 0]);
+        }
+    }
 }

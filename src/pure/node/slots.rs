@@ -16,7 +16,8 @@ use crate::cluster::slots::{Orphans, Step, flushed_position, leaders_step, repli
 use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
-use crate::postgres::slot::slot_name;
+use crate::postgres::slot::{reserved_slot, slot_name};
+use crate::postgres::version::Version;
 use crate::postgres::wal::lsn::Lsn;
 
 /// The properties of a node that determine its slots.
@@ -64,7 +65,8 @@ impl Slots {
         let permanent = dynamic.permanent_slots.iter().map(|slot| &slot.name);
         let claimed = self.kept.iter().filter(|name| !self.unclaimed.contains(name));
         let claimed = claimed.chain(&self.idle).chain(permanent);
-        let claimed: Vec<&str> = claimed.map(String::as_str).collect();
+        let mut claimed: Vec<&str> = claimed.map(String::as_str).collect();
+        claimed.extend(reserved_slot(Version(sql.server_version)));
         known.poll(paused, &sql.slots, &claimed, made, dynamic, now)
     }
 }

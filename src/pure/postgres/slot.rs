@@ -1,7 +1,17 @@
 //! Derives the name of a member's replication slot. Every node must compute the same name.
+use super::version::{Feature, Version};
 
 /// PostgreSQL's maximum identifier length in bytes.
 pub const NAME_LENGTH_MAX: usize = 63;
+
+/// Returns the name of the slot that a primary of this version maintains itself, if there is one.
+///
+/// SQL can neither advance nor drop that slot. On a standby, its `xmin` never advances, and
+/// `hot_standby_feedback` would stop VACUUM on the primary. The slot is therefore deleted before
+/// each start as a standby. PostgreSQL creates it again after a promotion.
+pub fn reserved_slot(version: Version) -> Option<&'static str> {
+    version.has(Feature::CONFLICT_SLOT).then_some("pg_conflict_detection")
+}
 
 /// Converts a member name to a slot name. Letters are lowercased, `-` and `.` become `_`, and any
 /// other invalid character becomes its code point as `uNNNN`. The result has at most 63 characters.

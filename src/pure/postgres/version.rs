@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use serde::Serialize;
 
 /// The major versions that Surus manages.
-pub const MANAGED: RangeInclusive<u32> = 13..=18;
+pub const MANAGED: RangeInclusive<u32> = 13..=19;
 
 /// A PostgreSQL feature, identified by the major version that introduced it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +58,18 @@ impl Feature {
     pub(crate) const HBA_WITHOUT_RADIUS: Feature = Feature(19);
     /// A logical slot can exist with `wal_level = replica`.
     pub const SLOTS_AT_REPLICA_LEVEL: Feature = Feature(19);
+    /// The reserved slot `pg_conflict_detection`, which retains dead rows for subscriptions.
+    pub(crate) const CONFLICT_SLOT: Feature = Feature(19);
+}
+
+/// The control file version and the catalog version of PostgreSQL 19 RC 1. The formats of a major
+/// version are fixed only by its release.
+const TESTED_FORMATS_OF_19: (u32, u32) = (1905, 202_610_061);
+
+/// Returns true if Surus may interpret the pages and the slot files of a cluster that has this major
+/// version, control file version and catalog version.
+pub fn has_known_formats(major: u32, control: u32, catalog: u32) -> bool {
+    MANAGED.contains(&major) && (major != 19 || (control, catalog) == TESTED_FORMATS_OF_19)
 }
 
 /// Connection keywords that older libpq versions lack, with the major version that added each.
@@ -183,6 +195,15 @@ mod tests {
             !all.iter().any(|(_, feature)| Version::default().has(*feature)),
             "the version is not known yet"
         );
+    }
+
+    #[test]
+    fn formats_of_untested_builds_are_unknown() {
+        let (control, catalog) = TESTED_FORMATS_OF_19;
+        assert!(has_known_formats(19, control, catalog) && has_known_formats(15, 1300, 1));
+        assert!(!has_known_formats(19, control + 1, catalog));
+        assert!(!has_known_formats(19, control, catalog + 1));
+        assert!(!has_known_formats(20, control, catalog));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::os::environment::{clean_environment, remove_libpq_overrides};
 use crate::os::procfs::{self, blocking};
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
-use crate::postgres::conf::files::ConfFiles;
+use crate::postgres::conf::files::{ConfFiles, Signal};
 use crate::postgres::datadir::inspect::Presence;
 use crate::postgres::process::pidfd::ProcessHandle;
 use crate::postgres::{DataDir, Postmaster, Server};
@@ -173,6 +173,9 @@ impl Server {
         self.data().forget_tablespaces()?;
         self.data().restrict_permissions(files.postgresql_conf.as_deref().unwrap_or_default());
         self.write_conf_files(files)?;
+        if files.signal == Signal::Standby {
+            self.data().discard_reserved_slot()?;
+        }
         if let Err(problem) = self.data().restore_tls_files() {
             tracing::warn!(%problem, "could not restore the TLS files; the current certificate may belong to another \
                  server");

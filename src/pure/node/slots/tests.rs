@@ -187,3 +187,14 @@ fn nofailover_member_keeps_slots_only_for_own_standbys() {
     assert_eq!((found.kept, found.idle), (vec!["n4".into()], vec!["n1".into(), "tool".into()]));
     assert_eq!(found.steps, [("n4".to_owned(), Step::Advance(Lsn(90)))]);
 }
+
+/// PostgreSQL would refuse the drop at every loop. Before version 19, the name has no meaning.
+#[test]
+fn slot_that_postgresql_maintains_never_expires() {
+    let expired = |server_version| {
+        let sql = SqlFacts { server_version, ..sql(false, &[slot("pg_conflict_detection", 0)]) };
+        let dynamic = Dynamic { member_slots_ttl_ms: 0, ..Dynamic::default() };
+        Slots::default().orphans(&mut Orphans::default(), &sql, &dynamic, &|_| false, false, 1).1
+    };
+    assert_eq!([190_000, 180_000].map(|version| expired(version).len()), [0, 1]);
+}

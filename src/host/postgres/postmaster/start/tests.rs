@@ -44,6 +44,23 @@ async fn built_in_socket_directory_is_created_if_used() {
     assert!(used.is_dir() && !other.exists());
 }
 
+/// The slot's `xmin` would reach the new primary through `hot_standby_feedback`.
+#[test]
+fn standby_starts_without_the_slot_that_only_a_primary_maintains() {
+    let is_kept = |major: &str, signal| {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let slot = server.data_dir.join("pg_replslot/pg_conflict_detection");
+        fs::create_dir_all(&slot).expect("mkdir");
+        fs::write(server.data_dir.join("PG_VERSION"), major).expect("written");
+        let files = ConfFiles { signal, ..ConfFiles::default() };
+        server.prepare_start(&files).expect("the start is prepared");
+        slot.exists()
+    };
+    assert!(!is_kept("19", Signal::Standby));
+    assert!(is_kept("19", Signal::None) && is_kept("18", Signal::Standby));
+}
+
 /// The data directory's disk may be missing after the next reboot.
 #[test]
 fn start_records_cluster_locations() {
