@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
 
 use surus_pure::postgres::guc::inherited::parse_line;
-use surus_pure::postgres::hba::named_files;
+use surus_pure::postgres::hba::{INCLUDES, host_files, named_files};
 use surus_pure::problem::{Problem, ResultExt};
 
 use crate::os::fs::Files;
@@ -30,6 +30,8 @@ const NOT_LOCAL: &str = "PG_VERSION base global pg_commit_ts pg_dynshmem pg_logi
 const NOT_LOCAL_PREFIXES: [&str; 3] = [".surus-", ".s.PGSQL.", "pgsql_tmp"];
 /// The defaults of `ssl_cert_file` and `ssl_key_file`.
 const TLS_DEFAULTS: [&str; 2] = ["server.crt", "server.key"];
+/// The default of `hosts_file`, which selects certificates by host name from PostgreSQL 19 on.
+const HOSTS_DEFAULT: &str = "pg_hosts.conf";
 /// Larger files are hard-linked, which takes neither time nor disk space.
 const COPY_BYTES_MAX: u64 = 1 << 20;
 /// The extensions of log files, which are hard-linked because there may be thousands.
@@ -56,45 +58,58 @@ pub(crate) fn entries(files: Files<'_>, dir: &Path) -> Result<BTreeSet<OsString>
 /// `server`, or the place to which that directory was moved.
 pub(crate) fn configuration(server: &Server, dir: &Path) -> Result<BTreeSet<OsString>, Problem> {
     let (files, data_dir) = (server.files(), &server.data_dir);
-    let mut pending = TLS_DEFAULTS.map(|name| data_dir.join(name)).to_vec();
-    pending.extend([data_dir.as_path(), server.config_dir()].map(Path::to_owned));
+    let mut pending = TLS_DEFAULTS.map(|name| (data_dir.join(name), Syntax::Other)).to_vec();
+    pending.extend([data_dir.as_path(), server.config_dir()].map(|it| (it.into(), Syntax::Other)));
+    pending.push((data_dir.join(HOSTS_DEFAULT), Syntax::Hosts));
     let mut used = BTreeSet::new();
-    while let Some(path) = pending.pop().map(|path| normalized(&path)) {
-        if !used.insert(path.clone()) {
+    while let Some((path, syntax)) = pending.pop() {
+        let path = normalized(&path);
+        if !used.insert((path.clone(), syntax)) {
             continue;
         }
         let stored = path.strip_prefix(data_dir).map_or(path.clone(), |inside| dir.join(inside));
         let parent = path.parent().unwrap_or(&path);
         let target = files.as_postgres_user(|| fs::read_link(&stored));
-        pending.extend(target.map(|target| parent.join(target)));
+        pending.extend(target.map(|target| (parent.join(target), syntax)));
         // The PostgreSQL OS user chooses these paths, and its server cannot use an unreadable one.
         let Ok(meta) = files.as_postgres_user(|| fs::metadata(&stored)) else { continue };
         if meta.is_dir() {
             let all = files.entries(&stored).unwrap_or_default();
             let names = all.iter().filter_map(|entry| entry.file_name()?.to_str());
             let names = names.filter(|it| it.ends_with(".conf") || it.ends_with(".conf.backup"));
-            pending.extend(names.map(|name| path.join(name)));
+            pending.extend(names.map(|name| (path.join(name), syntax)));
         } else if let Ok(Some(text)) = files.read(&stored) {
-            pending.extend(text.lines().flat_map(|line| named_in(line, parent, data_dir)));
+            pending.extend(text.lines().flat_map(|line| named_in(line, syntax, parent, data_dir)));
         }
     }
     let mut names = entries(files, dir)?;
     names.retain(|name| {
         let is_link = files.below(dir, || Ok(dir.join(name).is_symlink())).unwrap_or(false);
-        is_link || used.iter().any(|path| path.starts_with(data_dir.join(name)))
+        is_link || used.iter().any(|(path, _)| path.starts_with(data_dir.join(name)))
     });
     Ok(names)
 }
 
+/// Distinguishes `hosts_file` and its includes, whose lines name files without a keyword.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Syntax {
+    Hosts,
+    Other,
+}
+
 /// Returns the paths that a line of a configuration file in the directory `parent` names.
-fn named_in(line: &str, parent: &Path, data_dir: &Path) -> Vec<PathBuf> {
-    let mut paths: Vec<PathBuf> = named_files(line).iter().map(|name| parent.join(name)).collect();
+fn named_in(line: &str, syntax: Syntax, parent: &Path, data_dir: &Path) -> Vec<(PathBuf, Syntax)> {
+    let mut paths: Vec<_> = named_files(line).iter().map(|it| (parent.join(it), syntax)).collect();
     match parse_line(line).filter(|(_, value)| !value.is_empty()) {
-        Some((name, value)) if name.starts_with("include") => {
-            paths.push(parent.join(value.trim_matches('"')));
+        Some((name, value)) if INCLUDES.contains(&name.as_str()) => {
+            paths.push((parent.join(value.trim_matches('"')), syntax));
+        }
+        _ if syntax == Syntax::Hosts => {
+            paths.extend(host_files(line).iter().map(|it| (data_dir.join(it), Syntax::Other)));
         }
         Some((name, value)) if name.ends_with("file") || name == "ssl_crl_dir" => {
-            paths.push(data_dir.join(value.trim_start_matches("FILE:")));
+            let syntax = if name == "hosts_file" { Syntax::Hosts } else { Syntax::Other };
+            paths.push((data_dir.join(value.trim_start_matches("FILE:")), syntax));
         }
         _ => {}
     }
@@ -217,6 +232,28 @@ mod tests {
         assert_eq!(
             shown(configuration(&server, &moved)),
             "admins conf.d keys pg_hba.conf postgresql.conf rules server.crt tuning"
+        );
+    }
+
+    #[test]
+    fn configuration_has_the_certificates_of_each_host_name() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        for (name, text) in [
+            ("postgresql.conf", "hosts_file = 'names'"),
+            ("pg_hba.conf", "host log all ::1/128 trust"),
+            ("pg_hosts.conf", "* any.crt \\\n any.key \"\" # unused"),
+            ("names", "include_dir names.d"),
+            ("names.d/a.conf", "a.example,b.example a.crt \"a key\" ca/root.crt"),
+        ] {
+            write(&server.data_dir, name, text);
+        }
+        for name in ["any.crt", "any.key", "a.crt", "a key", "ca/root.crt", "unused", "log/today"] {
+            write(&server.data_dir, name, "");
+        }
+        assert_eq!(
+            shown(configuration(&server, &server.data_dir)),
+            "a key a.crt any.crt any.key ca names names.d pg_hba.conf pg_hosts.conf postgresql.conf"
         );
     }
 }

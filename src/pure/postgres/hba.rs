@@ -6,7 +6,7 @@ pub(crate) mod rule;
 use super::version::{Feature, Version};
 
 /// Directives that include a file or directory of rules. Only the last tolerates a missing file.
-const INCLUDES: [&str; 3] = ["include", "include_dir", "include_if_exists"];
+pub const INCLUDES: [&str; 3] = ["include", "include_dir", "include_if_exists"];
 const HEADER: &str = "# Written by Surus and overwritten at the next change: \
                       set postgresql.pg_hba or postgresql.pg_ident instead.\n";
 
@@ -106,6 +106,12 @@ pub fn named_files(entry: &str) -> Vec<String> {
         _ => None,
     });
     named.chain(included).collect()
+}
+
+/// Returns the certificate, the key and the CA file in a line of pg_hosts.conf, as spelled. A line
+/// that continues the previous one has no host name, so every field that could be a file is returned.
+pub fn host_files(line: &str) -> Vec<String> {
+    fields(line).into_iter().take(4).filter(|field| !field.is_empty()).collect()
 }
 
 pub(super) struct Token {

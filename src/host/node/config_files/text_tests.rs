@@ -286,6 +286,7 @@ async fn settings_with_unmet_host_requirements_are_rejected() {
     assert_eq!(check(json!({"ssl_key_file": "gone"})).await, Ok(()), "TLS is off");
     let refused = check(json!({"ssl": true})).await.expect_err("the change is rejected");
     assert!(refused.says("postgresql.parameters.ssl_cert_file: file "), "{refused}");
+    assert_eq!(check(json!({"ssl": true, "ssl_sni": true})).await, Ok(()), "hosts_file applies");
     let server = node.context.server().expect("the node has a server");
     std::fs::write(server.data_dir.join("server.crt"), "").expect("written");
     assert_eq!(check(json!({"ssl": "on"})).await, Ok(()));

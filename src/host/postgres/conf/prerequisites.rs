@@ -114,7 +114,7 @@ impl Server {
         if !TLS_FILES.iter().chain(&["ssl"]).any(is_about_tls) {
             return None;
         }
-        if !is_on(&self.changed_setting(changed, "ssl").await?) {
+        if !is_on(&self.changed_setting(changed, "ssl").await?) || self.uses_sni(changed).await {
             return None;
         }
         for name in TLS_FILES {
@@ -144,6 +144,11 @@ impl Server {
             }
         }
         None
+    }
+
+    /// Returns true if `hosts_file` (PostgreSQL 19 and later) may replace the TLS file settings.
+    pub(super) async fn uses_sni(&self, changed: &Parameters) -> bool {
+        self.changed_setting(changed, "ssl_sni").await.is_some_and(|value| is_on(&value))
     }
 
     /// Returns a setting's value after the changes, or `None` if PostgreSQL does not report it.

@@ -153,12 +153,16 @@ impl<'a> Trial<'a> {
         self.server.files().at(&wal, || fs::remove_dir_all(&wal)).context(wal.display())
     }
 
-    /// Returns the real server's TLS file paths, or `None` if the key may be encrypted. A trial
-    /// must not prompt for a passphrase.
+    /// Returns the real server's TLS file paths. Returns `None` if the key may be encrypted, because
+    /// a trial must not prompt for a passphrase, and if the paths are in `hosts_file`.
     async fn find_tls_paths(&self, parameters: &[Entry]) -> Option<Parameters> {
         let is_given = |it: &Entry| it.is_parameter(PASSPHRASE_COMMAND) && !it.text.is_empty();
         let configured = self.server.configured(PASSPHRASE_COMMAND).await.ok()?;
         if parameters.iter().any(is_given) || !configured.is_empty() {
+            return None;
+        }
+        let given = parameters.iter().map(|it| (it.name.clone(), it.text.clone())).collect();
+        if self.server.uses_sni(&given).await {
             return None;
         }
         let mut paths = Parameters::new();
