@@ -82,7 +82,7 @@ pub(crate) async fn bin_dir_of(own: &Postgresql, major: u32) -> Result<PathBuf, 
 
 fn select(postgresql: &Postgresql, wanted: Option<u32>) -> Result<PathBuf, Problem> {
     let configured = postgresql.bin_dir.as_ref().map(|dir| dir.display().to_string());
-    let candidates = match (configured, wanted) {
+    let candidates = match (&configured, wanted) {
         (None, _) => candidates(),
         (Some(dir), None) if dir.contains(MAJOR) => {
             MANAGED.map(|major| dir.replace(MAJOR, &major.to_string()).into()).collect()
@@ -94,6 +94,15 @@ fn select(postgresql: &Postgresql, wanted: Option<u32>) -> Result<PathBuf, Probl
     let found = candidates.into_iter().filter(is_complete);
     let found = found.filter_map(|dir| Some((version_of(&dir.join(server))?, dir)));
     newest(found, wanted).ok_or_else(|| {
+        if let Some(dir) = &configured {
+            return problem!(
+                "could not find {} in `{dir}` for any version from {} to {}; install PostgreSQL or \
+                 correct bin_dir",
+                PROGRAMS.join(", "),
+                MANAGED.start(),
+                MANAGED.end()
+            );
+        }
         let version = wanted.map(|major| format!(" of version {major}")).unwrap_or_default();
         problem!(
             "could not find PostgreSQL{version} with {} in PATH, {}; install it or set bin_dir",
@@ -251,6 +260,17 @@ mod tests {
     use crate::postgres::testing::install;
     use surus_pure::config::load;
 
+    fn section(more: &str) -> Postgresql {
+        let text = format!(
+            "scope: s\nname: n\nrestapi: {{listen: 'h:1'}}\nraft: {{data_dir: /r, self_addr: 'h:2'}}\n\
+             postgresql: {{listen: 'h:3', data_dir: /p, authentication: {{superuser: {{username: a}}, \
+             replication: {{username: b}}}}{more}}}\n"
+        );
+        let config =
+            load("f".as_ref(), &text, &BTreeMap::new()).expect("the configuration is valid");
+        config.postgresql.expect("the section")
+    }
+
     /// A new node has no data yet, so the leader's version applies.
     #[test]
     fn newest_matching_version_is_selected() {
@@ -270,19 +290,25 @@ mod tests {
         for name in PROGRAMS.map(|name| if name == "pg_ctl" { "pg_ctl17" } else { name }) {
             install(dir.path(), name, "true");
         }
-        let missing = |more: &str| {
-            let text = format!(
-                "scope: s\nname: n\nrestapi: {{listen: 'h:1'}}\nraft: {{data_dir: /r, self_addr: 'h:2'}}\n\
-                 postgresql: {{listen: 'h:3', data_dir: /p, authentication: {{superuser: {{username: a}}, \
-                 replication: {{username: b}}}}{more}}}\n"
-            );
-            let config =
-                load("f".as_ref(), &text, &BTreeMap::new()).expect("the configuration is valid");
-            let postgresql = config.postgresql.expect("the section");
-            missing_programs(&postgresql, &dir.path().join("bin")).join(" ")
-        };
+        let missing = |more| missing_programs(&section(more), &dir.path().join("bin")).join(" ");
         assert_eq!(missing(""), "pg_ctl");
         assert_eq!(missing(", bin_name: {pg_ctl: pg_ctl17}"), "");
+    }
+
+    #[test]
+    fn placeholder_without_data_selects_the_newest_supported_version() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut own = section("");
+        own.bin_dir = Some(dir.path().join("{major}/bin"));
+        let missing = select(&own, None).expect_err("nothing is installed");
+        assert!(missing.says("{major}/bin") && !missing.says("PATH"), "{missing}");
+        for major in [18, 19] {
+            let version = format!("echo 'postgres (PostgreSQL) {major}.1'");
+            for name in PROGRAMS {
+                install(&dir.path().join(major.to_string()), name, &version);
+            }
+        }
+        assert_eq!(select(&own, None), Ok(dir.path().join("19/bin")));
     }
 
     /// The daemon must start, and `surus validate` must finish, even if the binaries' disk hangs.

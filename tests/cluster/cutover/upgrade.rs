@@ -1,8 +1,9 @@
-//! Major upgrades to the newest PostgreSQL, from the version under test.
+//! Major upgrades from the version under test to the one in `SURUS_NEW_BIN_DIR`, by default 18.
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
+use surus::host::config::bin_dir::program_version;
 
 use super::fixture::{self, Tool, assert_no_leftovers, assert_replicas_match, ctl, progress, run};
 use super::isolation::{self, Observer};
@@ -19,12 +20,12 @@ const CREATE_PARTITIONED: &str = "CREATE TABLE parted (id int) PARTITION BY LIST
 
 /// Returns the directory that has each version's binaries under its number, and the new version.
 pub fn link_versions(cluster: &Cluster) -> Option<(PathBuf, u32)> {
-    let (old, new) = (major_version()?, 18);
     let places = ["/usr/lib/postgresql/18/bin", "/opt/postgresql/18/pgsql/bin"].map(PathBuf::from);
     let named = std::env::var_os("SURUS_NEW_BIN_DIR").map(PathBuf::from);
     let found = named.into_iter().chain(places).find(|dir| dir.join("pg_upgrade").exists());
     let found = require("postgresql-18", found.ok_or("set SURUS_NEW_BIN_DIR to its binaries"))?;
-    let dir = cluster.root().join("versions");
+    let new = program_version(&found).expect("postgres prints its version").major();
+    let (old, dir) = (major_version()?, cluster.root().join("versions"));
     fs::create_dir(&dir).expect("create the directory");
     let link = |to: &Path, major: u32| std::os::unix::fs::symlink(to, dir.join(major.to_string()));
     link(&bin_dir()?, old).expect("link the old binaries");

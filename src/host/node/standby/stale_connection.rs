@@ -62,12 +62,13 @@ impl ConnectionCheck {
 async fn close(context: &NodeContext, stale: &Stale) -> Result<bool, Problem> {
     let server = context.server()?;
     let ago = |ms: u64| format!("pg_catalog.clock_timestamp() - interval '{ms} ms'");
-    // A receiver that is still connecting has no row in pg_stat_wal_receiver.
+    // A receiver that is still connecting has had no message. Before PostgreSQL 19, it has no row in
+    // pg_stat_wal_receiver; later versions show its start as the time of the last message.
     let candidates = match stale.end {
         End::Receiver => format!(
             "pg_catalog.pg_stat_activity LEFT JOIN pg_catalog.pg_stat_wal_receiver USING (pid) \
              WHERE backend_type = 'walreceiver' AND wait_event_type IS DISTINCT FROM 'IO' \
-             AND (last_msg_receipt_time IS NULL OR last_msg_receipt_time < {})",
+             AND (coalesce(status, 'connecting') = 'connecting' OR last_msg_receipt_time < {})",
             ago(IDLE_MS)
         ),
         End::Sender(flushed) => format!(

@@ -13,7 +13,7 @@ use surus_pure::postgres::delta::baseline::SourceFacts;
 use surus_pure::postgres::delta::control_file;
 use surus_pure::postgres::delta::page::PAGE_BYTES;
 use surus_pure::postgres::delta::protocol::Request;
-use surus_pure::postgres::version::MANAGED;
+use surus_pure::postgres::version::has_known_formats;
 use surus_pure::postgres::wal::timeline_history;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -30,7 +30,7 @@ const SERVER: &str = "SELECT current_setting('server_version_num')::int / 10000,
     database_block_size, blocks_per_segment, bytes_per_wal_segment, \
     current_setting('data_directory_mode') = '0750', current_setting('data_directory'), \
     pg_is_in_recovery(), pg_read_binary_file('postmaster.pid'), \
-    coalesce(current_setting('idle_replication_slot_timeout', true), '0') <> '0' \
+    coalesce(current_setting('idle_replication_slot_timeout', true), '0') <> '0', pg_control_version \
     FROM pg_control_system(), pg_control_init()";
 
 /// The current timeline, which the latest checkpoint does not show directly after a switch.
@@ -54,6 +54,8 @@ pub(super) struct Address {
 #[derive(Default)]
 pub(super) struct ServerFacts {
     pub major: u32,
+    /// Whether the copier can interpret the source's pages and its checksum setting.
+    has_known_formats: bool,
     pub system_identifier: String,
     pub catalog_version: String,
     pub checksums: bool,
@@ -108,6 +110,7 @@ impl ServerFacts {
         let number = |index| column::<i32>(row, index).map(i32::unsigned_abs);
         Ok(ServerFacts {
             major: number(0)?,
+            has_known_formats: has_known_formats(number(0)?, number(12)?, parsed(row, 2)?),
             // SQL shows the unsigned identifier as a signed number.
             system_identifier: parsed::<i64>(row, 1)?.cast_unsigned().to_string(),
             catalog_version: parsed::<u32>(row, 2)?.to_string(),
@@ -146,11 +149,10 @@ impl Source {
         let mut source = Source { session, address, server: ServerFacts::default() };
         source.server = ServerFacts::from_row(&source.row(SERVER, &[]).await?)?;
         let ServerFacts { major, system_identifier: found, .. } = &source.server;
-        // The copier interprets pages and the checksum setting, which a later version may change.
-        if !MANAGED.contains(major) {
+        if !source.server.has_known_formats {
             return Err(problem!(
-                "the source runs PostgreSQL {major}, which the delta copy does not support; use \
-                 the method basebackup"
+                "the source runs a build of PostgreSQL {major} whose file formats the delta copy \
+                 does not support; use the method basebackup, or upgrade Surus"
             ));
         }
         match &request.system_identifier {

@@ -20,9 +20,9 @@ use crate::postgres::{Connection, DataDir, Server, TOOL_TIMEOUT, Wal};
 use crate::state_files::STAGED_SLOT_PREFIX;
 use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::config::Decoding;
+use surus_pure::postgres::delta::control_file;
 use surus_pure::postgres::format::slot_state::{self, SlotState};
-use surus_pure::postgres::version::Feature;
-use surus_pure::postgres::version::{MANAGED, Version};
+use surus_pure::postgres::version::{Feature, has_known_formats};
 use surus_pure::postgres::wal::file_name;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
@@ -261,10 +261,10 @@ impl DataDir<'_> {
     /// slots' names. SQL cannot change this flag, so PostgreSQL must be stopped. This call blocks.
     pub(crate) fn set_synced_flags(&self, plan: &Synchronization) -> Result<Vec<String>, Problem> {
         self.postmaster().refuse_running()?;
-        // A later version may keep the file's format but change the meaning of the flag.
-        let version = self.files().read(&self.data_dir.join("PG_VERSION"))?;
-        if version.and_then(|it| Version::parse(&it)).is_some_and(|it| it.major() > *MANAGED.end())
-        {
+        // A later build may keep the file's format but change the meaning of the flag.
+        let control = self.files().read_bytes(&self.data_dir.join(control_file::PATH))?;
+        let formats = self.data_version()?.zip(control.and_then(|it| control_file::versions(&it)));
+        if !formats.is_some_and(|(version, it)| has_known_formats(version.major(), it.0, it.1)) {
             return Ok(Vec::new());
         }
         let (files, mut changed) = (self.files(), Vec::new());

@@ -13,7 +13,7 @@ use surus_pure::cluster::facts::sql::{Slot, SqlFacts, Walsender};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
-/// A single statement for PostgreSQL 13 to 18. Functions that are not allowed during recovery are
+/// A single statement for PostgreSQL 13 to 19. Functions that are not allowed during recovery are
 /// guarded by a CASE. When nothing is streaming, the control file may be one timeline behind the
 /// WAL that was received and replayed, so the timeline is also taken from the WAL file names.
 ///
@@ -24,7 +24,8 @@ const FACTS_QUERY: &str = r#"
 PREPARE surus_facts AS
 WITH here AS (SELECT pg_catalog.pg_is_in_recovery() AS rec),
 receiver AS (
-    SELECT status, received_tli, latest_end_lsn FROM pg_catalog.pg_stat_wal_receiver LIMIT 1),
+    SELECT status, received_tli, latest_end_lsn FROM pg_catalog.pg_stat_wal_receiver
+    WHERE status <> 'connecting' LIMIT 1),
 startup AS (
     SELECT pid, wait_event_type, wait_event FROM pg_catalog.pg_stat_activity
     WHERE backend_type = 'startup' LIMIT 1)

@@ -7,8 +7,9 @@ use crate::postgres::wal::lsn::Lsn;
 /// The file's path in the data directory.
 pub const PATH: &str = "global/pg_control";
 
-/// The offset of `wal_log_hints` in `ControlFileData`, on 64-bit platforms since PostgreSQL 13.
-const WAL_LOG_HINTS_AT: usize = 176;
+/// The offsets of `minRecoveryPointTLI` and `wal_log_hints` from `minRecoveryPoint`.
+const MIN_RECOVERY_TIMELINE: usize = 8;
+const WAL_LOG_HINTS: usize = 40;
 /// The CRC directly follows the data, whose length depends on the version but is in this range.
 const DATA_BYTES: std::ops::Range<usize> = 200..512;
 
@@ -24,27 +25,38 @@ pub fn is_intact(file: &[u8]) -> bool {
 /// Returns true if the server that wrote the WAL has `wal_log_hints` on. No SQL function of a
 /// standby reports this setting of its primary.
 pub fn logs_hints(file: &[u8]) -> bool {
-    has_known_layout(file) && file.get(WAL_LOG_HINTS_AT) == Some(&1)
+    min_recovery_offset(file).is_some_and(|at| file.get(at + WAL_LOG_HINTS) == Some(&1))
 }
 
-fn has_known_layout(file: &[u8]) -> bool {
-    let version =
-        file.get(8..).and_then(|rest| rest.first_chunk()).map(|it| u32::from_ne_bytes(*it));
-    cfg!(target_pointer_width = "64") && matches!(version, Some(1300 | 1700 | 1800))
+/// Returns the control file version and the catalog version, which are at the same offsets in every
+/// version of PostgreSQL.
+pub fn versions(file: &[u8]) -> Option<(u32, u32)> {
+    word(file, 8).zip(word(file, 12))
+}
+
+fn word(file: &[u8], at: usize) -> Option<u32> {
+    Some(u32::from_ne_bytes(*file.get(at..)?.first_chunk()?))
+}
+
+/// Returns the offset of `minRecoveryPoint`, or `None` for an unknown layout. The field follows a
+/// copy of the checkpoint record, which grew in PostgreSQL 19.
+fn min_recovery_offset(file: &[u8]) -> Option<usize> {
+    match versions(file).filter(|_| cfg!(target_pointer_width = "64"))?.0 {
+        1300 | 1700 | 1800 => Some(136),
+        1905 => Some(144),
+        _ => None,
+    }
 }
 
 /// Returns the system identifier, the state, the last checkpoint and the minimum recovery point of
 /// a running server or a cleanly stopped primary. All other fields have their defaults.
 ///
 /// Returns `None` for any other state, a damaged file, or an unknown layout. The offsets are those
-/// of `ControlFileData` in `pg_control.h` of PostgreSQL 13 to 18 on 64-bit platforms.
+/// of `ControlFileData` in `pg_control.h` of PostgreSQL 13 to 19 on 64-bit platforms.
 pub fn summary(file: &[u8]) -> Option<Control> {
-    let word = |at: usize| Some(u32::from_ne_bytes(*file.get(at..)?.first_chunk()?));
     let long = |at: usize| Some(u64::from_ne_bytes(*file.get(at..)?.first_chunk()?));
-    if !has_known_layout(file) || !is_intact(file) {
-        return None;
-    }
-    let state = match word(16)? {
+    let min_recovery_at = min_recovery_offset(file).filter(|_| is_intact(file))?;
+    let state = match word(file, 16)? {
         1 => "shut down",
         5 => "in archive recovery",
         6 => "in production",
@@ -54,9 +66,9 @@ pub fn summary(file: &[u8]) -> Option<Control> {
         system_identifier: long(0)?.to_string(),
         state: state.to_owned(),
         checkpoint: Lsn(long(32)?),
-        timeline: word(48)?,
-        min_recovery_end: Lsn(long(136)?),
-        min_recovery_timeline: word(144)?,
+        timeline: word(file, 48)?,
+        min_recovery_end: Lsn(long(min_recovery_at)?),
+        min_recovery_timeline: word(file, min_recovery_at + MIN_RECOVERY_TIMELINE)?,
         ..Control::default()
     })
 }
@@ -76,11 +88,13 @@ mod tests {
         };
         assert!(summary(&file(1300, 1)).is_some_and(|control| control.clean()));
         assert_eq!([summary(&file(1900, 1)), summary(&file(1300, 3))], [None, None]);
-        let with_hints = |mut file: Vec<u8>| {
-            file[WAL_LOG_HINTS_AT] = 1;
+        let with_hints = |version: u32, at: usize| {
+            let mut file = file(version, 6);
+            file[at] = 1;
             logs_hints(&file)
         };
-        assert!(with_hints(file(1800, 6)) && !with_hints(file(1900, 6)));
+        assert!(with_hints(1800, 176) && with_hints(1905, 184));
+        assert!(!with_hints(1905, 176) && !with_hints(1906, 184));
         let mut damaged = file(1300, 1);
         damaged[32] += 1;
         assert_eq!([summary(&damaged), summary(&[])], [None, None]);

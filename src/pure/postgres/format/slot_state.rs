@@ -16,7 +16,7 @@ const RESTART_LSN_AT: usize = 96;
 const CHECKSUM_AT: usize = 4;
 /// Offset of the format version. The checksum covers everything from here on.
 const VERSION_AT: usize = 8;
-/// Format version and file length in PostgreSQL 17 and 18, to which the next two offsets apply.
+/// Format version and file length in PostgreSQL 17 to 19, to which the next two offsets apply.
 const FORMAT_WITH_FLAGS: (u32, usize) = (5, 200);
 const SYNCED_AT: usize = 193;
 const FAILOVER_AT: usize = 194;

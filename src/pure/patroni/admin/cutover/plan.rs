@@ -44,7 +44,8 @@ pub(super) fn of(snapshot: &Snapshot, step: &Step) -> Plan {
         plan.warnings.extend(timeline_choice::warnings(survey.cluster, restore));
     }
     if let Step::Start { job: Job::Upgrade(upgrade), .. } = step {
-        plan.warnings = super::upgrade_plan::warnings(&survey, upgrade);
+        plan.warnings =
+            super::upgrade_plan::warnings(&survey, &snapshot.dynamic.postgresql, upgrade);
         let lag_max = snapshot.dynamic.maximum_lag_on_failover;
         let unfit = survey.replicas().filter_map(|(id, _)| survey.check_server(id, lag_max).err());
         plan.obstacles = unfit.collect();

@@ -1,23 +1,45 @@
-//! Names the replication clients that a major upgrade affects. Each member's check adds what only
-//! its host or its databases show.
+//! Names the replication clients and the settings that a major upgrade affects. Each member's check
+//! adds what only its host or its databases show.
 use crate::cluster::cutover::Upgrade;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::rollout::survey::Survey;
-use crate::postgres::slot::slot_name;
+use crate::config::PostgresSettings;
+use crate::postgres::slot::{reserved_slot, slot_name};
+use crate::postgres::version::{Feature, Version};
 
 /// The first version from which pg_upgrade keeps logical slots. Before, they are an obstacle.
 const KEEPS_LOGICAL_SLOTS: u32 = 17;
 
-pub(super) fn warnings(survey: &Survey, upgrade: &Upgrade) -> Vec<String> {
+pub(super) fn warnings(
+    survey: &Survey,
+    settings: &PostgresSettings,
+    upgrade: &Upgrade,
+) -> Vec<String> {
     let members: Vec<&str> = survey.servers().map(|(_, it)| it.name.as_str()).collect();
     let primary = survey.running(survey.leader);
-    primary.map(|(_, sql)| of_primary(sql, &members, upgrade)).unwrap_or_default()
+    let clients = primary.map(|(_, sql)| of_primary(sql, &members, upgrade)).unwrap_or_default();
+    clients.into_iter().chain(fewer_locks(settings, upgrade)).collect()
+}
+
+/// Warns about a configured `max_locks_per_transaction`. Source: the release notes of version 19.
+fn fewer_locks(settings: &PostgresSettings, upgrade: &Upgrade) -> Option<String> {
+    const NAME: &str = "max_locks_per_transaction";
+    let needs_more = |major| Version::major_release(major).has(Feature::MORE_LOCKS_BY_DEFAULT);
+    let is_affected = !needs_more(upgrade.from) && needs_more(upgrade.to);
+    (is_affected && settings.parameter(NAME).is_some()).then(|| {
+        format!(
+            "PostgreSQL {} needs twice the value of {NAME} for the same number of locks; double it \
+             with `surus ctl edit-config`",
+            upgrade.to
+        )
+    })
 }
 
 fn of_primary(sql: &SqlFacts, members: &[&str], upgrade: &Upgrade) -> Vec<String> {
     let can_undo = upgrade.reserve.is_some();
     let mut found = Vec::new();
-    for slot in &sql.slots {
+    let reserved = reserved_slot(Version(sql.server_version));
+    for slot in sql.slots.iter().filter(|slot| reserved != Some(slot.name.as_str())) {
         let name = &slot.name;
         if slot.physical && !members.iter().any(|member| slot_name(member) == *name) {
             found.push(format!(
@@ -68,5 +90,17 @@ mod tests {
         let wanted = ["physical slot barman", "logical slot cdc", "client site_b"];
         assert_eq!(found.len(), wanted.len(), "{found:?}");
         assert!(found.iter().zip(wanted).all(|(text, part)| text.contains(part)), "{found:?}");
+    }
+
+    #[test]
+    fn configured_number_of_locks_is_named_when_its_meaning_changes() {
+        let mut settings = PostgresSettings::default();
+        let warns = |settings: &PostgresSettings, (from, to)| {
+            fewer_locks(settings, &Upgrade { from, to, ..Upgrade::default() }).is_some()
+        };
+        assert!(!warns(&settings, (18, 19)), "the default is doubled automatically");
+        settings.parameters.insert("max_locks_per_transaction".into(), 64.into());
+        let upgrades = [(15, 19), (17, 18), (19, 20)];
+        assert_eq!(upgrades.map(|upgrade| warns(&settings, upgrade)), [true, false, false]);
     }
 }
