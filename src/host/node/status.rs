@@ -14,6 +14,7 @@ use crate::os::clock;
 use bootstrap_facts::BootstrapFacts;
 use surus_pure::chart::Name;
 use surus_pure::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use surus_pure::cluster::failover::health::report::add_outage;
 use surus_pure::cluster::failover::last_leader::LastLeader;
 use surus_pure::cluster::failover::promotion_progress::has_declined;
 use surus_pure::cluster::slots::retention::retains_old_wal;
@@ -42,6 +43,11 @@ fn fill_additions(facts: &mut Facts, seen: &LocalState) {
     if let Some(step) = crate::progress::current() {
         FactAdditions::of_mut(facts).step = Some(step);
     }
+    if let Some(sqlstate) = seen.server.sqlstate.as_ref().filter(|_| facts.sql_failure.is_some()) {
+        FactAdditions::of_mut(facts).sqlstate = Some(sqlstate.clone());
+    }
+    seen.server.outages.values().for_each(|outage| add_outage(facts, outage.clone()));
+    seen.remarks.add_events(facts, clock::now());
 }
 
 impl NodeContext {
@@ -67,7 +73,6 @@ impl NodeContext {
         }
         let mut remarks = seen.remarks.current(clock::now(), self.view().cluster.is_paused());
         remarks.extend(seen.adoption.obstacle());
-        remarks.extend(seen.server.outages.values().cloned());
         let mut facts = Facts {
             raft_id: self.id,
             name: config.name.clone(),

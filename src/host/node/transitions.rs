@@ -11,7 +11,7 @@ use crate::os::clock;
 use surus_pure::chart::Name;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::failover::schedule::is_stale;
-use surus_pure::cluster::stop::ABANDONED_TAG;
+use surus_pure::cluster::stop::describe_unclean;
 use surus_pure::config::{CreateMethod, Dynamic};
 use surus_pure::flow::cluster_init::{self, ClusterInit};
 use surus_pure::flow::cutover::{self, Cutover};
@@ -90,7 +90,8 @@ fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) 
             && let Some(reply) = context.asked.restart_reply.borrow_mut().take()
         {
             let unclean = context.seen.borrow().remarks.unclean_stop.clone();
-            let flaw = unclean.map(|(text, _)| format!("restarted, but {text}").into());
+            let flaw =
+                unclean.map(|(why, _)| format!("restarted, but {}", describe_unclean(&why)).into());
             reply.send(outcome.and_then(|()| flaw.map_or(Ok(()), Err))).ok();
         }
     }
@@ -210,7 +211,7 @@ fn on_switchover_transition(context: &NodeContext, from: &str, to: &str, cause: 
                 now,
             );
         }
-        None => notices.abandoned_switchover = Some((format!("{ABANDONED_TAG}{reason}"), now)),
+        None => notices.abandoned_switchover = Some((reason.to_owned(), now)),
     }
     context.wake.poll.notify_one();
 }

@@ -2,6 +2,7 @@
 //! stored in the Raft log.
 mod additions;
 mod data_directory;
+pub mod outage;
 pub mod poll_sequence;
 pub(super) mod pooler;
 pub mod sql;
@@ -17,6 +18,7 @@ use crate::postgres::guc::recovery_target::RecoveryProgress;
 use crate::postgres::state::{PgState, Role};
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::Problem;
+use outage::Component;
 use pooler::PoolerFacts;
 use sql::{SqlFacts, SqlFailure};
 
@@ -108,11 +110,11 @@ pub struct Facts {
     /// Wall-clock time (ISO 8601) at which `pre_promote` failed, if it did within the last ttl.
     #[serde(default)]
     pub pre_promote_failed: Option<String>,
-    /// Whether a disk of PostgreSQL accepts no writes. See [`super::failover::health`].
+    /// Whether the storage has an outage, or a standby has no space for another WAL segment.
     #[serde(default)]
     pub disk_hangs: bool,
-    /// Whether clients cannot work although the server is running, because of its postmaster, its
-    /// logging collector or failing logins. `remarks` has the details.
+    /// Whether the server has any other outage. Earlier versions read only these two flags, and
+    /// [`FactAdditions::outages`] has the symptoms.
     #[serde(default)]
     pub postmaster_hangs: bool,
     /// Number of permanent logical slots whose consumers could continue on this node.
@@ -184,10 +186,20 @@ mod tags_and_additions {
 }
 
 impl Facts {
-    /// Returns true if PostgreSQL is running but serves no clients, or only reads, because its
-    /// postmaster or disk hangs.
+    /// Returns true if PostgreSQL is running but serves no clients, or only reads, because of an
+    /// outage.
     pub fn hangs(&self) -> bool {
-        self.disk_hangs || self.postmaster_hangs
+        self.has_outage(Component::Storage) || self.has_outage(Component::Server)
+    }
+
+    /// Returns true if the member, of any version, reports an outage of this component.
+    pub(crate) fn has_outage(&self, component: Component) -> bool {
+        let outages = &FactAdditions::of(self).outages;
+        outages.iter().any(|it| it.symptom.component() == component)
+            || match component {
+                Component::Storage => self.disk_hangs,
+                Component::Server => self.postmaster_hangs,
+            }
     }
 
     /// Returns true if PostgreSQL is up. A refused login of Surus, or a slow query, does not count
@@ -200,7 +212,9 @@ impl Facts {
     /// its disk.
     pub(crate) fn serves(&self) -> bool {
         let is_standby = self.sql.as_ref().is_some_and(|sql| sql.in_recovery);
-        self.responds() && !self.postmaster_hangs && (is_standby || !self.disk_hangs)
+        self.responds()
+            && !self.has_outage(Component::Server)
+            && (is_standby || !self.has_outage(Component::Storage))
     }
 
     /// Returns what remains of this report once it has expired: the member's identity, its copy ID

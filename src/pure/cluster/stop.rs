@@ -15,14 +15,9 @@ pub const CHECKPOINT_STANDSTILL_MS: Millis = 10_000;
 /// terminal and a supervisor, or from a script that repeats it until the daemon has exited.
 const DUPLICATE_SIGNAL_MS: Millis = 2_000;
 
-/// Marks the notice that a planned stop was not clean. Other members read it.
-pub const UNCLEAN_TAG: &str = "PostgreSQL did not shut down cleanly: ";
-/// Marks the notice that a switchover did not take place. Other members read it.
-pub const ABANDONED_TAG: &str = "the last switchover was abandoned: ";
-
-/// Returns the text that follows `tag` in a notice of this member.
-pub fn notice<'a>(facts: &'a Facts, tag: &str) -> Option<&'a str> {
-    facts.remarks.iter().find_map(|remark| remark.strip_prefix(tag))
+/// Describes a planned stop that was not clean.
+pub fn describe_unclean(reason: &str) -> String {
+    format!("PostgreSQL did not shut down cleanly: {reason}")
 }
 
 /// The limits after which a fast shutdown becomes an immediate shutdown.

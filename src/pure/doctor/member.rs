@@ -1,9 +1,9 @@
 //! Findings about individual members, derived from the facts that they report.
 use super::{Finding, critical, disk, service, warning};
+use crate::cluster::facts::outage::{Component, Symptom};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
-use crate::cluster::failover::cause::Cause;
-use crate::cluster::failover::health;
+use crate::cluster::failover::health::{self, report};
 use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
 use crate::cluster::state::Member;
 use crate::patroni::format::units;
@@ -94,31 +94,32 @@ fn watchdog(facts: &Facts) -> Option<Finding> {
 }
 
 fn hung_disk(facts: &Facts) -> Option<Finding> {
-    let text = health::outage_of(facts, Cause::DiskHung);
-    let text = text.unwrap_or("the disk of the data directory does not accept writes");
+    let text = report::outage(facts, Component::Storage).map(|it| it.to_string());
+    let text = text.unwrap_or_else(|| Symptom::DiskFails.text().into());
     let remedy = "free some space if the disk is full (`df`), but not in pg_wal; otherwise check the \
          storage (`dmesg`)";
-    facts.disk_hangs.then(|| critical("disk_hangs", text, remedy))
+    facts.has_outage(Component::Storage).then(|| critical("disk_hangs", text, remedy))
 }
 
 fn postmaster(facts: &Facts) -> Option<Finding> {
     // Version 0.5.0 reports a failing login in `sql_failure`.
-    let text = match (health::outage_of(facts, Cause::ServerHung), &facts.sql_failure) {
-        (Some(text), _) => text.into(),
+    let text = match (report::outage(facts, Component::Server), &facts.sql_failure) {
+        (Some(outage), _) => outage.to_string(),
         (None, Some(failure)) => format!("new clients get no session: {}", failure.text),
-        (None, None) => String::from("the postmaster does not respond to new connections"),
+        (None, None) => Symptom::PostmasterHangs.text().into(),
     };
     let remedy = "fix the error, or find out what PostgreSQL is waiting for; a primary is replaced if \
          another member can take over, unless its predecessor has just had the same fault";
-    facts.postmaster_hangs.then(|| critical("postmaster_hangs", text, remedy))
+    facts.has_outage(Component::Server).then(|| critical("postmaster_hangs", text, remedy))
 }
 
 fn sql_failure(facts: &Facts) -> Option<Finding> {
     // A new cluster has no roles yet, and a server that shuts down ends Surus's session.
     let is_expected = facts.phase == Phase::Initialising || facts.state != PgState::Running;
-    let failure = facts.sql_failure.as_ref().filter(|_| !is_expected && !facts.postmaster_hangs)?;
+    let is_explained = is_expected || facts.has_outage(Component::Server);
+    let failure = facts.sql_failure.as_ref().filter(|_| !is_explained)?;
     let text = format!("Surus could not query PostgreSQL: {}", failure.text);
-    Some(critical("no_answer", text, health::advice(failure)))
+    Some(critical("no_answer", text, health::advice(failure.denied, report::sqlstate(facts))))
 }
 
 fn restart(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {

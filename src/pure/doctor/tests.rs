@@ -289,11 +289,12 @@ fn broken_data_remedy_suggests_fix_before_reinit() {
 /// Existing sessions continue, and the member list looks normal.
 #[test]
 fn hung_postmaster_is_critical() {
-    use crate::cluster::failover::health::Symptom;
+    use crate::cluster::facts::outage::{Outage, Symptom};
+    use crate::cluster::failover::health::report::add_outage;
     let mut made = fixture();
     made.facts(3).postmaster_hangs = true;
     assert_eq!(ids(&made), ["postmaster_hangs"]);
-    made.facts(3).remarks = [Symptom::DiskHangs, Symptom::LogHangs].map(|it| it.notice("")).into();
+    add_outage(made.facts(3), Outage { symptom: Symptom::LogHangs, error: String::new() });
     assert!(found(&made)[0].sentence.starts_with("the logging collector"));
 }
 

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::os::clock;
+use surus_pure::cluster::facts::outage::{Component, Outage};
 use surus_pure::cluster::failover::health::{Conditions, Evidence, Symptom};
 use surus_pure::consensus::io::Input;
 
@@ -62,16 +63,17 @@ impl Detector {
         }
         {
             let server = &mut context.seen.borrow_mut().server;
-            if let Some(notice) = before.and_then(|it| server.outages.remove(&it)) {
-                tracing::info!("this condition has ended: {notice}");
+            if let Some(ended) = before.and_then(|it| server.outages.remove(&it)) {
+                tracing::info!("this condition has ended: {}", ended.notice());
             }
             if let Some(symptom) = outage {
-                let notice = symptom.notice(error);
-                tracing::error!("{notice}");
-                server.outages.insert(symptom, notice);
+                let outage = Outage { symptom, error: error.to_owned() };
+                tracing::error!("{}", outage.notice());
+                server.outages.insert(symptom, outage);
             }
-            server.disk_hangs = server.outages.keys().any(|it| it.is_of_disk());
-            server.postmaster_hangs = server.outages.keys().any(|it| !it.is_of_disk());
+            let has = |component| server.outages.keys().any(|it| it.component() == component);
+            let flags = (has(Component::Storage), has(Component::Server));
+            (server.disk_hangs, server.postmaster_hangs) = flags;
         }
         context.feed_consensus(Input::Local(Box::new(context.facts(0))));
     }

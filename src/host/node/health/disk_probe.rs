@@ -15,7 +15,7 @@ use crate::postgres::Server;
 use crate::postgres::datadir::external_dirs::DISK_PROBE;
 use surus_pure::cluster::failover::health::Symptom;
 use surus_pure::problem::{Problem, ResultExt};
-use writer::{Writer, is_fault_of_disk};
+use writer::{Writer, disk_error};
 
 /// The probe file on the data disk. Backups skip the contents of this directory.
 const DATA_PROBE: &str = "pg_dynshmem/surus.disk";
@@ -50,7 +50,7 @@ impl Task for DiskProbe {
             self.write(context, &server).await.inspect_err(|_| self.detector.clear(context));
         let errors = errors.context("could not probe the disk of the data directory")?;
         let text = |(path, error): &(PathBuf, io::Error)| format!("{}: {error}", path.display());
-        match errors.iter().find(|(_, error)| is_fault_of_disk(error)) {
+        match errors.iter().find(|(_, error)| disk_error(error).is_symptom()) {
             Some(fault) => self.detector.record(context, Symptom::DiskFails, &text(fault)),
             None => self.detector.clear(context),
         }

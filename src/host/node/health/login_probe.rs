@@ -9,6 +9,7 @@ use crate::node::task::{Schedule, Scope, Task};
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
 use surus_pure::cluster::failover::health::Symptom;
+use surus_pure::cluster::failover::health::errors::LoginError;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
 
@@ -60,7 +61,7 @@ impl Task for LoginProbe {
             }
         };
         let refusal = self.detector.wait(context, (Symptom::LoginHangs, || true), login).await;
-        match refusal.and_then(|it| Some((symptom_of(&it, is_full)?, Problem::from(it)))) {
+        match refusal.and_then(|it| Some((login_error(&it).symptom(is_full)?, Problem::from(it)))) {
             Some((symptom, error)) => self.detector.record(context, symptom, &error.to_string()),
             None => self.detector.clear(context),
         }
@@ -78,19 +79,13 @@ async fn until_stopped(context: &NodeContext) {
     }
 }
 
-/// Returns `None` if the server has responded with an error that a failover would not remove, such
-/// as a wrong password or the connection limit.
-fn symptom_of(refusal: &Refusal, is_disk_full: bool) -> Option<Symptom> {
-    let problem = Problem::from(refusal.clone());
+fn login_error(refusal: &Refusal) -> LoginError<'_> {
     match refusal {
-        // PostgreSQL reports some failed writes as internal errors.
-        _ if refusal.is_fault_of_host() && (is_disk_full || problem.is_of_class(&["531"])) => {
-            Some(Symptom::LoginLacksSpace)
+        Refusal::Denied(problem) => LoginError::Refused(problem.sqlstate()),
+        Refusal::Failed(problem) if problem.sqlstate().is_some() => {
+            LoginError::Refused(problem.sqlstate())
         }
-        _ if refusal.is_fault_of_host() => Some(Symptom::LoginFails),
-        Refusal::Denied(_) => None,
-        Refusal::Failed(_) if problem.sqlstate().is_some() => None,
-        Refusal::Failed(_) | Refusal::NotThere(_) => Some(Symptom::LoginHangs),
+        Refusal::Failed(_) | Refusal::NotThere(_) => LoginError::NoResponse,
     }
 }
 
@@ -99,19 +94,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_fault_of_the_host_or_a_missing_response_is_a_symptom() {
+    fn timeout_and_absent_server_are_no_response() {
         let error = |code| Problem::new("no").with_sqlstate(code);
-        for (refusal, is_disk_full, symptom) in [
-            (Refusal::Denied(error("28P01")), true, None),
-            (Refusal::Denied(error("53300")), false, None),
-            (Refusal::Failed(error("0A000")), false, None),
-            (Refusal::Denied(error("53100")), false, Some(Symptom::LoginLacksSpace)),
-            (Refusal::Denied(error("XX000")), true, Some(Symptom::LoginLacksSpace)),
-            (Refusal::Denied(error("XX000")), false, Some(Symptom::LoginFails)),
-            (Refusal::Failed(error("53200")), false, Some(Symptom::LoginFails)),
-            (Refusal::Failed(error("")), true, Some(Symptom::LoginHangs)),
+        for (refusal, expected) in [
+            (Refusal::Denied(error("28P01")), LoginError::Refused(Some("28P01"))),
+            (Refusal::Denied(error("")), LoginError::Refused(None)),
+            (Refusal::Failed(error("53200")), LoginError::Refused(Some("53200"))),
+            (Refusal::Failed(error("")), LoginError::NoResponse),
+            (Refusal::NotThere(error("57P03")), LoginError::NoResponse),
         ] {
-            assert_eq!(symptom_of(&refusal, is_disk_full), symptom, "{refusal:?}");
+            assert_eq!(login_error(&refusal), expected);
         }
     }
 }

@@ -24,6 +24,7 @@ use surus_pure::consensus::io::Input;
 use surus_pure::postgres::guc::session_options::status_query_timeout_ms;
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::wal::timeline_history::Switch;
+use surus_pure::problem::Problem;
 
 pub use pending_restart::{pending_restart, refresh_pending_restart};
 pub use postmaster::{PostgresDied, watch_data, watch_postmaster};
@@ -172,10 +173,14 @@ fn record_poll(context: &NodeContext, number: u64, result: PollResult) {
         Err(_) => {}
     }
     let alive = seen.server.postmaster_alive;
-    let failure = result.as_ref().err().and_then(|(failure, _)| failure.clone()).filter(|_| alive);
+    let refusal = result.as_ref().err().and_then(|(refusal, _)| refusal.clone()).filter(|_| alive);
+    let denied = refusal.as_ref().is_some_and(Refusal::is_denied);
+    let problem = refusal.map(Problem::from);
+    let sqlstate = problem.as_ref().and_then(Problem::sqlstate).map(String::from);
+    let failure = problem.map(|problem| SqlFailure { text: problem.into(), denied });
     match change(seen.server.sql_failure.as_ref(), failure.as_ref(), result.is_ok()) {
         Some(Change::Denied(text)) => {
-            let advice = failure.as_ref().map_or("", health::advice);
+            let advice = health::advice(denied, sqlstate.as_deref());
             tracing::error!("PostgreSQL rejected Surus's login: {text}; {advice}");
         }
         // An operation that stops PostgreSQL also ends the session of a poll in progress.
@@ -189,6 +194,7 @@ fn record_poll(context: &NodeContext, number: u64, result: PollResult) {
         None => {}
     }
     seen.server.sql_failure = failure;
+    seen.server.sqlstate = sqlstate;
     seen.server.sql = result.ok().filter(|_| alive);
     if seen.server.sql.is_some() {
         seen.server.failures.record_running(clock::now());
@@ -224,7 +230,7 @@ fn fingerprint(context: &NodeContext) -> (Option<bool>, bool, bool) {
 }
 
 /// A poll's facts, or else the failure (if any) and whether the control file shows recovery.
-type PollResult = Result<SqlFacts, (Option<SqlFailure>, Option<bool>)>;
+type PollResult = Result<SqlFacts, (Option<Refusal>, Option<bool>)>;
 
 async fn query(context: &NodeContext) -> PollResult {
     let Ok(mut server) = context.server() else { return Err((None, None)) };
@@ -232,16 +238,14 @@ async fn query(context: &NodeContext) -> PollResult {
         Some(status_query_timeout_ms(context.dynamic().retry_timeout_ms));
     match shared_monitor::facts(&server.connection).await {
         Ok(facts) => Ok(facts),
-        Err(Refusal::Denied(problem)) => {
+        Err(refusal @ Refusal::Denied(_)) => {
             // A server that asks for a password has finished recovery or is in hot standby, so the
             // control file is current.
             let control = server.control().await.ok();
             let in_recovery = control.map(|control| !control.out_of_recovery());
-            Err((Some(SqlFailure { text: problem.into(), denied: true }), in_recovery))
+            Err((Some(refusal), in_recovery))
         }
-        Err(Refusal::Failed(problem)) => {
-            Err((Some(SqlFailure { text: problem.into(), denied: false }), None))
-        }
+        Err(refusal @ Refusal::Failed(_)) => Err((Some(refusal), None)),
         Err(Refusal::NotThere(problem)) => {
             tracing::debug!(%problem, "PostgreSQL did not respond");
             Err((None, None))

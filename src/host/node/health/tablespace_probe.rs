@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use crate::node::NodeContext;
 use crate::node::health::detector::{Detector, REPEAT};
-use crate::node::health::disk_probe::writer::{Writer, is_fault_of_disk};
+use crate::node::health::disk_probe::writer::{Writer, disk_error};
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -59,7 +59,7 @@ impl TablespaceProbe {
         for link in links {
             let symptom = (Symptom::TablespaceHangs, writer.blocked_check());
             let error = self.detector.wait(context, symptom, writer.test_directory(&link)).await?;
-            let error = error.filter(is_fault_of_disk);
+            let error = error.filter(|error| disk_error(error).is_symptom());
             fault = fault.or(error.map(|error| format!("{}: {error}", link.display())));
         }
         self.writer = Some(writer);

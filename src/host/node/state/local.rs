@@ -17,10 +17,10 @@ use crate::postgres::conf::validate::Verdict;
 use crate::postgres::datadir::copy_id::SecondPrimary;
 use crate::postgres::provision::progress::CopyProgress;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::outage::{Outage, Symptom};
 use surus_pure::cluster::facts::poll_sequence::PollSequence;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::facts::{DataDirectory, Phase, RemoteFacts};
-use surus_pure::cluster::failover::health::Symptom;
 use surus_pure::cluster::failover::reception::Reception;
 use surus_pure::cluster::pooler::PoolerFacts;
 use surus_pure::cluster::slots::Orphans;
@@ -147,8 +147,8 @@ pub struct Observed {
     pub lacks_segment: bool,
     /// True while one of `outages` does not concern a disk.
     pub postmaster_hangs: bool,
-    /// The symptoms because of which clients cannot work, each with its notice.
-    pub(crate) outages: BTreeMap<Symptom, String>,
+    /// The symptoms because of which clients cannot work.
+    pub(crate) outages: BTreeMap<Symptom, Outage>,
     /// True while a postmaster is known to be running on the data directory.
     pub postmaster_alive: bool,
     /// Time at which the postmaster exited while no operation was running. `None` if it exited
@@ -161,6 +161,8 @@ pub struct Observed {
     /// Why the last poll of a server that accepts connections returned no facts; `None` if it
     /// returned facts or the server accepts no connections.
     pub sql_failure: Option<SqlFailure>,
+    /// The SQLSTATE of `sql_failure`, if it has one.
+    pub(crate) sqlstate: Option<String>,
     /// A timeline and the only synchronous_standby_names value under which commits were
     /// acknowledged on it; `None` if unknown.
     pub first_names: Option<(u32, String)>,

@@ -2,6 +2,8 @@
 //! dropped, an upstream that it cannot follow until the pause ends, a full disk, a slot that it
 //! dropped to free disk space, and planned work that did not go as planned.
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::{FactAdditions, Facts};
+use surus_pure::cluster::stop::describe_unclean;
 
 /// How long a past event is reported, in ms.
 const DROPPED_NOTICE_MS: Millis = 3_600_000;
@@ -13,9 +15,9 @@ pub struct Notices {
     dropped: Option<(String, Millis)>,
     /// The last slot that was dropped to free disk space, and the time (CLOCK_BOOTTIME, ms).
     pub(crate) dropped_slot: Option<(String, Millis)>,
-    /// The notice that the last planned stop was not clean, and its time (CLOCK_BOOTTIME, ms).
+    /// Why the last planned stop was not clean, and its time (CLOCK_BOOTTIME, ms).
     pub(crate) unclean_stop: Option<(String, Millis)>,
-    /// The notice that the last switchover was abandoned, and its time (CLOCK_BOOTTIME, ms).
+    /// Why the last switchover was abandoned, and its time (CLOCK_BOOTTIME, ms).
     pub(crate) abandoned_switchover: Option<(String, Millis)>,
     /// The upstream that this standby can follow only after a rewind, and why; `None` otherwise.
     upstream: Option<String>,
@@ -45,16 +47,31 @@ impl Notices {
     /// Returns the current notices. The upstream notice ends with the pause, because the upstream
     /// may not respond at first and then no comparison would clear it.
     pub fn current(&self, now: Millis, is_paused: bool) -> Vec<String> {
-        let events =
-            [&self.dropped, &self.dropped_slot, &self.unclean_stop, &self.abandoned_switchover];
-        let events = events.map(|notice| {
-            let recent = notice.as_ref().filter(|(_, at)| now < at + DROPPED_NOTICE_MS);
-            recent.map(|(text, _)| text.clone())
-        });
+        let abandoned = |reason: &str| format!("the last switchover was abandoned: {reason}");
+        let events = [
+            recent(&self.dropped, now).map(String::from),
+            recent(&self.dropped_slot, now).map(String::from),
+            recent(&self.unclean_stop, now).map(describe_unclean),
+            recent(&self.abandoned_switchover, now).map(abandoned),
+        ];
         let upstream = self.upstream.clone().filter(|_| is_paused);
         let conditions = [upstream, self.full_disk.clone(), self.restored_backup.clone()];
         events.into_iter().chain(conditions).flatten().collect()
     }
+
+    /// Adds the events that other members act on to a finished report.
+    pub(crate) fn add_events(&self, facts: &mut Facts, now: Millis) {
+        if let Some(reason) = recent(&self.unclean_stop, now) {
+            FactAdditions::of_mut(facts).unclean_stop = Some(reason.to_owned());
+        }
+        if let Some(reason) = recent(&self.abandoned_switchover, now) {
+            FactAdditions::of_mut(facts).abandoned_switchover = Some(reason.to_owned());
+        }
+    }
+}
+
+fn recent(event: &Option<(String, Millis)>, now: Millis) -> Option<&str> {
+    event.as_ref().filter(|(_, at)| now < at + DROPPED_NOTICE_MS).map(|(text, _)| text.as_str())
 }
 
 #[cfg(test)]

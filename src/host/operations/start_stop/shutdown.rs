@@ -13,7 +13,7 @@ use crate::os::clock;
 use crate::postgres::postmaster::shutdown_stall::StopPolicy;
 use crate::postgres::postmaster::stop::StoppedBy;
 use surus_pure::cluster::failover::wal_received;
-use surus_pure::cluster::stop::{Occasion, StopLimits, Transfers, UNCLEAN_TAG};
+use surus_pure::cluster::stop::{Occasion, StopLimits, Transfers, describe_unclean};
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::flow::node::State;
 use surus_pure::operation::{Report, StopMode};
@@ -135,9 +135,9 @@ impl Policy<'_> {
         let Some(reason) = escalation.or_else(|| is_known.then(|| interrupted.into())) else {
             return;
         };
-        let text = format!("{UNCLEAN_TAG}{reason}");
-        tracing::error!("{text}; the next start needs crash recovery");
-        self.context.seen.borrow_mut().remarks.unclean_stop = Some((text, clock::now()));
+        let reason = String::from(reason);
+        tracing::error!("{}; the next start needs crash recovery", describe_unclean(&reason));
+        self.context.seen.borrow_mut().remarks.unclean_stop = Some((reason, clock::now()));
     }
 }
 

@@ -1,6 +1,7 @@
 //! The facts that the released `Facts` cannot get as fields.
 use serde::{Deserialize, Serialize};
 
+use super::outage::{self, Outage};
 use crate::cluster::progress::StepReport;
 use crate::cluster::slots::retention::Space;
 
@@ -24,4 +25,16 @@ pub struct FactAdditions {
     /// The long step that the member is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<StepReport>,
+    /// The symptoms because of which the clients of the running server cannot work.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "outage::known")]
+    pub outages: Vec<Outage>,
+    /// The SQLSTATE of `sql_failure`, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sqlstate: Option<String>,
+    /// Why the last planned stop of PostgreSQL was not clean, for an hour after that stop.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unclean_stop: Option<String>,
+    /// Why the member abandoned the last switchover, for an hour after that switchover.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub abandoned_switchover: Option<String>,
 }

@@ -12,6 +12,7 @@
 
 use super::last_leader::LastLeader;
 use super::timelines::Timelines;
+use crate::cluster::facts::outage::Component;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::state::{ClusterState, FailoverRequest, Member, Sync};
 use crate::config::{Dynamic, SynchronousMode};
@@ -126,10 +127,10 @@ fn check_host(facts: &Facts) -> Result<&Facts, Ineligible> {
     if facts.watchdog_failed {
         return Err(Ineligible::WatchdogUnusable);
     }
-    if facts.disk_hangs {
+    if facts.has_outage(Component::Storage) {
         return Err(Ineligible::DiskHangs);
     }
-    if facts.postmaster_hangs {
+    if facts.has_outage(Component::Server) {
         return Err(Ineligible::PostmasterHangs);
     }
     if let Some(at) = &facts.pre_promote_failed {

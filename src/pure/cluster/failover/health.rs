@@ -5,15 +5,21 @@
 //! while the server makes no progress ([`Evidence`]). The primary and the standbys apply the same
 //! rule, so a fault that all members share leaves no candidate. [`hold_off_ms`] limits the failovers
 //! for a fault that moves with the clients.
+pub mod errors;
+pub mod report;
+
 use std::collections::BTreeMap;
 
 use super::cause::Cause;
 use crate::cluster::facts::Facts;
-use crate::cluster::facts::sql::{SqlFacts, SqlFailure};
+use crate::cluster::facts::outage::Component;
+use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
 use crate::postgres::wal::lsn::Lsn;
+
+pub use crate::cluster::facts::outage::Symptom;
 
 /// The longest interval between two observations of a symptom. A probe repeats at least once per
 /// second while it finds one, so a longer interval means that the daemon was not running.
@@ -23,56 +29,8 @@ const SLOW_ERROR_MS: Millis = 3_000;
 /// The time for which the first successor keeps the lease despite its predecessor's fault.
 const HOLD_OFF_MS: Millis = 5 * 60_000;
 const HOLD_OFF_MS_MAX: Millis = 60 * 60_000;
-/// These precede the description of an outage among the notices of a report.
-const DISK_TAG: &str = "storage failure: ";
-const SERVER_TAG: &str = "clients cannot work: ";
-
-/// The result of a probe that did not succeed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Symptom {
-    /// The disk of the data or the WAL is read-only or returns I/O errors. A full disk is no symptom,
-    /// because PostgreSQL may continue within its existing files.
-    DiskFails,
-    /// A write to one of these disks has not returned.
-    DiskHangs,
-    TablespaceFails,
-    TablespaceHangs,
-    /// The pipe to the logging collector is full, and the collector does no work.
-    LogHangs,
-    /// A new connection has no response, and the postmaster does no work.
-    PostmasterHangs,
-    /// A login failed because a disk is full.
-    LoginLacksSpace,
-    /// A login failed because of the memory, an I/O error or damaged data.
-    LoginFails,
-    /// A login has not completed. The cause may be a lock or a saturated host.
-    LoginHangs,
-}
 
 impl Symptom {
-    /// Returns true if a report shows the outage as `disk_hangs`, and false for `postmaster_hangs`.
-    pub fn is_of_disk(self) -> bool {
-        use Symptom::*;
-        matches!(self, DiskFails | DiskHangs | TablespaceFails | TablespaceHangs)
-    }
-
-    /// Returns the notice for the member's report. `error` is the probe's error message, or empty.
-    pub fn notice(self, error: &str) -> String {
-        let text = match self {
-            Symptom::DiskFails => "the disk of the data directory does not accept writes",
-            Symptom::DiskHangs => "writes to the disk of the data directory are hanging",
-            Symptom::TablespaceFails => "the disk of a tablespace does not accept writes",
-            Symptom::TablespaceHangs => "the disk of a tablespace does not respond",
-            Symptom::LogHangs => "the logging collector blocks every session that logs",
-            Symptom::PostmasterHangs => "the postmaster does not respond to new connections",
-            Symptom::LoginLacksSpace | Symptom::LoginFails => "new clients get no session",
-            Symptom::LoginHangs => "logins do not complete",
-        };
-        let separator = if error.is_empty() { "" } else { ": " };
-        let tag = if self.is_of_disk() { DISK_TAG } else { SERVER_TAG };
-        format!("{tag}{text}{separator}{error}")
-    }
-
     fn is_error(self) -> bool {
         use Symptom::*;
         matches!(self, DiskFails | TablespaceFails | LoginLacksSpace | LoginFails)
@@ -104,12 +62,6 @@ impl Symptom {
             _ => Some(ttl_ms),
         }
     }
-}
-
-/// Returns the description of the member's outage with this cause. An older version reports none.
-pub(crate) fn outage_of(facts: &Facts, cause: Cause) -> Option<&str> {
-    let tag = if cause == Cause::DiskHung { DISK_TAG } else { SERVER_TAG };
-    facts.remarks.iter().find_map(|remark| remark.strip_prefix(tag))
 }
 
 /// The state of a node at the time of an observation.
@@ -240,7 +192,15 @@ impl Evidence {
 
 /// Returns the cause that is recorded if the member gives way, or `None` if it has no outage.
 pub(crate) fn cause_of(facts: &Facts) -> Option<Cause> {
-    facts.hangs().then_some(if facts.disk_hangs { Cause::DiskHung } else { Cause::ServerHung })
+    let is_of_storage = facts.has_outage(Component::Storage);
+    facts.hangs().then_some(if is_of_storage { Cause::DiskHung } else { Cause::ServerHung })
+}
+
+/// Describes the outage that [`cause_of`] names. The text is empty if the member gives none.
+pub(crate) fn describe(facts: &Facts) -> String {
+    let is_of_storage = facts.has_outage(Component::Storage);
+    let component = if is_of_storage { Component::Storage } else { Component::Server };
+    report::outage(facts, component).map(|it| it.to_string()).unwrap_or_default()
 }
 
 /// Returns for how long after its grant the current leader must not give way for `cause`.
@@ -260,19 +220,18 @@ pub(crate) fn hold_off_ms(cluster: &ClusterState, cause: Cause) -> Millis {
 }
 
 /// Returns what the operator should do about a failure of the monitoring query.
-pub fn advice(failure: &SqlFailure) -> &'static str {
-    // A report carries the SQLSTATE only in the text.
-    let code = failure.text.rsplit_once("(SQLSTATE ").map_or("", |(_, code)| code);
+pub fn advice(is_denied: bool, sqlstate: Option<&str>) -> &'static str {
+    let code = sqlstate.unwrap_or_default();
     let is_any = |classes: &[&str]| classes.iter().any(|class| code.starts_with(class));
     match () {
         () if is_any(&["53300"]) => {
             "close some sessions, or raise max_connections or superuser_reserved_connections"
         }
-        () if failure.denied && is_any(&["55000", "3D"]) => {
+        () if is_denied && is_any(&["55000", "3D"]) => {
             "create the database or run ALTER DATABASE ... ALLOW_CONNECTIONS true, or name another \
              one in postgresql.database"
         }
-        () if is_any(&["28"]) || failure.denied && code.is_empty() => {
+        () if is_any(&["28"]) || is_denied && code.is_empty() => {
             "if the password was changed, update postgresql.authentication.superuser and run \
              `surus ctl reload`; otherwise fix pg_hba"
         }

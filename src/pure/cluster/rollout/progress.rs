@@ -12,7 +12,7 @@ use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::schedule::is_stale;
 use crate::cluster::progress::Step as LongStep;
 use crate::cluster::state::FailoverRequest;
-use crate::cluster::stop::{UNCLEAN_TAG, notice};
+use crate::cluster::stop::describe_unclean;
 use crate::cluster::{Millis, RaftId};
 use crate::postgres::state::PgState;
 
@@ -260,9 +260,9 @@ fn ordered(survey: &Survey, restart: &RollingRestart, turn: &Turn) -> Decided {
         return Err(Hindrance::Wait(wait, format!("{name} has not handed over yet")));
     }
     if sql.is_some_and(|sql| sql.postmaster_start_time != turn.postmaster) {
-        return match facts.and_then(|facts| notice(facts, UNCLEAN_TAG)) {
+        return match facts.and_then(|facts| FactAdditions::of(facts).unclean_stop.as_deref()) {
             Some(why) => {
-                Err(Hindrance::Halt(format!("{name} was restarted, but {UNCLEAN_TAG}{why}")))
+                Err(Hindrance::Halt(format!("{name} was restarted, but {}", describe_unclean(why))))
             }
             None => Ok(Step::Started),
         };

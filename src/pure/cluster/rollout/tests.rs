@@ -307,7 +307,8 @@ fn unclean_stop_halts_and_same_request_continues() {
     cluster.start(Options::default());
     cluster.take_turn();
     cluster.advance();
-    cluster.node(3).remarks.push(format!("{}it hung", crate::cluster::stop::UNCLEAN_TAG));
+    crate::cluster::facts::FactAdditions::of_mut(cluster.node(3)).unclean_stop =
+        Some("it hung".into());
     cluster.sql(3).postmaster_start_time.push('+');
     let reason = "halted: n3 was restarted, but PostgreSQL did not shut down cleanly: it hung";
     assert_eq!(cluster.obstacle(), reason);

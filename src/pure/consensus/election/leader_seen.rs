@@ -162,7 +162,7 @@ impl LeaderSeen {
             self.lease_since.get_or_insert((ctx.cluster.epoch, ctx.now));
             if let Some(cause) = health::cause_of(facts) {
                 self.hang = Some((ctx.cluster.epoch, ctx.now, cause));
-                self.hang_text = health::outage_of(facts, cause).unwrap_or_default().to_owned();
+                self.hang_text = health::describe(facts);
             } else if facts.sql.is_some() && self.hang(ctx, false).is_none() {
                 // PostgreSQL responds more than one ttl after the hang, so it has recovered.
                 // An earlier report may still contain SQL facts from before the hang.

@@ -3,6 +3,7 @@ use serde::{Deserialize, Serialize};
 
 use super::promotion::{Contest, phrase};
 use crate::cluster::RaftId;
+use crate::cluster::facts::outage::Component;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::failover::eligibility::{Candidate, Ineligible};
 use crate::cluster::standby::peer::demotion_command;
@@ -186,8 +187,8 @@ fn not_serving(snapshot: &Snapshot, name: &str, report: Option<&Facts>) -> Outag
 fn holder_state(report: Option<&Facts>) -> String {
     let state = match report {
         None => "is unreachable",
-        Some(facts) if facts.disk_hangs => "has a full, failed or hung disk",
-        Some(facts) if facts.postmaster_hangs => "cannot serve its clients",
+        Some(facts) if facts.has_outage(Component::Storage) => "has a full, failed or hung disk",
+        Some(facts) if facts.has_outage(Component::Server) => "cannot serve its clients",
         Some(facts) => match facts.phase {
             Phase::Promoting => "is being promoted",
             Phase::Recovering => "is restarting PostgreSQL after a crash",

@@ -25,6 +25,7 @@ use tokio::process::{Child, Command};
 
 use crate::node::health::activity::Activity;
 use crate::os::account::Account;
+use surus_pure::cluster::failover::health::errors::DiskError;
 
 /// The first argument of `surus` that selects [`main`].
 pub const COMMAND: &str = "disk-probe";
@@ -49,10 +50,15 @@ pub(crate) fn stop_all() {
     }
 }
 
-/// Returns true if the error concerns the whole file system and not only the probe's file.
-pub(in crate::node::health) fn is_fault_of_disk(error: &io::Error) -> bool {
-    use libc::{EIO, ENOTCONN, EROFS, ESTALE, EUCLEAN};
-    matches!(error.raw_os_error(), Some(EROFS | EIO | EUCLEAN | ESTALE | ENOTCONN))
+/// Classifies the error of a probe for the health rule.
+pub(in crate::node::health) fn disk_error(error: &io::Error) -> DiskError {
+    match error.raw_os_error() {
+        Some(libc::EROFS) => DiskError::ReadOnly,
+        Some(libc::EIO | libc::EUCLEAN) => DiskError::Io,
+        Some(libc::ESTALE | libc::ENOTCONN) => DiskError::Disconnected,
+        Some(libc::ENOSPC | libc::EDQUOT) => DiskError::NoSpace,
+        _ => DiskError::Other,
+    }
 }
 
 /// A running writer process. Dropping this value kills it.
@@ -239,7 +245,8 @@ mod tests {
             assert_eq!(std::fs::read(&path).expect("the file exists"), BLOCK);
             std::fs::remove_file(&path).expect("the file exists");
             let error = writer.write(dir.path()).await.expect("a response").expect("an error");
-            assert!(error.kind() == io::ErrorKind::IsADirectory && !is_fault_of_disk(&error));
+            assert_eq!(error.kind(), io::ErrorKind::IsADirectory);
+            assert_eq!(disk_error(&error), DiskError::Other);
             assert!(writer.test_directory(dir.path()).await.expect("a response").is_none());
             assert_eq!(dir.path().read_dir().expect("the directory exists").count(), 0);
         }

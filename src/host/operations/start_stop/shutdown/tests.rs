@@ -8,8 +8,9 @@ use crate::node::testing::FakeNode;
 use crate::operations::promote::restart::restart_with_archive;
 use crate::postgres::Server;
 use crate::postgres::testing::{Process, control_data, server_with_row};
+use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::stop::{StopSignals, notice};
+use surus_pure::cluster::stop::StopSignals;
 
 /// In synchronous mode, the commits that the primary acknowledged are already on a standby.
 #[actix::test]
@@ -37,7 +38,8 @@ async fn second_stop_signal_escalates_and_is_reported() {
     let (stopped, ()) = tokio::join!(stop(&node.context, StopMode::Fast), operator);
     assert_eq!(stopped, Ok(Report::Done));
     let facts = node.context.facts(0);
-    assert_eq!(notice(&facts, UNCLEAN_TAG), Some("the daemon received a second stop signal"));
+    let reason = FactAdditions::of(&facts).unclean_stop.as_deref();
+    assert_eq!(reason, Some("the daemon received a second stop signal"));
 }
 
 /// Load balancers rely on the role, and the next leader is chosen by LSN.

@@ -3,17 +3,7 @@ use super::Symptom::*;
 use super::*;
 use crate::cluster::failover::previous::Previous;
 
-const ALL: [Symptom; 9] = [
-    DiskFails,
-    DiskHangs,
-    TablespaceFails,
-    TablespaceHangs,
-    LogHangs,
-    PostmasterHangs,
-    LoginLacksSpace,
-    LoginFails,
-    LoginHangs,
-];
+const ALL: [Symptom; 9] = Symptom::ALL;
 const NEVER: Option<u64> = None;
 
 /// What member 1 observes in one second.
@@ -174,17 +164,17 @@ fn unrelated_change_of_primary_causes_no_hold_off() {
 
 #[test]
 fn advice_mentions_the_password_only_for_a_refused_authentication() {
-    for (text, denied, wanted) in [
-        ("FATAL: password authentication failed (SQLSTATE 28P01)", true, "password"),
-        ("invalid configuration: password missing", true, "password"),
-        ("FATAL: sorry, too many clients already (SQLSTATE 53300)", true, "max_connections"),
-        ("FATAL: not currently accepting connections (SQLSTATE 55000)", true, "ALLOW_CONNECTIONS"),
-        ("ERROR: canceling statement due to statement timeout (SQLSTATE 57014)", false, "lock"),
-        ("localhost:5432 did not respond in time", false, "lock"),
-        ("FATAL: could not write init file (SQLSTATE XX000)", true, "log"),
+    for (sqlstate, is_denied, wanted) in [
+        (Some("28P01"), true, "password"),
+        (None, true, "password"),
+        (Some("53300"), true, "max_connections"),
+        (Some("55000"), true, "ALLOW_CONNECTIONS"),
+        (Some("57014"), false, "lock"),
+        (None, false, "lock"),
+        (Some("XX000"), true, "log"),
     ] {
-        let advice = advice(&SqlFailure { text: text.into(), denied });
-        assert!(advice.contains(wanted), "{text}: {advice}");
-        assert_eq!(advice.contains("pg_hba"), wanted == "password", "{text}");
+        let advice = advice(is_denied, sqlstate);
+        assert!(advice.contains(wanted), "{sqlstate:?}: {advice}");
+        assert_eq!(advice.contains("pg_hba"), wanted == "password", "{sqlstate:?}");
     }
 }

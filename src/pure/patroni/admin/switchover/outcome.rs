@@ -2,7 +2,7 @@
 use super::{Accepted, Action, candidates, poolers};
 use crate::cluster::facts::{FactAdditions, Phase};
 use crate::cluster::progress::{Step, StepReport};
-use crate::cluster::stop::{ABANDONED_TAG, UNCLEAN_TAG, notice};
+use crate::cluster::stop::describe_unclean;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
 use crate::view::View;
@@ -28,12 +28,12 @@ pub fn outcome(
     let wanted = accepted.request.candidate.as_deref();
     let undrained = poolers::undrained(view, accepted.request.leader.as_deref());
     let note = undrained.map(|why| format!("; clients may have seen errors, because {why}"));
-    let unclean = notice_of(view, leader_before, UNCLEAN_TAG);
-    let unclean = unclean.map(|why| format!("; on the former leader, {UNCLEAN_TAG}{why}"));
+    let former = additions_of(view, leader_before);
+    let unclean = former.and_then(|it| it.unclean_stop.as_deref()).map(describe_unclean);
+    let unclean = unclean.map(|text| format!("; on the former leader, {text}"));
     let note: String = note.into_iter().chain(unclean).collect();
-    let abandoned = notice_of(view, leader_before, ABANDONED_TAG)
-        .filter(|_| undrained.is_none())
-        .map(str::to_owned);
+    let abandoned =
+        former.filter(|_| undrained.is_none()).and_then(|it| it.abandoned_switchover.clone());
     let cancellation = || candidates::cancellation(view, &accepted.request);
     match cluster.leader() {
         Some(now) if leader_before != Some(now) && !is_serving(view, now) => None,
@@ -58,9 +58,9 @@ pub fn outcome(
     }
 }
 
-fn notice_of<'a>(view: &'a View, member: Option<&str>, tag: &str) -> Option<&'a str> {
+fn additions_of<'a>(view: &'a View, member: Option<&str>) -> Option<&'a FactAdditions> {
     let (id, _) = view.cluster.member_named(member?)?;
-    notice(&view.facts.get(&id)?.facts, tag)
+    Some(FactAdditions::of(&view.facts.get(&id)?.facts))
 }
 
 /// Returns the long step with which the lease holder hands over or takes over. The step ends when
@@ -115,13 +115,14 @@ mod tests {
     use crate::postgres::state::PgState;
     use crate::view::ReceivedFacts;
 
-    /// Returns the response if `a` has published `notice`, and the member `holder` leads.
-    fn response(notice: String, holder: u64) -> Option<String> {
+    /// Returns the response if `a` has published `added`, and the member `holder` leads.
+    fn response(added: FactAdditions, holder: u64) -> Option<String> {
         let mut view = View::default();
-        for (id, name, remarks) in [(1, "a", vec![notice]), (2, "b", Vec::new())] {
+        for (id, name, added) in [(1, "a", added), (2, "b", FactAdditions::default())] {
             view.cluster.members.insert(id, Member { name: name.into(), ..Member::default() });
             let (state, sql) = (PgState::Running, Some(SqlFacts::default()));
-            let facts = Facts { state, sql, remarks, postmaster_alive: true, ..Facts::default() };
+            let mut facts = Facts { state, sql, postmaster_alive: true, ..Facts::default() };
+            *FactAdditions::of_mut(&mut facts) = added;
             view.facts.insert(id, ReceivedFacts { facts: facts.into(), heard_at: 0 });
         }
         view.cluster.lease = Some(Lease::new(holder, 1, 2_000, Purpose::Lead));
@@ -132,9 +133,11 @@ mod tests {
 
     #[test]
     fn response_has_reason_of_former_leader() {
-        let abandoned = response(format!("{ABANDONED_TAG}why"), 1);
+        let (why, none) = (|| Some(String::from("why")), FactAdditions::default);
+        let abandoned = response(FactAdditions { abandoned_switchover: why(), ..none() }, 1);
         assert_eq!(abandoned.as_deref(), Some("Switchover failed: why"));
-        let unclean = response(format!("{UNCLEAN_TAG}why"), 2).unwrap_or_default();
+        let unclean =
+            response(FactAdditions { unclean_stop: why(), ..none() }, 2).unwrap_or_default();
         assert!(unclean.ends_with("PostgreSQL did not shut down cleanly: why"), "{unclean}");
     }
 }
