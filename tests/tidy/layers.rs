@@ -66,6 +66,7 @@ const PURE: Rows = &[
     ("view", "postgres cluster config shared"),
     ("patroni", "postgres cluster config view"),
     ("patroni/metrics/guard", "suspension/episode"),
+    ("patroni/why/milestones", "cluster suspension/event"),
     ("adoption", "postgres cluster config patroni node/outdated_state"),
     ("dump", "postgres cluster config view patroni"),
     ("doctor", "postgres cluster config view patroni watchdog"),

@@ -1,11 +1,19 @@
 //! Describes what the guard did after a deadline, for the log, the history and the metrics.
+//!
+//! The event log stores these texts and [`super::event`] decodes them, so they must not change.
+use serde::Serialize;
+
 use super::{Order, StopReason};
 use crate::cluster::Millis;
+
+pub(super) const SUSPENDED: &str = "suspended PostgreSQL for ";
+pub(super) const RESUMED: &str = "resumed it when the lease was renewed";
 
 /// The reason why the lease was not renewed before the deadline.
 ///
 /// The shared page stores the numbers, so they must not change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Cause {
     NoMajority = 0,
     HostStalled = 1,
@@ -59,6 +67,17 @@ impl Cause {
             Cause::LeaseEnded => "lease_ended",
         }
     }
+
+    pub(super) fn phrase(self) -> &'static str {
+        match self {
+            Cause::NoMajority => "no majority confirmed the lease in time",
+            Cause::HostStalled => "the host stalled",
+            Cause::DaemonStalled => "the daemon stalled and did not renew the lease",
+            Cause::DaemonExited => "no daemon was running to renew the lease",
+            Cause::GaveWay => "clients could not work and another member could take over",
+            Cause::LeaseEnded => "the lease had ended",
+        }
+    }
 }
 
 /// One suspension or stop of PostgreSQL by the guard. Times are on the host's clock, in ms.
@@ -86,8 +105,8 @@ impl Episode {
             };
             return format!("stopped PostgreSQL because {cause}{remark}");
         };
-        let end = self.stop.map_or("resumed it when the lease was renewed", end_text);
-        format!("suspended PostgreSQL for {} because {cause}, and {end}", seconds(suspended_ms))
+        let end = self.stop.map_or(RESUMED, end_text);
+        format!("{SUSPENDED}{} because {cause}, and {end}", seconds(suspended_ms))
     }
 
     /// Describes a suspension that is in progress. The text follows the subject "the guard".
@@ -100,12 +119,8 @@ impl Episode {
 
     fn cause_text(&self) -> String {
         match self.cause {
-            Cause::NoMajority => "no majority confirmed the lease in time".into(),
-            Cause::HostStalled => format!("the host stalled for {}", seconds(self.stall_ms)),
-            Cause::DaemonStalled => "the daemon stalled and did not renew the lease".into(),
-            Cause::DaemonExited => "no daemon was running to renew the lease".into(),
-            Cause::GaveWay => "clients could not work and another member could take over".into(),
-            Cause::LeaseEnded => "the lease had ended".into(),
+            Cause::HostStalled => format!("{} for {}", self.cause.phrase(), seconds(self.stall_ms)),
+            cause => cause.phrase().into(),
         }
     }
 }

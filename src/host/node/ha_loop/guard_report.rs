@@ -10,8 +10,9 @@ use crate::node::NodeContext;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::operations::propose::propose;
 use surus_pure::cluster::state::command::Command;
-use surus_pure::patroni::why::milestones::{has_event, note_guard};
+use surus_pure::patroni::why::milestones::has_event;
 use surus_pure::problem::Problem;
+use surus_pure::suspension::event;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time for which a proposal delays the reports in the log and the metrics.
@@ -39,7 +40,7 @@ impl Task for GuardReport {
             tracing::warn!("the guard {}", episode.text());
             totals().add(&episode);
             let name = &context.config().name;
-            self.pending.push_back(note_guard(name, &episode.text(), wall_time(&episode)));
+            self.pending.push_back(event::note(name, &episode, wall_time(&episode)));
         }
         let before = std::mem::replace(&mut totals().current, current);
         if let Some(episode) = current.filter(|it| before.is_none_or(|old| old.began != it.began)) {

@@ -15,6 +15,15 @@ pub struct Event {
     pub operator: Option<Operator>,
 }
 
+impl Event {
+    /// Returns an event that the daemon of `member` records without an operator's request.
+    pub(crate) fn of_member(member: &str, what: String, at: String) -> Event {
+        let (by, from, member) = ("Surus".into(), member.to_owned(), member.to_owned());
+        let operator = Operator { by, from, member, code: 200, ..Operator::default() };
+        Event { at, what, operator: Some(operator) }
+    }
+}
+
 /// The author of a change request and the response to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

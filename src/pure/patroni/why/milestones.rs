@@ -5,30 +5,22 @@ use serde::{Deserialize, Serialize};
 
 use super::origin::origin;
 use crate::cluster::state::command::Command;
-use crate::cluster::state::events::{Event, Operator};
+use crate::cluster::state::events::Event;
 use crate::cluster::state::{ClusterState, Decision};
+use crate::suspension::event::{GuardEvent, describe};
 
 /// The beginning of the event of a restore. Members of other versions match it.
 const RESTORED: &str = "a backup was restored";
-/// The beginning of the event of a suspension or stop by the guard.
-const GUARD: &str = "the guard of ";
-/// The number of such events that `GET /why` shows.
+/// The number of the guards' events that `GET /why` shows.
 const GUARD_EVENTS_MAX: usize = 3;
 
 fn note(member: &str, what: String, at: String) -> Command {
-    let (by, member) = ("Surus".into(), member.to_owned());
-    let operator = Operator { by, from: member.clone(), member, code: 200, ..Operator::default() };
-    Command::NoteEvent { event: Event { at, what, operator: Some(operator) } }
+    Command::NoteEvent { event: Event::of_member(member, what, at) }
 }
 
 /// Returns the command that records a restore by `method`. `target` describes the recovery target.
 pub fn note_restore(member: &str, method: &str, target: &str, at: String) -> Command {
     note(member, format!("{RESTORED} by method {method:.100}, for recovery to {target:.200}"), at)
-}
-
-/// Returns the command that records what the guard of `member` did at the time `at`.
-pub fn note_guard(member: &str, action: &str, at: String) -> Command {
-    note(member, format!("{GUARD}{member} {action}"), at)
 }
 
 /// Returns true if the event log contains the event that `command` records.
@@ -52,14 +44,10 @@ pub fn guard_actions(
     member: &str,
     current: Option<(String, String)>,
 ) -> Vec<GuardAction> {
-    let recorded = cluster.events.iter().filter(|event| event.what.starts_with(GUARD));
-    let mut actions: Vec<GuardAction> = recorded
-        .map(|event| GuardAction { at: event.at.clone(), what: event.what.clone() })
-        .collect();
-    actions.sort_by(|a, b| a.at.cmp(&b.at));
-    actions.extend(
-        current.map(|(text, at)| GuardAction { at, what: format!("{GUARD}{member} {text}") }),
-    );
+    let recorded = GuardEvent::all(cluster).into_iter().map(|event| (event.at, event.what));
+    let current = current.map(|(text, at)| (at, describe(member, &text)));
+    let mut actions =
+        Vec::from_iter(recorded.chain(current).map(|(at, what)| GuardAction { at, what }));
     actions.split_off(actions.len().saturating_sub(GUARD_EVENTS_MAX))
 }
 
