@@ -8,6 +8,7 @@
 pub mod application_name;
 pub mod choice;
 pub mod handover;
+pub mod outage;
 pub mod peer;
 pub mod remote;
 pub mod repair;

@@ -10,9 +10,12 @@ use tokio::sync::oneshot;
 use crate::consensus::Propose;
 use crate::node::remote_choice::{POLL_TIMEOUT, choose, narrowed};
 use crate::node::{NodeContext, source};
+use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::facts::RemoteFacts;
+use surus_pure::cluster::standby::outage;
 use surus_pure::cluster::standby::remote::{RemoteRelation, SLOT_BUSY_POLLS};
+use surus_pure::cluster::state::command::Command;
 use surus_pure::config::StandbyCluster;
 use surus_pure::operation::Source;
 use surus_pure::postgres::state::Role;
@@ -58,7 +61,9 @@ pub async fn watch_remote(context: Rc<NodeContext>) {
             Some(duty) => {
                 let facts = inspect_remote(&context, duty).await;
                 let healthy = facts.as_ref().is_none_or(|facts| is_healthy(&context, facts));
+                let outage = facts.as_ref().and_then(|facts| outage_event(&context, duty, facts));
                 record_remote_facts(&context, facts);
+                propose(&context, outage).await;
                 discard_obsolete_demotion(&context).await;
                 streamed = healthy && streams(&context);
                 if healthy {
@@ -157,7 +162,25 @@ fn set_first_host(context: &NodeContext, host: Option<String>) {
 /// Discards the record of a demotion after the remote has taken over. A failure is retried after
 /// the next inspection.
 async fn discard_obsolete_demotion(context: &Rc<NodeContext>) {
-    if let Some(command) = context.view().cluster.obsolete_demotion(&context.facts(0)) {
+    let command = context.view().cluster.obsolete_demotion(&context.facts(0));
+    propose(context, command).await;
+}
+
+/// Returns the command that records the beginning or the end of an outage of the remote. A failure
+/// is retried after the next inspection.
+fn outage_event(
+    context: &NodeContext,
+    target: &InspectionTarget,
+    facts: &RemoteFacts,
+) -> Option<Command> {
+    let view = context.view();
+    // An archive cannot be polled.
+    let is_due = view.raft.quorum && target.section.host.is_some();
+    outage::note(&view.cluster, &view.own_name, facts, clock::wall()).filter(|_| is_due)
+}
+
+async fn propose(context: &NodeContext, command: Option<Command>) {
+    if let Some(command) = command {
         let (sender, outcome) = oneshot::channel();
         context.consensus.do_send(Propose(command, sender));
         tokio::time::timeout(HEALTHY_INTERVAL, outcome).await.ok();
