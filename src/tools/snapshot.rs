@@ -29,7 +29,7 @@ use surus_host::storage::decommission;
 use surus_host::storage::journal::Journal;
 use surus_host::storage::load::{founding_record_of, restored};
 use surus_host::storage::raft_log::{Identity, Loaded, LogStore, LogWrite, PrivateKey, SledLog};
-use surus_pure::config::redact::redacted;
+use surus_pure::config::public;
 use surus_pure::config::{Config, Postgresql};
 use surus_pure::consensus::recovery::quorum_loss::last_state;
 use surus_pure::consensus::recovery::snapshot_file::{Restoration, Saved, SnapshotKey};
@@ -155,7 +155,7 @@ fn summary(saved: &Saved) -> Value {
         "members": names,
         "leader": state.leader(),
         "timeline": state.timelines.newest(),
-        "config": redacted(&state.config),
+        "config": state.config.as_ref().map(public::dynamic),
     })
 }
 

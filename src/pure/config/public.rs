@@ -9,8 +9,8 @@ use super::redact::{HIDDEN, redacted};
 
 /// The keys whose contents are examined one by one.
 const SECTIONS: &str = "bootstrap callbacks create_replica_methods custom dcs effective_dynamic \
-    for_primary for_replica for_standby_leader log methods pgbouncer postgresql raft restapi \
-    settings spare_methods standby_cluster";
+    for_primary for_replica for_standby_leader log methods peer_cluster pgbouncer postgresql raft \
+    restapi settings spare_methods standby_cluster";
 /// The public keys, besides the top-level keys of the dynamic configuration.
 const PUBLIC: &str = "application_name bin_dir bind_addr callbacks_mode config_dir connect_address \
     data_dir host ignored_slots level listen listen_addresses name namespace partner_addrs path \
@@ -40,8 +40,21 @@ pub fn dynamic(config: &Value) -> Value {
 /// Replaces the private values in a dump.
 pub fn hide_in_dump(dump: &mut Value) {
     hide_commands(dump);
+    dump.get_mut("machines").into_iter().for_each(hide_in_flows);
     dump.pointer_mut("/config").into_iter().for_each(|node| hide_in_section(node, false));
     dump.pointer_mut("/cluster/config").into_iter().for_each(|it| hide_in_section(it, true));
+}
+
+/// Hides the dynamic configuration in the records of the flow that creates the cluster.
+fn hide_in_flows(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(hide_in_flows),
+        Value::Object(map) => map.iter_mut().for_each(|(key, value)| match key.as_str() {
+            "config" | "dcs" => hide_in_section(value, true),
+            _ => hide_in_flows(value),
+        }),
+        _ => {}
+    }
 }
 
 /// Replaces the private part of the value of the PostgreSQL parameter `name`.
@@ -99,10 +112,17 @@ fn hide_arguments(command: &mut Value) {
 fn hide_commands(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(hide_commands),
-        Value::Object(map) => map.iter_mut().for_each(|(key, value)| match value {
-            Value::String(_) if is_command(key) => hide_arguments(value),
-            other => hide_commands(other),
-        }),
+        Value::Object(map) => {
+            // The name of a method without a section is its command.
+            let command = map.get("command").cloned();
+            map.iter_mut().for_each(|(key, value)| match value {
+                _ if command.as_ref() == Some(&*value) && value.is_string() => {
+                    hide_arguments(value)
+                }
+                Value::String(_) if is_command(key) => hide_arguments(value),
+                other => hide_commands(other),
+            });
+        }
         _ => {}
     }
 }

@@ -10,6 +10,7 @@ use super::why::origin::origin;
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::state::events::Event;
 use crate::cluster::state::{ClusterState, Decision, HistoryRow};
+use crate::config::public;
 use crate::config::redact::{redacted, redacted_text};
 
 /// The maximum length of an event's text, in characters.
@@ -17,7 +18,11 @@ const TEXT_MAX: usize = 500;
 
 /// Returns all events in the replicated state, regardless of the member that recorded them.
 pub fn body(snapshot: &Snapshot) -> Value {
-    let cluster = &snapshot.view.cluster;
+    of_cluster(&snapshot.view.cluster).into()
+}
+
+/// Returns the rows of [`body`].
+pub(crate) fn of_cluster(cluster: &ClusterState) -> Vec<Value> {
     // The timeline history goes further back than the decisions.
     let decided_since = cluster.decisions.first().map_or(Timestamp::MAX, |first| time(&first.at));
     let earlier = cluster.history.iter().filter(|row| time(&row.timestamp) < decided_since);
@@ -27,7 +32,7 @@ pub fn body(snapshot: &Snapshot) -> Value {
     let unknown = (0..cluster.decisions.len()).filter_map(|index| unknown_loss(cluster, index));
     let mut rows: Vec<Value> = leaders.chain(events).chain(losses).chain(unknown).collect();
     rows.sort_by_key(|row| time(row["at"].as_str().unwrap_or_default()));
-    rows.into()
+    rows
 }
 
 /// Parses a timestamp. An event without one has just happened, so it sorts last.
@@ -77,9 +82,12 @@ fn lost(loss: &Loss) -> Value {
         "commits": commits})
 }
 
-/// Formats a request as one line, with secrets redacted.
+/// Formats a request as one line, with secrets redacted. A change of the configuration keeps only
+/// its public values, because the line is logged and a viewer can read it.
 pub fn request(method: &str, path: &str, body: Option<&Map<String, Value>>) -> String {
-    let body = body.filter(|body| !body.is_empty()).map(|body| dumps(&redacted(body)));
+    let is_config = path.trim_start_matches('/').starts_with("config");
+    let shown = |body| if is_config { public::dynamic(&json!(body)) } else { redacted(body) };
+    let body = body.filter(|body| !body.is_empty()).map(|body| dumps(&shown(body)));
     let body = body.map(|body| format!(" {body}")).unwrap_or_default();
     shortened(&format!("{method} {}{body}", redacted_text(path)))
 }
@@ -111,7 +119,7 @@ mod tests {
         );
         assert!(!formatted.contains("geheim"), "{formatted}");
         let long = json!({"x": "ä".repeat(1000)});
-        assert_eq!(request("PUT", "/config", long.as_object()).chars().count(), TEXT_MAX + 1);
+        assert_eq!(request("POST", "/restart", long.as_object()).chars().count(), TEXT_MAX + 1);
         assert_eq!(request("POST", "/reload", Some(&Map::new())), "POST /reload");
         assert_eq!(line("not done: api_key=geheim\nmore"), "not done: api_key=<secret>");
     }
