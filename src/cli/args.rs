@@ -38,7 +38,7 @@ pub(super) enum Task {
         /// Do not check whether the ports are free
         #[arg(short, long)]
         ignore_listen_port: bool,
-        /// Print the effective configuration, including environment overrides, with secrets
+        /// Print the effective configuration, including environment overrides, with passwords
         /// redacted
         #[arg(short, long)]
         print: bool,
@@ -50,7 +50,7 @@ pub(super) enum Task {
     Ctl(ctl::Arguments),
     /// Report risks and their remedies, most urgent first
     Doctor(ctl::DoctorAlone),
-    /// Show the complete state of a node, whether or not its daemon is running
+    /// Show the state and the history of a node, whether or not its daemon is running
     Dump(dump::Arguments),
     /// Convert dumps or a simulation run into an HTML file that shows the cluster and its
     /// statecharts
@@ -91,7 +91,7 @@ pub(super) enum Task {
     /// List, validate, draw or step through the built-in statecharts or a chart file
     #[command(subcommand)]
     Chart(chart::ChartCommand),
-    /// Replay a recorded history from a dump or a simulation run
+    /// Print the timeline of dumps or of a simulation run, and replay its transitions
     Replay(replay::ReplayArgs),
     /// Simulate clusters under injected faults and check the safety and liveness invariants after
     /// each event

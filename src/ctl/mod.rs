@@ -126,6 +126,11 @@ fn perform(arguments: &Arguments) -> Outcome {
             "--group applies only to Citus, which Surus does not manage; omit the option".into()
         );
     }
+    if let Task::Why(task) = &arguments.task
+        && !task.dump.is_empty()
+    {
+        return command::why::from_dumps(task);
+    }
     let client = client::open(&arguments.client)?;
     match &arguments.task {
         Task::List(task) => command::list::list(&client, task),

@@ -17,6 +17,7 @@ pub mod os;
 pub mod peer;
 pub mod postgres;
 pub mod progress;
+pub mod recent_logs;
 pub mod rest;
 pub mod rest_client;
 pub mod state_files;

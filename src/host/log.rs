@@ -4,6 +4,7 @@ mod journal;
 mod line;
 mod queue;
 pub(crate) mod rate_limit;
+pub(crate) mod recent;
 pub mod redact;
 
 use std::io::{self, Write};
@@ -11,8 +12,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::MakeWriter;
-use tracing_subscriber::layer::{Layer, Layered, SubscriberExt};
+use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::registry::Registry;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -47,14 +49,13 @@ macro_rules! emit {
 }
 pub(crate) use emit;
 
-type Filtered = Layered<reload::Layer<EnvFilter, Registry>, Registry>;
-type Lines = Box<dyn Layer<Filtered> + Send + Sync>;
+type Lines = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// The parts that a reload replaces.
 struct Controls {
     output: Output,
     filter: reload::Handle<EnvFilter, Registry>,
-    lines: reload::Handle<Lines, Filtered>,
+    lines: reload::Handle<Lines, Registry>,
 }
 
 static CONTROLS: OnceLock<Controls> = OnceLock::new();
@@ -67,7 +68,9 @@ pub fn init(config: &Log) -> Result<(), Problem> {
     let output = Output(Arc::new(Mutex::new(open(config)?)));
     let (filter, filter_handle) = reload::Layer::new(filter(config));
     let (lines, lines_handle) = reload::Layer::new(lines(config, output.clone()));
-    let subscriber = tracing_subscriber::registry().with(filter).with(lines);
+    let own = Targets::new().with_target("surus", tracing::Level::INFO);
+    let subscriber = tracing_subscriber::registry().with(lines.with_filter(filter));
+    let subscriber = subscriber.with(recent::Recorder.with_filter(own));
     subscriber.try_init().context("log")?;
     let controls = Controls { output, filter: filter_handle, lines: lines_handle };
     CONTROLS.set(controls).map_err(|_| "log: logging is already initialized".into())
@@ -91,11 +94,12 @@ pub fn reconfigure(config: &Log) -> Result<(), Problem> {
 /// Maximum time to wait for unwritten lines before the process exits.
 const FLUSH_MAX: Duration = Duration::from_secs(1);
 
-/// Waits up to one second for all lines to be written. Call this before the process exits.
+/// Waits about one second at most for all lines to be written. Call this before the process exits.
 pub fn flush() {
     if let Some(controls) = CONTROLS.get() {
         controls.output.queue().flush(FLUSH_MAX);
     }
+    recent::flush();
 }
 
 fn filter(config: &Log) -> EnvFilter {

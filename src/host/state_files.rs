@@ -16,6 +16,8 @@ pub(crate) const REMOVED_PREFIX: &str = "removed-";
 pub(crate) const SOCKET: &str = "ctl.sock";
 /// The requests that are not recorded in the Raft log.
 pub(crate) const AUDIT: &str = "audit.jsonl";
+/// The daemon's recent log lines, for the dump.
+pub(crate) const RECENT_LOG: &str = "recent.log";
 /// The self-signed certificate and its key.
 pub(crate) const REST_CERTIFICATE: &str = "rest.pem";
 /// The node key, and the Unix time at which it was first observed.

@@ -7,6 +7,7 @@
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::config::redact::HIDDEN;
 use super::flow::any;
 use super::machine::{Flow, FollowsSituation, Input, Machine, Record};
 
@@ -65,6 +66,9 @@ fn read<T: DeserializeOwned>(what: &str, value: &Value) -> Result<T, Replay> {
 }
 
 fn replay_as<F: Flow>(before: Option<&Value>, after: &Value) -> Result<Replay, Replay> {
+    if before.into_iter().chain([after]).any(|record| record.get("knowledge").is_none()) {
+        return Err(unknown("the file omits the data of this or the preceding record".into()));
+    }
     let recorded: Record<F> = read("the record", after)?;
     if recorded.from.is_none() {
         return Ok(Replay { outcome: Outcome::Began, guards: vec![], other_chart: false });
@@ -84,7 +88,17 @@ fn replay_as<F: Flow>(before: Option<&Value>, after: &Value) -> Result<Replay, R
     let step = machine.handle(input);
     let other_chart =
         other_chart || step.as_ref().is_some_and(|s| s.record.chart != recorded.chart);
-    let outcome = compare(&recorded, step.as_ref().map(|step| &step.record));
+    let replayed = step.as_ref().map(|step| &step.record);
+    let outcome = match compare(&recorded, replayed) {
+        // A flow shortens and combines messages, so their hidden parts can differ.
+        Outcome::Otherwise(_)
+            if replayed.is_some_and(|it| it.to == recorded.to)
+                && after["input"].to_string().contains(HIDDEN) =>
+        {
+            Outcome::Unknown("the state is the same, but the dump hides part of the input".into())
+        }
+        outcome => outcome,
+    };
     Ok(Replay { outcome, guards, other_chart })
 }
 

@@ -55,9 +55,28 @@ fn dumps_of_earlier_releases_open() {
             assert_eq!(data["quorum"].is_null(), n1 == "n1/dump.json");
             let flows = column(&data["history"], "flow");
             assert!(flows.as_array().expect("a list").contains(&json!("promote")), "{flows}");
+            assert_eq!(data["entries"].to_string().matches("leads (epoch 1)").count(), 1, "{n1}");
         }
         assert_eq!(view(dir.path(), &["witness/dump.json"])["history"], json!([]));
     }
+}
+
+#[test]
+fn replay_merges_overlapping_dumps() {
+    let dir = unpack("0.6.0");
+    let output = |args: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_surus"));
+        let output = command.args(args.split(' ')).current_dir(&dir).output().expect("surus runs");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    let replay = output("replay n1/dump.json n2/dump.json n1/running-dump.json");
+    for event in ["and resumed it", "lacks 1 of n1's commits", "PUT /config {\"ttl\": 25}"] {
+        assert_eq!(replay.matches(event).count(), 1, "{event}: {replay}");
+    }
+    assert_eq!(replay.matches("n1 cluster_init: identifying → publishing").count(), 1, "{replay}");
+    assert!(replay.contains("incomplete: no dump of witness"), "{replay}");
+    let why = output("ctl why --dump n2/dump.json");
+    assert!(why.contains("switchover from n2 to n1") && why.contains("Interruption"), "{why}");
 }
 
 #[test]

@@ -68,10 +68,10 @@ const PURE: Rows = &[
     ("patroni/metrics/guard", "suspension/episode"),
     ("patroni/why/milestones", "cluster suspension/event"),
     ("adoption", "postgres cluster config patroni node/outdated_state"),
-    ("dump", "postgres cluster config view patroni"),
+    ("dump", "postgres cluster config view patroni replay"),
     ("doctor", "postgres cluster config view patroni watchdog"),
     ("doctor/wal", "config operation/Source"),
-    ("replay", "flow machine"),
+    ("replay", "flow machine config/redact"),
     ("web_view", "chart machine flow cluster config view patroni dump doctor replay"),
 ];
 
@@ -83,7 +83,10 @@ const HOST: Rows = &[
     ("config", "postgres guard peer"),
     ("rest_client", "storage config rest/server/unix_socket"),
     ("rest", "rest_client daemon/panics"),
+    ("rest/backend", "storage/journal"),
     ("rest/routes/cutover", "config/local_member config/bin_dir postgres/upgrade"),
+    ("recent_logs", "postgres/postmaster/server_log"),
+    ("rest/routes/dump", "recent_logs"),
     ("rest/routes/read", "guard/suspension"),
     ("rest/routes/demotion", "config/local_member node/remote_choice"),
     ("consensus", "fatal storage guard peer config rest_client daemon/panics"),
@@ -138,7 +141,7 @@ const COMMANDS: Rows = &[
          host/postgres/Connection \
          host/postgres/client/libpq_defaults host/postgres/client/session \
          host/postgres/datadir/bootstrap_marker host/postgres/provision/initdb host/rest_client \
-         host/postgres/provision/custom_method host/rest/ui/document \
+         host/postgres/provision/custom_method host/recent_logs host/rest/ui/document \
          host/guard/orphans host/os/input_file host/storage/decommission host/storage/offline_dump",
     ),
     ("demo", "pure host/config/bin_dir host/os/account host/os/private_file"),

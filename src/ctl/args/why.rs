@@ -1,4 +1,6 @@
 //! Arguments of `why`.
+use std::path::PathBuf;
+
 use clap::{Args, ValueEnum};
 
 #[derive(Args, Debug)]
@@ -6,6 +8,9 @@ pub struct Why {
     /// Member to check; exits with status 1 if anything prevents its promotion. Default: explain the
     /// last change of primary
     pub member: Option<String>,
+    /// Read this file from `surus dump -f json` instead of asking the cluster; can be repeated
+    #[arg(long, value_name = "FILE")]
+    pub dump: Vec<PathBuf>,
     /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     pub format: ReportFormat,

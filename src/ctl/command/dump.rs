@@ -1,7 +1,8 @@
-//! `surus dump`: prints the state of a running daemon, or reads the state of a stopped daemon from
-//! its files.
+//! `surus dump`: prints the state and the history of a running daemon, or reads those of a stopped
+//! daemon from its files. The output is safe to publish.
 use std::ffi::OsString;
 use std::iter;
+use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
@@ -11,10 +12,16 @@ use crate::ctl::config_file::ConfigOption;
 use crate::ctl::render::table;
 use crate::ctl::{Outcome, Stop};
 use surus_host::config::examine_node;
+use surus_host::recent_logs;
 use surus_host::storage::offline_dump::from_state_dir;
+use surus_pure::dump::publish::hide_private;
 use surus_pure::dump::text::text;
 use surus_pure::dump::{SCHEMA, add_keys};
 use surus_pure::patroni::format::python_json::dumps;
+use surus_pure::problem::Problem;
+
+/// Longer than a daemon waits in total for its journal and its logs on a hung disk.
+const DUMP_WAIT: Duration = Duration::from_secs(40);
 
 /// Print the complete state of a node
 #[derive(Parser, Debug)]
@@ -50,72 +57,73 @@ pub fn run(args: Vec<OsString>) -> i32 {
 }
 
 pub(crate) fn perform(arguments: &Arguments) -> Outcome {
-    let config = client::load_named(&arguments.config.find()?)?;
+    let client = Client::of(client::load_named(&arguments.config.find()?)?);
+    let file = if arguments.all { all_dumps(&client)? } else { local_dump(&client)? };
     let as_json = arguments.json || arguments.format == Format::Json;
-    let client = Client::of(config);
-    if arguments.all {
-        return print_all(&client, as_json);
-    }
-    let dump = local_dump(&client)?;
-    table::line(&if as_json { dumps(&dump) } else { text(&dump) });
+    table::line(&if as_json { dumps(&file) } else { text(&file) });
     Ok(())
+}
+
+/// Requests the dump of the daemon at `base`.
+fn request(client: &Client, base: &str) -> Result<Value, Problem> {
+    // A frozen daemon fails this request much sooner than the next one.
+    client.get(base, "/liveness")?;
+    let mut dump = client::parse(client.call("GET", base, "/dump?history", None, DUMP_WAIT)?)?;
+    // An earlier version ignores the parameter, and does not hide everything.
+    hide_private(&mut dump);
+    Ok(dump)
 }
 
 /// Returns the local node's dump, from the daemon if it responds and otherwise from its state
 /// directory.
 fn local_dump(client: &Client) -> Outcome<Value> {
     let config = client.config.as_ref().ok_or("no configuration")?;
-    let mut errors = Vec::new();
+    let (mut errors, mut is_listening) = (Vec::new(), false);
     for endpoint in client::local_endpoints(config) {
-        match client.get(&endpoint, "/dump").and_then(client::parse) {
+        match request(client, &endpoint) {
             Ok(dump) if dump["node"] == config.name => return Ok(dump),
             Ok(dump) => errors.push(format!("{endpoint} belongs to node {}", dump["node"])),
-            Err(error) => errors.push(error.to_string()),
+            Err(error) => {
+                errors.push(error.to_string());
+                is_listening = is_listening || client::is_listening(&endpoint);
+            }
         }
     }
-    let mut dump = from_state_dir(config).map_err(|error| {
-        Stop::Error(format!("no daemon responded ({}) and {error}", errors.join("; ")))
-    })?;
+    let errors = errors.join("; ");
+    let mut dump = from_state_dir(config)
+        .map_err(|error| Stop::Error(format!("no daemon responded ({errors}) and {error}")))?;
+    if is_listening {
+        dump["verdict"]["sentence"] = json!(format!(
+            "the daemon accepts connections but does not respond ({errors}); this is its state \
+             directory"
+        ));
+    }
     if let Some(complete) = examine_node(&config.path).config {
         add_keys(&mut dump, &complete);
     }
+    recent_logs::add(&mut dump, config, Vec::new());
+    hide_private(&mut dump);
     Ok(dump)
 }
 
-fn print_all(client: &Client, as_json: bool) -> Outcome {
+fn all_dumps(client: &Client) -> Outcome<Value> {
     // This request provides the certificates that identify the other members.
     client.cluster().ok();
-    let mut dumps_found = Vec::new();
-    let mut unreachable = Map::new();
-    let own_dump = local_dump(client)?;
-    let name = own_dump["node"].clone();
-    for member in own_dump["cluster"]["members"].as_object().into_iter().flatten().map(|m| m.1) {
-        if member["name"] == name {
-            continue;
-        }
-        let base = client::base(member["api_url"].as_str().unwrap_or_default());
-        match client.get(&base, "/dump").and_then(client::parse) {
-            Ok(dump) => dumps_found.push(dump),
+    let own = local_dump(client)?;
+    let members = own["cluster"]["members"].as_object().into_iter().flat_map(Map::values);
+    let others: Vec<Value> = members.filter(|it| it["name"] != own["node"]).cloned().collect();
+    let results = client::concurrently(&others, |member| {
+        request(client, &client::base(member["api_url"].as_str().unwrap_or_default()))
+    });
+    let (mut found, mut unreachable) = (vec![own], Map::new());
+    for (member, result) in others.iter().zip(results) {
+        match result {
+            Ok(dump) => found.push(dump),
             Err(error) => {
                 let name = member["name"].as_str().unwrap_or_default();
                 unreachable.insert(name.to_owned(), error.to_string().into());
             }
         }
     }
-    dumps_found.insert(0, own_dump);
-    if as_json {
-        let all = json!({"schema": SCHEMA, "dumps": dumps_found, "unreachable": unreachable});
-        table::line(&dumps(&all));
-        return Ok(());
-    }
-    for dump in &dumps_found {
-        table::line(&text(dump));
-    }
-    for (name, error) in &unreachable {
-        table::line(&format!(
-            "could not get a dump from {name}: {}",
-            error.as_str().unwrap_or_default()
-        ));
-    }
-    Ok(())
+    Ok(json!({"schema": SCHEMA, "dumps": found, "unreachable": unreachable}))
 }

@@ -1,24 +1,28 @@
-//! `surus replay`: steps through the recorded transitions of a node. It can run on any machine.
+//! `surus replay`: prints the timeline of dumps, and replays each transition with the current code.
+//! It can run on any machine.
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
-use serde_json::Value;
 
 use crate::ctl::input::{read_answer, read_json};
 use crate::ctl::render::table::line;
 use crate::ctl::render::terminal::printable;
+use surus_pure::dump::dumps_in;
+use surus_pure::dump::timeline::{Entry, Timeline};
 use surus_pure::flow::any as flows;
 use surus_pure::input::RECORDING_BYTES_MAX;
 use surus_pure::problem::{Problem, ResultExt, problem};
-use surus_pure::replay::history::{History, Transition};
+use surus_pure::replay::history::{History, Transition, parse_json};
 use surus_pure::replay::{Outcome, Replay};
 
 /// `surus replay …`
 #[derive(Args, Debug)]
 pub struct ReplayArgs {
-    /// A dump (from `surus dump --json`, with or without --all) or the history of a simulation run
-    file: PathBuf,
+    /// Dumps of one cluster (from `surus dump -f json`, with or without --all), or the history of a
+    /// simulation run
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
     /// Wait for Enter after each transition
     #[arg(long)]
     step: bool,
@@ -28,10 +32,10 @@ pub struct ReplayArgs {
     /// Show where another recording diverges from this one
     #[arg(long, value_name = "OTHER", conflicts_with_all = ["step", "until"])]
     diff: Option<PathBuf>,
-    /// Show only this node's transitions
+    /// Show only this node's transitions and log lines, and the cluster's events
     #[arg(long)]
     node: Option<String>,
-    /// Show only this flow's transitions
+    /// Show only this flow's transitions, and the cluster's events
     #[arg(long)]
     flow: Option<String>,
 }
@@ -39,31 +43,46 @@ pub struct ReplayArgs {
 /// Runs `surus replay` and returns the exit code: 0 on success, 1 if the current code decides
 /// differently or the recordings differ, and 2 if a file cannot be read.
 pub fn run(args: &ReplayArgs) -> i32 {
-    let done = match &args.diff {
-        Some(other) => read(args, &args.file).and_then(|one| Ok((one, read(args, other)?))),
-        None => read(args, &args.file).map(|one| (one, History::default())),
-    };
-    match (done, &args.diff) {
-        (Err(error), _) => {
-            eprintln!("{}", printable(&error.to_string()));
-            2
+    let done = read(args, &args.files).and_then(|one| match &args.diff {
+        Some(other) => {
+            let other = read(args, std::slice::from_ref(other))?;
+            Ok(print_divergence(&one.history, &other.history))
         }
-        (Ok((one, two)), Some(_)) => print_divergence(&one, &two),
-        (Ok((history, _)), None) => show(&history, args).unwrap_or(0),
-    }
+        None => Ok(show(&one, args).unwrap_or(0)),
+    });
+    done.unwrap_or_else(|error| {
+        eprintln!("{}", printable(&error.to_string()));
+        2
+    })
 }
 
-fn read(args: &ReplayArgs, file: &Path) -> Result<History, Problem> {
-    let text = read_json(file, RECORDING_BYTES_MAX)?;
-    let mut history = History::parse(&text).context(file.display())?;
-    let wanted = |filter: &Option<String>, text: &str| filter.as_ref().is_none_or(|f| f == text);
-    history.transitions.retain(|t| wanted(&args.node, &t.node) && wanted(&args.flow, &t.flow));
-    match history.transitions.is_empty() {
-        true => {
-            let shown = file.display();
-            Err(problem!("{shown}: no transitions match the given node or flow"))
+fn read(args: &ReplayArgs, files: &[PathBuf]) -> Result<Timeline, Problem> {
+    let (mut timeline, mut scope) = (Timeline::default(), None);
+    for path in files {
+        let file = parse_json(&read_json(path, RECORDING_BYTES_MAX)?).context(path.display())?;
+        let own = dumps_in(&file).first().map(|dump| dump["config"]["scope"].clone());
+        if *scope.get_or_insert(own.clone()) != own {
+            return Err(problem!(
+                "{} and the first file are of different clusters",
+                path.display()
+            ));
         }
-        false => Ok(history),
+        timeline.add(&file).context(path.display())?;
+    }
+    let wanted = |filter: &Option<String>, text: &str| filter.as_ref().is_none_or(|f| f == text);
+    let transitions = &mut timeline.history.transitions;
+    transitions.retain(|t| wanted(&args.node, &t.node) && wanted(&args.flow, &t.flow));
+    let is_empty = transitions.is_empty();
+    let entries = timeline.entries();
+    // A witness has no transitions, but a log.
+    let is_of_node = |entry: &Entry| entry.members.iter().any(|name| wanted(&args.node, name));
+    let names = Vec::from_iter(files.iter().map(|path| path.display().to_string())).join(", ");
+    match (&args.node, &args.flow) {
+        (None, None) if entries.is_empty() => Err(problem!("{names}: there are no transitions")),
+        (None, None) => Ok(timeline),
+        (_, None) if entries.iter().any(is_of_node) => Ok(timeline),
+        _ if is_empty => Err(problem!("{names}: no transitions match the given node or flow")),
+        _ => Ok(timeline),
     }
 }
 
@@ -81,27 +100,33 @@ impl<W: Write> Write for Printable<W> {
     }
 }
 
-/// Prints the transitions. A closed pipe ends the listing.
-fn show(history: &History, args: &ReplayArgs) -> io::Result<i32> {
-    let mut out = Printable(io::stdout().lock());
+/// Prints the timeline. A closed pipe ends the listing.
+fn show(timeline: &Timeline, args: &ReplayArgs) -> io::Result<i32> {
+    let (mut out, history) = (Printable(io::stdout().lock()), &timeline.history);
     let mut mismatches = 0;
-    let mut decisions = history.decisions.iter().peekable();
     let count = history.transitions.len().min(args.until.unwrap_or(usize::MAX));
-    for (index, transition) in history.transitions[..count].iter().enumerate() {
-        let due = |d: &&Value| d["at"].as_str().is_some_and(|at| at <= transition.at.as_str());
-        while let Some(decision) = decisions.next_if(due) {
-            write_decision(&mut out, decision)?;
+    for entry in timeline.entries() {
+        let Some(index) = entry.transition else {
+            let is_of_node = args.node.as_ref().is_none_or(|node| entry.members.contains(node));
+            if entry.members.is_empty() || is_of_node && args.flow.is_none() {
+                writeln!(out, "-- {entry}")?;
+            }
+            continue;
+        };
+        if index >= count {
+            break;
         }
-        let replayed = history.replay(index);
-        mismatches += i32::from(matches!(replayed.outcome, Outcome::Otherwise(_)));
-        write_transition(&mut out, index + 1, transition, &replayed)?;
-        if args.step && index + 1 < count {
+        if args.step && index > 0 {
             out.flush()?;
             read_answer();
         }
+        let replayed = history.replay(index);
+        mismatches += i32::from(matches!(replayed.outcome, Outcome::Otherwise(_)));
+        writeln!(out, "#{} {entry}", index + 1)?;
+        write_replay(&mut out, &history.transitions[index], &replayed)?;
     }
-    for decision in decisions.filter(|_| count == history.transitions.len()) {
-        write_decision(&mut out, decision)?;
+    for gap in timeline.gaps() {
+        writeln!(out, "incomplete: {gap}")?;
     }
     let verdict = match mismatches {
         0 => String::from(
@@ -113,18 +138,13 @@ fn show(history: &History, args: &ReplayArgs) -> io::Result<i32> {
     Ok(i32::from(mismatches > 0))
 }
 
-fn write_transition(
+/// Explains the cause and the guards of a transition, and compares it with its replay.
+fn write_replay(
     out: &mut impl Write,
-    number: usize,
     transition: &Transition,
     replayed: &Replay,
 ) -> io::Result<()> {
-    let Transition { node, flow, at, .. } = transition;
-    let (from, to) = (transition.text("from"), transition.text("to"));
-    let from = if from.is_empty() { "nowhere" } else { from };
-    writeln!(out, "#{number} {at} {node} {flow}: {from} → {to}")?;
-    let cause = transition.text("cause");
-    writeln!(out, "    because {cause}")?;
+    let (flow, cause) = (&transition.flow, transition.text("cause"));
     if let Some((name, description)) = flows::cause_description(flow, cause) {
         writeln!(out, "    {name}: {description}")?;
     }
@@ -150,23 +170,6 @@ fn write_transition(
 
 fn answer(guard: &str, yes: bool) -> String {
     format!("{guard} {}", if yes { "yes" } else { "no" })
-}
-
-fn write_decision(out: &mut impl Write, decision: &Value) -> io::Result<()> {
-    let text = |value: &Value, key: &str| value[key].as_str().unwrap_or("no member").to_owned();
-    let (at, winner, reason) =
-        (text(decision, "at"), text(decision, "winner"), text(decision, "reason"));
-    writeln!(
-        out,
-        "-- {at} arbiter decision: {winner} leads (epoch {}): {reason}",
-        decision["epoch"]
-    )?;
-    for verdict in decision["verdicts"].as_array().into_iter().flatten() {
-        let [member, outcome, rule, inputs] =
-            ["member", "outcome", "rule", "inputs"].map(|key| text(verdict, key));
-        writeln!(out, "       {member}: {outcome}, {rule} ({inputs})")?;
-    }
-    Ok(())
 }
 
 fn print_divergence(one: &History, two: &History) -> i32 {

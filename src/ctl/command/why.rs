@@ -5,12 +5,16 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::ctl::args::Why;
-use crate::ctl::client::{Client, parse};
+use crate::ctl::client::{Client, decode, parse};
+use crate::ctl::input::read_json;
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop};
+use surus_pure::input::RECORDING_BYTES_MAX;
 use surus_pure::patroni::bodies::status::Status;
 use surus_pure::patroni::why::Explanation;
 use surus_pure::patroni::why::milestones::GuardAction;
+use surus_pure::problem::ResultExt;
+use surus_pure::web_view::Recording;
 
 /// The response to `GET /why`.
 #[derive(serde::Deserialize)]
@@ -24,7 +28,23 @@ struct Body {
 }
 
 pub fn why(client: &Client, task: &Why) -> Outcome {
-    let Body { explanation, standby_cluster, guard } = fetch(client, "/why", "why")?;
+    print(fetch(client, "/why", "why")?, task)
+}
+
+/// Like [`why`], for the time at which the dumps were taken.
+pub(crate) fn from_dumps(task: &Why) -> Outcome {
+    let mut recording = Recording::default();
+    for file in &task.dump {
+        recording.add(&read_json(file, RECORDING_BYTES_MAX)?).context(file.display())?;
+    }
+    let body: Body = decode(recording.why()?)?;
+    if task.member.is_some() && body.explanation.members.is_empty() {
+        return Err("the dump of a stopped daemon does not show who could be promoted".into());
+    }
+    print(body, task)
+}
+
+fn print(Body { explanation, standby_cluster, guard }: Body, task: &Why) -> Outcome {
     let is_json = task.format.is_json();
     let Some(name) = &task.member else {
         line(&if is_json {

@@ -82,6 +82,7 @@ fn initialize(path: &Path) -> Result<NodeConfig, Problem> {
         })
         .map_err(|faults| faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))?;
     log::init(&config.log)?;
+    log::recent::keep_in(&config.raft.data_dir)?;
     tracing::info!(
         "starting Surus {} as member {} of cluster {}, with configuration file {}",
         env!("CARGO_PKG_VERSION"),
@@ -114,6 +115,7 @@ async fn serve(config: NodeConfig, mut signals: Signals) -> Result<i32, Problem>
         }
     };
     let (context, rest) = (built.context.clone(), built.context.rest.clone());
+    rest.backend.journal.set(context.journal.borrow().reader()).ok();
     signals.spawn_handlers(&built.context, notifier);
     if await_rename(&built.context, former_name).await {
         let (running, stopped) = tokio::sync::oneshot::channel();

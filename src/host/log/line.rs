@@ -102,7 +102,7 @@ fn one_line(text: &str) -> String {
 }
 
 /// Returns Python's name for the level.
-fn level(meta: &Metadata<'_>) -> &'static str {
+pub(super) fn level(meta: &Metadata<'_>) -> &'static str {
     match *meta.level() {
         Level::ERROR if meta.target() == CRITICAL => "CRITICAL",
         Level::ERROR => "ERROR",

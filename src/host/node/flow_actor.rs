@@ -40,7 +40,7 @@ use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
 use surus_pure::view::{MachineView, Recorded, TransitionView};
 
-/// Transitions kept in memory for `dump`.
+/// Transitions kept in memory for `GET /dump` and the web view.
 const TRANSITIONS_MAX: usize = 50;
 
 /// The complete situation, sent in every HA loop iteration whether or not it has changed.

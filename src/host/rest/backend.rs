@@ -1,11 +1,12 @@
 //! Defines [`Backend`], the complete connection between the REST API and the daemon.
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use actix_web::HttpRequest;
 use actix_web::web::Data;
 use tokio::sync::{mpsc, oneshot};
 
 use super::handle::Handle;
+use crate::storage::journal::Reader;
 use surus_pure::cluster::state::command::Outcome;
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::config::NodeConfig;
@@ -40,13 +41,18 @@ pub(crate) struct Backend {
     config: Arc<RwLock<NodeConfig>>,
     pub(super) proposals: mpsc::Sender<Proposal>,
     files: Arc<Mutex<FileStatus>>,
+    /// Set once the node has been built.
+    pub(crate) journal: Arc<OnceLock<Reader>>,
 }
 
 impl Backend {
     pub(crate) fn new(handle: Handle, config: NodeConfig) -> (Backend, mpsc::Receiver<Proposal>) {
         let (proposals, receiver) = mpsc::channel(PROPOSALS_MAX);
         let config = Arc::new(RwLock::new(config));
-        (Backend { handle, config, proposals, files: Arc::default() }, receiver)
+        (
+            Backend { handle, config, proposals, files: Arc::default(), journal: Arc::default() },
+            receiver,
+        )
     }
 
     pub(crate) fn files(&self) -> MutexGuard<'_, FileStatus> {

@@ -51,6 +51,21 @@ pub async fn serve(handle: Handle) -> io::Result<Server> {
     serve_at(handle.into(), &config.restapi.listen, tls)
 }
 
+/// Serves the complete configuration `config` on the port of `handle`, without TLS. A test can thus
+/// use a configuration whose files do not exist.
+///
+/// # Errors
+/// Returns an error if the address cannot be bound.
+#[cfg(feature = "testing")]
+pub fn serve_node(handle: Handle, config: surus_pure::config::NodeConfig) -> io::Result<Server> {
+    let first = current(&handle);
+    let tls = Tls::of(&first).map_err(io::Error::other)?;
+    let backend = Backend::from(handle);
+    let server = serve_at(backend.clone(), &first.restapi.listen, tls)?;
+    backend.set_config(config);
+    Ok(server)
+}
+
 /// Like [`serve`], but listens on `listen`.
 fn serve_at(backend: Backend, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Server> {
     let with_context = |error: io::Error| {
@@ -151,6 +166,10 @@ async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &st
         },
         "dump" => {
             let trusted = auth::access::is_trusted(request, handle).await;
+            let query = parameters(request.query_string());
+            if trusted && query.iter().any(|(key, _)| key == routes::dump::WITH_HISTORY) {
+                return routes::dump::with_history(Backend::of(request)).await;
+            }
             let is_admin = trusted && auth::access::is_admin(request, handle).await;
             routes::read::dump(Backend::of(request), trusted, is_admin).await
         }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::ops::Bound::{Excluded, Included};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -26,6 +27,34 @@ pub type JournalRecord = (u64, Value);
 pub struct Journal {
     database: Database,
     machines: BTreeMap<String, Machine>,
+    /// The trees of `machines`, for a [`Reader`].
+    trees: Arc<Trees>,
+}
+
+type Trees = Mutex<BTreeMap<String, Tree>>;
+
+/// Reads an open journal from another thread. It does not keep the journal open.
+#[derive(Clone, Default)]
+pub(crate) struct Reader(Weak<Trees>);
+
+impl Reader {
+    /// Returns the records of each machine, oldest first. This call blocks.
+    pub(crate) fn records(&self) -> io::Result<BTreeMap<String, Vec<Value>>> {
+        let trees = self.0.upgrade().ok_or_else(|| io::Error::other("the journal is not open"))?;
+        let trees = trees.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let read = |(name, tree): (String, Tree)| {
+            let next = next_number(&tree)?;
+            let scan = |count: u64| {
+                let (from, to) = (key(next.saturating_sub(count)), key(next));
+                record::scan(&tree, (Included(&from[..]), Excluded(&to[..])))
+            };
+            // The first scan fails if an append removes the oldest record while it is being read.
+            let found = scan(RECORDS_MAX).or_else(|_| scan(RECORDS_MAX / 2))?;
+            let records = found.iter().map(|(_, body)| parse(body).map(|(_, record)| record));
+            records.collect::<io::Result<Vec<Value>>>().map(|records| (name, records))
+        };
+        trees.into_iter().map(read).collect()
+    }
 }
 
 struct Machine {
@@ -38,7 +67,7 @@ impl Journal {
     /// Opens or creates the journal and validates every record. Returns `InvalidData` on damage.
     pub fn open(path: &Path) -> io::Result<Journal> {
         let database = Database::open(path)?;
-        let mut journal = Journal { database, machines: BTreeMap::new() };
+        let mut journal = Journal { database, machines: BTreeMap::new(), trees: Arc::default() };
         for name in journal.database.tree_names() {
             journal.check(&name).map_err(|e| {
                 let message =
@@ -110,6 +139,10 @@ impl Journal {
         self.machines.keys().cloned().collect()
     }
 
+    pub(crate) fn reader(&self) -> Reader {
+        Reader(Arc::downgrade(&self.trees))
+    }
+
     /// Returns all records in a stopped daemon's journal, oldest first, without modifying it.
     pub fn read_stopped(path: &Path) -> io::Result<BTreeMap<String, Vec<JournalRecord>>> {
         with_copy(path, |copy| {
@@ -125,10 +158,9 @@ impl Journal {
     fn machine(&mut self, name: &str) -> io::Result<&mut Machine> {
         if !self.machines.contains_key(name) {
             let tree = self.database.tree(name)?;
-            let next = match tree.get_lt(key(u64::MAX)).map_err(from_sled)? {
-                Some((last, _)) if last.starts_with(b"r") => number(&last)? + 1,
-                _ => 0,
-            };
+            let next = next_number(&tree)?;
+            let mut trees = self.trees.lock().unwrap_or_else(PoisonError::into_inner);
+            trees.insert(name.to_owned(), tree.clone());
             self.machines.insert(name.to_owned(), Machine { tree, next });
         }
         Ok(self.machines.get_mut(name).expect("the machine was inserted above"))
@@ -156,6 +188,14 @@ fn move_aside(path: &Path, why: &str) -> io::Result<PathBuf> {
     let aside = path.with_file_name(name);
     std::fs::rename(path, &aside)?;
     Ok(aside)
+}
+
+/// Returns the arrival number of a machine's next record.
+fn next_number(tree: &Tree) -> io::Result<u64> {
+    match tree.get_lt(key(u64::MAX)).map_err(from_sled)? {
+        Some((last, _)) if last.starts_with(b"r") => Ok(number(&last)? + 1),
+        _ => Ok(0),
+    }
 }
 
 fn key(number: u64) -> Vec<u8> {
@@ -224,5 +264,9 @@ mod tests {
         assert_eq!(journal.last("node").expect("read succeeds").map(|(seq, _)| seq), Some(3));
         assert_eq!(journal.last("restart").expect("read succeeds"), None);
         assert_eq!(journal.machines(), ["node"]);
+        let reader = journal.reader();
+        assert_eq!(reader.records().expect("read succeeds")["node"], [1, 2, 3]);
+        drop(journal);
+        assert!(reader.records().is_err() && Journal::open(home.path()).is_ok());
     }
 }

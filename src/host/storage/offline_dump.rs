@@ -8,6 +8,7 @@ use crate::os::clock;
 use crate::state_files;
 use surus_pure::config::{Config, redact};
 use surus_pure::consensus::recovery::quorum_loss::last_state;
+use surus_pure::dump::recent::bounded;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Builds the dump of a stopped node from its state directory.
@@ -24,17 +25,20 @@ pub fn from_state_dir(config: &Config) -> Result<Value, Problem> {
     let journal_path = dir.join(state_files::JOURNAL);
     let machines = Journal::read_stopped(&journal_path)
         .context(format_args!("could not read {}", journal_path.display()))?;
-    let machines: Vec<Value> = machines
-        .iter()
-        .map(|(flow, records)| {
-            let rows: Vec<&Value> = records.iter().rev().take(50).rev().map(|r| &r.1).collect();
-            let last = rows.last().and_then(|r| r.get("to")).cloned().unwrap_or_default();
-            json!({"flow": flow, "state": last, "transitions": rows})
-        })
-        .collect();
+    let records = machines.into_iter().map(|(flow, records)| {
+        (flow, records.into_iter().map(|(_, record)| record).collect::<Vec<Value>>())
+    });
+    let machine = |(flow, rows): (String, Vec<Value>)| {
+        let state = rows.last().map(|last| &last["to"]);
+        json!({"flow": flow, "state": state, "transitions": rows})
+    };
+    let machines: Vec<Value> = bounded(records.collect()).into_iter().map(machine).collect();
+    let version = cluster.member_named(&config.name).map(|(_, member)| &member.version);
     Ok(json!({
         "schema": 1,
         "node": config.name,
+        "scope": config.scope,
+        "version": version,
         "wall": clock::wall(),
         "now_ms": clock::now(),
         "verdict": {"running": false, "sentence": "the daemon is stopped; this is its state directory"},
@@ -49,7 +53,7 @@ pub fn from_state_dir(config: &Config) -> Result<Value, Problem> {
             "learners": log.conf_state.learners.to_vec(),
         },
         "cluster": redact::redacted(&json!(cluster)),
-        "machines": redact::redacted(&machines),
+        "machines": machines,
         "config": redact::redacted(config),
     }))
 }
@@ -60,9 +64,9 @@ mod tests {
     use crate::storage::raft_log::Identity;
     use surus_pure::config::load;
 
-    /// The last transitions show what the daemon did before it stopped.
+    /// The transitions show what the daemon did before it stopped.
     #[test]
-    fn dump_of_stopped_node_contains_last_transitions() {
+    fn dump_of_stopped_node_contains_all_transitions() {
         let dir = tempfile::tempdir().expect("a directory");
         let (mut log, _) = SledLog::open(&dir.path().join("log")).expect("the log opens");
         log.write_identity(&Identity { raft_id: 7, ..Identity::default() })
@@ -81,6 +85,6 @@ mod tests {
         let dump = from_state_dir(&config).expect("the dump succeeds");
         let node = &dump["machines"][0];
         assert_eq!((&node["flow"], &node["state"]), (&json!("node"), &json!(53)));
-        assert_eq!(node["transitions"][0], json!({ "to": 4 }));
+        assert_eq!(node["transitions"][0], json!({ "to": 1 }));
     }
 }

@@ -1,10 +1,16 @@
 //! Implements `surus dump`, which returns everything one node knows as JSON with a stable schema.
 //!
-//! Secrets cannot leak: their type prints `<secret>`, and secrets that users put in parameters and
-//! connection strings are redacted.
+//! [`assemble`] redacts passwords, and [`recent`] adds the journal and the logs. [`publish`] then
+//! hides all that is not known to be harmless. [`timeline`] merges several dumps.
 use serde_json::{Value, json};
 
+pub mod publish;
+pub mod recent;
+#[cfg(test)]
+mod tests;
 pub mod text;
+pub mod timeline;
+mod words;
 
 use super::config::redact::redacted;
 use super::config::{Config, Dynamic, NodeConfig};
@@ -56,6 +62,11 @@ pub fn add_keys(dump: &mut Value, config: &NodeConfig) {
     {
         shown.extend(added.into_iter().filter(|(_, value)| !value.is_null()));
     }
+}
+
+/// Returns the dumps in a file, which is one dump or the output of `surus dump --all`.
+pub fn dumps_in(file: &Value) -> &[Value] {
+    file["dumps"].as_array().map_or(std::slice::from_ref(file), Vec::as_slice)
 }
 
 fn to_value(value: &impl serde::Serialize) -> Value {

@@ -1,4 +1,4 @@
-//! Formats the dump as text: the verdict, state machines, Raft, lease, guard and PostgreSQL.
+//! Formats the dump as text: the state of each node, and then the timeline.
 //!
 //! The formatter reads the JSON rather than the Rust values, so that a saved dump is still
 //! formatted the same way years later.
@@ -6,28 +6,36 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
+use super::timeline::Timeline;
 use crate::config::redact::HIDDEN;
 
 /// A list that would make a line longer than this gets one line for each item.
 const LINE_CHARS_MAX: usize = 100;
 
-/// Returns the dump as text. Messages are not wrapped.
+/// Returns a dump, or the output of `surus dump --all`, as text. Messages are not wrapped.
 pub fn text(dump: &Value) -> String {
     let mut out = String::new();
-    verdict(&mut out, dump);
-    members(&mut out, dump);
-    machines(&mut out, dump);
-    raft(&mut out, dump);
-    lease(&mut out, dump);
-    decisions(&mut out, dump);
+    for dump in super::dumps_in(dump) {
+        state(&mut out, dump);
+        out.push('\n');
+    }
+    timeline(&mut out, dump);
+    out
+}
+
+fn state(out: &mut String, dump: &Value) {
+    verdict(out, dump);
+    members(out, dump);
+    machines(out, dump);
+    raft(out, dump);
+    lease(out, dump);
     let mut postgresql = dump["postgresql"].clone();
     if let Some(id) = postgresql.get_mut("raft_id") {
         *id = raft_id(id).into();
     }
-    section(&mut out, "PostgreSQL", &postgresql);
-    section(&mut out, "Callbacks", &dump["callbacks"]);
-    section(&mut out, "Configuration", &dump["config"]);
-    out
+    section(out, "PostgreSQL", &postgresql);
+    section(out, "Callbacks", &dump["callbacks"]);
+    section(out, "Configuration", &dump["config"]);
 }
 
 /// Appends a line. Writing to a `String` cannot fail, so callers are spared the result.
@@ -135,7 +143,7 @@ fn members(out: &mut String, dump: &Value) {
 
 fn machines(out: &mut String, dump: &Value) {
     write_line(out, format_args!("\nMachines"));
-    for machine in list(&dump["machines"]) {
+    for machine in list(&dump["machines"]).iter().filter(|machine| machine["ended"] != true) {
         write_line(
             out,
             format_args!(
@@ -155,19 +163,6 @@ fn machines(out: &mut String, dump: &Value) {
             format_args!("    waiting for {}{until}", format_value(&machine["waiting_for"])),
         );
         compact_entry(out, "knowledge:", &machine["knowledge"], 2);
-        for step in list(&machine["transitions"]) {
-            write_line(
-                out,
-                format_args!(
-                    "    {} {} {} -> {}: {}",
-                    format_value(&step["seq"]),
-                    format_value(&step["at_wall"]),
-                    format_value(&step["from"]),
-                    format_value(&step["to"]),
-                    format_value(&step["cause"])
-                ),
-            );
-        }
     }
 }
 
@@ -240,32 +235,14 @@ fn lease(out: &mut String, dump: &Value) {
     );
 }
 
-fn decisions(out: &mut String, dump: &Value) {
-    write_line(out, format_args!("\nDecisions"));
-    for decision in list(&dump["cluster"]["decisions"]) {
-        write_line(
-            out,
-            format_args!(
-                "  {} lease epoch {}: {} ({})",
-                format_value(&decision["at"]),
-                format_value(&decision["epoch"]),
-                format_value(&decision["winner"]),
-                format_value(&decision["reason"])
-            ),
-        );
-        for verdict in list(&decision["verdicts"]) {
-            write_line(
-                out,
-                format_args!(
-                    "    {} {}: {} {}",
-                    format_value(&verdict["member"]),
-                    format_value(&verdict["outcome"]),
-                    format_value(&verdict["rule"]),
-                    format_value(&verdict["inputs"])
-                ),
-            );
-        }
+fn timeline(out: &mut String, file: &Value) {
+    write_line(out, format_args!("Timeline"));
+    let mut timeline = Timeline::default();
+    if let Err(problem) = timeline.add(file) {
+        write_line(out, format_args!("  incomplete: {problem}"));
     }
+    timeline.entries().iter().for_each(|entry| write_line(out, format_args!("  {entry}")));
+    timeline.gaps().iter().for_each(|gap| write_line(out, format_args!("  incomplete: {gap}")));
 }
 
 fn section(out: &mut String, title: &str, value: &Value) {

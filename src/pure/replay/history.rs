@@ -1,4 +1,6 @@
 //! Reads and writes files of recorded transitions: one or more dumps, or a simulated run's history.
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 
 use super::{Replay, replay_transition};
@@ -28,6 +30,12 @@ impl Transition {
         self.record.get("seq").and_then(Value::as_u64)
     }
 
+    /// Returns what identifies the transition in every dump of its node.
+    fn identity(&self) -> (String, String, Option<u64>, String) {
+        let at = Some(self.text("at_wall")).filter(|at| !at.is_empty()).unwrap_or(&self.at);
+        (self.node.clone(), self.flow.clone(), self.seq(), at.to_owned())
+    }
+
     fn same_machine(&self, other: &Transition) -> bool {
         (&self.node, &self.flow) == (&other.node, &other.flow)
     }
@@ -49,7 +57,7 @@ pub type Decision = Value;
 pub struct History {
     /// The transitions in chronological order.
     pub transitions: Vec<Transition>,
-    /// The arbiter's decisions, without consecutive duplicates.
+    /// The arbiter's decisions in chronological order.
     pub decisions: Vec<Decision>,
 }
 
@@ -60,25 +68,32 @@ impl History {
     /// Returns an error with the line and column of invalid JSON, or with the name of a missing
     /// field.
     pub fn parse(text: &str) -> Result<History, Problem> {
-        let value: Value = serde_json::from_str(text).map_err(|error| {
-            let (line, column) = (error.line(), error.column());
-            format!("line {line}, column {column}: invalid or truncated JSON: {error}")
-        })?;
         let mut history = History::default();
-        if value.get("surus_history").is_some() {
-            history.read_run(&value)?;
-        } else if let Some(dumps) = value.get("dumps").and_then(Value::as_array) {
-            dumps.iter().try_for_each(|dump| history.read_dump(dump))?;
-        } else {
-            history.read_dump(&value)?;
-        }
+        history.add_file(&parse_json(text)?)?;
         if history.transitions.is_empty() {
             return Err("the file contains no transitions".into());
         }
-        // A node's transitions are listed machine by machine, so restore the chronological order.
-        history.transitions.sort_by(|a, b| order(&a.at).cmp(&order(&b.at)));
-        history.decisions.dedup();
         Ok(history)
+    }
+
+    /// Adds the transitions and decisions of a file that the history does not have yet.
+    pub(crate) fn add_file(&mut self, file: &Value) -> Result<(), Problem> {
+        let (known, earlier) = (self.transitions.iter(), self.transitions.len());
+        let known: BTreeSet<_> = known.map(Transition::identity).collect();
+        if file.get("surus_history").is_some() {
+            self.read_run(file)?;
+        } else if let Some(dumps) = file.get("dumps").and_then(Value::as_array) {
+            dumps.iter().try_for_each(|dump| self.read_dump(dump))?;
+        } else {
+            self.read_dump(file)?;
+        }
+        let added = self.transitions.split_off(earlier);
+        self.transitions.extend(added.into_iter().filter(|it| !known.contains(&it.identity())));
+        // A node's transitions are listed machine by machine, so restore the chronological order.
+        self.transitions.sort_by(|a, b| order(&a.at).cmp(&order(&b.at)));
+        self.decisions.sort_by(|a, b| a["at"].as_str().cmp(&b["at"].as_str()));
+        self.decisions.dedup();
+        Ok(())
     }
 
     fn read_run(&mut self, value: &Value) -> Result<(), Problem> {
@@ -164,6 +179,17 @@ impl History {
         file.insert("transitions".into(), transitions.iter().map(row).collect());
         file.into()
     }
+}
+
+/// Parses the text of a file without interpreting it.
+///
+/// # Errors
+/// Returns an error with the line and column of invalid JSON.
+pub fn parse_json(text: &str) -> Result<Value, Problem> {
+    serde_json::from_str(text).map_err(|error| {
+        let (line, column) = (error.line(), error.column());
+        problem!("line {line}, column {column}: invalid or truncated JSON: {error}")
+    })
 }
 
 /// Returns a sort key that orders simulated milliseconds numerically and wall-clock times as text.

@@ -42,6 +42,9 @@ pub(super) struct Machine {
     pub(super) since_wall: String,
     pub(super) waiting_for: String,
     pub(super) until: Option<Millis>,
+    /// Whether only the journal has the flow, which may have been canceled in any state.
+    #[serde(skip_serializing)]
+    pub(super) ended: bool,
     pub(super) transitions: Vec<Transition>,
 }
 
@@ -72,6 +75,7 @@ impl NodeReport {
             since_wall: view.since_wall.clone(),
             waiting_for: view.waiting_for.clone(),
             until: view.until,
+            ended: false,
             transitions: view.transitions.iter().map(transition).collect(),
         };
         let machines = snapshot.local.machines.iter().map(machine).collect();
@@ -91,7 +95,8 @@ impl NodeReport {
         let runs = |it: &&Machine| {
             it.flow == NODE || !is_final(&it.flow, &it.state).unwrap_or(it.waiting_for.is_empty())
         };
-        let mut machines: Vec<&Machine> = self.machines.iter().filter(runs).collect();
+        let mut machines: Vec<&Machine> =
+            self.machines.iter().filter(|it| !it.ended).filter(runs).collect();
         machines
             .sort_by_key(|it| (!is_root(&it.flow), runs_child(&it.flow, &it.state) != Some(true)));
         machines.into_iter().map(|machine| self.flow(machine)).collect()

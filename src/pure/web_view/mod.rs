@@ -1,7 +1,8 @@
 //! Computes what the web view shows, from a running node or from recorded files.
 //!
 //! The data contains only what a client without a login may read from a protected REST API: secrets
-//! are redacted, and the output of external commands is removed.
+//! are redacted, and the output of external commands is removed. The page of a dump also has the
+//! dump's timeline, in the form that is safe to publish.
 pub mod charts;
 mod flows;
 mod member;

@@ -1,17 +1,21 @@
-//! Reads dumps, or the history of a simulated run, for the web view.
+//! Reads dumps, or the history of a simulated run, for the web view and for `surus ctl why`.
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::flows::{self, Machine, NodeReport, Reported, Transition, millis};
 use super::member::MemberData;
 use super::{Data, Reports, published};
 use crate::config::{self, Dynamic};
 use crate::doctor::{self, Finding, Severity};
-use crate::dump::SCHEMA;
+use crate::dump::publish::hide_private;
+use crate::dump::timeline::Timeline;
+use crate::dump::{SCHEMA, dumps_in};
 use crate::patroni::snapshot::Snapshot;
+use crate::patroni::why::milestones::guard_actions;
+use crate::patroni::why::{self, Explanation};
 use crate::problem::{Problem, ResultExt, problem};
 use crate::replay::history::History;
 use crate::view::{LocalView, View};
@@ -28,6 +32,7 @@ pub struct Recording {
     dumps: BTreeMap<String, Dump>,
     /// The reason why `surus dump --all` got no dump, by member.
     unreachable: BTreeMap<String, String>,
+    timeline: Timeline,
     simulation: Option<Data>,
     notices: Vec<String>,
 }
@@ -46,7 +51,7 @@ impl Recording {
     /// Returns an error if the text is neither a dump nor a history, or does not belong together
     /// with the earlier files.
     pub fn add(&mut self, text: &str) -> Result<(), Problem> {
-        let file: Value = serde_json::from_str(text)
+        let mut file: Value = serde_json::from_str(text)
             .context("invalid or truncated JSON; create the file with `surus dump -f json`")?;
         let is_simulation = file.get("surus_history").is_some();
         if self.simulation.is_some() || (is_simulation && !self.dumps.is_empty()) {
@@ -59,8 +64,13 @@ impl Recording {
         for (name, error) in file["unreachable"].as_object().into_iter().flatten() {
             self.unreachable.insert(name.clone(), error.as_str().unwrap_or_default().into());
         }
-        let dumps = file["dumps"].as_array().map_or(std::slice::from_ref(&file), Vec::as_slice);
-        dumps.iter().try_for_each(|dump| self.add_dump(Dump::read(dump)?))
+        // Earlier versions wrote dumps that are not safe to publish.
+        match file.get_mut("dumps").and_then(Value::as_array_mut) {
+            Some(dumps) => dumps.iter_mut().for_each(hide_private),
+            None => hide_private(&mut file),
+        }
+        dumps_in(&file).iter().try_for_each(|dump| self.add_dump(Dump::read(dump)?))?;
+        self.timeline.add(&file)
     }
 
     fn add_dump(&mut self, dump: Dump) -> Result<(), Problem> {
@@ -77,7 +87,7 @@ impl Recording {
                 if dump.at_ms() > entry.get().at_ms() {
                     entry.insert(dump);
                 }
-                self.notices.push(format!("Only the latest of the dumps of {name} is shown."));
+                self.notices.push(format!("The state of {name} is that of its latest dump."));
                 self.notices.dedup();
             }
         }
@@ -92,8 +102,6 @@ impl Recording {
         if let Some(simulation) = &self.simulation {
             return Ok(published(simulation));
         }
-        let rank = |dump: &&Dump| (!dump.report.is_journal, dump.had_quorum, dump.at_ms());
-        let best = self.dumps.values().max_by_key(rank).ok_or("the list of dumps is empty")?;
         let failed =
             |error: &String| Reported { problem: Some(error.clone()), ..Reported::default() };
         let mut reports: Reports =
@@ -102,13 +110,41 @@ impl Recording {
             let report = Some(dump.report.clone());
             reports.insert(name.clone(), Reported { report, ..Reported::default() });
         }
-        let mut data = best.data(&reports)?;
+        let mut data = self.best()?.data(&reports)?;
         let stopped = self.dumps.iter().filter(|(_, dump)| dump.report.is_journal);
         data.notices.extend(stopped.map(|(name, _)| {
-            format!("The daemon of {name} was stopped: its dump shows what it had last stored.")
+            format!("The daemon of {name} did not respond: its dump shows what it had last stored.")
         }));
         data.notices.extend(self.notices.iter().cloned());
-        Ok(published(&data))
+        let mut page = published(&data);
+        page["entries"] = json!(self.timeline.entries());
+        page["gaps"] = json!(self.timeline.gaps());
+        Ok(page)
+    }
+
+    /// Returns the body of `GET /why` according to the best-informed dump.
+    ///
+    /// # Errors
+    /// Returns an error if the files contain no dump.
+    pub fn why(&self) -> Result<Value, Problem> {
+        let dump = self.best()?;
+        dump.with_snapshot(|snapshot| {
+            let (mut explanation, cluster) = (why::explain(snapshot, true), &dump.view.cluster);
+            if dump.report.is_journal {
+                keep_stored(&mut explanation, cluster.leader());
+            }
+            let mut body = json!(explanation);
+            body["standby_cluster"] = snapshot.in_standby_cluster().into();
+            body["guard"] = json!(guard_actions(cluster, &dump.report.node, None));
+            body
+        })
+    }
+
+    fn best(&self) -> Result<&Dump, Problem> {
+        let rank = |dump: &&Dump| {
+            (dump.view.cluster.epoch, !dump.report.is_journal, dump.had_quorum, dump.at_ms())
+        };
+        Ok(self.dumps.values().max_by_key(rank).ok_or("the list of dumps is empty")?)
     }
 }
 
@@ -144,18 +180,23 @@ impl Dump {
     }
 
     /// Applies the rules of a running daemon to the recorded view.
-    fn data(&self, reports: &Reports) -> Result<Data, Problem> {
+    fn with_snapshot<T>(&self, read: impl FnOnce(&Snapshot) -> T) -> Result<T, Problem> {
         let loaded = config::load("dump".as_ref(), CONFIG, &Default::default());
         let mut config = loaded.map_err(|_| "the built-in configuration is invalid")?;
         (config.scope, config.name) = (self.scope.clone(), self.report.node.clone());
         let (view, local) = (&self.view, &LocalView::default());
         let dynamic = &Dynamic::from_value(view.cluster.config.as_ref());
-        let snapshot = Snapshot { view, local, dynamic, config: &config, now: view.now };
-        let mut data = Data::of("dump", &snapshot, &self.report.wall, reports);
+        Ok(read(&Snapshot { view, local, dynamic, config: &config, now: view.now }))
+    }
+
+    fn data(&self, reports: &Reports) -> Result<Data, Problem> {
+        let wall = &self.report.wall;
+        let mut data = self.with_snapshot(|snapshot| Data::of("dump", snapshot, wall, reports))?;
         if self.report.is_journal {
-            return Ok(without_observations(data, view.cluster.leader()));
+            return Ok(without_observations(data, self.view.cluster.leader()));
         }
-        data.findings = doctor::arrange(&doctor::cluster_findings(&snapshot));
+        data.findings =
+            self.with_snapshot(|snapshot| doctor::arrange(&doctor::cluster_findings(snapshot)))?;
         data.findings.push(Finding {
             severity: Severity::Info,
             member: None,
@@ -175,12 +216,15 @@ fn without_observations(mut data: Data, leader: Option<&str>) -> Data {
     for member in &mut data.members {
         (member.responsive, member.state) = (None, "unknown".into());
     }
-    if let Some(why) = &mut data.why {
-        (why.primary, why.no_primary) = (leader.map(str::to_owned), None);
-        why.members.clear();
-        why.last_change.iter_mut().for_each(|change| change.remedy = None);
-    }
+    data.why.iter_mut().for_each(|why| keep_stored(why, leader));
     data
+}
+
+/// Like [`without_observations`], for an explanation.
+fn keep_stored(why: &mut Explanation, leader: Option<&str>) {
+    (why.primary, why.no_primary) = (leader.map(str::to_owned), None);
+    why.members.clear();
+    why.last_change.iter_mut().for_each(|change| change.remedy = None);
 }
 
 fn simulation(recorded: &History, file: &Value) -> Result<Data, Problem> {

@@ -4,7 +4,7 @@
 //! as long as it runs, which may be years.
 mod cause;
 mod lines;
-mod records;
+pub(crate) mod records;
 mod relay;
 
 use std::fs::{self, File, OpenOptions};

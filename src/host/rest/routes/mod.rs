@@ -3,6 +3,7 @@ pub(crate) mod admin;
 pub(crate) mod check_config;
 pub(crate) mod cutover;
 pub(crate) mod demotion;
+pub(crate) mod dump;
 pub(crate) mod failsafe;
 pub(crate) mod members;
 pub(crate) mod preflight;

@@ -240,7 +240,7 @@ pub(super) fn replica_build(snapshot: &surus_pure::patroni::snapshot::Snapshot) 
 
 /// Returns the node's dump, or a dump built from the published views if the node does not respond
 /// in time.
-async fn collect_dump(handle: &Handle) -> Value {
+pub(super) async fn collect_dump(handle: &Handle) -> Value {
     let requested = request_from_node(handle, &DUMPS, |reply| Request::Dump { reply });
     match timeout(DUMP_WAIT, requested).await {
         Ok(Some(value)) => value,

@@ -24,6 +24,7 @@ const MODULES: &[&str] = &[
     include_str!("assets/flows.js"),
     include_str!("assets/history.js"),
     include_str!("assets/failover.js"),
+    include_str!("assets/entries.js"),
     include_str!("assets/main.js"),
 ];
 

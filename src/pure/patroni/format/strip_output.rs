@@ -16,7 +16,7 @@ pub const TIMED_OUT: &str = "did not end within ";
 /// The phrases that precede the output of a failed command.
 pub const OUTPUT_MARKERS: [&str; 3] = [EXITED, KILLED, TIMED_OUT];
 /// The JSON keys that hold the last output lines of a replica method and of a bootstrap command.
-const LINES: [&str; 2] = ["last_lines", "tail"];
+pub(crate) const LINES: [&str; 2] = ["last_lines", "tail"];
 
 /// Truncates every string in `value` where the output of a command begins, and empties the lists of
 /// output lines.
@@ -46,7 +46,7 @@ pub(crate) fn shorten(text: &str, chars_max: usize) -> String {
 }
 
 /// Returns the part of `text` that names the failed step and how it ended.
-fn without_output(text: &str) -> &str {
+pub(crate) fn without_output(text: &str) -> &str {
     let markers = OUTPUT_MARKERS.iter().chain([&cause::OUTPUT]);
     let marker_end = markers.filter_map(|mark| Some(text.find(mark)? + mark.len())).min();
     let end = marker_end.and_then(|at| Some(at + text[at..].find(": ")?));

@@ -3,6 +3,7 @@
 //! Source: PostgreSQL manual, "Using CSV-Format Log Output" and "Using JSON-Format Log Output".
 use std::mem::take;
 
+use jiff::civil::Date;
 use serde_json::Value;
 
 /// CSV columns of severity, message, detail and hint.
@@ -21,6 +22,29 @@ pub fn from_json(log: &str) -> String {
     let field = |record: &Value, key: &str| record[key].as_str().unwrap_or_default().to_owned();
     let records = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     records.map(|record| lines(KEYS.map(|key| field(&record, key)))).collect()
+}
+
+/// Like [`from_csv`], with the time before each line. The log may start inside a record.
+pub(crate) fn dated_from_csv(log: &str) -> String {
+    let is_start = |line: &&str| line.get(..10).is_some_and(|it| it.parse::<Date>().is_ok());
+    let start: usize = log.split_inclusive('\n').take_while(|it| !is_start(it)).map(str::len).sum();
+    let field = |record: &[String], at: usize| record.get(at).cloned().unwrap_or_default();
+    let convert = |it: &Vec<String>| dated(&field(it, 0), &lines(COLUMNS.map(|at| field(it, at))));
+    records(&log[start..]).iter().map(convert).collect()
+}
+
+/// Like [`from_json`], with the time before each line.
+pub(crate) fn dated_from_json(log: &str) -> String {
+    let field = |record: &Value, key: &str| record[key].as_str().unwrap_or_default().to_owned();
+    let convert =
+        |it: Value| dated(&field(&it, "timestamp"), &lines(KEYS.map(|key| field(&it, key))));
+    log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()).map(convert).collect()
+}
+
+/// Puts the time before each line, and drops the continuation lines.
+fn dated(time: &str, lines: &str) -> String {
+    let first_lines = lines.lines().filter(|line| !line.starts_with('\t'));
+    first_lines.flat_map(|line| [time, " ", line, "\n"]).collect()
 }
 
 fn lines([severity, message, detail, hint]: [String; 4]) -> String {

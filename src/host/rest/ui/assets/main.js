@@ -4,6 +4,7 @@
 // be unique across the modules.
 import { drawArrows, renderCluster } from "./cluster.js";
 import { byId } from "./dom.js";
+import { renderEntries } from "./entries.js";
 import { renderFailover } from "./failover.js";
 import { listenToFlows } from "./flows.js";
 import { listenToHistory, renderStatecharts } from "./history.js";
@@ -72,6 +73,7 @@ const embedded = document.getElementById("data")?.textContent;
 if (embedded) {
   latest = JSON.parse(embedded);
   renderPage();
+  if (latest) renderEntries(latest);
 } else {
   poll();
 }

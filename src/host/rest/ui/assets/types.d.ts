@@ -18,6 +18,18 @@ interface Data {
   history: Step[];
   why: { no_primary: Outage | null; last_change: Change | null } | null;
   timeline: Timeline | null;
+  /** Only the page of a dump has these two. */
+  entries?: Entry[];
+  gaps?: string[];
+}
+
+/** A transition, an event or a log line. An event of the cluster has no members. */
+interface Entry {
+  at: string;
+  members: string[];
+  source: string;
+  text: string;
+  details: string[];
 }
 
 /** What remains if all members of a site are lost. */

@@ -1,0 +1,162 @@
+//! Selects the messages in PostgreSQL's log that are about the server itself.
+//!
+//! Other messages can contain statements and row values. A message is therefore selected only if
+//! its English beginning is listed here, or if it is a PANIC.
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, Zoned};
+
+use crate::log::redact::redact;
+use surus_pure::dump::recent::LogLine;
+
+const LEVELS: [&str; 7] = ["LOG", "WARNING", "ERROR", "FATAL", "PANIC", "DETAIL", "HINT"];
+const TEXT_CHARS_MAX: usize = 500;
+
+/// The beginnings of the messages, separated by `|`.
+const MESSAGES: &str = "starting PostgreSQL|database system |received smart|received fast|\
+    received immediate|shutting down|aborting |abnormal database system|issuing SIG|\
+    server process (|client backend (|startup process (|checkpointer process (|archiver process (|\
+    WAL writer process (|WAL receiver process (|background writer process (|autovacuum worker (|\
+    terminating any other active|all server processes terminated|entering standby mode|\
+    starting archive recovery|starting point-in-time|starting backup recovery|redo starts|\
+    redo done|redo is not required|consistent recovery state|last completed transaction|\
+    recovery stopping|recovery ended|recovery has paused|recovery aborted|pausing at the end|\
+    received promote request|selected new timeline|new target timeline|new timeline |\
+    archive recovery complete|requested timeline|requested starting point|requested WAL segment|\
+    requested recovery stop point|highest timeline|primary server contains no more|\
+    started streaming WAL|restarted WAL streaming|replication terminated by primary|\
+    could not connect to the primary|streaming replication receiver|\
+    could not receive data from WAL|could not start WAL streaming|could not send end-of-streaming|\
+    terminating walreceiver|terminating walsender|standby \"|number of requested standby|\
+    invalidating |invalid record length|invalid magic number|invalid primary checkpoint|\
+    invalid checkpoint|invalid resource manager|incorrect resource manager|record with incorrect|\
+    unexpected pageaddr|could not locate |WAL ends before|hot standby is not possible|\
+    could not restore file|archive command |archiving write-ahead log file|could not extend file|\
+    could not fsync|could not write to file|could not write to log|could not read block|\
+    could not write block|could not create lock file|could not bind|could not create any|\
+    could not map anonymous|could not create shared memory|could not create semaphores|\
+    could not fork|could not load |could not access file|invalid page in block|\
+    page verification failed|lock file |data directory |database files are incompatible|\
+    configuration file |out of memory|out of shared memory|sorry, too many clients|\
+    remaining connection slots|database is not accepting commands";
+/// The beginnings of the details that are kept after a selected message.
+const DETAILS: &str = "End of WAL reached|Latest checkpoint is at|This server's history forked|\
+    The failed archive command was|The database cluster was|The data directory was|\
+    The slot's restart_lsn|Permissions should be|Failed system call|max_";
+
+/// Returns the messages about the server in a log of plain text. `zones` are the candidates for
+/// `log_timezone`.
+pub(super) fn select(log: &str, zones: &[TimeZone]) -> Vec<LogLine> {
+    let [messages, details] = [MESSAGES, DETAILS].map(|it| Vec::from_iter(it.split('|')));
+    let (mut lines, mut follows_selected) = (Vec::new(), false);
+    // The continuation lines of a statement start with a tab.
+    for line in log.lines().filter(|line| !line.starts_with('\t')) {
+        let Some((prefix, text)) = line.split_once(":  ") else { continue };
+        let text = without_sqlstate(text);
+        let is_in = |list: &[&str]| list.iter().any(|beginning| text.starts_with(beginning));
+        let level = LEVELS.into_iter().find(|level| prefix.ends_with(level));
+        let is_selected = match level {
+            None => false,
+            Some("PANIC") => true,
+            Some("DETAIL" | "HINT") => follows_selected && is_in(&details),
+            Some(_) => is_in(&messages),
+        };
+        follows_selected = is_selected;
+        let Some(level) = level.filter(|_| is_selected) else { continue };
+        let Some(text) = redact(text) else { continue };
+        let at =
+            time(prefix, zones).map(|at| at.strftime("%Y-%m-%dT%H:%M:%S.%6f+00:00").to_string());
+        let text = text.chars().take(TEXT_CHARS_MAX).collect();
+        lines.push(LogLine {
+            at: at.unwrap_or_default(),
+            level: level.into(),
+            text,
+            repeated: None,
+        });
+    }
+    lines
+}
+
+/// Removes the code that `log_error_verbosity = verbose` puts before a message.
+fn without_sqlstate(text: &str) -> &str {
+    let is_code = |code: &str| code.len() == 5 && !code.contains(char::is_lowercase);
+    text.get(..7)
+        .and_then(|it| it.strip_suffix(": "))
+        .filter(|it| is_code(it))
+        .map_or(text, |_| &text[7..])
+}
+
+/// Returns the time that `%m` or `%t` has written into a line's prefix.
+fn time(prefix: &str, zones: &[TimeZone]) -> Option<Timestamp> {
+    // The time zone may be followed directly by a separator, as in `%t:%r:`.
+    let words: Vec<&str> = prefix.split([' ', '[', ']', '<', '>', '|', ',']).collect();
+    words.windows(3).find_map(|words| {
+        let date = words[0].get(words[0].len().checked_sub(10)?..)?;
+        let local: DateTime = format!("{date}T{}", words[1]).parse().ok()?;
+        let name = words[2].split(':').next()?;
+        if name.starts_with(['+', '-']) {
+            return format!("{local}{name}").parse().ok();
+        }
+        let is_named = |time: &Zoned| time.strftime("%Z").to_string() == name;
+        let zoned = match name {
+            "UTC" | "GMT" => local.to_zoned(TimeZone::UTC).ok(),
+            _ => zones.iter().filter_map(|it| local.to_zoned(it.clone()).ok()).find(is_named),
+        };
+        zoned.map(|time| time.timestamp())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::postmaster::server_log::records;
+
+    fn texts(log: &str) -> Vec<String> {
+        select(log, &[]).into_iter().map(|line| line.text).collect()
+    }
+
+    #[test]
+    fn statements_rows_and_output_are_omitted() {
+        let log = "ERROR:  invalid input syntax for type integer: \"alice\"\n\
+            STATEMENT:  redo done\nLOG:  statement: SELECT '\n\tLOG:  redo done alice'\n\
+            DETAIL:  max_alice\nfetch: the key is alice\n\
+            LOG:  server process (PID 7) was terminated by signal 9: Killed\n\
+            DETAIL:  Failed process was running: SELECT 'alice'\n\
+            LOG:  00000: archive command failed with exit code 1\n\
+            DETAIL:  The failed archive command was: put alice\n";
+        let expected = [
+            "server process (PID 7) was terminated by signal 9: Killed",
+            "archive command failed with exit code 1",
+            "The failed archive command was: put <secret>",
+        ];
+        assert_eq!(texts(log), expected);
+    }
+
+    #[test]
+    fn time_is_converted_to_utc_or_unknown() {
+        let zones = [TimeZone::posix("CET-1").expect("a time zone")];
+        let noon = "2026-01-31T12:00:00.000000+00:00";
+        for (prefix, expected) in [
+            ("2026-01-31 12:00:00.000 UTC [7] ", noon),
+            ("[7]: 2026-01-31 13:00:00 CET:", noon),
+            ("2026-01-31 17:30:00 +0530 joe@db ", noon),
+            ("2026-01-31 13:00:00 XYZ [7] ", ""),
+            ("", ""),
+        ] {
+            assert_eq!(select(&format!("{prefix}LOG:  redo done"), &zones)[0].at, expected);
+        }
+    }
+
+    #[test]
+    fn csv_and_json_logs_keep_their_times() {
+        let at = "2026-01-31 12:00:00.000 UTC";
+        let csv = format!(
+            "rest of a statement\",,\n{at},,,5,,69.5,1,,then,,0,LOG,00000,\"redo done\",,\n"
+        );
+        let json =
+            serde_json::json!({"timestamp": at, "error_severity": "LOG", "message": "redo done"});
+        let expected = select(&format!("{at} LOG:  redo done"), &[]);
+        assert_eq!(select(&records::dated_from_csv(&csv), &[]), expected);
+        assert_eq!(select(&records::dated_from_json(&json.to_string()), &[]), expected);
+    }
+}

@@ -1,0 +1,38 @@
+//! Handles `GET /dump?history`: the dump with the journal and the logs, in its publishable form.
+//!
+//! The files are read on other threads, so neither a large journal nor a hung disk delays the node.
+use tokio::sync::Semaphore;
+
+use super::read::collect_dump;
+use crate::os::procfs::blocking;
+use crate::recent_logs;
+use crate::rest::backend::Backend;
+use crate::rest::reply::Reply;
+use surus_pure::dump::{self, publish, recent};
+use surus_pure::problem::ResultExt;
+
+/// The query parameter that selects this form of the dump.
+pub(in crate::rest) const WITH_HISTORY: &str = "history";
+
+/// Limits the work that clients can cause to one thread.
+static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
+
+pub(in crate::rest) async fn with_history(backend: &Backend) -> Reply {
+    let turn = ONE_AT_A_TIME.acquire().await;
+    let mut value = collect_dump(&backend.handle).await;
+    let (config, journal) = (backend.config(), backend.journal.get().cloned().unwrap_or_default());
+    let complete = move || {
+        let _turn = turn;
+        dump::add_keys(&mut value, &config);
+        let mut gaps = Vec::new();
+        match recent_logs::in_time(move || journal.records().context("could not read its records"))
+        {
+            Ok(records) => recent::add_journal(&mut value, records),
+            Err(problem) => gaps.push(format!("the journal is not included: {problem}")),
+        }
+        recent_logs::add(&mut value, &config, gaps);
+        publish::hide_private(&mut value);
+        Reply::json(200, &value)
+    };
+    blocking(complete).await.unwrap_or_else(|problem| Reply::error(500, problem))
+}

@@ -1,0 +1,102 @@
+use serde_json::{Value, json};
+
+use super::publish::hide_private;
+use super::recent::{LogLine, Logs, add_journal, add_logs};
+use super::text::text;
+use super::timeline::Timeline;
+use crate::cluster::state::events::{Event, Operator};
+use crate::cluster::state::{ClusterState, Decision};
+
+fn at(second: usize) -> String {
+    let (hour, minute) = (second / 3600, second / 60 % 60);
+    format!("2026-01-01T{hour:02}:{minute:02}:{:02}.000000+00:00", second % 60)
+}
+
+fn line(second: usize, text: &str) -> LogLine {
+    LogLine { at: at(second), level: "INFO".into(), text: text.into(), repeated: None }
+}
+
+fn record(seq: usize, knowledge: Value) -> Value {
+    json!({"seq": seq, "from": "a", "to": "b", "cause": "why", "knowledge": knowledge,
+        "at_wall": at(seq)})
+}
+
+/// Returns a dump with one decision, one suspension and one request.
+fn dump(node: &str, request: &str) -> Value {
+    let event = |second, what: &str, by: &str, id: &str| {
+        let operator = Operator { by: by.into(), request: id.into(), ..Operator::default() };
+        Event { at: at(second), what: what.into(), operator: Some(operator) }
+    };
+    let mut cluster = ClusterState::default();
+    let (winner, reason) = (Some("n1".into()), "creates the cluster".into());
+    cluster.decisions.push(Decision { epoch: 1, winner, reason, verdicts: vec![], at: at(2) });
+    cluster.events.push(event(3, "the guard of n1 suspended PostgreSQL", "Surus", "").into());
+    cluster.events.push(event(5, request, "joe", "7a").into());
+    json!({"node": node, "wall": at(9), "now_ms": 9000, "cluster": cluster, "machines": []})
+}
+
+#[test]
+fn timeline_has_each_fact_once_and_in_order() {
+    let [mut n1, mut n2] = ["n1", "n2"].map(|node| dump(node, "POST /reload"));
+    add_journal(&mut n1, [("node".into(), vec![record(1, Value::Null)])].into());
+    let shared = [line(2, "n1 creates the cluster"), line(6, "the quorum is back")];
+    let own =
+        [line(4, "the guard suspended PostgreSQL"), line(5, "POST /reload: 202 (request 7a)")];
+    add_logs(&mut n1, Logs { surus: [&own[..], &shared[..]].concat(), ..Logs::default() });
+    let postgresql = vec![line(4, "redo done"), line(7, "redo done")];
+    add_logs(&mut n2, Logs { surus: shared.to_vec(), postgresql, gaps: vec!["a gap".into()] });
+    let mut timeline = Timeline::default();
+    for file in [&json!({"dumps": [n2, n1]}), &n1] {
+        timeline.add(file).expect("the file is valid");
+    }
+    let entries = timeline.entries();
+    let shown = entries.iter().map(|it| format!("{} {}", it.members.join(","), it.source));
+    let expected =
+        ["n1 node", " arbiter decision", " event", "n2 postgresql", " request", "n1,n2 surus"];
+    assert_eq!(Vec::from_iter(shown), expected);
+    assert_eq!(entries[3].details, [format!("repeated 1 times until {}", at(7))]);
+    assert_eq!(timeline.gaps(), ["n2: a gap"]);
+    let printed = text(&json!({"dumps": [n1, n2]}));
+    assert!(entries.iter().all(|it| printed.matches(&it.to_string()).count() == 1), "{printed}");
+}
+
+#[test]
+fn huge_journal_and_logs_are_bounded() {
+    let mut dump = dump("n1", "POST /reload");
+    let records = (0..200).map(|seq| record(seq, "x".repeat(50_000).into()));
+    add_journal(&mut dump, [("node".into(), records.collect())].into());
+    let surus = (0..3000).map(|second| line(second, &second.to_string())).collect();
+    let retries = (1..3000).map(|second| line(second, ["refused", "waiting"][second % 2]));
+    let postgresql = [line(0, "the cause")].into_iter().chain(retries).collect();
+    add_logs(&mut dump, Logs { surus, postgresql, gaps: Vec::new() });
+    assert!(dump.to_string().len() < 3 << 20);
+    let rows = &dump["machines"][0]["transitions"];
+    assert!(rows[0]["to"] == "b" && rows[0]["record"]["knowledge"].is_null());
+    assert!(rows[199]["record"]["knowledge"].is_string());
+    assert_eq!(dump["logs"]["surus"][999]["text"], "2999");
+    assert_eq!(dump["logs"]["postgresql"][0]["text"], "the cause");
+}
+
+#[test]
+fn published_dump_has_no_copy_of_a_private_value() {
+    let command = "fetch -k marzipan --id=Hn4wZc8pYd --node db-07x";
+    let change = json!({"postgresql": {"parameters": {"archive_command": "put butterfly"}}});
+    let mut dump = dump("n1", &format!("PATCH /config {change}"));
+    dump["config"] = json!({"name": "db-07x",
+        "postgresql": {"create_replica_methods": [{"name": command, "command": command}]}});
+    let failure = "fetch ended with exit code 1: marzipan and Vq7mLr2xTk have expired on db-07x";
+    let knowledge = json!({"method": command, "problem": failure, "tail": ["Vq7mLr2xTk"],
+        "remark": "Hn4wZc8pYd is invalid",
+        "config": {"postgresql": {"parameters": {"app.pin": "butterfly"}}}});
+    add_journal(&mut dump, [("node".into(), vec![record(1, knowledge)])].into());
+    let surus = vec![line(1, "callback on_start succeeded: marzipan"), line(2, "saw Vq7mLr2xTk")];
+    add_logs(&mut dump, Logs { surus, ..Logs::default() });
+    hide_private(&mut dump);
+    let published = dump.to_string();
+    for secret in ["marzipan", "Hn4wZc8pYd", "Vq7mLr2xTk", "butterfly"] {
+        assert!(!published.contains(secret), "{secret}: {published}");
+    }
+    assert!(published.contains("code 1: <secret> and <secret> have expired on db-07x"));
+    hide_private(&mut dump);
+    assert_eq!(dump.to_string(), published, "the daemon and the command both hide");
+}

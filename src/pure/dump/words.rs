@@ -1,0 +1,194 @@
+//! Hides the words of a log line or of a program's output that are not known to be harmless.
+//!
+//! A word is harmless if the dump shows it elsewhere, or if it has the form of an ordinary word, a
+//! small number, a time, an address, a WAL position or a path of such parts. A secret that has one
+//! of these forms is recognized only by its context, or because the configuration contains it.
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use regex_lite::Regex;
+
+use crate::config::redact::HIDDEN;
+
+/// The longest word that is too short to be a secret.
+const SHORT_CHARS_MAX: usize = 3;
+/// The longest ordinary word.
+const WORD_CHARS_MAX: usize = 16;
+/// The longest run of consonants in an ordinary word, and the longest abbreviation.
+const CONSONANTS_MAX: usize = 4;
+const ABBREVIATION_CHARS_MAX: usize = 5;
+/// A passphrase usually has more hyphens.
+const HYPHENS_MAX: usize = 2;
+/// Names whose capitalization looks random.
+const PRODUCTS: [&str; 3] = ["PostgreSQL", "PgBouncer", "pgBackRest"];
+
+static FORMATS: LazyLock<Regex> = LazyLock::new(|| {
+    let formats = [
+        r"-?\d{1,5}(\.\d{1,9})?(%|[kKMGT]?i?B|[mµn]?s|min|h|d)?",
+        r"\d{1,3}(\.\d{1,3}){2,3}",
+        r"[0-9A-F]{1,8}/[0-9A-F]{1,8}",
+        r"0000[0-9A-F]{4}(\.history|000[0-9A-F]{13}(\.partial)?)",
+        r"\d{4}-\d\d-\d\d(T[\d:.+Z-]{2,22})?",
+        r"\d\d:\d\d:\d\d[\d:.+-]{0,14}",
+    ];
+    Regex::new(&format!("^({})$", formats.join("|"))).expect("the tests cover this constant")
+});
+
+/// What a dump reveals about single words.
+#[derive(Default)]
+pub(super) struct Vocabulary {
+    /// The names and IDs that the dump shows in its other fields.
+    pub(super) known: BTreeSet<String>,
+    /// The words of the hidden configuration values.
+    pub(super) private: BTreeSet<String>,
+}
+
+impl Vocabulary {
+    /// Filters a text that Surus or PostgreSQL has composed.
+    pub(super) fn message(&self, text: &str) -> String {
+        replace_words(text, is_separator, |_, word| self.word(word, false, false))
+    }
+
+    /// Filters a program's output, whose lines are separated by ` | `. It may also repeat the
+    /// program's arguments and the commands that the program runs.
+    pub(super) fn output(&self, text: &str) -> String {
+        let filtered = |line: &str| {
+            // `set -x` prints each command after one or more plus signs.
+            let is_trace = line.trim_start_matches([':', ' ']).starts_with('+');
+            replace_words(line, is_separator, |before, word| {
+                let mut earlier = before.rsplit(is_separator).filter(|it| !it.is_empty());
+                let previous = earlier.next().unwrap_or_default();
+                let is_option = |it: &str| it.starts_with('-') && it.len() > 1;
+                let follows_option = is_option(previous) && !previous.contains('=');
+                let is_argument = follows_option || is_trace && !previous.ends_with('+');
+                let is_quoted = [": \"", ": '"].iter().any(|it| before.ends_with(it));
+                let is_value = is_argument || is_quoted || previous.ends_with('=');
+                self.word(word, is_value && !is_option(word), true)
+            })
+        };
+        text.split(" | ").map(filtered).collect::<Vec<_>>().join(" | ")
+    }
+
+    /// Returns the word or its replacement. An ordinary word is hidden if it is a value.
+    fn word(&self, word: &str, is_value: bool, is_output: bool) -> String {
+        let core = word.trim_end_matches(['.', ':', '!', '?', '…']);
+        let end = &word[core.len()..];
+        if self.known.contains(core) {
+            return word.to_owned();
+        }
+        if let Some((name, value)) = core.split_once('=') {
+            let value = self.part(value, true, is_output);
+            return format!("{}={value}{end}", self.part(name, false, false));
+        }
+        self.part(core, is_value, is_output) + end
+    }
+
+    fn part(&self, part: &str, is_value: bool, is_output: bool) -> String {
+        // The number is a port or a line number.
+        let name = part.rsplit_once(':').filter(|(_, it)| is_format(it)).map_or(part, |it| it.0);
+        if self.known.contains(part) || self.known.contains(name) {
+            return part.to_owned();
+        }
+        if is_output && self.private.contains(part) || part.contains("://") {
+            return HIDDEN.to_owned();
+        }
+        if is_format(part) || is_format(name) || !is_value && is_ordinary(name) {
+            return part.to_owned();
+        }
+        if !part.contains('/') || is_value && !part.starts_with('/') {
+            return HIDDEN.to_owned();
+        }
+        part.split('/').map(|it| self.part(it, false, is_output)).collect::<Vec<_>>().join("/")
+    }
+}
+
+/// Returns true if the form of a word or path suffices to show it.
+pub(super) fn has_harmless_form(word: &str) -> bool {
+    is_format(word) || word.split('/').all(|part| is_format(part) || is_ordinary(part))
+}
+
+fn is_format(word: &str) -> bool {
+    word.chars().count() <= SHORT_CHARS_MAX
+        || word.contains(|c: char| c.is_ascii_digit()) && FORMATS.is_match(word)
+}
+
+/// Returns true for ordinary words, which may be joined as in `pg_hba.conf` or `--dry-run`.
+fn is_ordinary(word: &str) -> bool {
+    let word = word.trim_start_matches('-');
+    let is_word = |part: &str| {
+        let humps = part.split(char::is_uppercase).skip(1);
+        let is_capitalized = humps.map(str::len).all(|length| length >= 2);
+        let consonants = part.split(|c: char| !c.is_ascii() || "aeiouyAEIOUY".contains(c));
+        let is_pronounceable = consonants.map(str::len).all(|length| length <= CONSONANTS_MAX);
+        part.chars().all(char::is_alphabetic)
+            && part.chars().count() <= WORD_CHARS_MAX
+            && (is_capitalized || !part.contains(char::is_lowercase))
+            && (is_pronounceable || part.len() <= ABBREVIATION_CHARS_MAX)
+    };
+    PRODUCTS.contains(&word)
+        || word.matches('-').count() <= HYPHENS_MAX && word.split(['_', '-', '.']).all(is_word)
+}
+
+pub(super) fn is_separator(c: char) -> bool {
+    c.is_whitespace() || "\"'`()[]{},;|«»“”".contains(c)
+}
+
+/// Replaces each word with the result of `replace`, which also receives the preceding text.
+pub(super) fn replace_words(
+    text: &str,
+    separates: fn(char) -> bool,
+    replace: impl Fn(&str, &str) -> String,
+) -> String {
+    let (mut replaced, mut at) = (String::with_capacity(text.len()), 0);
+    for piece in text.split_inclusive(separates) {
+        let word = piece.trim_end_matches(separates);
+        if !word.is_empty() {
+            replaced.push_str(&replace(&text[..at], word));
+        }
+        replaced.push_str(&piece[word.len()..]);
+        at += piece.len();
+    }
+    replaced
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn vocabulary() -> Vocabulary {
+        Vocabulary { known: ["db-07".into()].into(), private: ["marzipan".into()].into() }
+    }
+
+    #[test]
+    fn ordinary_errors_are_shown() {
+        for text in [
+            "the repository key has expired",
+            "ERROR: [055]: unable to load info file '/var/lib/pgbackrest/backup.info'",
+            "AccessDenied: PostgreSQL's timeline 3 ends at 0/7000060 (16MB, 0.5 s).",
+            "could not connect to db-07:5432 or 10.0.0.1:5432 at 2026-01-31 07:05:00.123",
+            "cp: cannot stat 'pg_wal/000000010000000000000003': No such file or directory",
+            "restore.sh:12: ungültig | second line",
+        ] {
+            assert_eq!(vocabulary().output(text), text);
+        }
+    }
+
+    #[test]
+    fn other_words_are_hidden() {
+        for (text, shown) in [
+            ("key 9f2c41d7be0a8853 is wrong", "key # is wrong"),
+            ("Vq7mLr2xTk, hunter2, app-secret-1, 47114711.", "#, #, #, #."),
+            ("qzxkvbnmwp VqmLrxTkab correct-horse-battery-staple", "# # #"),
+            ("GET https://example.com/hook failed", "GET # failed"),
+            ("no /keys/AKIA5X7Q/file", "no /keys/#/file"),
+            ("PHRASE=butterfly sshpass -p butterfly ssh", "PHRASE=# sshpass -p # ssh"),
+            ("+ unlock butterfly | it failed", "+ unlock # | it failed"),
+            ("invalid integer: \"alice\"", "invalid integer: \"#\""),
+            ("marzipan is wrong", "# is wrong"),
+        ] {
+            let shown = shown.replace('#', HIDDEN);
+            assert_eq!(vocabulary().output(text), shown);
+            assert_eq!(vocabulary().output(&shown), shown);
+        }
+    }
+}
