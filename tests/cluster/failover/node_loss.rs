@@ -9,6 +9,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::incident::Incident;
 use crate::harness::process;
 use crate::harness::sql::Sql;
 use crate::harness::writers::Writers;
@@ -87,6 +88,14 @@ fn dead_primary_rejoins_with_pg_rewind() {
         "the old primary diverged and was rewound"
     );
     assert_eq!(moved_aside_count(&cluster, loss.old), 0, "nothing was moved aside");
+    let incident = Incident::dump(&cluster, loss.old);
+    let [old, new] = [loss.old, loss.new].map(|k| &cluster.nodes[k].name);
+    let (failover, lost) = (format!("failover from {old} to {new}"), format!("of {old}'s commits"));
+    incident.assert_shows(&["→ leading", &failover, "selected new timeline ID", "→ rewinding"]);
+    incident.assert_shows_once(&failover);
+    incident.assert_shows_once(&lost);
+    let why = incident.why();
+    assert!(why.contains(&failover) && why.contains("Lost:"), "{why}");
 }
 
 /// Spec: RW-3, PR-15.

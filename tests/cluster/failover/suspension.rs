@@ -12,6 +12,7 @@ use serde_json::json;
 use super::moved_data_dir::guard;
 use super::watchdog::Device;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::incident::Incident;
 use crate::harness::sql::Sql;
 use crate::harness::{http, process};
 use crate::prerequisite::{has_ptrace, has_root, require};
@@ -146,6 +147,9 @@ fn sessions_survive_stall(cluster: &mut Cluster, leader: usize, device: &mut Dev
         let text = cluster.ctl(other, &[command]).1;
         assert!(text.contains("suspended PostgreSQL for"), "{text}");
     }
+    let incident = Incident::dump(cluster, other);
+    incident.assert_shows_once(cause);
+    assert!(incident.why().contains(cause));
     let metrics = http::get(&cluster.nodes[leader].rest(), "/metrics").expect("the metrics").1;
     let is_counted = |line: &str| {
         line.starts_with("surus_guard_suspensions_total") && line.ends_with("\"no_majority\"} 1")

@@ -1,6 +1,7 @@
 //! Starts and controls the daemons, servers, networks and disks of a test cluster.
 pub(crate) mod cluster;
 pub(crate) mod http;
+pub(crate) mod incident;
 pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod process;

@@ -9,6 +9,7 @@ use super::origin::{Origin, succeeds_as_postgres};
 use crate::admin::scripts::{lines, script, scripts};
 use crate::admin::single_node::{leads, single_node_spec};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, major_version, wait_until};
+use crate::harness::incident::Incident;
 use crate::harness::sql::PASSWORD;
 use crate::harness::{http, process};
 
@@ -478,7 +479,7 @@ fn bootstrap_plan_runs_nothing() {
 #[test]
 fn node_with_failed_bootstrap_becomes_replica() {
     let dir = scripts();
-    let fails = script(dir.path(), "fails", "exit 3");
+    let fails = script(dir.path(), "fails", "echo the key Vq7mLr2xTk has expired >&2; exit 3");
     let Some(mut cluster) = Cluster::plan(Spec { ttl_s: 3, ..Spec::default() }) else { return };
     cluster.edit(0, &json!({"bootstrap": {"post_bootstrap": fails}}));
     (0..3).for_each(|k| cluster.start(k));
@@ -486,4 +487,10 @@ fn node_with_failed_bootstrap_becomes_replica() {
     assert_ne!(leader, 0, "n1 cannot create a cluster");
     assert!(cluster.nodes[0].log_count("failed to create the cluster") > 0, "n1 tried first");
     assert!(cluster.nodes[0].dir.join("data.failed").exists());
+    let error = "ended with exit code 3: the key <secret> has expired";
+    Incident::dump(&cluster, leader).assert_shows(&[
+        "n1 leads (epoch 1)",
+        error,
+        "creates the cluster",
+    ]);
 }

@@ -9,6 +9,7 @@ use super::origin::{as_postgres, is_installed};
 use crate::admin::scripts::{plain_script, scripts};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
+use crate::harness::incident::Incident;
 use crate::harness::process;
 
 fn pair(file: Value) -> Spec {
@@ -57,6 +58,10 @@ fn failed_replica_methods_fall_through_to_next() {
     assert!(output.contains(&format!("Reinitialize is completed on: {to}")), "{output}");
     cluster.wait_settled(30);
     assert_retried_until_canceled(&mut cluster, leader, replica);
+    // The replica's daemon was killed after these transitions.
+    let story =
+        ["does not exist", "PG_VERSION", "POST /reinitialize", "→ backing_off", "starting Surus"];
+    Incident::dump(&cluster, leader).assert_shows(&story);
 }
 
 /// Checks that the build in progress is reported everywhere, including on the other node.

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::admin::scripts::{plain_script, scripts};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::http;
+use crate::harness::incident::Incident;
 use crate::harness::sql::PASSWORD;
 use crate::provision::origin::tool;
 
@@ -256,6 +257,13 @@ fn assert_remote_outage_is_tolerated(
     wait_until("the remote", 30, || code(remote_site, 0, "/primary") == 200);
     assert_eq!(wait_standby_leader(local_site, 30), leader);
     wait_until("the problem to clear", 20, || problems(local_site, leader) == "[]");
+    let events =
+        || http::get(&local_site.nodes[1 - leader].rest(), "/events").unwrap_or_default().1;
+    wait_until("the event", 20, || events().contains("responds again"));
+    let incident = Incident::dump(local_site, 1 - leader);
+    incident.assert_shows(&["POST /switchover", ", does not respond", ", responds again"]);
+    incident.assert_shows(&["replication terminated by primary server", "started streaming WAL"]);
+    incident.assert_shows_once(", does not respond");
 }
 
 /// Spec: SC-7, SC-30, SC-31, SC-32, SC-34, EX-92.

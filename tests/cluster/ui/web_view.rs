@@ -123,6 +123,7 @@ fn open_dump(browser: &Browser, cluster: &Cluster, primary: usize) {
     assert!(!html.contains("geheim") && !html.contains(MARKUP));
     browser.open(&format!("file://{}", page.display()));
     browser.wait_for("body[data-source=dump] .lane .phase");
+    browser.wait_for("#entries [data-of=cluster]");
     expect_state(browser, &cluster.nodes[primary].name, "node", "leading");
 }
 
