@@ -56,6 +56,12 @@ pub use value::host_port::{HostPort, NotAnAddress, is_loopback};
 pub use value::join_token::JoinToken;
 pub use value::shell_words::{quote as quote_word, split as command_words};
 
+/// Returns the keys of the section at `path`, for tests that cover every key.
+#[cfg(feature = "testing")]
+pub fn key_names(path: &str) -> Vec<&'static str> {
+    keys::names_in(path).collect()
+}
+
 /// libpq keywords that an account in `postgresql.authentication` may set besides name and password.
 pub const LIBPQ_KEYWORDS: [&str; 10] = [
     "sslmode",

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use surus::host::rest::handle::Handle;
 use surus::pure::cluster::state::command::Outcome;
 use surus::pure::postgres::state::PgState;
+use surus_pure::config::NodeConfig;
 use tokio::sync::{mpsc, watch};
 
 use super::fake_replies::answer;
@@ -24,20 +25,30 @@ pub struct Live {
 
 impl Live {
     pub fn start(node: Node) -> Live {
-        Live::start_with(node, 3_600_000, Outcome::Done)
+        Live::start_with(node, 3_600_000, Outcome::Done, None)
+    }
+
+    /// Starts a server whose complete configuration replaces that of the node.
+    pub fn with_config(node: Node, config: NodeConfig) -> Live {
+        Live::start_with(node, 3_600_000, Outcome::Done, Some(config))
     }
 
     /// Starts a server whose Raft log rejects every change.
     pub fn refusing(node: Node, why: &str) -> Live {
-        Live::start_with(node, 3_600_000, Outcome::refused(why))
+        Live::start_with(node, 3_600_000, Outcome::refused(why), None)
     }
 
     /// Starts a server whose lease, if the node holds it, expires after `lease_ms` milliseconds.
     fn leased_for(node: Node, lease_ms: u64) -> Live {
-        Live::start_with(node, lease_ms, Outcome::Done)
+        Live::start_with(node, lease_ms, Outcome::Done, None)
     }
 
-    fn start_with(mut node: Node, lease_ms: u64, outcome: Outcome) -> Live {
+    fn start_with(
+        mut node: Node,
+        lease_ms: u64,
+        outcome: Outcome,
+        config: Option<NodeConfig>,
+    ) -> Live {
         let port = free_ports(1)[0];
         node.config.restapi.listen.port = port;
         node.config.restapi.connect_address.port = port;
@@ -66,8 +77,11 @@ impl Live {
                     requests,
                 };
                 actix_rt::spawn(answer(queue, (view, outcome), record));
-                let server = surus::host::rest::serve(handle).await.expect("the port is free");
-                let server = actix_rt::spawn(server);
+                let server = match config {
+                    Some(config) => surus_host::rest::serve_node(handle, config),
+                    None => surus::host::rest::serve(handle).await,
+                };
+                let server = actix_rt::spawn(server.expect("the port is free"));
                 ready.send(()).expect("the test is waiting");
                 let _ = server.await;
             });

@@ -16,6 +16,7 @@ mod metrics;
 pub mod node;
 mod prometheus;
 mod proposals;
+mod secrets;
 mod targets;
 mod tls;
 mod typed_input;
