@@ -64,6 +64,7 @@ async fn completed(context: &NodeContext, entry: LogEntry) -> LogEntry {
             LogEntry::Command(command)
         }
         LogEntry::Cutover(change) => LogEntry::Cutover(Change { at: clock::epoch_s(), ..change }),
+        entry @ LogEntry::EndLease(_) => entry,
     }
 }
 

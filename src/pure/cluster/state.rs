@@ -27,6 +27,7 @@ pub mod event_log;
 pub mod events;
 pub(crate) mod feature_level;
 mod leadership;
+pub mod lease_end;
 pub(crate) mod legacy;
 pub mod log_entry;
 mod member;

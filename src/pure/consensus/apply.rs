@@ -167,7 +167,7 @@ impl AppliedState {
         let creation_failed = matches!(command, Some(Command::InitialiseFailed { .. }));
         let creates = matches!(command, Some(Command::Initialised { .. }));
         let grants = origin == own && matches!(command, Some(Command::Grant { .. }));
-        let logged = change.clone();
+        let logged = command.cloned().map_or_else(|| change.clone(), LogEntry::Command);
         let loss = self.cluster.losses.last().cloned();
         let ending = Ending::of(&self.cluster, &change);
         let outcome = self.applier.entry(&mut self.cluster, (origin, entry.index), change, bytes);

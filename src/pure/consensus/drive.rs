@@ -94,7 +94,7 @@ impl Consensus {
             if consequence.creation_failed {
                 self.evidence.creation.failed(self.clock.now);
             }
-            self.evidence.seen.record_ending(self.agreed.ending().map(ending::Ending::previous));
+            self.evidence.seen.record_end(self.agreed.ending().map(|it| it.end.clone()));
             if consequence.created {
                 // WAL positions from an earlier creation attempt are meaningless for this cluster.
                 let was_member = self.agreed.cluster().members.contains_key(&own);
@@ -169,7 +169,9 @@ impl Consensus {
                 ending::explain(&ctx, sources, self.agreed.ending(), command);
             }
             let timed = arbiter.time(&ctx, &self.gossip);
-            due.into_iter().chain(timed).for_each(|command| self.raft.put(&ctx, command));
+            for command in due.into_iter().chain(timed) {
+                self.raft.put_entry(&ctx, ending::with_record(&ctx, &self.evidence.seen, command));
+            }
         }
     }
 

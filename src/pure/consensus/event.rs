@@ -145,6 +145,7 @@ impl fmt::Display for DecidedEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let summary = match &self.entry {
             LogEntry::Command(command) => Summary(command).to_string(),
+            LogEntry::EndLease(recorded) => Summary(&recorded.command).to_string(),
             LogEntry::Cutover(change) => format!("cutover: {change}"),
         };
         let index = self.index;

@@ -2,6 +2,7 @@
 use raft::eraftpb::{Message, MessageType};
 
 use super::context::Context;
+use super::election::ending::with_record;
 use super::event::ConsensusEvent;
 use super::io::{Input, Output, Step};
 use super::lease::{Ack, Renewal};
@@ -129,6 +130,10 @@ impl Consensus {
     }
 
     fn propose(&mut self, ticket: u64, entry: LogEntry) {
+        let entry = match entry {
+            LogEntry::Command(it) => with_record(&context_of!(self), &self.evidence.seen, it),
+            other => other,
+        };
         if let Some(epoch) = entry.command().and_then(|command| self.holder.relinquish(command)) {
             self.joining.relinquished(&mut self.out, epoch);
         }

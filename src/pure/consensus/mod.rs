@@ -7,10 +7,10 @@
 //! outputs to an [`io::Outbox`]. Only this module, `input`, `drive`, `peers::links` and
 //! `lease::renewal` access all components, and they make no decisions themselves.
 mod apply;
-mod arbiter;
+pub mod arbiter;
 pub mod context;
 mod drive;
-mod election;
+pub mod election;
 pub mod event;
 mod input;
 pub mod io;

@@ -11,6 +11,7 @@ pub mod report;
 use std::collections::BTreeMap;
 
 use super::cause::Cause;
+use super::lease_history;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::outage::Component;
 use crate::cluster::facts::sql::SqlFacts;
@@ -209,9 +210,9 @@ pub(crate) fn describe(facts: &Facts) -> String {
 /// another failover would only cost another replica. The time doubles with each such predecessor.
 pub(crate) fn hold_off_ms(cluster: &ClusterState, cause: Cause) -> Millis {
     let grants = cluster.decisions.iter().rev().filter(|it| it.winner.is_some());
-    let moved = grants.filter_map(|it: &Decision| match it.previous() {
+    let moved = grants.filter_map(|it: &Decision| match lease_history::before(it) {
         // A member that succeeds itself has not shown that the fault moves.
-        Some(old) if it.winner.as_ref() == Some(&old.name) => None,
+        Some(old) if it.winner.as_ref() == Some(&old.holder) => None,
         old => Some(old.map(|old| old.cause).unwrap_or_default()),
     });
     let outages = moved.take_while(|it| matches!(it, Cause::DiskHung | Cause::ServerHung));

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::previous;
 use super::timelines::Timelines;
 use crate::cluster::state::ClusterState;
+use crate::cluster::state::additions::StateAdditions;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
@@ -47,9 +48,11 @@ impl LastLeader {
         if self.on > 0 {
             return known;
         }
-        // All daemons have restarted. A release after a failure records no position, but the next
-        // decision does.
-        let ends = previous::recorded(cluster).filter_map(|it| it.end);
+        // All daemons have restarted. A release after a failure has no position, but its record and
+        // the next decision do.
+        let stored = StateAdditions::of(cluster).lease_end.as_ref();
+        let stored = stored.and_then(|end| end.observed.position.filter(|_| !end.clean));
+        let ends = previous::recorded(cluster).filter_map(|it| it.end).chain(stored);
         let ends = ends.filter(|(on, _)| *on >= self.current_timeline(cluster));
         ends.map(|(_, at)| at).fold(known, Lsn::max)
     }

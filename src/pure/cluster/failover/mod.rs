@@ -8,6 +8,7 @@ pub mod failsafe;
 pub mod health;
 pub mod last_leader;
 pub(crate) mod leader_history;
+pub(crate) mod lease_history;
 pub mod movable_wal;
 pub mod pause;
 pub mod phases;

@@ -1,13 +1,13 @@
 //! Records the end of the previous primary's lease in a [`Decision`], and describes decisions.
 //!
-//! The replicated state does not keep the commands that end a lease. The arbiter therefore adds one
-//! verdict with the outcome `previous` to its decision. Every version stores it like any other
-//! verdict, so the stored format is unchanged.
+//! The arbiter adds one verdict with the outcome `previous` to its decision. Every version stores it
+//! like any other verdict. The rules of the election read it through `lease_history`.
 use std::str::FromStr;
 
 use super::cause::{Cause, error_in, with_error};
 use crate::cluster::Millis;
 use crate::cluster::cutover::SwitchKind;
+use crate::cluster::state::lease_end::{LeaseEnd, Observations};
 use crate::cluster::state::{ClusterState, Decision, Verdict};
 use crate::postgres::wal::lsn::Lsn;
 
@@ -38,6 +38,19 @@ pub(crate) struct Previous {
 }
 
 impl Previous {
+    pub(crate) fn of_end(end: &LeaseEnd) -> Previous {
+        let LeaseEnd { cause, ttl_ms, position, clean, .. } = *end;
+        let name = end.holder.clone();
+        Previous { name, cause, ttl_ms, end: position, clean, ..Previous::default() }
+    }
+
+    /// Returns the end of this primary's lease, whose epoch is `epoch`.
+    pub(crate) fn to_end(&self, epoch: u64) -> LeaseEnd {
+        let Previous { cause, ttl_ms, end: position, clean, .. } = *self;
+        let (holder, observed) = (self.name.clone(), Observations::default());
+        LeaseEnd { epoch, holder, cause, ttl_ms, position, clean, observed }
+    }
+
     pub(crate) fn describe(&self) -> String {
         match self.cutover {
             Some(kind) => format!("an operator requested {}", kind.phrase()),

@@ -1,6 +1,7 @@
 //! The fields of the replicated state that the released `ClusterState` cannot get.
 use serde::{Deserialize, Serialize};
 
+use super::lease_end::LeaseEnd;
 use crate::cluster::cutover::{Cutover, PastSwitch};
 use crate::shared::Shared;
 
@@ -17,4 +18,7 @@ pub struct StateAdditions {
     /// The recent switches of all restores and major upgrades, oldest first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cutover_history: Option<Shared<Vec<PastSwitch>>>,
+    /// The last end of a lease that was recorded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease_end: Option<Shared<LeaseEnd>>,
 }

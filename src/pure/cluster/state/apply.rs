@@ -2,9 +2,10 @@
 //! entry checks its preconditions.
 use serde_json::Value;
 
+use super::additions::StateAdditions;
 use super::command::{Command, Outcome};
 use super::config_patch::merge;
-use super::log_entry::LogEntry;
+use super::log_entry::{LogEntry, RecordedEnd};
 use super::{
     ClusterState, DECISIONS_MAX, Decision, HistoryRow, Initialize, InitializeFailure, Lease,
     Purpose, Status,
@@ -30,6 +31,7 @@ impl LogEntry {
         match self {
             LogEntry::Command(command) => cluster.apply_command(index, command),
             LogEntry::Cutover(change) => cluster.change_cutover(index, change),
+            LogEntry::EndLease(recorded) => cluster.end_recorded_lease(index, recorded),
         }
     }
 
@@ -40,6 +42,7 @@ impl LogEntry {
         let is_authorized = match &self {
             LogEntry::Command(command) => cluster.may_propose(origin, command),
             LogEntry::Cutover(change) => cluster.may_propose_cutover(origin, &change.step),
+            LogEntry::EndLease(recorded) => cluster.may_propose(origin, &recorded.command),
         };
         if is_authorized {
             return self.apply(cluster, index);
@@ -124,6 +127,22 @@ impl ClusterState {
             }
             Command::Demoted { epoch, shutdown } => self.demoted(epoch, shutdown),
         }
+    }
+
+    fn end_recorded_lease(&mut self, index: u64, recorded: RecordedEnd) -> Outcome {
+        let RecordedEnd { command, end } = recorded;
+        let outcome = match command {
+            Command::LeaseOver { epoch, .. } | Command::Release { epoch, .. }
+                if epoch == end.epoch =>
+            {
+                self.apply_command(index, command)
+            }
+            _ => Outcome::refused("the command does not end the lease that its record describes"),
+        };
+        if outcome == Outcome::Done {
+            StateAdditions::of_mut(self).lease_end = Some(end.into());
+        }
+        outcome
     }
 
     /// Applies a command that member `origin` proposed, if that member may propose it.

@@ -36,6 +36,8 @@ const ROLLOUTS: Version = [0, 4, 0];
 const CUTOVERS: Version = [0, 5, 0];
 /// The first version that reads extended changes of a cutover, and the list of switches.
 const EXTENDED_CUTOVERS: Version = [0, 6, 0];
+/// The first version that reads the record of how a lease ended.
+const LEASE_ENDS: Version = [0, 7, 0];
 
 impl LogEntry {
     /// Checks that every member can read this entry. An entry that gets a new field needs that
@@ -48,6 +50,7 @@ impl LogEntry {
             LogEntry::Command(command) => cluster.check_command_supported(command),
             LogEntry::Cutover(change) if change.extended => cluster.check_extended_cutovers(),
             LogEntry::Cutover(_) => cluster.check_feature_enabled(CUTOVERS),
+            LogEntry::EndLease(_) => cluster.check_lease_ends(),
         }
     }
 }
@@ -55,9 +58,10 @@ impl LogEntry {
 impl StateAdditions {
     /// Returns the first version that can read the fields that are set, or `None` if none is set.
     fn since(&self) -> Option<Version> {
-        let StateAdditions { cutover, cutover_history } = self;
+        let StateAdditions { cutover, cutover_history, lease_end } = self;
         let history = cutover_history.as_ref().map(|_| EXTENDED_CUTOVERS);
-        [cutover.as_ref().map(|_| CUTOVERS), history].into_iter().max().flatten()
+        let lease_end = lease_end.as_ref().map(|_| LEASE_ENDS);
+        [cutover.as_ref().map(|_| CUTOVERS), history, lease_end].into_iter().max().flatten()
     }
 }
 
@@ -162,6 +166,11 @@ impl ClusterState {
     /// Checks that a change of the cutover record may be extended.
     pub(crate) fn check_extended_cutovers(&self) -> Result<(), Problem> {
         self.check_feature_enabled(EXTENDED_CUTOVERS)
+    }
+
+    /// Checks that the end of a lease may be recorded.
+    pub(crate) fn check_lease_ends(&self) -> Result<(), Problem> {
+        self.check_feature_enabled(LEASE_ENDS)
     }
 
     /// Checks that features of version `since` may be used. New features are enabled only once the

@@ -6,6 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 use super::command::Command;
+use super::lease_end::LeaseEnd;
 use crate::cluster::cutover;
 
 /// Declares the variants of [`LogEntry`] besides `Command`. Each is stored as `{"Name": payload}`,
@@ -43,6 +44,17 @@ macro_rules! entries {
 entries! {
     /// Starts, advances or ends a restore or major upgrade.
     Cutover(cutover::Change),
+    /// Ends a lease, and stores how it ended.
+    EndLease(RecordedEnd),
+}
+
+/// A command that ends a lease, and the record to store if the command succeeds.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RecordedEnd {
+    /// A `LeaseOver` or a `Release`.
+    pub command: Command,
+    pub end: LeaseEnd,
 }
 
 impl<'de> Deserialize<'de> for LogEntry {
@@ -52,8 +64,12 @@ impl<'de> Deserialize<'de> for LogEntry {
 }
 
 impl LogEntry {
-    /// Returns the released command, if this entry is one.
+    /// Returns the released command, if this entry is or contains one.
     pub fn command(&self) -> Option<&Command> {
-        if let LogEntry::Command(command) = self { Some(command) } else { None }
+        match self {
+            LogEntry::Command(command) => Some(command),
+            LogEntry::EndLease(recorded) => Some(&recorded.command),
+            LogEntry::Cutover(_) => None,
+        }
     }
 }

@@ -23,7 +23,7 @@ impl LogEntry {
         match self {
             LogEntry::Command(command) => cluster.check_size(command),
             // The state has one record, and the size of one entry is limited.
-            LogEntry::Cutover(_) => Ok(()),
+            LogEntry::Cutover(_) | LogEntry::EndLease(_) => Ok(()),
         }
     }
 }

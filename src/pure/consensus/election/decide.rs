@@ -9,6 +9,7 @@ use crate::cluster::failover::eligibility::{Candidate, Election, eligible};
 use crate::cluster::failover::rank::{rank, rank_after};
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::standby::peer::NAMED_BY_OPERATOR;
+use crate::cluster::state::lease_end::LeaseEnd;
 use crate::cluster::state::{Decision, Verdict};
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
@@ -61,11 +62,16 @@ fn ranked<'a>(
 ) -> (Option<RaftId>, Vec<Verdict>) {
     let timelines = seen.last_leader(ctx.cluster).timelines(ctx.cluster);
     let election = election(ctx, seen, &timelines, wanted);
-    let last_primary = seen.interrupted_primary(ctx.cluster);
+    let end = seen.lease_end(ctx);
+    let holder_if = |holds: fn(&LeaseEnd) -> bool| {
+        let name = &end.as_ref().filter(|end| holds(end))?.holder;
+        ctx.cluster.member_named(name).map(|(id, _)| id)
+    };
+    let last_primary = holder_if(LeaseEnd::wins_tie);
     let all = rank_after(&election, &candidates(ctx, &fresh, |_| true), last_primary);
     // A primary that gave way in a crash loop may run as a standby, but would fail again.
-    let Some(failed) = all.0.filter(|id| wanted.is_none() && seen.was_down(ctx.cluster, *id))
-    else {
+    let was_down = holder_if(|end| end.observed.was_down);
+    let Some(failed) = was_down.filter(|id| wanted.is_none() && all.0 == Some(*id)) else {
         return all;
     };
     let others = rank(&election, &candidates(ctx, &fresh, |id| id != failed));
@@ -242,7 +248,7 @@ mod tests {
             let reason = cause.expiry_reason("n2", 6_000);
             let over = Command::LeaseOver { epoch: 4, reason, last: None, judged_at: None };
             let mut seen = LeaderSeen::default();
-            seen.record_ending(Ending::of(&cluster, &over.clone().into()).map(|it| it.previous()));
+            seen.record_end(Ending::of(&cluster, &over.clone().into()).map(|it| it.end));
             cluster.apply(1, over);
             let (example, mut facts) = (Example::of(cluster), [standby(1), standby(2)]);
             facts[0].sql.iter_mut().for_each(|sql| sql.receive_lsn = ahead);

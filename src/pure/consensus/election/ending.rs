@@ -1,24 +1,30 @@
-//! Determines why a lease ended, and adds that to the arbiter's next decision.
+//! Determines why a lease ended, records that in the log, and adds it to the next decision.
 //!
 //! Every member remembers the last end of a lease that it applied, because any member may be the
-//! arbiter that chooses the successor. The cause breaks a tie, and determines whether the election
-//! waits for the previous primary.
+//! arbiter that chooses the successor.
 use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
 use crate::cluster::cutover::{Change, Step, SwitchKind};
 use crate::cluster::failover::cause::{Cause, error_in};
+use crate::cluster::failover::lease_history::{self, last_winner};
 use crate::cluster::failover::previous::Previous;
+use crate::cluster::state::additions::StateAdditions;
 use crate::cluster::state::command::Command;
-use crate::cluster::state::log_entry::LogEntry;
-use crate::cluster::state::{ClusterState, Decision, FailoverRequest, Purpose};
+use crate::cluster::state::lease_end::LeaseEnd;
+use crate::cluster::state::log_entry::{LogEntry, RecordedEnd};
+use crate::cluster::state::{ClusterState, Decision, Purpose};
 use crate::config::SynchronousMode;
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
 
-/// The end of the lease of one epoch.
+/// The end of a lease, with the details that only the explanation of the next decision uses.
+#[derive(Clone, Debug, Default)]
 pub struct Ending {
-    epoch: u64,
-    previous: Previous,
+    pub end: LeaseEnd,
+    /// The error that the holder reported, if any.
+    error: Option<String>,
+    /// The kind of switch that ended the lease, if one did.
+    cutover: Option<SwitchKind>,
     /// The successor that the primary selected itself, because the operator named none or another.
     selected: Option<String>,
 }
@@ -27,45 +33,27 @@ impl Ending {
     /// Returns the end of a lease that `entry` causes if it is applied to `cluster`.
     pub fn of(cluster: &ClusterState, entry: &LogEntry) -> Option<Ending> {
         match entry {
-            LogEntry::Command(command) => Ending::of_command(cluster, command),
+            LogEntry::Command(command) => {
+                Ending::of_command(cluster, command, lease_history::of_command(cluster, command)?)
+            }
+            LogEntry::EndLease(it) => Ending::of_command(cluster, &it.command, it.end.clone()),
             LogEntry::Cutover(Change { step: Step::Switch { .. }, .. }) => {
-                let name = last_winner(cluster)?.to_owned();
+                let (epoch, holder) = (cluster.epoch, last_winner(cluster)?.to_owned());
                 let cutover = cluster.cutover().map(|it| SwitchKind::of(&it.job, it.switches + 1));
-                let previous =
-                    Previous { name, cause: Cause::Switchover, cutover, ..Previous::default() };
-                Some(Ending { epoch: cluster.epoch, previous, selected: None })
+                let end =
+                    LeaseEnd { epoch, holder, cause: Cause::Switchover, ..Default::default() };
+                Some(Ending { end, cutover, ..Ending::default() })
             }
             LogEntry::Cutover(_) => None,
         }
     }
 
-    fn of_command(cluster: &ClusterState, command: &Command) -> Option<Ending> {
-        let lease = cluster.lease.as_ref()?;
-        let (reason, shutdown, is_handover) = match command {
-            Command::LeaseOver { reason, .. } => (reason, None, false),
-            Command::Release { reason, shutdown, carried_out, .. } => {
-                (reason, shutdown.as_ref(), *carried_out)
-            }
-            _ => return None,
+    fn of_command(cluster: &ClusterState, command: &Command, end: LeaseEnd) -> Option<Ending> {
+        let (Command::LeaseOver { reason, .. } | Command::Release { reason, .. }) = command else {
+            return None;
         };
-        let (cause, text) = Cause::of_reason(reason);
-        let cause = if is_handover { handover(cluster.failover.as_ref()) } else { cause };
-        let error = error_in(text).or((cause == Cause::Unknown).then_some(text));
-        let name = cluster.name_of(lease.holder).or_else(|| last_winner(cluster))?;
-        let is_returned = cause == Cause::NotRenewed && matches!(command, Command::Release { .. });
-        let reported = match command {
-            Command::LeaseOver { last, .. } => last.map(|last| (last.on, last.at)),
-            _ => None,
-        };
-        let previous = Previous {
-            name: name.to_owned(),
-            cause,
-            error: error.map(str::to_owned),
-            ttl_ms: if is_returned { 0 } else { lease.ttl_ms },
-            end: shutdown.map(|end| (end.timeline, end.optime)).or(reported),
-            clean: shutdown.is_some(),
-            ..Previous::default()
-        };
+        let (_, text) = Cause::of_reason(reason);
+        let error = error_in(text).or((end.cause == Cause::Unknown).then_some(text));
         // A rolling restart makes its own requests.
         let is_rolling = cluster.rollout.as_ref().is_some_and(|it| it.is_active());
         let named = cluster.failover.as_ref().and_then(|it| it.candidate.as_ref());
@@ -78,25 +66,24 @@ impl Ending {
             }
             _ => None,
         };
-        Some(Ending { epoch: lease.epoch, previous, selected })
-    }
-
-    /// Returns the epoch of the lease, and what happened to its holder.
-    pub(crate) fn previous(&self) -> (u64, Previous) {
-        (self.epoch, self.previous.clone())
+        Some(Ending { end, error: error.map(str::to_owned), cutover: None, selected })
     }
 }
 
-fn handover(request: Option<&FailoverRequest>) -> Cause {
-    match request {
-        Some(FailoverRequest { scheduled_at: Some(_), .. }) => Cause::ScheduledSwitchover,
-        Some(FailoverRequest { leader: None, .. }) => Cause::Failover,
-        _ => Cause::Switchover,
+/// Returns the entry to propose for `command`. If the command ends a lease, the entry includes the
+/// record of that end, so that the election has this member's observations after a restart (P2).
+///
+/// The first record prevents a downgrade, so it waits for an end that the command alone does not
+/// describe. A switchover, a clean stop and the failover of an unreachable primary need none.
+pub fn with_record(ctx: &Context, seen: &LeaderSeen, command: Command) -> LogEntry {
+    let end = lease_history::of_command(ctx.cluster, &command);
+    let end = end.map(|end| LeaseEnd { observed: seen.observations(ctx), ..end });
+    let has_records = StateAdditions::of(ctx.cluster).lease_end.is_some();
+    let may_record = || ctx.cluster.leader().is_some() && ctx.cluster.check_lease_ends().is_ok();
+    match end.filter(|end| (has_records || end.depends_on_observations()) && may_record()) {
+        Some(end) => LogEntry::EndLease(RecordedEnd { command, end }),
+        None => command.into(),
     }
-}
-
-fn last_winner(cluster: &ClusterState) -> Option<&str> {
-    cluster.decisions.iter().rev().find_map(|decision| decision.winner.as_deref())
 }
 
 /// Adds the explanation to a command that the arbiter is about to propose.
@@ -111,7 +98,8 @@ pub fn explain(
             if let Some(lease) = &ctx.cluster.lease {
                 let name = ctx.name_of(lease.holder).or_else(|| last_winner(ctx.cluster));
                 let cause = expiry_cause(ctx, (gossip, seen), lease.holder);
-                let error = seen.describe_hang(cause);
+                let outage = seen.reports.outage(ctx, true).filter(|it| it.cause == cause);
+                let error = outage.map_or("", |it| it.text.as_str());
                 *reason = cause.expiry_reason_with(name.unwrap_or("unknown"), lease.ttl_ms, error);
             }
             return;
@@ -123,18 +111,16 @@ pub fn explain(
         _ => return,
     };
     add_positions(ctx, gossip, decision);
+    let ending = ending.filter(|it| it.end.epoch == ctx.cluster.epoch);
     let Some(previous) = previous(ctx.cluster, ending) else { return };
     // The release stores the primary's selection in the request, as if the operator had named it.
-    let selected =
-        ending.filter(|it| it.epoch == ctx.cluster.epoch).and_then(|it| it.selected.as_ref());
+    let selected = ending.and_then(|it| it.selected.as_ref());
     let selected = selected.filter(|name| decision.winner.as_ref() == Some(*name));
     for verdict in decision.verdicts.iter_mut().filter(|it| Some(&it.member) == selected) {
         verdict.rule = format!("was selected by {} as its successor", previous.name);
     }
-    let last = seen.last_leader(ctx.cluster);
-    let reported = (last.epoch == ctx.cluster.epoch && last.on > 0).then_some((last.on, last.at));
     let previous = Previous {
-        end: reported.filter(|_| !previous.clean).or(previous.end),
+        end: previous.end.max(seen.lease_end(ctx).and_then(|it| it.last_position())),
         requested: ctx.cluster.active_request().is_some(),
         synchronous: decision.winner.as_ref().is_some_and(|name| has_all_commits(ctx, name)),
         standby: ctx.cluster.only_follows(ctx.dynamic),
@@ -147,32 +133,26 @@ pub fn explain(
 /// Returns why the lease of `holder` expired. A holder that hangs lets it expire deliberately.
 fn expiry_cause(ctx: &Context, (gossip, seen): (&Gossip, &LeaderSeen), holder: RaftId) -> Cause {
     let facts = gossip.recent(ctx, holder).filter(|_| gossip.is_responsive(ctx, holder));
-    match (seen.hang(ctx, facts.is_some()), facts) {
+    match (seen.reports.outage(ctx, facts.is_some()), facts) {
         _ if ctx.name_of(holder).is_none() => Cause::Recovery,
         _ if ctx.cluster.replaces_leader() => Cause::DeclaredDown,
-        (Some(hang), _) => hang,
+        (Some(outage), _) => outage.cause,
         (None, None) => Cause::Unreachable,
         (None, Some(facts)) if facts.sql.is_none() && ctx.cluster.only_follows(ctx.dynamic) => {
             Cause::StartFailed
         }
-        (None, Some(_)) if seen.was_down(ctx.cluster, holder) => Cause::StartFailed,
+        (None, Some(_)) if seen.observations(ctx).was_down => Cause::StartFailed,
         (None, Some(_)) => Cause::NotRenewed,
     }
 }
 
-/// Returns the holder of the last lease.
+/// Returns the holder of the last lease. A member that received a snapshot has no `ending`.
 fn previous(cluster: &ClusterState, ending: Option<&Ending>) -> Option<Previous> {
-    let ending = ending.filter(|ending| ending.epoch == cluster.epoch);
-    ending.map(|ending| ending.previous.clone()).or_else(|| recorded_previous(cluster))
-}
-
-/// Returns the holder of the last lease according to the decisions since then. They are the only
-/// source for a member that received a snapshot instead of the entry that ended the lease.
-pub(super) fn recorded_previous(cluster: &ClusterState) -> Option<Previous> {
-    let name = last_winner(cluster)?.to_owned();
-    let since = || cluster.decisions.iter().rev().take_while(|decision| decision.winner.is_none());
-    let cause = if since().any(Decision::is_recovery) { Cause::Recovery } else { Cause::Unknown };
-    since().find_map(Decision::previous).or(Some(Previous { name, cause, ..Previous::default() }))
+    let Some(Ending { end, error, cutover, .. }) = ending else {
+        let recorded = || lease_history::last(cluster).as_ref().map(Previous::of_end);
+        return lease_history::last_decided(cluster).or_else(recorded);
+    };
+    Some(Previous { error: error.clone(), cutover: *cutover, ..Previous::of_end(end) })
 }
 
 /// Adds the position of each reachable candidate that was refused for another reason.
@@ -272,7 +252,7 @@ mod tests {
         let (shutdown, hand_over_to) = (None, None);
         let release =
             Command::Release { epoch: 4, reason, shutdown, hand_over_to, carried_out: false };
-        let ending = Ending::of_command(&cluster, &release);
+        let ending = Ending::of(&cluster, &release.clone().into());
         cluster.apply(1, release);
         assert_eq!(previous(&cluster, None).map(|it| it.cause), Some(Cause::Unknown));
         let mut nobody = Command::NobodyEligible { decision: decision(None) };

@@ -1,54 +1,31 @@
-//! Tracks the last leader's highest reported WAL position on every member.
+//! Tracks what every member knows about the last leader: its position, and how its lease ended.
 use super::holder_reports::HolderReports;
-use crate::cluster::facts::{Facts, Phase};
-use crate::cluster::failover::cause::Cause;
-use crate::cluster::failover::health;
+use crate::cluster::facts::Facts;
 use crate::cluster::failover::last_leader::LastLeader;
-use crate::cluster::failover::previous::Previous;
+use crate::cluster::failover::{health, lease_history};
 use crate::cluster::state::ClusterState;
-use crate::cluster::{Millis, RaftId};
+use crate::cluster::state::lease_end::{LeaseEnd, Observations};
 use crate::consensus::context::Context;
 
 /// The highest position that a leader has reported, and the newest timeline that any member has
 /// been on. Every member tracks these, because the arbiter may fail together with the leader, and
 /// the leader may already report as a standby by the time a new arbiter is elected. The entry that
-/// ends the lease records the position durably.
-#[derive(Default)]
+/// ends the lease records durably what the election needs.
+#[derive(Clone, Debug, Default)]
 pub struct LeaderSeen {
     last: LastLeader,
     timeline: u32,
-    /// The epoch and the holder of a lease under which a crashed primary has not started yet.
-    recovering: Option<(u64, RaftId)>,
-    /// The last hang that a lease holder reported: its epoch, the time of the report, and what hung.
-    hang: Option<(u64, Millis, Cause)>,
-    /// The holder's description of that hang. Empty if it gave none.
-    hang_text: String,
-    /// The epoch of the current lease, and the time of the first report of its holder.
-    lease_since: Option<(u64, Millis)>,
-    /// The current or last outage of a lease holder whose postmaster kept running.
-    outage: Option<Outage>,
-    /// The epoch of the last lease that ended, and what happened to its holder.
-    ending: Option<(u64, Previous)>,
-    reports: HolderReports,
+    pub(super) reports: HolderReports,
+    /// The last end of a lease among the entries that this daemon has applied.
+    applied_end: Option<LeaseEnd>,
     /// Whether this daemon has been running since the cluster was created.
     saw_creation: bool,
-}
-
-/// A series of reports in which the server of a lease holder did not serve.
-#[derive(Clone, Copy)]
-struct Outage {
-    epoch: u64,
-    holder: RaftId,
-    first_at: Millis,
-    last_at: Millis,
-    /// True if the outage lasted longer than a stop by the guard does.
-    is_long: bool,
 }
 
 impl LeaderSeen {
     /// Returns the state after the entry that created the cluster. `saw_creation` is false if this
     /// daemon has restarted or joined since then.
-    pub(crate) fn after_creation(saw_creation: bool) -> LeaderSeen {
+    pub fn after_creation(saw_creation: bool) -> LeaderSeen {
         LeaderSeen { saw_creation, ..LeaderSeen::default() }
     }
 
@@ -62,35 +39,25 @@ impl LeaderSeen {
         self.last.binding(cluster)
     }
 
-    /// Returns true if the last lease ended while this member was restarting its crashed primary.
-    ///
-    /// A clean shutdown at an operator's request proves that the recovery has succeeded. The server
-    /// may have accepted writes between two reports.
-    pub fn failed_to_recover(&self, cluster: &ClusterState, id: RaftId) -> bool {
-        let is_planned = |it: &Previous| it.clean && !it.cause.is_failure();
-        let was_failing =
-            self.recovering == Some((cluster.epoch, id)) || self.was_down(cluster, id);
-        was_failing && !self.previous(cluster).is_some_and(is_planned)
+    /// Records the last end of a lease among the applied entries.
+    pub fn record_end(&mut self, end: Option<LeaseEnd>) {
+        self.applied_end = end;
     }
 
-    /// Returns true if `id` held the last lease and let it expire because its server was down.
-    pub(crate) fn was_down(&self, cluster: &ClusterState, id: RaftId) -> bool {
-        self.outage.is_some_and(|it| (it.epoch, it.holder) == (cluster.epoch, id) && it.is_long)
+    /// Returns how the last lease ended. This daemon's observations are added, because an earlier
+    /// version records none, and the member that ended the lease may have missed reports.
+    pub(super) fn lease_end(&self, ctx: &Context) -> Option<LeaseEnd> {
+        let applied = self.applied_end.clone().filter(|it| it.epoch == ctx.cluster.epoch);
+        let end = applied.or_else(|| lease_history::last(ctx.cluster))?;
+        Some(LeaseEnd { observed: end.observed.merged(self.observations(ctx)), ..end })
     }
 
-    /// Records the epoch of the last lease that ended, and what happened to its holder.
-    pub(crate) fn record_ending(&mut self, ending: Option<(u64, Previous)>) {
-        self.ending = ending;
-    }
-
-    /// Returns the holder of the last lease, if this member has applied the end of that lease.
-    pub(super) fn previous(&self, cluster: &ClusterState) -> Option<&Previous> {
-        self.ending.as_ref().filter(|(epoch, _)| *epoch == cluster.epoch).map(|(_, it)| it)
-    }
-
-    /// Returns true if the last holder announced the shutdown of its daemon.
-    pub(super) fn was_leaving(&self, cluster: &ClusterState) -> bool {
-        self.reports.is_leaving(cluster.epoch)
+    /// Returns what this daemon has observed under the current or last lease.
+    pub(super) fn observations(&self, ctx: &Context) -> Observations {
+        let last = self.last_leader(ctx.cluster);
+        let has_written = last.epoch == ctx.cluster.epoch && last.on > 0;
+        let position = has_written.then_some((last.on, last.at));
+        Observations { position, ..self.reports.observations(ctx) }
     }
 
     /// Returns true if the last leader's position was lost in a restart of all reachable daemons.
@@ -98,55 +65,10 @@ impl LeaderSeen {
         self.last.epoch == 0 && !self.saw_creation && !self.reports.has_position(cluster.epoch)
     }
 
-    /// Returns true if the leader may have written for more than `ttl` after its last position.
-    pub(super) fn is_outdated(&self, ctx: &Context) -> bool {
-        self.reports.is_outdated(ctx)
-    }
-
-    /// Returns the last primary, unless it gave up its lease or its server failed.
-    pub(super) fn interrupted_primary(&self, cluster: &ClusterState) -> Option<RaftId> {
-        let previous = self.previous(cluster)?;
-        let is_lapse = matches!(previous.cause, Cause::Unreachable | Cause::NotRenewed);
-        let (id, _) = cluster.member_named(&previous.name).filter(|_| is_lapse)?;
-        let has_hung = self.hang.is_some_and(|(epoch, ..)| epoch == cluster.epoch);
-        (!has_hung && !self.failed_to_recover(cluster, id)).then_some(id)
-    }
-
-    /// Tracks the outage of the lease holder. Short periods of service do not end it.
-    fn observe_outage(&mut self, ctx: &Context, holder: &Facts) {
-        let (epoch, now, ttl_ms) = (ctx.cluster.epoch, ctx.now, ctx.ttl_ms());
-        let is_over =
-            |it: &Outage| it.epoch != epoch || holder.serves() && now > it.last_at + ttl_ms;
-        self.outage.take_if(|it| is_over(it));
-        if holder.postmaster_alive && !holder.serves() && !holder.hangs() {
-            let first_at = self.outage.map_or(now, |it| it.first_at);
-            let is_long = now >= first_at + ttl_ms / 2;
-            self.outage =
-                Some(Outage { epoch, holder: holder.raft_id, first_at, last_at: now, is_long });
-        }
-    }
-
-    /// Returns the hang for which the holder of the current lease stopped renewing it, if any.
-    ///
-    /// The holder stops reporting the hang when its guard stops PostgreSQL, shortly before the lease
-    /// expires. Every report within the last `ttl` therefore counts. A change of arbiter delays the
-    /// expiry, so an older report counts too if the holder is reachable and has not recovered.
-    pub(crate) fn hang(&self, ctx: &Context, is_reachable: bool) -> Option<Cause> {
-        let (lease, (epoch, at, cause)) = (ctx.cluster.lease.as_ref()?, self.hang?);
-        let is_recent = ctx.now.saturating_sub(at) <= lease.ttl_ms;
-        (epoch == lease.epoch && (is_recent || is_reachable)).then_some(cause)
-    }
-
-    /// Returns the holder's description of its last hang if that is the `cause`, or else "".
-    pub(crate) fn describe_hang(&self, cause: Cause) -> &str {
-        if self.hang.is_some_and(|(_, _, hang)| hang == cause) { &self.hang_text } else { "" }
-    }
-
     /// Returns true if the lease holder has the fault of its predecessor, and took over so recently
     /// that it must not give way.
     pub(crate) fn holds_off(&self, ctx: &Context, holder: &Facts) -> bool {
-        let since = self.lease_since.filter(|(epoch, _)| *epoch == ctx.cluster.epoch);
-        let held_ms = since.map_or(0, |(_, at)| ctx.now.saturating_sub(at));
+        let held_ms = self.reports.held_ms(ctx);
         health::cause_of(holder).is_some_and(|it| held_ms < health::hold_off_ms(ctx.cluster, it))
     }
 
@@ -158,24 +80,6 @@ impl LeaderSeen {
         }
         if ctx.lease_is(facts.raft_id, ctx.cluster.epoch) {
             self.reports.observe_holder(ctx, facts);
-            self.lease_since.take_if(|(epoch, _)| *epoch != ctx.cluster.epoch);
-            self.lease_since.get_or_insert((ctx.cluster.epoch, ctx.now));
-            if let Some(cause) = health::cause_of(facts) {
-                self.hang = Some((ctx.cluster.epoch, ctx.now, cause));
-                self.hang_text = health::describe(facts);
-            } else if facts.sql.is_some() && self.hang(ctx, false).is_none() {
-                // PostgreSQL responds more than one ttl after the hang, so it has recovered.
-                // An earlier report may still contain SQL facts from before the hang.
-                self.hang = None;
-            }
-            if facts.phase == Phase::Leading {
-                self.observe_outage(ctx, facts);
-            }
-            if facts.is_writable() {
-                self.recovering = None;
-            } else if facts.phase == Phase::Recovering {
-                self.recovering = Some((ctx.cluster.epoch, facts.raft_id));
-            }
         }
         self.observe_standby(ctx, facts);
         let Some(sql) = &facts.sql else { return };
@@ -217,11 +121,12 @@ impl LeaderSeen {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::facts::Phase;
     use crate::cluster::facts::sql::SqlFacts;
+    use crate::cluster::failover::cause::Cause;
     use crate::cluster::state::command::Command;
     use crate::cluster::state::{Lease, Member, Purpose, Status};
     use crate::consensus::context::Example;
-    use crate::consensus::election::ending::Ending;
     use crate::postgres::wal::lsn::Lsn;
     use crate::postgres::wal::timeline_history::Switch;
 
@@ -302,7 +207,7 @@ mod tests {
     fn planned_clean_shutdown_proves_recovery() {
         let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
         let members = [(2, Member::default())].into();
-        let cluster = ClusterState { lease, members, epoch: 4, ..ClusterState::default() };
+        let example = Example::of(ClusterState { lease, members, epoch: 4, ..Default::default() });
         let has_failed = |cause: Cause, is_clean: bool| {
             let shutdown = is_clean.then_some(Status { optime: Lsn(500), timeline: 3 });
             let (epoch, reason) = (4, cause.release_reason(""));
@@ -313,9 +218,10 @@ mod tests {
                 hand_over_to: None,
                 carried_out: false,
             };
-            let mut own = LeaderSeen { recovering: Some((4, 2)), ..LeaderSeen::default() };
-            own.record_ending(Ending::of(&cluster, &release.into()).map(|it| it.previous()));
-            own.failed_to_recover(&cluster, 2)
+            let (mut own, phase) = (LeaderSeen::default(), Phase::Recovering);
+            own.observe(&example.at(1), &Facts { raft_id: 2, phase, ..Facts::default() });
+            own.record_end(lease_history::of_command(&example.cluster, &release));
+            own.lease_end(&example.at(1)).is_some_and(|end| end.failed_to_recover())
         };
         assert!(!has_failed(Cause::DaemonStopped, true));
         assert!(has_failed(Cause::DaemonStopped, false) && has_failed(Cause::StartFailed, true));

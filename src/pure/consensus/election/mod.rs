@@ -3,10 +3,11 @@
 //!
 //! `decide` ranks the collected positions, `leader_seen` tracks the last leader's position,
 //! `shortfall` finds WAL that the best candidate lacks, `starting` waits for a member that has it,
-//! and `initializer` chooses a member while the cluster does not exist yet. `ending` records why
-//! the previous lease ended, and `handover` lets a switchover collect the positions early.
+//! and `initializer` chooses a member while the cluster does not exist yet. `ending` records how
+//! the previous lease ended, as a `LeaseEnd`, and `handover` lets a switchover collect the positions
+//! early.
 mod decide;
-pub(super) mod ending;
+pub mod ending;
 pub(super) mod handover;
 mod holder_reports;
 mod initializer;

@@ -2,12 +2,12 @@
 //!
 //! Members give up their votes when they stop, so the first majority after a restart need not
 //! include the member with the most WAL.
-use super::ending::recorded_previous;
 use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::eligibility::EffectivePosition;
-use crate::cluster::failover::previous::{Previous, recorded};
+use crate::cluster::failover::lease_history::clean_stops;
+use crate::cluster::state::lease_end::LeaseEnd;
 use crate::config::SynchronousMode;
 use crate::consensus::context::Context;
 
@@ -28,43 +28,33 @@ pub(super) enum Shortfall {
 /// Returns the shortfall of a candidate at `position`, if it has one.
 pub(super) fn of(
     ctx: &Context,
-    seen: &LeaderSeen,
+    (seen, last): (&LeaderSeen, &LeaseEnd),
     position: EffectivePosition,
 ) -> Option<Shortfall> {
-    let previous = seen.previous(ctx.cluster).cloned();
-    let previous = previous.or_else(|| recorded_previous(ctx.cluster))?;
-    if planned_end(ctx, seen, &previous).is_some_and(|end| lacks(position, end)) {
+    if planned_end(ctx, seen, last).is_some_and(|end| lacks(position, end)) {
         return Some(Shortfall::Known);
     }
-    // A primary that gave way because of a fault is not expected back.
-    let may_return = matches!(
-        previous.cause,
-        Cause::Unreachable | Cause::NotRenewed | Cause::DaemonStopped | Cause::Unknown
-    );
-    let is_forgotten = previous.end.is_none() && seen.has_no_position(ctx.cluster);
-    let is_unbounded = !previous.clean && (is_forgotten || seen.is_outdated(ctx));
-    let (id, _) = ctx.cluster.member_named(&previous.name)?;
-    (may_return && is_unbounded).then_some(Shortfall::Unbounded(id))
+    let is_forgotten = last.position.is_none() && seen.has_no_position(ctx.cluster);
+    let is_unbounded = last.may_return_ahead() && (is_forgotten || last.observed.is_outdated);
+    let (id, _) = ctx.cluster.member_named(&last.holder)?;
+    is_unbounded.then_some(Shortfall::Unbounded(id))
 }
 
 /// Returns the position that a primary had reached at a planned stop, unless a newer timeline has
 /// begun since. That primary need not be the last holder, which may have stopped before its
 /// promotion.
-fn planned_end(ctx: &Context, seen: &LeaderSeen, previous: &Previous) -> Option<EffectivePosition> {
-    let (cluster, last) = (ctx.cluster, seen.last_leader(ctx.cluster));
-    let reported = (last.epoch == cluster.epoch).then_some((last.on, last.at));
-    let latest = match previous.cause {
-        _ if previous.clean => previous.end,
-        // A snapshot contains the position at the end of a lease, but not the cause.
+fn planned_end(ctx: &Context, seen: &LeaderSeen, last: &LeaseEnd) -> Option<EffectivePosition> {
+    let cluster = ctx.cluster;
+    let latest = match last.cause {
+        _ if last.clean => last.position,
+        // Without a record, a snapshot contains the position at the end of a lease but no cause.
         Cause::Unknown => Some((cluster.status.timeline, cluster.status.optime)),
         // The server may have been killed, and only a member with every confirmed commit is eligible.
         _ if is_synchronous(ctx) => None,
-        // The shutdown was not clean, or its release did not reach a majority.
-        Cause::DaemonStopped => reported.or(previous.end),
-        _ => reported.filter(|_| seen.was_leaving(cluster)),
+        _ => last.last_position().filter(|_| last.is_planned()),
     };
-    let earlier = recorded(cluster).filter(|it| it.clean).filter_map(|it| it.end);
-    earlier.chain(latest).filter(|(on, _)| *on >= last.current_timeline(cluster)).max()
+    let current = seen.last_leader(cluster).current_timeline(cluster);
+    clean_stops(cluster).chain(latest).filter(|(on, _)| *on >= current).max()
 }
 
 /// Returns true if only the last primary and its synchronous standbys can be elected.

@@ -7,7 +7,9 @@ use super::leader_seen::LeaderSeen;
 use super::shortfall::{self, Shortfall, is_synchronous};
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::eligibility::{EffectivePosition, Ineligible, may_lead};
+use crate::cluster::failover::lease_history::last_winner;
 use crate::cluster::failover::timelines::Timelines;
+use crate::cluster::state::lease_end::LeaseEnd;
 use crate::cluster::state::{Decision, Member, Status};
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
@@ -97,6 +99,7 @@ struct Best<'a> {
     timelines: Timelines,
     position: EffectivePosition,
     is_last_primary: bool,
+    lease_end: Option<LeaseEnd>,
     shortfall: Option<Shortfall>,
 }
 
@@ -110,9 +113,11 @@ impl<'a> Best<'a> {
         let timelines = seen.last_leader(ctx.cluster).timelines(ctx.cluster);
         let sql = gossip.facts_of(winner)?.sql.as_ref()?;
         let position = timelines.shared_position(sql.timeline, sql.position())?;
-        let is_last_primary = last_primary(ctx) == ctx.name_of(winner);
-        let shortfall = shortfall::of(ctx, seen, position);
-        Some(Best { ctx, gossip, seen, timelines, position, is_last_primary, shortfall })
+        let is_last_primary = last_winner(ctx.cluster) == ctx.name_of(winner);
+        let lease_end = seen.lease_end(ctx);
+        let shortfall =
+            lease_end.as_ref().and_then(|end| shortfall::of(ctx, (seen, end), position));
+        Some(Best { ctx, gossip, seen, timelines, position, is_last_primary, lease_end, shortfall })
     }
 
     /// Awaits a member that may make up the candidate's shortfall, until it can be ranked.
@@ -131,7 +136,7 @@ impl<'a> Best<'a> {
             Ok(facts) if self.may_turn_out_ahead(facts, decision) => false,
             _ => return None,
         };
-        let is_proven = is_known && last_primary(ctx) == Some(name);
+        let is_proven = is_known && last_winner(ctx.cluster) == Some(name);
         let limit_ms = ctx.dynamic.primary_start_timeout_ms;
         may_have_it.then_some(Awaited { name, is_proven, is_absent, limit_ms })
     }
@@ -200,7 +205,7 @@ impl<'a> Best<'a> {
         let is_proven = self.timelines.shared_position(*timeline, *lsn)? > self.position;
         // After a crash, the control file gives only a lower bound for the end of the WAL.
         let is_exact = *clean || ctx.cluster.status == Status { optime: *lsn, timeline: *timeline };
-        let may_be_ahead = last_primary(ctx) == Some(name) || self.is_cold_start();
+        let may_be_ahead = last_winner(ctx.cluster) == Some(name) || self.is_cold_start();
         let may_have_more = !is_exact && may_be_ahead && self.may_lack_commits();
         (is_proven || may_have_more).then_some(Awaited {
             name,
@@ -219,7 +224,10 @@ impl<'a> Best<'a> {
             && sync.is_none_or(|sync| sync.leader == *name || sync.sync_standby.contains(name))
             && !cluster.removing.contains_key(&id)
             && !cluster.is_outside_failsafe(id, None)
-            && !self.seen.failed_to_recover(cluster, id)
+            && !self
+                .lease_end
+                .as_ref()
+                .is_some_and(|it| it.holder == *name && it.failed_to_recover())
     }
 
     /// Returns true unless the best candidate is the last primary or an eligible synchronous
@@ -234,10 +242,8 @@ impl<'a> Best<'a> {
     }
 }
 
-fn last_primary<'a>(ctx: &Context<'a>) -> Option<&'a str> {
-    ctx.cluster.decisions.iter().rev().find_map(|decision| decision.winner.as_deref())
-}
-
+#[cfg(test)]
+mod record_tests;
 #[cfg(test)]
 mod shortfall_tests;
 #[cfg(test)]

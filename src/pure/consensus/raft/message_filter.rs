@@ -13,7 +13,7 @@ use super::entry::{ENTRY_BYTES_MAX, payload};
 use super::log::MemoryLog;
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::Command;
-use crate::cluster::state::log_entry::LogEntry;
+use crate::cluster::state::log_entry::{LogEntry, RecordedEnd};
 
 /// An upper bound for indexes and terms, which raft-rs increments. Reaching it would take eight
 /// years at one million increments per second.
@@ -106,7 +106,7 @@ fn is_too_deep(message: &Message) -> Option<String> {
 fn is_arbiter_only(entry: &LogEntry) -> bool {
     use Command::{DateEvents, Grant, KeepMember, LeaseOver, NobodyEligible, NoteDeadVoter};
     match entry {
-        LogEntry::Command(command) => {
+        LogEntry::Command(command) | LogEntry::EndLease(RecordedEnd { command, .. }) => {
             // Otherwise a member that is being removed could cancel its removal.
             let is_membership_command =
                 matches!(command, KeepMember { .. } | NoteDeadVoter { .. } | DateEvents { .. });

@@ -14,7 +14,7 @@ use crate::postgres::state::Role;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
-fn absent() -> Case {
+pub(super) fn absent() -> Case {
     let mut case = Case::new("n2", 0, true);
     case.is_n2_connected = false;
     case
@@ -24,12 +24,12 @@ fn absent() -> Case {
 fn ended(mut case: Case, holder: RaftId, command: Command) -> Case {
     let cluster = &mut case.example.cluster;
     cluster.lease = Some(Lease::new(holder, cluster.epoch, 6_000, Purpose::Lead));
-    case.seen.record_ending(Ending::of(cluster, &command.clone().into()).map(|it| it.previous()));
+    case.seen.record_end(Ending::of(cluster, &command.clone().into()).map(|it| it.end));
     cluster.apply(9, command);
     case
 }
 
-fn release(epoch: u64, cause: Cause, end: Option<u64>) -> Command {
+pub(super) fn release(epoch: u64, cause: Cause, end: Option<u64>) -> Command {
     let shutdown = end.map(|end| Status { optime: Lsn(end), timeline: 3 });
     let reason = cause.release_reason("");
     Command::Release { epoch, reason, shutdown, hand_over_to: None, carried_out: false }
@@ -44,7 +44,7 @@ fn expired(case: Case, last: Option<LastLeader>) -> Case {
     ended(case, 2, Command::LeaseOver { epoch: 4, reason, last, judged_at: None })
 }
 
-fn primary_at(position: u64) -> Facts {
+pub(super) fn primary_at(position: u64) -> Facts {
     let sql = Some(SqlFacts { timeline: 3, flush_lsn: Lsn(position), ..SqlFacts::default() });
     Facts { sql, ..report(2, PgState::Running) }
 }
@@ -65,7 +65,7 @@ fn candidate_behind_clean_stop_waits_for_absent_primary() {
     let cause = "waiting for n2, which has more WAL and is stopped or unreachable";
     assert!(decision.reason.starts_with(cause), "{}", decision.reason);
     let mut after_snapshot = stopped_at(548).remembering(&primary_at(500));
-    after_snapshot.seen.record_ending(None);
+    after_snapshot.seen.record_end(None);
     assert_eq!(after_snapshot.wait_s(), Some(300));
 }
 

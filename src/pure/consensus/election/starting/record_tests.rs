@@ -1,0 +1,127 @@
+//! Tests the record of the lease of n2, after which all daemons restart.
+use super::shortfall_tests::{absent, primary_at, release};
+use super::tests::{Case, report};
+use super::*;
+use crate::cluster::facts::Phase;
+use crate::cluster::facts::sql::SqlFailure;
+use crate::cluster::failover::cause::Cause;
+use crate::cluster::failover::last_leader::LastLeader;
+use crate::cluster::membership::node_key::NodeKey;
+use crate::cluster::state::command::{Command, Outcome};
+use crate::cluster::state::log_entry::{LogEntry, RecordedEnd};
+use crate::cluster::state::{Lease, Purpose};
+use crate::consensus::election::ending::{Ending, with_record};
+use crate::postgres::state::Role;
+use crate::postgres::wal::lsn::Lsn;
+
+/// The stored form of version 0.7.0.
+const ENTRY: &str = r#"{"EndLease": {
+    "command": {"Release": {"epoch": 4, "reason": "r", "shutdown": null, "hand_over_to": null,
+        "carried_out": false}},
+    "end": {"epoch": 4, "holder": "n2", "cause": "disk_full", "ttl_ms": 6000, "position": null,
+        "clean": false, "observed": {"position": [3, 900], "is_outdated": false,
+        "was_leaving": false, "had_outage": false, "was_recovering": true, "was_down": false}}}}"#;
+
+/// Lets n2 hold the lease and send `reports`, a minute apart. All members run `version`.
+fn led(mut case: Case, version: &str, reports: &[Facts]) -> Case {
+    let cluster = &mut case.example.cluster;
+    cluster.lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
+    for member in cluster.members.values_mut() {
+        (member.version, member.key) = (version.into(), Some(NodeKey([7; 32])));
+    }
+    for (minute, facts) in (0..).zip(reports) {
+        case.seen.observe(&case.example.at(minute * 60_000), facts);
+    }
+    case
+}
+
+/// Commits the entry for `command`, and restarts all daemons, which apply that entry again.
+fn restarted_after(mut case: Case, command: Command) -> Case {
+    let entry = with_record(&case.example.at(0), &case.seen, command);
+    case.seen = LeaderSeen::default();
+    case.seen.record_end(Ending::of(&case.example.cluster, &entry).map(|it| it.end));
+    assert_eq!(entry.apply_of(&mut case.example.cluster, 2, 9), Outcome::Done);
+    case
+}
+
+/// Replaces the applied entries by a snapshot.
+fn compacted(mut case: Case) -> Case {
+    let snapshot = serde_json::to_vec(&case.example.cluster).expect("the state is serializable");
+    case.example.cluster = serde_json::from_slice(&snapshot).expect("the snapshot is readable");
+    case.seen.record_end(None);
+    case
+}
+
+fn expiry(position: u64) -> Command {
+    let reason = Cause::Unreachable.expiry_reason("n2", 6_000);
+    let last = Some(LastLeader { epoch: 4, on: 3, at: Lsn(position), left: None });
+    Command::LeaseOver { epoch: 4, reason, last, judged_at: None }
+}
+
+/// Promise P2.
+#[test]
+fn restart_does_not_end_the_wait_for_a_primary() {
+    let (sql_failure, role) = (Some(SqlFailure::default()), Role::Primary);
+    let silent = Facts { sql_failure, role, postmaster_alive: true, ..report(2, PgState::Running) };
+    let silenced = |version| {
+        restarted_after(led(absent(), version, &[primary_at(500), silent.clone()]), expiry(500))
+    };
+    assert_eq!(["0.7.0", "0.6.0"].map(silenced).map(Case::wait_s), [Some(300), Some(0)]);
+    let leaving = Facts { leaving: true, ..primary_at(900) };
+    let stopped = restarted_after(led(absent(), "0.7.0", &[leaving]), expiry(900));
+    assert_eq!(stopped.wait_s(), Some(300));
+}
+
+/// Promise P2.
+#[test]
+fn position_of_failed_primary_survives_restart() {
+    let wait_s = |position| {
+        let case = led(absent(), "0.7.0", &[primary_at(position)]);
+        compacted(restarted_after(case, release(4, Cause::DiskFull, None))).wait_s()
+    };
+    assert_eq!([900, 8 << 20].map(wait_s), [Some(0), None], "n1 is at 500");
+}
+
+#[test]
+fn restart_gives_no_second_timeout_to_primary_that_failed_to_recover() {
+    let recovering = Facts { phase: Phase::Recovering, ..report(2, PgState::Starting) };
+    let case = led(Case::new("n2", 501, false), "0.7.0", &[recovering]);
+    let case = restarted_after(case, release(4, Cause::StartFailed, None));
+    assert_eq!(compacted(case).wait_s(), Some(0));
+}
+
+#[test]
+fn first_record_waits_for_upgrade_and_for_need() {
+    let after = |version, command| {
+        restarted_after(led(absent(), version, &[primary_at(900)]), command).example.cluster
+    };
+    let (stop, failure) =
+        (release(4, Cause::DaemonStopped, Some(948)), release(4, Cause::DiskFull, None));
+    assert_eq!(after("0.7.0", stop.clone()).feature_level(), "0.2.0");
+    assert_eq!(after("0.7.0", expiry(900)).feature_level(), "0.2.0");
+    assert_eq!(after("0.6.0", failure.clone()).feature_level(), "0.2.0");
+    let mut recorded = absent();
+    recorded.example.cluster = after("0.7.0", failure);
+    assert_eq!(recorded.example.cluster.feature_level(), "0.7.0");
+    let next = led(recorded, "0.7.0", &[]);
+    assert!(matches!(with_record(&next.example.at(0), &next.seen, stop), LogEntry::EndLease(_)));
+}
+
+#[test]
+fn record_is_stored_only_with_the_end_of_its_lease() {
+    let entry: LogEntry = serde_json::from_str(ENTRY).expect("the entry is readable");
+    assert_eq!(serde_json::to_value(&entry).ok(), serde_json::from_str(ENTRY).ok());
+    let LogEntry::EndLease(recorded) = entry else { panic!("the entry ends a lease") };
+    let is_stored = |origin, recorded: RecordedEnd| {
+        let mut cluster = led(absent(), "0.7.0", &[]).example.cluster;
+        let outcome = LogEntry::EndLease(recorded).apply_of(&mut cluster, origin, 9);
+        assert_eq!(outcome == Outcome::Done, cluster.lease.is_none());
+        cluster.feature_level() == "0.7.0"
+    };
+    assert!(is_stored(2, recorded.clone()));
+    assert!(!is_stored(1, recorded.clone()), "only the holder releases its lease");
+    let late = release(3, Cause::DiskFull, None);
+    let end = LeaseEnd { epoch: 3, ..recorded.end.clone() };
+    assert!(!is_stored(2, RecordedEnd { command: late, end: end.clone() }));
+    assert!(!is_stored(2, RecordedEnd { end, ..recorded }));
+}
