@@ -3,6 +3,7 @@
 //! Random simulation finds the likely failures, whereas these tests cover everything within their
 //! bounds. Each model includes mutations that must violate its promise, which shows that the model
 //! can detect a violation.
+mod election;
 mod failsafe;
 mod lease;
 mod log;
