@@ -7,6 +7,7 @@ mod contract;
 mod cutover;
 mod exhaustive;
 mod fuzz;
+mod health;
 mod linearizability;
 mod long_recovery;
 mod long_steps;

@@ -77,6 +77,7 @@ fn is_host_disturbed(host: &Host, now: Millis) -> bool {
     let hangs = operations.any(|work| now < work.hangs_until)
         || server.is_some_and(|server| now < server.hangs_until)
         || now < host.restore_hangs_until.max(host.end_command_hangs_until)
+        || host.ailment.is_some()
         || blocking::is_blocked(host);
     let will_fail = host.operations_to_fail + host.operations_to_hang > 0;
     let is_late = now < host.port_taken_until.max(host.replay_delayed_until) || host.held_back > 0;

@@ -8,8 +8,10 @@ use crate::postgres::wal::lsn_of;
 use crate::postgres::{Postgres, Sender};
 use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::outage::Outage;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure, Walsender};
 use surus_pure::cluster::facts::{FactAdditions, Facts, RemoteFacts};
+use surus_pure::cluster::failover::health::report::add_outage;
 use surus_pure::cluster::failover::promotion_progress::has_declined;
 use surus_pure::cluster::slots::logical::wanted;
 use surus_pure::cluster::state::Purpose;
@@ -46,7 +48,6 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         paused: host.daemon.as_ref().is_some_and(|daemon| daemon.core.cluster().pause_is_active()),
         watchdog_failed: host.impairments.watchdog_failed,
         pre_promote_failed: declined(host, ctx).or(host.impairments.pre_promote_failed.clone()),
-        disk_hangs: host.daemon.as_ref().is_some_and(|daemon| daemon.disk_health.1),
         leaving: host.daemon.as_ref().is_some_and(|daemon| daemon.requests.stop),
         bootstrap_ttl_ms: Some(ctx.plan.ttl_ms),
         begins_as_standby: ctx.plan.standby,
@@ -58,6 +59,9 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
     };
     if let Some(step) = ctx.long_step(host.at) {
         FactAdditions::of_mut(&mut facts).step = Some(step.report(ctx.now));
+    }
+    if let Some(symptom) = host.daemon.as_ref().and_then(|daemon| daemon.health.1) {
+        add_outage(&mut facts, Outage { symptom, error: String::new() });
     }
     facts
 }

@@ -5,6 +5,7 @@ use super::{consensus, facts};
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
+use crate::model::ailment::Ailment;
 use crate::model::host::Host;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
@@ -21,7 +22,7 @@ const LATE_MS_MAX: Millis = 50;
 /// following ones return the result of [`consensus::feed`].
 pub fn observe(world: &mut World, at: usize) -> bool {
     // The probe does not wait for a slow poll.
-    probe_disk(&mut world.hosts[at], &world.ctx);
+    probe_health(&mut world.hosts[at], &world.ctx);
     let is_idle = poll(world, at, 0);
     let (host, ctx) = (&world.hosts[at], &mut world.ctx);
     let interval = host.loop_wait_ms(ctx).min(POLL_MS_MAX);
@@ -83,24 +84,25 @@ fn begin_poll(host: &mut Host, ctx: &mut Context) {
     ctx.for_daemon(host.at, takes, DaemonEvent::Polled { round, number, sql });
 }
 
-/// Simulates the test write next to the WAL, which is repeated while PostgreSQL runs and blocks
-/// while the disk is stuck.
-fn probe_disk(host: &mut Host, ctx: &Context) {
+/// Simulates the probes, which are repeated while PostgreSQL runs. The test write next to the WAL
+/// blocks while the disk is stuck.
+fn probe_health(host: &mut Host, ctx: &Context) {
     let (now, runs, is_stuck) = (host.local(ctx), host.postgres.runs(), host.data_is_stuck(ctx));
     let Some(daemon) = &mut host.daemon else { return };
     let begun = daemon.write_waits_since.or(runs.then_some(now));
     daemon.write_waits_since = begun.filter(|_| is_stuck);
-    let (core, (evidence, has_outage)) = (&daemon.core, &mut daemon.disk_health);
-    if daemon.write_waits_since.is_none() {
-        *has_outage = false;
+    let (core, (evidence, outage)) = (&daemon.core, &mut daemon.health);
+    let of_ailment = host.ailment.filter(|_| runs).and_then(Ailment::symptom);
+    let Some(symptom) = daemon.write_waits_since.map(|_| Symptom::DiskHangs).or(of_ailment) else {
+        *outage = None;
         return evidence.clear();
-    }
+    };
     let conditions = Conditions::new(
         (now, host.guard.armed().map(|(_, deadline)| deadline)),
         (core.id(), core.cluster(), core.dynamic()),
         core.received_facts().values().map(|report| (report.heard_at, &*report.facts)),
     );
-    *has_outage = evidence.observe(Symptom::DiskHangs, &conditions).is_some();
+    *outage = evidence.observe(symptom, &conditions);
 }
 
 /// Records that PostgreSQL accepts writes without a lease, as the daemon does after each poll.
@@ -131,7 +133,7 @@ fn publish(
         daemon.confirmations.mark(now, daemon.core.dynamic().ttl_ms, daemon.core.cluster(), sql);
     }
     host.polls.facts_serial += 1;
-    probe_disk(host, &world.ctx);
+    probe_health(host, &world.ctx);
     let facts = Facts { round, ..facts::of(host, sql, &world.remote, &world.ctx) };
     record_unleased_writes(host, &facts);
     // The resulting view change notifies the flows.

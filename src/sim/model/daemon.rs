@@ -5,7 +5,7 @@ use crate::driver::situation_inputs::IdleSituation;
 use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::failover::health::Evidence;
+use surus_pure::cluster::failover::health::{Evidence, Symptom};
 use surus_pure::cluster::failover::readiness::CandidateWait;
 use surus_pure::cluster::pooler::PoolerFacts;
 use surus_pure::cluster::pooler::driver::Driver;
@@ -130,8 +130,8 @@ pub struct Daemon {
     /// The host time since which a test write next to the WAL has been waiting for the disk, or
     /// `None` if none is waiting.
     pub write_waits_since: Option<Millis>,
-    /// The evidence of that test write, and whether it amounts to an outage.
-    pub(crate) disk_health: (Evidence, bool),
+    /// The evidence of the health probes, and the outage that it amounts to.
+    pub(crate) health: (Evidence, Option<Symptom>),
     /// A timeline and the synchronous_standby_names set before its first acknowledged commit.
     pub first_names: Option<(u32, String)>,
     /// The epoch and highest position of the last leader that reported in this incarnation.
@@ -176,7 +176,7 @@ impl Daemon {
             lease_epoch: 0,
             pre_promote_failed: None,
             write_waits_since: None,
-            disk_health: Default::default(),
+            health: Default::default(),
             first_names: None,
             leader_at: (0, Lsn(0)),
             orphans: Orphans::default(),

@@ -4,6 +4,7 @@
 //! [`super::network`], [`crate::postgres::replication`] and [`crate::driver::consensus`].
 use std::collections::{BTreeSet, VecDeque};
 
+use super::ailment::Ailment;
 use super::cutover::CutoverFiles;
 use super::daemon::{Daemon, RunningFlow};
 use super::disk::Disk;
@@ -96,12 +97,18 @@ pub struct Host {
     pub(crate) end_command_hangs_until: Millis,
     /// Whether the monitoring query fails although PostgreSQL serves its clients.
     pub(crate) query_fails: bool,
+    pub(crate) ailment: Option<Ailment>,
     /// The number of upcoming operations that will fail immediately.
     pub operations_to_fail: u64,
     /// The number of subsequent operations that will hang.
     pub operations_to_hang: u64,
     /// The number of records by which this standby lags its upstream server while faults last.
     pub held_back: usize,
+}
+
+/// Gives the host an ailment, which lasts for the rest of the run.
+pub fn afflict(host: &mut Host, ailment: Ailment) {
+    host.ailment = Some(ailment);
 }
 
 /// Returns the Raft ID of a node's first state directory.
@@ -153,6 +160,7 @@ impl Host {
             restore_hangs_until: 0,
             end_command_hangs_until: 0,
             query_fails: false,
+            ailment: None,
             operations_to_fail: 0,
             operations_to_hang: 0,
             held_back: 0,

@@ -1,4 +1,5 @@
 //! Models of the environment: hosts, disks, networks and clients.
+pub mod ailment;
 pub mod client;
 pub mod consumer;
 pub(crate) mod cutover;
