@@ -1,5 +1,6 @@
 //! Starts the postmaster directly and in a new session, so that it outlives the daemon.
 mod empty_segments;
+mod reserved_slot;
 mod stale_state;
 
 use std::io;

@@ -22,7 +22,7 @@ use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::config::Decoding;
 use surus_pure::postgres::delta::control_file;
 use surus_pure::postgres::format::slot_state::{self, SlotState};
-use surus_pure::postgres::version::{Feature, has_known_formats};
+use surus_pure::postgres::version::{Feature, Version, has_known_formats};
 use surus_pure::postgres::wal::file_name;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
@@ -219,6 +219,12 @@ impl Server {
 }
 
 impl DataDir<'_> {
+    /// Returns the major version in PG_VERSION, if there is one. This call blocks.
+    pub(crate) fn data_version(&self) -> Result<Option<Version>, Problem> {
+        let text = self.files().read(&self.data_dir.join("PG_VERSION"))?;
+        Ok(text.and_then(|text| Version::parse(&text)))
+    }
+
     fn staged(&self, name: &str) -> PathBuf {
         self.state_dir.join(format!("{STAGED_SLOT_PREFIX}{name}"))
     }

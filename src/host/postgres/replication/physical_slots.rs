@@ -2,14 +2,11 @@
 //! the leader's slots, and drops them when they are no longer needed.
 use std::time::Duration;
 
+use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
-use crate::postgres::datadir::remove::remove;
-use crate::postgres::{DataDir, Server};
 use surus_pure::cluster::slots::Step;
-use surus_pure::postgres::slot::reserved_slot;
-use surus_pure::postgres::version::Version;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, problem};
 
 /// The temporary slot that retains the WAL of a slot while that slot is replaced.
 const STAND_IN: &str = "'surus_stand_in_' || pg_catalog.pg_backend_pid()";
@@ -84,30 +81,6 @@ impl Server {
             drop_statement(name)
         );
         session.run(&statements).await
-    }
-}
-
-impl DataDir<'_> {
-    /// Returns the major version in PG_VERSION, if there is one. This call blocks.
-    pub(super) fn data_version(&self) -> Result<Option<Version>, Problem> {
-        let text = self.files().read(&self.data_dir.join("PG_VERSION"))?;
-        Ok(text.and_then(|text| Version::parse(&text)))
-    }
-
-    /// Discards the [`reserved_slot`] of a stopped server. The slot's directory gets the suffix
-    /// `.tmp` in one step, and PostgreSQL then removes it at startup. This call blocks.
-    pub(crate) fn discard_reserved_slot(&self) -> Result<(), Problem> {
-        let Some(name) = self.data_version()?.and_then(reserved_slot) else { return Ok(()) };
-        let (files, dir) = (self.files(), self.data_dir.join("pg_replslot"));
-        let (slot, discarded) = (dir.join(name), dir.join(format!("{name}.tmp")));
-        if !files.exists(&slot)? {
-            return Ok(());
-        }
-        remove(files, &discarded)?;
-        let renamed = files.below(&dir, || std::fs::rename(&slot, &discarded));
-        renamed.context(format_args!("could not rename {}", slot.display()))?;
-        tracing::info!("dropped the replication slot {name}, which only a primary maintains");
-        files.sync_dir(&dir)
     }
 }
 
