@@ -108,6 +108,7 @@ async fn files_in_role(
         Some(_) => standby_names.map(str::to_owned),
     };
     let config_dir = server.config_dir().display().to_string();
+    let synchronizes_slots = standby.is_some() && needs_slot_worker(context);
     let mut rendered = settings::parameters(&settings::Server {
         scope: &context.config().scope,
         listen_addresses: &config.listen_addresses,
@@ -118,14 +119,13 @@ async fn files_in_role(
         control: &control.settings,
         standby: standby.is_some(),
         synchronous_standby_names: sync_names.as_deref(),
-        decodes: !logical::wanted(&context.dynamic()).is_empty()
-            || standby.is_some() && needs_slot_worker(context)
-            || !version.has(Feature::SLOTS_AT_REPLICA_LEVEL) && has_logical_slots(server).await?,
+        decodes: needs_logical_level(context, server, synchronizes_slots).await?,
         known: None,
     });
-    for warning in &rendered.warnings {
-        context.warn_once(&format!("configuration: {warning}"));
+    if synchronizes_slots {
+        settings::enable_slot_worker(&mut rendered.parameters);
     }
+    rendered.warnings.iter().for_each(|it| context.warn_once(&format!("configuration: {it}")));
     let mut used = rendered.parameters.clone();
     let mut defaults = take_defaults(&settings, &mut rendered.parameters);
     raise_limits_for_data_dir(context, server, version, &mut rendered.parameters).await?;
@@ -232,11 +232,23 @@ pub(super) fn needs_slot_worker(context: &NodeContext) -> bool {
     !context.never_leads() && context.slot_synchronization().needs_worker()
 }
 
-/// Returns true if the data directory contains a logical slot. PostgreSQL then refuses to start
-/// with a lower wal_level, and an operator who lowers it too early must not lose the server.
-async fn has_logical_slots(server: &Server) -> Result<bool, Problem> {
+/// Returns true if Surus sets `wal_level = logical`.
+///
+/// Before version 19, slot synchronization needs that level. PostgreSQL also refuses to start with a
+/// logical slot at a lower one, and an operator who lowers it too early must not lose the server.
+async fn needs_logical_level(
+    context: &NodeContext,
+    server: &Server,
+    synchronizes_slots: bool,
+) -> Result<bool, Problem> {
+    if !logical::wanted(&context.dynamic()).is_empty() {
+        return Ok(true);
+    }
+    if server.version().await?.has(Feature::SLOTS_AT_REPLICA_LEVEL) {
+        return Ok(false);
+    }
     let server = server.clone();
-    blocking(move || server.has_logical_slots()).await?
+    Ok(synchronizes_slots || blocking(move || server.has_logical_slots()).await??)
 }
 
 /// Reads the control file, or returns defaults if a base backup in progress has none yet.

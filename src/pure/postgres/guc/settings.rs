@@ -184,6 +184,15 @@ fn force(server: &Server, parameters: &mut Parameters) {
     }
 }
 
+/// Makes a standby synchronize the primary's failover slots. From PostgreSQL 19 on, this needs no
+/// change of `wal_level`, and therefore no restart.
+pub fn enable_slot_worker(parameters: &mut Parameters) {
+    for name in ["hot_standby_feedback", "sync_replication_slots"] {
+        parameters.retain(|other, _| !other.eq_ignore_ascii_case(name));
+        parameters.insert(name.to_owned(), "on".to_owned());
+    }
+}
+
 /// Raises each value below its bound in the control file, and returns the raised parameters.
 fn raise_to_control(
     parameters: &mut Parameters,
