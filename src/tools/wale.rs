@@ -49,11 +49,20 @@ pub struct WaleArgs {
     #[arg(long, default_value_t = 30)]
     pub threshold_backup_size_percentage: u64,
     /// Set to 1 to use the AWS instance profile
-    #[arg(long, default_value_t = 0)]
+    #[arg(long, default_value_t = 0, value_parser = number_or_boolean)]
     pub use_iam: i32,
     /// Set to 1 to restore even if the leader cannot be queried
-    #[arg(long, default_value_t = 0)]
+    #[arg(long, alias = "no_master", default_value_t = 0, value_parser = number_or_boolean)]
     pub no_leader: i32,
+}
+
+/// Parses a switch. The daemon passes a boolean of the configuration file as `True` or `False`.
+fn number_or_boolean(text: &str) -> Result<i32, std::num::ParseIntError> {
+    match text {
+        "True" => Ok(1),
+        "False" => Ok(0),
+        _ => text.parse(),
+    }
 }
 
 pub fn run(args: &WaleArgs) -> i32 {

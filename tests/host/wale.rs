@@ -119,7 +119,9 @@ fn exit_code_is_2_if_permanent_and_1_if_retryable() {
     );
     fs::remove_file(fixture.path("distance")).expect("removed");
     assert_eq!(fixture.run(&[]), 2, "the leader does not respond");
-    assert_eq!(fixture.run(&["--no_leader=1"]), 0);
+    for option in ["--no_leader=1", "--no_master=1", "--no_master=True"] {
+        assert_eq!(fixture.run(&[option]), 0, "{option}");
+    }
     assert_eq!(fixture.run_at(&fixture.path("env"), "", &[]), 0, "there is no leader to query");
     assert!(!fixture.invocations().contains("pg_wal_lsn_diff"));
     fs::write(fixture.path("listing"), LISTING.lines().next().expect("a header")).expect("write");
