@@ -295,14 +295,14 @@ fn fit_timings_to_ttl(top: &Section, dynamic: &mut Dynamic) {
 fn warn_unknown_keys(section: &Section, name: &str) {
     for (key, _) in section.entries() {
         if keys::names_in(name).all(|known| known != key) {
-            section.warn(key, unknown_keys::unknown_key_message(key, keys::names_in(name)));
+            section.warn(key, unknown_keys::unknown_dynamic(name, key, keys::names_in(name)));
         }
     }
 }
 
 fn warn_unknown_top_level_keys(top: &Section) {
     for (key, _) in top.entries().iter().filter(|(key, _)| !DYNAMIC_NAMES.contains(&key.as_str())) {
-        top.warn(key, unknown_keys::top_level_key_message(key, DYNAMIC_NAMES.iter().copied()));
+        top.warn(key, unknown_keys::unknown_dynamic("", key, DYNAMIC_NAMES.iter().copied()));
     }
     if top.truthy("primary_race_backoff") {
         let message = "is a Patroni setting and has no effect in Surus, because a superseded leader has \

@@ -324,6 +324,14 @@ pub(crate) fn names_in(path: &str) -> impl Iterator<Item = &'static str> {
         .chain(account.filter(move |_| is_account))
 }
 
+/// Returns the path of every section for which [`names_in`] has keys. A path may be repeated.
+pub(crate) fn section_paths() -> impl Iterator<Item = &'static str> {
+    let added = ADDED.iter().flat_map(|key| key.names).filter_map(|name| name.rsplit_once('.'));
+    let accounts = ["postgresql.authentication.superuser", "postgresql.authentication.replication"];
+    let paths = SECTIONS.iter().map(|(path, _)| *path).chain(NESTED.iter().map(|(path, _)| *path));
+    paths.chain(added.map(|(path, _)| path)).chain(accounts)
+}
+
 /// Returns the top-level key of the dynamic configuration that has this name or alias.
 pub(crate) fn dynamic(name: &str) -> Option<&'static Key> {
     RELEASED_DYNAMIC.iter().chain(ADDED_DYNAMIC).find(|key| key.names.contains(&name))
@@ -347,11 +355,8 @@ mod tests {
         ];
         let is_word = |c: char| c.is_alphanumeric() || c == '_';
         let words: Vec<&str> = manual.iter().flat_map(|page| page.split(|c| !is_word(c))).collect();
-        let paths =
-            SECTIONS.iter().map(|(path, _)| path).chain(NESTED.iter().map(|(path, _)| path));
-        let names = paths.flat_map(|path| names_in(path)).chain(DYNAMIC_NAMES.iter().copied());
-        let added = ADDED.iter().flat_map(|key| key.names).flat_map(|&name| name.split('.'));
-        let names = names.chain(added);
+        let paths = section_paths().filter(|path| !path.starts_with("postgresql.authentication."));
+        let names = paths.flat_map(names_in).chain(DYNAMIC_NAMES.iter().copied());
         let missing: Vec<&str> = names.filter(|it| !words.contains(&without_role(it))).collect();
         assert_eq!(missing, [""; 0], "add these keys to docs/reference/configuration.md");
     }

@@ -4,6 +4,7 @@ pub mod diagnostics;
 pub(crate) mod env;
 pub(crate) mod ignored_keys;
 pub(crate) mod load;
+mod misplaced_keys;
 mod patroni_forms;
 pub mod reader;
 pub mod tree;

@@ -1,9 +1,10 @@
-//! Warns about configuration keys that have no effect. A misspelled key gets a suggestion of the
-//! nearest known key, and a Patroni key that Surus does not use is reported once.
+//! Warns about configuration keys that have no effect. A misplaced key gets the name of its section,
+//! and a misspelled key gets the nearest known key. A Patroni key that Surus does not use is
+//! reported once.
 use super::diagnostics::{Fault, Report};
-use super::ignored_keys;
 use super::reader::Section;
 use super::tree::{Kind, Node, join};
+use super::{ignored_keys, misplaced_keys};
 use crate::config::keys;
 use crate::config::section::postgresql_parse::FROM_LOCAL;
 use crate::config::value::scalar::python_truth;
@@ -22,7 +23,7 @@ pub fn check_dynamic(postgresql: &Section) {
             () if is_dynamic(key) || node.is_null() => continue,
             () if is_unused(path, key) => ignored_keys::warning(path, key),
             () if is_read(path, key) || node.get("command").is_some() => LOCAL_ONLY_WARNING.into(),
-            () => unknown(path, key),
+            () => unknown_dynamic(path, key, known_in(path)),
         };
         postgresql.warn(key, warning);
     }
@@ -35,7 +36,8 @@ pub fn check_dynamic(postgresql: &Section) {
     let path = "postgresql.callbacks";
     if let Some(Kind::Map(entries)) = callbacks {
         for (key, _) in entries.iter().filter(|(key, _)| !is_read(path, key)) {
-            postgresql.warn("callbacks", format!("`{key}` {}", unknown(path, key)));
+            let warning = unknown_dynamic(path, key, known_in(path));
+            postgresql.warn("callbacks", format!("`{key}` {warning}"));
         }
     }
 }
@@ -107,35 +109,43 @@ fn is_dynamic(key: &str) -> bool {
     keys::dynamic_setting(key).is_some()
 }
 
+fn known_in(path: &str) -> impl Iterator<Item = &'static str> {
+    keys::names_in(path).chain(ignored_keys::keys(path))
+}
+
+/// Returns the warning for a key that is unknown in the section `path` of a node's file.
 fn unknown(path: &str, key: &str) -> String {
-    let known = keys::names_in(path).chain(ignored_keys::keys(path));
-    match path {
-        "" => top_level_key_message(key, known),
-        "postgresql" | "bootstrap" if ["watchdog", "tags", "restapi", "log"].contains(&key) => {
-            "has no effect here; remove its indentation, because it is a top-level key".to_string()
+    message(path, key, known_in(path), misplaced_keys::in_file(path, key))
+}
+
+/// Returns the warning for a key of the section `path` of the dynamic configuration that is not in
+/// `known`.
+pub fn unknown_dynamic<'a>(path: &str, key: &str, known: impl Iterator<Item = &'a str>) -> String {
+    message(path, key, known, misplaced_keys::in_dynamic(path, key))
+}
+
+/// Formats a warning. `place` is the advice for a key that is valid in another section.
+fn message<'a>(
+    path: &str,
+    key: &str,
+    known: impl Iterator<Item = &'a str>,
+    place: Option<String>,
+) -> String {
+    match (place, nearest(key, known)) {
+        (Some(place), Some(name)) => {
+            format!("has no effect here; {place}, unless you mean `{name}`")
         }
-        "postgresql" => {
-            nearest(key, known, "put it below `parameters` if it is a PostgreSQL parameter")
-        }
-        _ => unknown_key_message(key, known),
+        (Some(place), None) => format!("has no effect here; {place}"),
+        (None, Some(name)) => format!("is unknown and has no effect; did you mean `{name}`?"),
+        (None, None) if path == "postgresql" => String::from(
+            "is unknown and has no effect; put it below `parameters` if it is a PostgreSQL parameter",
+        ),
+        (None, None) => String::from("is unknown and has no effect; remove it"),
     }
 }
 
-/// Returns the warning for an unknown top-level key, which may belong one level deeper.
-pub fn top_level_key_message<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
-    if is_dynamic(key) {
-        return "has no effect here; put it below `postgresql`".to_string();
-    }
-    unknown_key_message(key, known)
-}
-
-/// Returns the warning for a key that is not in `known`, suggesting the nearest known key.
-pub fn unknown_key_message<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> String {
-    nearest(key, known, "remove it")
-}
-
-/// Returns the warning for an unknown key, with `remedy` as the advice if no known key is similar.
-fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>, remedy: &str) -> String {
+/// Returns the known key that is most similar to `key`, unless none is similar.
+fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     // One wrong letter in a short key such as `ttl` gives a low Jaro-Winkler score.
     let similarity = |name| match strsim::osa_distance(key, name) {
         1 => 1.0,
@@ -144,10 +154,7 @@ fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>, remedy: &str) ->
     // A very long key is not a typo, and comparing it would slow down every `GET /config`.
     let scored = known.filter(|_| key.len() <= 100).map(|name| (similarity(name), name));
     let nearest = scored.max_by(|a, b| a.0.total_cmp(&b.0)).filter(|(score, _)| *score > 0.8);
-    match nearest {
-        Some((_, name)) => format!("is unknown and has no effect; did you mean `{name}`?"),
-        None => format!("is unknown and has no effect; {remedy}"),
-    }
+    nearest.map(|(_, name)| name)
 }
 
 #[cfg(test)]
