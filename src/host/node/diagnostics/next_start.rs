@@ -67,7 +67,10 @@ fn missing_hooks(settings: &PostgresSettings, server: &Server) -> Vec<Finding> {
     ];
     let check = |(key, command): (&str, &Option<String>)| {
         let program = match server.script(command.as_deref().filter(|it| !it.is_empty())?) {
-            Ok(script) => script.missing()?,
+            Ok(script) => match script.with_crlf() {
+                Some(program) => return Some(next_start::hook_with_crlf(key, &program)),
+                None => script.missing()?,
+            },
             // The error may quote the command, which may contain a secret.
             Err(_) => String::from("its command line cannot be parsed"),
         };

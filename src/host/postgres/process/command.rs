@@ -9,6 +9,7 @@
 mod group;
 mod output;
 mod passwd_entry;
+mod script;
 
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -149,19 +150,26 @@ impl Program {
 
     /// Returns the program's path if no executable is there. A bare name is searched for in PATH.
     pub fn missing(&self) -> Option<String> {
+        self.executable().is_none().then(|| self.display_path())
+    }
+
+    /// Returns the program's path if it is a script with CRLF line ends.
+    pub(crate) fn with_crlf(&self) -> Option<String> {
+        self.executable().is_some_and(|path| script::has_crlf(&path)).then(|| self.display_path())
+    }
+
+    fn executable(&self) -> Option<PathBuf> {
         use std::os::unix::fs::PermissionsExt;
         let is_executable = |path: &Path| {
             let meta = std::fs::metadata(path);
             meta.is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o111 != 0)
         };
         let program = Path::new(&self.argv[0]);
-        let found = if program.components().count() > 1 {
-            is_executable(program)
-        } else {
-            let path = std::env::var_os("PATH").unwrap_or_default();
-            std::env::split_paths(&path).any(|dir| is_executable(&dir.join(program)))
-        };
-        (!found).then(|| self.display_path())
+        if program.components().count() > 1 {
+            return is_executable(program).then(|| program.to_owned());
+        }
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        std::env::split_paths(&path).map(|dir| dir.join(program)).find(|it| is_executable(it))
     }
 
     /// Returns the program's file name, for use in messages.
@@ -184,10 +192,7 @@ impl Program {
     /// Like [`Program::run_with`], but a non-zero exit code is not an error.
     pub async fn run_any(self, on_line: OnLine<'_>) -> Result<Output, Problem> {
         let (name, timeout) = (self.name(), self.timeout);
-        let mut child = self
-            .command()
-            .spawn()
-            .context(format_args!("could not start {}", self.display_path()))?;
+        let mut child = self.command().spawn().map_err(|error| self.start_error(&error))?;
         let mut group = Group::of(&child, self.mark.is_none());
         let mut output = Output::default();
         let measured = self.step.as_ref().zip(child.id().map(u32::cast_signed));
@@ -211,7 +216,20 @@ impl Program {
         };
         let status = result.context(format_args!("could not wait for {name}"))?;
         output.code = code(status);
+        // env(1) and shells start, but then reject the carriage return in their argument.
+        if [2, 127].contains(&output.code) && self.with_crlf().is_some() {
+            output.take(Stream::Stderr, script::CRLF, &mut |_, _| true);
+        }
         Ok(output)
+    }
+
+    fn start_error(&self, error: &std::io::Error) -> Problem {
+        // A missing working directory causes the same error.
+        let has_dir = self.dir.as_ref().is_none_or(|dir| dir.exists());
+        let path = self.executable().filter(|_| has_dir);
+        let cause = path.and_then(|path| script::explain(&path, error));
+        let cause = cause.map_or_else(|| error.to_string(), str::to_owned);
+        problem!("could not start {}: {cause}", self.display_path())
     }
 
     fn display_path(&self) -> String {

@@ -83,6 +83,16 @@ pub fn missing_hook(key: &str, program: &str) -> Finding {
     warning("missing_hook", text, "install the program, or remove the setting")
 }
 
+/// Returns the finding for the `program` of the hook `key`, which has CRLF line ends.
+pub fn hook_with_crlf(key: &str, program: &str) -> Finding {
+    let text = format!("the script of postgresql.{key} has CRLF line ends: {program}");
+    warning(
+        "missing_hook",
+        text,
+        "convert the line ends, for example with `sed -i 's/\\r$//' FILE`",
+    )
+}
+
 /// Returns the finding for a `cluster` of the distribution that starts on this member's `port`.
 pub fn port_taken_at_boot(cluster: impl Display, port: u16, remedy: String) -> Finding {
     let text = format!("{cluster} starts at boot and would take this member's port {port}");

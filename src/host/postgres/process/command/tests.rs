@@ -11,6 +11,25 @@ fn missing_or_non_executable_program_is_detected() {
     }
 }
 
+/// Linux reports that the script itself does not exist.
+#[tokio::test]
+async fn unusable_first_line_of_a_script_is_explained() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for (line, cause) in [
+        ("#!/bin/sh\r", "CRLF line ends"),
+        ("#!/bin/sh -e\r", "CRLF line ends"),
+        ("#!/usr/bin/env sh\r", "CRLF line ends"),
+        ("#!/no/such/shell", "its interpreter does not"),
+    ] {
+        let (draft, path) = (dir.path().join("draft"), dir.path().join("hook"));
+        std::fs::write(&draft, format!("{line}\ntrue\n")).expect("written");
+        let install = Program::new("install", dir.path(), None).args([&draft, &path]);
+        install.run().await.expect("the script is installed");
+        let error = Program::new(&path, dir.path(), None).run().await.expect_err("it cannot run");
+        assert!(error.says(cause), "{line:?}: {error}");
+    }
+}
+
 /// The message is logged and exposed through the REST API.
 #[test]
 fn invalid_command_is_reported_without_secrets() {
