@@ -1,5 +1,5 @@
 //! Findings about free disk space.
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::{Disk, Finding, critical, warning};
 use crate::cluster::facts::{FactAdditions, Facts};
@@ -15,6 +15,8 @@ const FREE_PERCENT_WARNING: u64 = 10;
 const FREE_PERCENT_CRITICAL: u64 = 2;
 /// The disk of pg_wal is also full if it has no space for two WAL segments of the default size.
 const WAL_BYTES_MIN: u64 = 32 << 20;
+/// A file system that is low on inodes is full if it has fewer than these. A table needs a few.
+const INODES_MIN: u64 = 100;
 /// A disk is reported if it is predicted to fill up within this many minutes.
 const MINUTES_TO_FULL_MIN: u64 = 60;
 /// Marks the entry of [`Facts::remarks`] that reports a full disk. Members of other versions
@@ -71,7 +73,8 @@ pub fn full_notice(config: &Config, disks: &[Disk]) -> Option<String> {
 /// Returns the finding for an unresponsive member whose last report named a full disk.
 pub(super) fn last_reported(facts: &Facts) -> Option<Finding> {
     if let Some(reason) = exit_reason(facts) {
-        let remedy = "free or repair the disk of raft.data_dir; then start the member's daemon";
+        let remedy = "free or repair the disk of raft.data_dir (`df -h`, and `df -i` for inodes); \
+                      then start the member's daemon";
         return Some(critical(
             "raft_disk",
             format!("the daemon exited because it {reason}"),
@@ -96,9 +99,31 @@ fn exit_reason(facts: &Facts) -> Option<&str> {
 
 pub(super) fn findings(config: &Config, disks: &[Disk]) -> Vec<Finding> {
     match full_notice(config, disks) {
-        Some(text) => vec![critical("disk_space", text, REMEDY)],
+        Some(notice) => vec![full(notice)],
         None => low(config, disks).into_iter().chain(fill_rate(disks)).collect(),
     }
+}
+
+/// Returns the finding for a [`full_notice`].
+pub fn full(notice: String) -> Finding {
+    critical("disk_space", notice, REMEDY)
+}
+
+/// Reports the file system of `dir` if few of its inodes are free. A `total` of 0 means that the
+/// number is not limited, as on btrfs.
+pub fn few_inodes(dir: &Path, free: u64, total: u64) -> Option<Finding> {
+    let percent = free.saturating_mul(100).checked_div(total)?;
+    let text = format!(
+        "the file system of {} has {free} inodes ({percent} %) free, and cannot create more files \
+         than that",
+        dir.display()
+    );
+    let remedy = "find the directory with many files (`df -i`, `du --inodes`), and delete files or \
+                  enlarge the file system; never delete files in pg_wal";
+    (percent < FREE_PERCENT_WARNING).then(|| match free < INODES_MIN {
+        true => critical("disk_inodes", text, remedy),
+        false => warning("disk_inodes", text, remedy),
+    })
 }
 
 fn low(config: &Config, disks: &[Disk]) -> Option<Finding> {
@@ -142,5 +167,14 @@ mod tests {
         sent["of_a_later_version"] = json!([1]);
         let older: Facts = serde_json::from_value(sent).expect("readable");
         assert_eq!(exit_reason(&older), Some("could not write"));
+    }
+
+    #[test]
+    fn inodes_are_reported_if_they_are_limited_and_few() {
+        use crate::doctor::Severity::{Critical, Warning};
+        let severity =
+            |(free, total)| few_inodes(Path::new("/d"), free, total).map(|it| it.severity);
+        let disks = [(0, 4000), (399, 4000), (400, 4000), (0, 0)];
+        assert_eq!(disks.map(severity), [Some(Critical), Some(Warning), None, None]);
     }
 }

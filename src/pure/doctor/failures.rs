@@ -9,7 +9,7 @@ pub fn start_failed(config: &Config, error: &str) -> Finding {
     let remedy = format!(
         "fix this error; the start is retried automatically. Correct a parameter with `surus ctl \
          edit-config`, or in {} if ALTER SYSTEM set it. If a replica's data is damaged, run `surus \
-         ctl reinit {} {}`",
+         ctl reinit {} {}`; for the only copy, see disaster-recovery.md",
         auto_conf.join("postgresql.auto.conf").display(),
         config.scope,
         config.name
@@ -35,4 +35,27 @@ pub fn cannot_stream(problem: &str) -> Finding {
     let remedy = "fix this error; if the login is rejected, check \
                   postgresql.authentication.replication on this member and pg_hba on its source";
     warning("cannot_stream", problem, remedy)
+}
+
+/// Returns the finding for the `databases` in which PostgreSQL has counted checksum failures.
+pub fn damaged_pages(config: &Config, databases: &str) -> Finding {
+    let text = format!(
+        "PostgreSQL has found damaged pages (checksum failures) in {databases}; a base backup of \
+         this member fails if it reads them"
+    );
+    let remedy = format!(
+        "check the storage; PostgreSQL's log names the files. If another member is intact, make it \
+         the primary with a switchover, and run `surus ctl reinit {} {}`. After a repair in place, \
+         run SELECT pg_stat_reset() in each of these databases",
+        config.scope, config.name
+    );
+    warning("damaged_pages", text, remedy)
+}
+
+/// Returns the finding for the `error` with which PostgreSQL has refused to create slots.
+pub fn slots_not_created(error: &str) -> Finding {
+    let remedy = "fix this error, or remove the slot from `slots`. If all slots are in use, raise \
+                  max_replication_slots with `surus ctl edit-config`, and restart PostgreSQL; it \
+                  must cover `slots` and the other members, and leave one slot free";
+    warning("slot_not_created", format!("replication slots are missing: {error}"), remedy)
 }

@@ -97,15 +97,19 @@ pub struct Postmaster {
 
 /// Returns the findings about a host. `host` is `None` if its facts could not be collected in time.
 pub fn findings(host: Option<&HostFacts>) -> Vec<Finding> {
-    let Some(host) = host else {
-        let text = "could not inspect the host in time";
-        return vec![warning("host_unseen", text, "check whether a disk is hung (`dmesg`)")];
-    };
+    let Some(host) = host else { return vec![host_unseen()] };
     let found = [certificate(host), raft_certificate(host), archive(host)];
     let found = found.into_iter().chain([kill_mode(host), oom_policy(host), service_type(host)]);
     let found = found.chain([postmaster(host), huge_pages(host), listening(host)]);
     let found = found.chain([refused_settings(host), unchecked_settings(host)]);
     found.chain([waiting_certificates(host)]).flatten().collect()
+}
+
+/// Returns the finding for an inspection of the host that has not finished in time.
+pub fn host_unseen() -> Finding {
+    let remedy = "run `surus doctor` again; if this persists, check whether the host is overloaded or \
+                  a disk is hung (`dmesg`)";
+    warning("host_unseen", "could not inspect the host in time", remedy)
 }
 
 /// Reports configuration files with weak permissions. Only administrators may see these findings.

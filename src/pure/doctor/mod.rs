@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-mod authentication;
+pub mod authentication;
 mod cluster;
 pub mod disk;
 mod environment;
@@ -35,7 +35,7 @@ mod trend;
 pub mod wal;
 
 pub use self::guard::GuardFacts;
-pub use self::host::{Disk, HostFacts, Postmaster, Service};
+pub use self::host::{Disk, HostFacts, Postmaster, Service, host_unseen};
 pub use self::local::other_cluster;
 pub use self::memory::Memory;
 pub use self::merge::{merged, query_failed};

@@ -2,9 +2,13 @@
 use super::{Finding, Severity};
 
 /// The findings that come first among those of equal severity, in this order.
-const CAUSES: [&str; 7] = [
+const CAUSES: [&str; 11] = [
     "disk_space",
+    "disk_inodes",
     "raft_disk",
+    "unusable_role",
+    "damaged_pages",
+    "slot_not_created",
     "unusable_programs",
     "port_taken_at_boot",
     "start_failed",
@@ -65,8 +69,10 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
     let is_replaced = REPLACES.iter().any(|(cause, replaced)| {
         replaced.contains(&id) && same_member().any(|other| other.id == *cause)
     });
-    let is_disk_full =
-        same_member().any(|other| other.id == "disk_space" && other.severity == Severity::Critical);
+    let is_disk_full = same_member().any(|other| {
+        ["disk_space", "disk_inodes"].contains(&other.id.as_str())
+            && other.severity == Severity::Critical
+    });
     let has_any = |ids: &[&str]| same_member().any(|other| ids.contains(&other.id.as_str()));
     match id {
         _ if is_replaced => None,

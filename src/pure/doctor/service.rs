@@ -76,7 +76,8 @@ fn replica_build(snapshot: &Snapshot, facts: &Facts) -> Finding {
     };
     let text = format!("replica creation failed and is being retried: {}", build.problem);
     let remedy = format!(
-        "fix this error and wait, or retry immediately with `surus ctl reinit {} {} --force`",
+        "fix this error and wait, or retry immediately with `surus ctl reinit {} {} --force`; \
+         if the source's files are at fault, add `--source` with another member",
         snapshot.config.scope, facts.name
     );
     warning("copy_fails", text, remedy)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::admin::single_node::single_node_spec;
-use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
+use crate::harness::cluster::{Cluster, Node, Spec, major_version, wait_until};
 use crate::harness::sql::Sql;
 
 /// Consumes and confirms the slot's pending changes. A pgoutput Insert is `I`, the relation (4
@@ -101,7 +101,9 @@ fn logical_consumer_continues_on_next_leader() {
 /// PostgreSQL could not replace a copy that was dropped.
 #[test]
 fn subscription_slot_with_idle_consumer_survives_switchover_and_return() {
-    let postgresql = json!({"parameters": {"wal_level": "logical"}});
+    // From version 19 on, a logical slot needs no change of `wal_level` on any member.
+    let level = if major_version() >= Some(19) { "replica" } else { "logical" };
+    let postgresql = json!({"parameters": {"wal_level": level}});
     let file = json!({"bootstrap": {"dcs": {"postgresql": postgresql}}});
     let Some(cluster) = Cluster::start_all(Spec { file, ..Spec::steady() }) else { return };
     let first = cluster.leader();
@@ -128,6 +130,7 @@ fn subscription_slot_with_idle_consumer_survives_switchover_and_return() {
             cluster.ctl(leader, &["switchover", "e2e", "--candidate", name, "--force"]);
         assert_eq!(code, 0, "{output}");
         assert_eq!(cluster.wait_settled(60), candidate);
+        assert_eq!(cluster.nodes[leader].sql("SHOW wal_level").as_deref(), Some(level));
     }
     consume(&cluster, &mut seen);
     assert_eq!(seen, BTreeSet::from([1, 2]));
@@ -148,6 +151,9 @@ fn failed_slot_creation_does_not_block_other_slots() {
     wait_until("the third slot", 20, || node.sql(names).as_deref() == Some("c"));
     for message in ["could not create slots.a: ", "could not create slots.b: "] {
         wait_until(message, 10, || node.log_count(message) > 0);
+        wait_until("the doctor's finding", 10, || {
+            cluster.ctl(0, &["doctor", "-f", "json"]).1.contains(message)
+        });
     }
 }
 

@@ -102,9 +102,7 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
         }
         Request::HostFacts { reply } => {
             let context = context.clone();
-            actix::spawn(async move {
-                reply.send(host::collect_host_facts(&context).await).ok();
-            });
+            actix::spawn(async move { host::report_host_facts(&context, reply).await });
         }
         Request::Dump { reply } => {
             reply.send(dump(context)).ok();

@@ -164,12 +164,17 @@ impl Inventory {
             let surus = setting_in(&generated, name).filter(|_| !last.is_some_and(|it| it.is_auto));
             surus.or_else(|| last.map(|it| it.value.clone())).filter(|value| !value.is_empty())
         };
-        if setting("ssl").and_then(|value| parse_bool(&Value::from(value))) != Some(true) {
+        let is_on = |name| setting(name).and_then(|it| parse_bool(&Value::from(it))) == Some(true);
+        if !is_on("ssl") {
             return Ok(());
         }
         let (files, dir) = (server.files(), &server.data_dir);
         let path = |name: &str| setting(name).map(|file| dir.join(file));
         let certificate = path(SERVER_CERTIFICATE).unwrap_or_else(|| dir.join("server.crt"));
+        // The certificates of `hosts_file` replace this one.
+        if is_on("ssl_sni") && !files.exists(&certificate)? {
+            return Ok(());
+        }
         let chain = self.add_chain(files, SERVER_CERTIFICATE, &certificate);
         let key = path("ssl_key_file").unwrap_or_else(|| dir.join("server.key"));
         self.check_key(files, "ssl_key_file", &key, &chain);

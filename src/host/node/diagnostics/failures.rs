@@ -2,7 +2,9 @@
 use crate::node::NodeContext;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::doctor::Finding;
-use surus_pure::doctor::failures::{cannot_stream, crashed, retrying, start_failed};
+use surus_pure::doctor::failures::{
+    cannot_stream, crashed, retrying, slots_not_created, start_failed,
+};
 
 /// Returns the findings. `has_restarted` is true if the postmaster has just restarted its children.
 pub(super) fn findings(context: &NodeContext, has_restarted: bool) -> Vec<Finding> {
@@ -27,6 +29,8 @@ pub(super) fn findings(context: &NodeContext, has_restarted: bool) -> Vec<Findin
         failures.build_stalled.clone(),
         failures.history_not_archived.clone(),
         failures.foreign_history.clone(),
+        failures.physical_slots.as_deref().map(slots_not_created),
+        failures.logical_slots.as_deref().map(slots_not_created),
     ];
     found.into_iter().flatten().collect()
 }

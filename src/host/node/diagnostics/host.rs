@@ -1,10 +1,14 @@
 //! Collects host facts for `doctor`: disks, memory, certificates, archive and systemd service.
+use std::cell::RefCell;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::net::{TcpStream, UdpSocket};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
 use crate::config::{check_prerequisites, exposures};
@@ -12,7 +16,9 @@ use crate::consensus::OtherClusters;
 use crate::guard::suspension::cannot_suspend;
 use crate::node::NodeContext;
 use crate::node::diagnostics::certificate_files::{self, SERVER_CERTIFICATE};
-use crate::node::diagnostics::{memory, next_start, other_managers, server, systemd_unit};
+use crate::node::diagnostics::{
+    database, inodes, memory, next_start, other_managers, server, systemd_unit,
+};
 use crate::node::health::disk_space;
 use crate::node::provision::preflight;
 use crate::os::clock;
@@ -21,9 +27,11 @@ use crate::postgres::Server;
 use crate::tls::expiry;
 use crate::tls::libpq::certificates;
 use surus_pure::config::{Config, Postgresql};
-use surus_pure::doctor::disk::{DATA, RAFT, WAL};
+use surus_pure::doctor::disk::{self, DATA, RAFT, WAL};
 use surus_pure::doctor::next_start::unchecked;
-use surus_pure::doctor::{Disk, Finding, HostFacts, Postmaster, other_cluster};
+use surus_pure::doctor::{
+    Disk, Finding, HostFacts, Postmaster, Service, host_unseen, other_cluster,
+};
 use surus_pure::flow::replica_build::BASEBACKUP;
 
 /// Timeout for a response from PostgreSQL.
@@ -31,40 +39,103 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The type of a tmpfs in statfs(2).
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
+/// The time after which a request gets the parts of the inspection that have finished. `/doctor`
+/// waits 3 s for the reply.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(2500);
+/// Limits the inspections in progress, each of which occupies threads while a disk hangs.
+static INSPECTIONS: Semaphore = Semaphore::const_new(4);
+
+/// The parts of an inspection that have finished.
+#[derive(Default)]
+struct Inspection {
+    files: Option<HostFacts>,
+    server: server::ServerFacts,
+    service: Option<Service>,
+    postmaster: Option<Postmaster>,
+    not_listening_at: Vec<String>,
+    certificate_needs_reload: bool,
+    findings: Vec<Finding>,
+    is_complete: bool,
+}
+
 /// Collects the host facts. Waits for the disks without a timeout. The caller must apply a timeout
 /// and must not call again before this call returns, because each call occupies a thread.
 pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
+    let found = RefCell::default();
+    inspect(context, &found).await;
+    assemble(context, found.take())
+}
+
+/// Sends the host facts within [`REPLY_TIMEOUT`]. A slow part of the inspection hides neither the
+/// other parts nor what the daemon already knows.
+pub(crate) async fn report_host_facts(context: &NodeContext, reply: oneshot::Sender<HostFacts>) {
+    let found = RefCell::default();
+    let mut inspection = pin!(async {
+        if let Ok(_permit) = INSPECTIONS.try_acquire() {
+            inspect(context, &found).await;
+        }
+    });
+    let is_running = timeout(REPLY_TIMEOUT, inspection.as_mut()).await.is_err();
+    reply.send(assemble(context, found.take())).ok();
+    if is_running {
+        inspection.await;
+    }
+}
+
+/// Runs the parts concurrently, and stores each result as soon as it is known.
+async fn inspect(context: &NodeContext, found: &RefCell<Inspection>) {
     let server = context.server().ok();
     let is_running = context.seen.borrow().server.postmaster_alive && !context.is_isolated();
     let running = server.as_ref().filter(|_| is_running);
     let own = context.config().postgresql.clone().filter(|_| should_listen(context));
-    let queries = async {
-        tokio::join!(
-            systemd_unit::query(),
-            postmaster(running),
-            not_listening_at(own),
-            server::query_server_facts(context, running),
-        )
-    };
-    let (queried, mut seen, obstacles, next_start, certificates) = tokio::join!(
-        queries,
-        read_files(context, is_running),
-        preflight::findings(context),
-        next_start::findings(context),
-        certificate_files::inspect(context),
+    let add = |findings: Vec<Finding>| found.borrow_mut().findings.extend(findings);
+    tokio::join!(
+        read_files(context, is_running).map(|files| found.borrow_mut().files = Some(files)),
+        server::query_server_facts(context, running).map(|it| found.borrow_mut().server = it),
+        postmaster(running).map(|postmaster| found.borrow_mut().postmaster = postmaster),
+        not_listening_at(own).map(|addresses| found.borrow_mut().not_listening_at = addresses),
+        systemd_unit::query().map(|(service, findings)| {
+            found.borrow_mut().service = service;
+            add(Vec::from_iter(findings));
+        }),
+        certificate_files::inspect(context).map(|certificates| {
+            found.borrow_mut().certificate_needs_reload = certificates.needs_reload;
+            add(certificates.findings);
+        }),
+        preflight::findings(context).map(add),
+        next_start::findings(context).map(add),
+        database::findings(context, running).map(add),
+        other_clusters(context).map(add),
     );
-    let ((service, of_service), postmaster, mut not_listening_at, from_server) = queried;
+    found.borrow_mut().is_complete = true;
+}
+
+async fn other_clusters(context: &NodeContext) -> Vec<Finding> {
+    // The request fails only while the daemon exits.
+    let others = context.consensus.send(OtherClusters).await.unwrap_or_default();
+    others.iter().map(|(addr, cluster_id)| other_cluster(addr, cluster_id)).collect()
+}
+
+/// Combines an inspection with what the daemon knows without one.
+fn assemble(context: &NodeContext, inspection: Inspection) -> HostFacts {
+    let Inspection { server: from_server, service, postmaster, mut not_listening_at, .. } =
+        inspection;
+    let mut seen = inspection.files.unwrap_or_else(|| {
+        let full_disk = context.seen.borrow().remarks.full_disk.clone();
+        HostFacts {
+            prerequisites: Vec::from_iter(full_disk.map(disk::full)),
+            ..HostFacts::default()
+        }
+    });
     not_listening_at.retain(|_| should_listen(context));
-    seen.waiting_certificates.extend(certificates.needs_reload.then_some(SERVER_CERTIFICATE));
+    let needs_reload = inspection.certificate_needs_reload;
+    seen.waiting_certificates.extend(needs_reload.then_some(SERVER_CERTIFICATE));
     let found = &mut seen.prerequisites;
     // Outside a service, a directory in memory belongs to a trial.
     found.retain(|finding| service.is_some() || finding.id != "directory_in_memory");
     found.extend(super::failures::findings(context, from_server.has_restarted));
-    found.extend([obstacles, next_start, certificates.findings, from_server.findings].concat());
-    found.extend(of_service);
-    // The request fails only while the daemon exits.
-    let others = context.consensus.send(OtherClusters).await.unwrap_or_default();
-    found.extend(others.iter().map(|(addr, cluster_id)| other_cluster(addr, cluster_id)));
+    found.extend([inspection.findings, from_server.findings].concat());
+    found.extend((!inspection.is_complete).then(host_unseen));
     let is_stop_only = context.guarding.process.borrow().iter().any(|it| cannot_suspend(it));
     found.extend(is_stop_only.then(surus_pure::doctor::guard::cannot_suspend));
     let verdict = context.seen.borrow().settings.verdict.clone();
@@ -101,7 +172,8 @@ async fn read_files(context: &NodeContext, is_running: bool) -> HostFacts {
     let free_space = context.seen.borrow().room.clone();
     let read = blocking(move || {
         let disks = disk_space::disk_usage(&config, server.as_ref(), &free_space);
-        let unmeasured = unmeasured_disks(&disks, is_running);
+        let mut of_disks = unmeasured_disks(&disks, is_running);
+        of_disks.extend(inodes::findings(&config, server.as_ref()));
         HostFacts {
             disks,
             memory: memory::read_memory_facts(guard_pid),
@@ -111,7 +183,7 @@ async fn read_files(context: &NodeContext, is_running: bool) -> HostFacts {
             waiting_certificates: pending_certificates(&config, rest_expiry, raft_expiry),
             huge_pages_always: has_huge_pages_always(),
             exposed: exposures(&config.path, Some(&*config)),
-            prerequisites: [check_prerequisites(&config), unmeasured, in_memory(&config)].concat(),
+            prerequisites: [check_prerequisites(&config), of_disks, in_memory(&config)].concat(),
             other_managers: other_managers::running(),
             start_conf: server.as_ref().and_then(starts_at_boot),
             is_root: rustix::process::geteuid().is_root(),
@@ -245,6 +317,20 @@ mod tests {
         assert_eq!(seen.service, None, "a test does not run as a service");
         let kernel = fs::read("/sys/kernel/mm/transparent_hugepage/enabled").unwrap_or_default();
         assert_eq!(seen.huge_pages_always, kernel.starts_with(b"[always]"));
+    }
+
+    /// All permits are taken while earlier inspections wait for a hung disk.
+    #[actix::test]
+    async fn known_failures_are_reported_without_an_inspection() {
+        let node = FakeNode::new("");
+        node.context.seen.borrow_mut().server.failures.start = Some("no library".into());
+        node.context.seen.borrow_mut().remarks.full_disk = Some("disk full".into());
+        let _hung = INSPECTIONS.try_acquire_many(4).expect("no inspection is running");
+        let (reply, facts) = oneshot::channel();
+        report_host_facts(&node.context, reply).await;
+        let found = facts.await.expect("there is a reply").prerequisites;
+        let ids: Vec<&str> = found.iter().map(|finding| finding.id.as_str()).collect();
+        assert_eq!(ids, ["disk_space", "start_failed", "host_unseen"]);
     }
 
     #[actix::test]

@@ -129,11 +129,16 @@ impl Task for LogicalSlots {
             && unusable_slots(context).is_empty()
             && synchronization::superseded(context).is_empty();
         if is_idle {
+            self.withdraw(context);
             return Ok(());
         }
         let advances =
             reconcile_slots(context).await.context("could not maintain the logical slots")?;
         self.advance_copies(context, advances, &first).await
+    }
+
+    fn withdraw(&mut self, context: &NodeContext) {
+        context.seen.borrow_mut().server.failures.logical_slots = None;
     }
 }
 
@@ -224,7 +229,9 @@ async fn lead(
             Err(problem) => refused.push(format!("could not create slots.{name}: {problem}")),
         }
     }
-    if refused.is_empty() { Ok(()) } else { Err(refused.join("; ").into()) }
+    let refusal = (!refused.is_empty()).then(|| refused.join("; "));
+    context.seen.borrow_mut().server.failures.logical_slots.clone_from(&refusal);
+    refusal.map_or(Ok(()), |text| Err(text.into()))
 }
 
 async fn follow(

@@ -9,6 +9,7 @@ use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::facts::sql::{Slot, SqlFacts};
+use surus_pure::cluster::slots::Step;
 use surus_pure::cluster::slots::retention::{Space, WalUse, retained_alone, retains_old_wal};
 use surus_pure::node::slots::release::{Shortage, Verdict};
 use surus_pure::node::slots::{Node, Slots, release};
@@ -44,7 +45,10 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
     let decide = |node: Node<'_>| {
         Some((node.slots()?, release::holding_back_vacuum(node), node.sql.clone()))
     };
-    let Some((mut slots, with_needless_xmin, sql)) = with_node(context, decide) else { return };
+    let Some((mut slots, with_needless_xmin, sql)) = with_node(context, decide) else {
+        context.seen.borrow_mut().server.failures.physical_slots = None;
+        return;
+    };
     slots.steps.retain(|(name, _)| !context.seen.borrow().released_slots.contains(name));
     for slot in
         slots.kept.iter().filter(|name| sql.slots.iter().any(|s| s.lost && s.name == **name))
@@ -57,6 +61,12 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
     let drop = to_drop(context, &slots, &sql);
     match server.change_slots(&slots.steps, &drop).await {
         Ok(changes) => {
+            let is_missing = |(name, step): &(String, Step)| {
+                *step == Step::Make && !changes.created.contains(name)
+            };
+            let is_refused = !changes.problems.is_empty() && slots.steps.iter().any(is_missing);
+            context.seen.borrow_mut().server.failures.physical_slots =
+                is_refused.then(|| changes.problems.join("; "));
             for problem in &changes.problems {
                 context.warn_of_failed_query(&format!(
                     "could not update a replication slot: {problem}"

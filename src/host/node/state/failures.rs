@@ -23,6 +23,10 @@ pub(crate) struct Failures {
     pub history_not_archived: Option<Finding>,
     /// Set if the last check found a history file of another server.
     pub foreign_history: Option<Finding>,
+    /// PostgreSQL's errors, while it refuses to create physical slots.
+    pub physical_slots: Option<String>,
+    /// PostgreSQL's errors, while it refuses to create logical slots on this primary.
+    pub logical_slots: Option<String>,
     /// The time (CLOCK_BOOTTIME, ms) of the first successful poll since the last crash.
     running_since: Option<Millis>,
 }

@@ -49,7 +49,8 @@ impl Collector {
         snapshot(handle, |snapshot| {
             let mut findings = doctor::findings(snapshot, facts.as_deref(), false);
             // The first inspection may still be running.
-            findings.retain(|finding| finding.id != "host_unseen" || host.error.is_some());
+            let has_ended = facts.is_some() || host.error.is_some();
+            findings.retain(|finding| finding.id != "host_unseen" || has_ended);
             NodeReport::of(snapshot, clock::wall(), findings)
         })
     }

@@ -1,0 +1,79 @@
+//! Queries for `doctor` the faults that PostgreSQL knows but does not announce: roles that cannot
+//! log in again, and damaged pages.
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use crate::node::NodeContext;
+use crate::postgres::Server;
+use crate::postgres::client::session::{Session, literal};
+use crate::postgres::replication::shared_monitor;
+use surus_pure::config::PgUser;
+use surus_pure::doctor::Finding;
+use surus_pure::doctor::authentication::{Account, Role, unusable_role};
+use surus_pure::doctor::failures::damaged_pages;
+use surus_pure::doctor::next_start::unchecked;
+use surus_pure::problem::Problem;
+
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The SQLSTATE class "Invalid Authorization Specification".
+const LOGIN_REFUSED: &str = "28";
+
+/// Lists the databases in which a page had a wrong checksum, in a query or in a base backup.
+const DAMAGED_DATABASES: &str = "SELECT pg_catalog.string_agg(
+        coalesce(datname, 'the shared catalogs'), ', ' ORDER BY datname)
+    FROM pg_catalog.pg_stat_database WHERE checksum_failures > 0";
+
+/// Queries a role's attributes. The statement is completed with the role's name.
+const ROLE: &str = "SELECT rolcanlogin, rolsuper, rolreplication,
+        CASE WHEN rolvaliduntil < 'infinity' THEN (EXTRACT(epoch FROM
+            GREATEST(rolvaliduntil, 'epoch')) - EXTRACT(epoch FROM pg_catalog.now()))::bigint END
+    FROM pg_catalog.pg_roles WHERE rolname =";
+
+/// Returns the findings of the server, if it is running.
+pub(super) async fn findings(context: &NodeContext, running: Option<&Server>) -> Vec<Finding> {
+    let Some(server) = running.filter(|_| !context.is_bootstrapping()) else { return Vec::new() };
+    let queried = timeout(QUERY_TIMEOUT, query(context, server)).await;
+    let found = queried.unwrap_or_else(|_| Err("the queries timed out".into()));
+    found.unwrap_or_else(|problem| vec![unchecked("the roles and the checksums", problem)])
+}
+
+async fn query(context: &NodeContext, server: &Server) -> Result<Vec<Finding>, Problem> {
+    let session = match server.session("Surus doctor").await {
+        Ok(session) => session,
+        // The monitor's connection outlives the superuser's password, and can show the cause.
+        Err(refusal) if refusal.is_of_class(&[LOGIN_REFUSED]) => {
+            let open = shared_monitor::session_after_poll().await.ok_or(refusal)?;
+            return of_roles(context, &open).await;
+        }
+        Err(problem) => return Err(problem),
+    };
+    let mut found = of_roles(context, &session).await?;
+    let damaged = session.value(DAMAGED_DATABASES).await?;
+    found.extend(damaged.map(|names| damaged_pages(&context.config(), &names)));
+    Ok(found)
+}
+
+/// Checks the roles on the leader only, because all members have the same roles.
+async fn of_roles(context: &NodeContext, session: &Session) -> Result<Vec<Finding>, Problem> {
+    if !context.view().lease.held {
+        return Ok(Vec::new());
+    }
+    let (own, mut found) = (context.postgresql()?, Vec::new());
+    let accounts = [(Account::Superuser, &own.superuser), (Account::Replication, &own.replication)];
+    let rewind = own.rewind.as_ref().map(|user| (Account::Rewind, user));
+    for (account, user) in accounts.into_iter().chain(rewind) {
+        found.extend(unusable_role(account, user, role(session, user).await?));
+    }
+    Ok(found)
+}
+
+async fn role(session: &Session, user: &PgUser) -> Result<Option<Role>, Problem> {
+    let rows = session.rows(&format!("{ROLE} {}", literal(&user.username))).await?;
+    Ok(rows.first().map(|row| {
+        let [can_log_in, is_superuser, can_replicate] =
+            [0_usize, 1, 2].map(|column| row.get(column) == Some("t"));
+        let valid_s = row.get(3).and_then(|text| text.parse().ok());
+        Role { can_log_in, is_superuser, can_replicate, valid_s }
+    }))
+}
