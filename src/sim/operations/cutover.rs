@@ -1,6 +1,7 @@
 //! Simulates the work of the `cutover` flow, and the `bootstrap` flow within a restore.
 mod files;
 
+use surus_pure::cluster::cutover::reserve::{Unused, is_parkable};
 use surus_pure::cluster::cutover::{Change, Job, Restore, Restored, Step};
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::node::cutover_files::Goal;
@@ -162,8 +163,10 @@ pub(super) fn perform(
         (CutoverWork::CheckRestore, Job::Restore(Restore { method: Some(_), .. })) => {
             return Progress::failed("there is no such method");
         }
-        (CutoverWork::CheckRestore | CutoverWork::Park, _)
-        | (CutoverWork::MoveBack, Job::Upgrade(_)) => return Done(Report::Done),
+        (CutoverWork::CheckRestore, _) | (CutoverWork::MoveBack, Job::Upgrade(_)) => {
+            return Done(Report::Done);
+        }
+        (CutoverWork::Park, _) => return park(host),
         // No simulated operator starts a parked server.
         (CutoverWork::WatchParked, _) => return Again(60_000),
         (CutoverWork::StartIsolated, _) => return start_isolated(host),
@@ -199,6 +202,19 @@ pub(super) fn perform(
         ),
         None => Progress::failed("the data directory does not contain the expected cluster"),
     }
+}
+
+/// Writes `standby.signal` to data that must not become a second primary.
+fn park(host: &mut Host) -> Progress {
+    if let Some((daemon, cluster)) = host.daemon.as_ref().zip(host.postgres.cluster_mut()) {
+        let data = match (cluster.sealed, cluster.copy) {
+            (false, _) => Unused::Harmless,
+            (true, 0) => Unused::Unknown,
+            (true, _) => Unused::Known,
+        };
+        cluster.standby |= is_parkable(daemon.core.cluster(), &host.name, data);
+    }
+    Done(Report::Done)
 }
 
 fn goal_of(step: CutoverWork, part: &Assignment, can_reuse: bool) -> Option<Goal> {

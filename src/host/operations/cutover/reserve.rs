@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use surus_pure::cluster::cutover::Cutover;
-use surus_pure::cluster::cutover::reserve::SETTINGS;
+use surus_pure::cluster::cutover::reserve::{self, SETTINGS, Unused};
 use surus_pure::node::cutover_part::Part;
 use surus_pure::operation::Report;
 use surus_pure::postgres::format::slot_state;
@@ -77,15 +77,17 @@ pub(super) async fn watch(context: &NodeContext) -> Result<Report, Problem> {
     }
 }
 
-/// Returns false for a directory without a cluster, for data that Surus has not put there, and for
-/// a restore that has not been released, which has its own isolation.
 async fn is_parkable(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
-    if !exists(server, "global/pg_control").await? || server.data().is_unaccepted_restore()? {
-        return Ok(false);
-    }
+    let has_cluster = exists(server, "global/pg_control").await?;
+    let data = if !has_cluster || server.data().is_unaccepted_restore()? {
+        Unused::Harmless
+    } else if server.knows_copy(server.copy_id().await?).await? {
+        Unused::Known
+    } else {
+        Unused::Unknown
+    };
     let view = context.view();
-    let is_reserve = view.cluster.cutover().is_some_and(|it| it.is_reserve(&view.own_name));
-    Ok(is_reserve || server.knows_copy(server.copy_id().await?).await?)
+    Ok(reserve::is_parkable(&view.cluster, &view.own_name, data))
 }
 
 async fn exists(server: &Server, name: &'static str) -> Result<bool, Problem> {

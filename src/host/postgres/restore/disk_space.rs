@@ -4,15 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::fs::statvfs;
-use surus_pure::problem::{Problem, problem};
+use surus_pure::postgres::restore::disk_space::writable_bytes;
+use surus_pure::problem::Problem;
 
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::remove::STAGING;
 
 const MB: u64 = 1024 * 1024;
-/// The free bytes below which a restore ends.
-const FREE_BYTES_MIN: u64 = 16 * MB;
 /// The highest expected write rate, which determines the interval between two checks.
 const BYTES_PER_MS_MAX: u64 = 4 * MB;
 
@@ -39,13 +38,7 @@ impl Server {
         let Some((free, dir)) = blocking(move || server.fullest_dir()).await? else {
             return Ok(u64::MAX);
         };
-        free.checked_sub(FREE_BYTES_MIN).ok_or_else(|| {
-            problem!(
-                "not enough free space in {}: the disk is full before the backup is restored and \
-                 recovered; free some disk space, or restore on another member with --on",
-                dir.display()
-            )
-        })
+        writable_bytes(free, &dir)
     }
 
     /// Returns the least free space of the directories that exist so far, and that directory.

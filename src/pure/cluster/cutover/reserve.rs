@@ -16,6 +16,27 @@ archive_cleanup_command = ''
 recovery_end_command = ''
 ";
 
+/// The data directory of a member whose data the cluster does not use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unused {
+    /// No cluster, or a restore that has not been released and has its own isolation.
+    Harmless,
+    /// A cluster whose copy ID this node has recorded.
+    Known,
+    /// A cluster that Surus may not have put there.
+    Unknown,
+}
+
+/// Returns true if the member `name` must keep its data a stopped standby. Data that Surus has not
+/// put there is left unchanged, unless the cluster relies on it as the reserve.
+pub fn is_parkable(cluster: &ClusterState, name: &str, data: Unused) -> bool {
+    match data {
+        Unused::Harmless => false,
+        Unused::Known => true,
+        Unused::Unknown => cluster.cutover().is_some_and(|it| it.is_reserve(name)),
+    }
+}
+
 impl Cutover {
     /// Returns true if the history file of `timeline` must be removed from the reserve, whose data
     /// is on the timeline `own`. A standby fetches such a file from the archive until it stops.
@@ -37,5 +58,22 @@ impl Cutover {
         self.is_undoing()
             && cluster.has_promoted_since_switch()
             && in_use.is_none_or(|names| names.iter().any(|it| it == name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::cutover::tests::{restore_steps, take, three};
+
+    #[test]
+    fn unknown_data_is_parked_only_on_reserve() {
+        let mut cluster = three(json!({}));
+        take(&mut cluster, restore_steps());
+        let all = [Unused::Harmless, Unused::Known, Unused::Unknown];
+        assert_eq!(all.map(|it| is_parkable(&cluster, "n1", it)), [false, true, true]);
+        assert_eq!(all.map(|it| is_parkable(&cluster, "n3", it)), [false, true, false]);
     }
 }

@@ -1,5 +1,6 @@
 //! Decides whether the recovery of a restored backup can reach its target, and whether it did.
 pub mod ancestry;
 pub mod backup;
+pub mod disk_space;
 pub mod missing_wal;
 pub mod server_log;
