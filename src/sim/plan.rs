@@ -2,6 +2,7 @@
 pub mod config_changes;
 pub(crate) mod correlated;
 pub mod cutover;
+pub mod environment;
 pub mod long_steps;
 pub(crate) mod mutate;
 pub(crate) mod random;

@@ -29,9 +29,13 @@ pub fn quiet_strict_server() -> (World, usize) {
 /// Runs `plan` until the real time `until`.
 pub(crate) fn run(plan: Plan, until: Millis) -> (World, usize) {
     let mut world = World::new(plan);
+    run_until(&mut world, until);
+    let leader = world.holder().expect("a quiet cluster has a leader");
+    (world, leader)
+}
+
+pub(crate) fn run_until(world: &mut World, until: Millis) {
     while world.ctx.now < until {
         world.step().expect("every promise holds");
     }
-    let leader = world.holder().expect("a quiet cluster has a leader");
-    (world, leader)
 }

@@ -46,6 +46,7 @@ fn is_disturbed(world: &World) -> bool {
     };
     let is_hit =
         hosts.iter().any(|host| is_partitioned(host.at) || is_host_disturbed(host, ctx.now))
+            || ctx.stalls.lasting(ctx.now).next().is_some()
             || holder_is_gone(world);
     let is_lossy = !ctx.healed && ctx.plan.link_profile != FAIR;
     let has_request = world.checks.state.as_ref().is_none_or(has_pending_requests);

@@ -16,6 +16,7 @@ pub mod operator_overrides;
 pub mod per_event;
 pub mod periodic;
 pub mod safety;
+pub(crate) mod slot_release;
 pub mod steady_state;
 
 use std::collections::{BTreeMap, BTreeSet};

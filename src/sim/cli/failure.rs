@@ -12,7 +12,13 @@ use crate::runner::shrink::shrink_with;
 pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
     failure.again = args.repro_command(failure.plan.seed);
     print_line!("\n{failure}");
-    let (source, schedule) = (failure.again.clone(), args.schedule(&failure.plan));
+    let (source, mut schedule) = (failure.again.clone(), args.schedule(&failure.plan));
+    // A scenario without an environment can also be varied, and be the oracle of a mutation.
+    let plain = Schedule { environment: Default::default(), ..schedule.clone() };
+    let again = with_schedule(failure.plan.clone(), &plain, false).err();
+    if let Some(again) = again.filter(|it| it.violation.promise == failure.violation.promise) {
+        (schedule, failure) = (plain, again);
+    }
     let file = args.failure.display();
     let save = |failure: &Failure| {
         let scenario = Scenario {

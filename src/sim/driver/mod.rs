@@ -10,5 +10,7 @@ pub(crate) mod rest;
 pub(crate) mod situation;
 pub(crate) mod situation_inputs;
 pub(crate) mod slot_maintenance;
+mod slot_release;
+pub(crate) mod stale_connection;
 pub(crate) mod standby_maintenance;
 pub mod startup;

@@ -1,10 +1,10 @@
 //! Maintains a node's replication slots once per `loop_wait`, using the daemon's decision code.
 //!
-//! Maintenance consumes no random numbers and schedules no events, so a run is the same with and
-//! without it.
+//! Maintenance consumes no random numbers and schedules no events, so it changes no timing.
 use std::collections::BTreeMap;
 
 use super::facts::walsenders;
+use super::slot_release;
 use crate::check::safety::slot_retention::{Round, broken, needs, rules};
 use crate::engine::context::Context;
 use crate::engine::world::World;
@@ -30,14 +30,15 @@ pub fn maintain_slots(world: &mut World, at: usize) {
     advance_active_slots(&mut world.hosts[at], &mut world.client, &world.ctx);
     if world.hosts[at].may_begin_task() {
         let needs = needs(world, at);
-        let finding = run_round(&mut world.hosts[at], &needs, &world.ctx);
+        let finding = run_round(&mut world.hosts[at], &needs, &mut world.ctx);
         world.checks.record("I-SL", finding);
+        slot_release::run(world, at);
     }
     maintain_logical_slots(world, at);
 }
 
 /// Runs one maintenance round and returns the violation, if any.
-fn run_round(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &Context) -> Option<String> {
+fn run_round(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &mut Context) -> Option<String> {
     let (now, end) = (host.local(ctx), lsn_of(host.postgres.flushed()));
     let daemon = host.daemon.as_mut()?;
     let (core, sql) = (&daemon.core, daemon.published.as_ref()?.sql.as_ref()?);
@@ -61,8 +62,9 @@ fn run_round(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &Context) -> O
     let rules = rules(&round, &mut daemon.unclaimed);
     kept.idle.iter().chain(&due).for_each(|name| slots.remove(name));
     kept.steps.iter().for_each(|(name, step)| slots.apply(name, *step, end));
-    // A checkpoint completes, so earlier WAL is retained only by slots.
-    slots.redo_lsn = end;
+    if ctx.retention.take_checkpoint(host.at, ctx.environment.checkpoint_ms, ctx.now) {
+        slots.redo_lsn = end;
+    }
     broken(&rules, slots).map(|what| format!("{}: {what}", host.name))
 }
 
@@ -110,7 +112,7 @@ mod tests {
         host.disk.slots.known.observe(&["cdc"], &rows, &rows, 1);
         poll_immediately(&mut world, at, 0);
         for _ in 0..2 {
-            run_round(&mut world.hosts[at], &BTreeMap::new(), &world.ctx);
+            run_round(&mut world.hosts[at], &BTreeMap::new(), &mut world.ctx);
             world.ctx.now += 4_000_000; // more than member_slots_ttl
         }
         let slots =

@@ -12,7 +12,10 @@ use super::rng::{Clock, Fingerprint, Rng};
 use crate::fault::Fault;
 use crate::model::long_steps::{LongSteps, Running, Worker};
 use crate::model::power_loss::Outages;
+use crate::model::retention::Retention;
+use crate::model::stalls::Stalls;
 use crate::plan::Plan;
+use crate::plan::environment::Environment;
 use crate::plan::long_steps::{Kind, LongStep};
 use surus_pure::cluster::Millis;
 use surus_pure::config::{Dynamic, PostgresSettings};
@@ -42,6 +45,9 @@ pub struct Context {
     /// The hosts that have lost power without closing their connections.
     pub(crate) outages: Outages,
     pub(crate) long_steps: LongSteps,
+    pub(crate) environment: Environment,
+    pub(crate) retention: Retention,
+    pub(crate) stalls: Stalls,
     queue: Queue,
     serial: u64,
     events: u64,
@@ -61,6 +67,9 @@ impl Context {
             verbose: false,
             outages: Outages::default(),
             long_steps: LongSteps::default(),
+            environment: Environment::default(),
+            retention: Retention::default(),
+            stalls: Stalls::default(),
             queue: Queue::default(),
             serial: 0,
             events: 0,

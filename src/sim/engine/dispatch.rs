@@ -7,7 +7,9 @@ use super::world::World;
 use crate::check::liveness::long_steps;
 use crate::check::safety::{no_needless_harm, patience, watchdog_reset};
 use crate::check::{Violation, per_event, periodic};
-use crate::driver::{consensus, monitor, pooler, slot_maintenance, standby_maintenance, startup};
+use crate::driver::{
+    consensus, monitor, pooler, slot_maintenance, stale_connection, standby_maintenance, startup,
+};
 use crate::fault::Fault;
 use crate::inject::{self, operator, sites};
 use crate::operations;
@@ -119,7 +121,10 @@ fn handle_daemon_event(world: &mut World, node: usize, what: DaemonEvent) -> boo
             return is_idle;
         }
         DaemonEvent::Input(input) => return consensus::feed(world, node, *input),
-        DaemonEvent::Observe => return monitor::observe(world, node),
+        DaemonEvent::Observe => {
+            stale_connection::check(world, node);
+            return monitor::observe(world, node);
+        }
         DaemonEvent::Fresh { round } => return monitor::poll(world, node, round),
         DaemonEvent::Polled { round, number, sql } => {
             return monitor::end_poll(world, node, (round, number), *sql);

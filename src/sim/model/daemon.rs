@@ -26,6 +26,8 @@ use surus_pure::node::cutover_role::acts_as;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
 use surus_pure::node::repair::Repairs;
 use surus_pure::node::situation::OperatorRequests;
+use surus_pure::node::slots::release::Shortage;
+use surus_pure::node::stale_connection::Connections;
 use surus_pure::operation::{Operation, Report, WorkUnit};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
@@ -145,6 +147,8 @@ pub struct Daemon {
     #[deprecated(note = "unused")]
     pub restarts: Restarts,
     pub(crate) repairs: Repairs,
+    pub(crate) connections: Connections,
+    pub(crate) shortage: Shortage,
     /// The bypass of a hanging restore_command.
     pub(crate) archive_bypass: ArchiveBypass,
     /// The ID of the copy that was found unable to catch up, until it is examined.
@@ -165,6 +169,7 @@ pub struct Daemon {
 impl Daemon {
     pub fn new(core: Consensus) -> Daemon {
         Daemon {
+            connections: Connections::starting(core.started_at()),
             core,
             flows: Vec::new(),
             rollout: None,
@@ -184,6 +189,7 @@ impl Daemon {
             #[allow(deprecated)]
             restarts: Restarts::default(),
             repairs: Repairs::default(),
+            shortage: Shortage::default(),
             archive_bypass: ArchiveBypass::default(),
             stranded_copy: None,
             pooler: Driver::default(),

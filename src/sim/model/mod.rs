@@ -14,4 +14,6 @@ pub mod network;
 pub(crate) mod pooler;
 pub(crate) mod power_loss;
 pub mod remote_site;
+pub(crate) mod retention;
+pub(crate) mod stalls;
 pub mod watchdog;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use surus_pure::cluster::Millis;
 
 /// PostgreSQL's default `wal_sender_timeout` and `wal_receiver_timeout`, in ms.
-const REPLICATION_TIMEOUT_MS: Millis = 60_000;
+pub(super) const REPLICATION_TIMEOUT_MS: Millis = 60_000;
 /// The time after which a base backup detects a dead source, in ms.
 const COPY_TIMEOUT_MS: Millis = 30_000;
 

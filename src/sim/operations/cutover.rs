@@ -8,6 +8,7 @@ use surus_pure::node::cutover_files::Goal;
 use surus_pure::node::cutover_part::Assignment;
 use surus_pure::node::cutover_role::is_isolated;
 use surus_pure::operation::{CutoverWork, Operation, Report};
+use surus_pure::postgres::restore::disk_space::writable_bytes;
 use surus_pure::postgres::wal::lsn::Lsn;
 
 use super::propose;
@@ -85,11 +86,7 @@ fn bootstrap(
                     return Some(progress);
                 }
                 match backup(world, part, job).filter(|_| !fails) {
-                    Some(cluster) => {
-                        world.hosts[at].postgres.data =
-                            Data::Present(Cluster { copy: id, ..cluster });
-                        Done(Report::Done)
-                    }
+                    Some(cluster) => place_backup(world, at, Cluster { copy: id, ..cluster }),
                     None => Progress::failed("the method found no backup"),
                 }
             }
@@ -130,6 +127,17 @@ fn backup(world: &World, part: &Assignment, job: &Restore) -> Option<Cluster> {
         sealed: false,
         ..Cluster::complete(source.system_identifier, wal, false)
     })
+}
+
+/// Puts a backup into the data directory, unless the member's disk is too small.
+fn place_backup(world: &mut World, at: usize, cluster: Cluster) -> Progress {
+    let free = world.ctx.environment.restore_free_bytes.unwrap_or(u64::MAX);
+    let free = free.saturating_sub(cluster.wal.len() as u64 * RECORD_BYTES);
+    if let Err(problem) = writable_bytes(free, "the data directory".as_ref()) {
+        return Progress::Failed(problem);
+    }
+    world.hosts[at].postgres.data = Data::Present(cluster);
+    Done(Report::Done)
 }
 
 fn start_isolated(host: &mut Host) -> Progress {

@@ -7,6 +7,7 @@ use serde_saphyr::Spanned;
 
 use super::Plan;
 use super::cutover::Scheduled;
+use super::environment::Environment;
 use super::long_steps::LongStep;
 use super::schedule::Schedule;
 use crate::check::Violation;
@@ -30,6 +31,8 @@ struct File {
     cutovers: Vec<Scheduled>,
     #[serde(default)]
     long_steps: Vec<LongStep>,
+    #[serde(default)]
+    environment: Environment,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -101,7 +104,10 @@ impl Scenario {
     pub fn parse(text: &str) -> Result<Scenario, Problem> {
         match Scenario::parse_with_schedule(text)? {
             (scenario, schedule) if schedule.is_empty() => Ok(scenario),
-            _ => Err("only `surus sim --scenario` can run `cutovers` and `long_steps`".into()),
+            _ => Err(
+                "only `surus sim --scenario` can run `cutovers`, `long_steps` and `environment`"
+                    .into(),
+            ),
         }
     }
 
@@ -148,7 +154,11 @@ impl Scenario {
             plan.heal_at =
                 faults.chain(late).map(|at| at.saturating_add(1)).fold(plan.heal_at, Millis::max);
         }
-        let schedule = Schedule { cutovers: file.cutovers, long_steps: file.long_steps };
+        let schedule = Schedule {
+            cutovers: file.cutovers,
+            long_steps: file.long_steps,
+            environment: file.environment,
+        };
         Ok((Scenario { title: file.scenario, source: file.source, plan, expects }, schedule))
     }
 
@@ -177,6 +187,9 @@ impl Scenario {
         }
         if !schedule.long_steps.is_empty() {
             file["long_steps"] = serde_json::json!(schedule.long_steps);
+        }
+        if schedule.environment != Environment::default() {
+            file["environment"] = serde_json::json!(schedule.environment);
         }
         serde_saphyr::to_string(&file).unwrap_or_else(|error| error.to_string())
     }
@@ -208,7 +221,7 @@ impl Scenario {
             }
             Ok(operator.act(world)? && next.is_none())
         };
-        run::ended(self.plan.clone(), &schedule.long_steps, verbose, Some(watch))
+        run::ended(self.plan.clone(), schedule, verbose, Some(watch))
     }
 }
 

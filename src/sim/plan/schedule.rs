@@ -1,12 +1,14 @@
 //! The parts of a run that accompany a [`Plan`], because that released type cannot get a field.
 use super::Plan;
 use super::cutover::{self, Scheduled};
+use super::environment::{self, Environment};
 use super::long_steps::{self, LongStep};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Schedule {
     pub cutovers: Vec<Scheduled>,
     pub long_steps: Vec<LongStep>,
+    pub environment: Environment,
 }
 
 impl Schedule {
@@ -15,10 +17,11 @@ impl Schedule {
         Schedule {
             cutovers: cutover::generate(plan, kinds),
             long_steps: long_steps::generate(plan, kinds),
+            environment: environment::generate(plan),
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.cutovers.is_empty() && self.long_steps.is_empty()
+        *self == Schedule::default()
     }
 }

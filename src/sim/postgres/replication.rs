@@ -7,6 +7,7 @@ use crate::engine::event::HostEvent;
 use crate::engine::world::World;
 use crate::model::host::Host;
 use crate::model::remote_site::REMOTE;
+use crate::model::stalls::Link;
 use surus_pure::cluster::Millis;
 use surus_pure::operation::Source;
 
@@ -84,7 +85,11 @@ pub fn stream(world: &mut World, at: usize) {
     let Some(server) = receives.filter(|_| streams) else { return };
     match server.upstream.filter(|from| *from != at) {
         Some(REMOTE) => stream_from_remote(world, at),
-        Some(from) => stream_from(world, at, from),
+        Some(from) => {
+            if !is_stalled(world, at, from) {
+                stream_from(world, at, from);
+            }
+        }
         None => {}
     }
 }
@@ -109,6 +114,16 @@ fn replay(host: &mut Host, now: Millis) -> bool {
         server.replayed = held;
     }
     server.replayed == held
+}
+
+fn is_stalled(world: &mut World, at: usize, from: usize) -> bool {
+    let (ctx, postgres) = (&mut world.ctx, &world.hosts[at].postgres);
+    let link =
+        Link { from, generations: (postgres.generation, world.hosts[from].postgres.generation) };
+    let streamed_at = postgres.server.as_ref().and_then(|server| server.streamed_at);
+    let was_streaming = streamed_at.is_some_and(|it| ctx.now <= it + ctx.plan.stream_ms_max);
+    ctx.environment.tcp_backoff
+        && ctx.stalls.observe((at, link), world.network.reaches(at, from), was_streaming, ctx.now)
 }
 
 fn stream_from(world: &mut World, at: usize, from: usize) {

@@ -9,7 +9,6 @@ use crate::check::liveness::recovery;
 use crate::engine::world::World;
 use crate::inject::cutover_schedule::Operator;
 use crate::plan::Plan;
-use crate::plan::long_steps::LongStep;
 use crate::plan::schedule::Schedule;
 use surus_pure::cluster::Millis;
 use surus_pure::replay::history::History;
@@ -89,7 +88,7 @@ pub type Watch<'a> = &'a mut dyn FnMut(&mut World, Millis) -> Result<bool, Viola
 /// # Errors
 /// Returns the broken promise together with the last events.
 pub fn run(plan: Plan, verbose: bool) -> Result<Summary, Box<Failure>> {
-    ended(plan, &[], verbose, None)
+    ended(plan, &Schedule::default(), verbose, None)
 }
 
 /// Runs a plan to completion, and continues for as long as `watch` is waiting for something.
@@ -97,10 +96,10 @@ pub fn run(plan: Plan, verbose: bool) -> Result<Summary, Box<Failure>> {
 /// # Errors
 /// Returns the broken promise or the error from `watch`, together with the last events.
 pub fn watched(plan: Plan, verbose: bool, watch: Watch) -> Result<Summary, Box<Failure>> {
-    ended(plan, &[], verbose, Some(watch))
+    ended(plan, &Schedule::default(), verbose, Some(watch))
 }
 
-/// Like [`run`], with the cutovers and long steps of a `schedule`.
+/// Like [`run`], with the cutovers, long steps and environment of a `schedule`.
 ///
 /// # Errors
 /// Returns the broken promise together with the last events.
@@ -110,12 +109,7 @@ pub fn with_schedule(
     verbose: bool,
 ) -> Result<Summary, Box<Failure>> {
     let mut operator = Operator::new(&schedule.cutovers);
-    ended(
-        plan,
-        &schedule.long_steps,
-        verbose,
-        Some(&mut |world: &mut World, _| operator.act(world)),
-    )
+    ended(plan, schedule, verbose, Some(&mut |world: &mut World, _| operator.act(world)))
 }
 
 /// Runs a plan until it ends or breaks a promise, and returns a history file for `surus replay`.
@@ -125,8 +119,7 @@ pub fn history(plan: Plan) -> Value {
 
 pub(crate) fn history_with_schedule(plan: Plan, schedule: &Schedule) -> Value {
     let mut operator = Operator::new(&schedule.cutovers);
-    let mut world = World::new(plan.clone());
-    world.ctx.long_steps.pending.clone_from(&schedule.long_steps);
+    let mut world = world_of(plan.clone(), schedule);
     world.keep_history();
     let ended =
         run_to_completion(&mut world, Some(&mut |world: &mut World, _| operator.act(world)));
@@ -138,15 +131,21 @@ pub(crate) fn history_with_schedule(plan: Plan, schedule: &Schedule) -> Value {
     History::file(about, &world.history)
 }
 
+fn world_of(plan: Plan, schedule: &Schedule) -> World {
+    let mut world = World::new(plan);
+    world.ctx.long_steps.pending.clone_from(&schedule.long_steps);
+    world.ctx.environment = schedule.environment;
+    world
+}
+
 pub(crate) fn ended(
     plan: Plan,
-    long_steps: &[LongStep],
+    schedule: &Schedule,
     verbose: bool,
     watch: Option<Watch>,
 ) -> Result<Summary, Box<Failure>> {
-    let mut world = World::new(plan);
+    let mut world = world_of(plan, schedule);
     world.ctx.verbose = verbose;
-    world.ctx.long_steps.pending = long_steps.to_vec();
     let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         run_to_completion(&mut world, watch)
     }));

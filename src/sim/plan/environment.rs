@@ -1,0 +1,40 @@
+//! The properties of disks, servers and the network that make Surus drop a slot, close a connection
+//! or end a restore.
+use serde::{Deserialize, Serialize};
+use surus_pure::cluster::Millis;
+use surus_pure::postgres::restore::disk_space::FREE_BYTES_MIN;
+
+use super::Plan;
+use crate::engine::rng::Rng;
+
+/// The default has unlimited disks and connections that resume at once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Environment {
+    /// The size of each server's WAL volume. A full volume does not stop the server.
+    pub wal_volume_bytes: Option<u64>,
+    /// The shortest interval between two checkpoints of a server.
+    pub checkpoint_ms: Millis,
+    /// The beginning and the end of a period in which the primary's archiver fails.
+    pub archiver_fails_ms: Option<(Millis, Millis)>,
+    /// The free space of a member before it restores a backup.
+    pub restore_free_bytes: Option<u64>,
+    /// Whether a replication connection stays silent after a partition, for as long as it lasted.
+    pub tcp_backoff: bool,
+}
+
+/// Generates the environment of a plan. It uses a separate random generator, so that the plan is
+/// unchanged.
+pub(super) fn generate(plan: &Plan) -> Environment {
+    let mut rng = Rng::new(plan.seed ^ 0xE2F1_2011);
+    let (volume, checkpoint_ms) = (rng.between(8_000, 64_000), rng.between(2_000, 30_000));
+    let (fails_at, ms) = (rng.between(0, plan.heal_at), rng.between(5_000, 60_000));
+    let free = FREE_BYTES_MIN + rng.between(0, 60_000);
+    Environment {
+        wal_volume_bytes: rng.in_thousand(300).then_some(volume),
+        checkpoint_ms: if rng.in_thousand(300) { checkpoint_ms } else { 0 },
+        archiver_fails_ms: rng.in_thousand(300).then_some((fails_at, fails_at + ms)),
+        restore_free_bytes: rng.in_thousand(150).then_some(free),
+        tcp_backoff: rng.in_thousand(250),
+    }
+}
