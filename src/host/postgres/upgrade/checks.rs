@@ -11,6 +11,7 @@ use super::isolated::{column, session};
 use super::subscriptions::COPYING_QUERY;
 use super::{NewCluster, debian, settings};
 use crate::postgres::Server;
+use crate::postgres::client::catalog::databases;
 use crate::postgres::datadir::external_dirs::external_dirs;
 use crate::postgres::provision::initdb::script_dsn;
 
@@ -38,9 +39,6 @@ const PRIMARY_QUERY: &str = "\
 const ORIGINS_QUERY: &str = "SELECT format('pg_upgrade does not keep the replication origin %s; \
         create it again, and let its consumer resynchronize', roname) \
     FROM pg_replication_origin WHERE roname !~ '^pg_[0-9_]+$'";
-
-const DATABASES_QUERY: &str =
-    "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1";
 
 /// Each row names objects of the current database that an undo would damage.
 const UNDO_QUERY: &str = "SELECT format('the subscription %I in database %I is kept; after an \
@@ -117,8 +115,8 @@ async fn of_server(server: &Server, found: &mut Findings) -> Result<bool, Proble
     found.warnings.extend(column(&first, ORIGINS_QUERY).await?);
     // Without a replica there is no reserve, and no undo.
     let can_undo = !first.rows("SELECT 1 FROM pg_stat_replication").await?.is_empty();
-    for database in column(&first, DATABASES_QUERY).await? {
-        let session = session(to, &database).await?;
+    for database in databases(&first).await? {
+        let session = session(to, &database?).await?;
         obstacles.extend(column(&session, COPYING_QUERY).await?);
         if can_undo {
             found.warnings.extend(column(&session, UNDO_QUERY).await?);
