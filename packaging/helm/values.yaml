@@ -17,7 +17,7 @@ image:
 # The DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local
 
-# Each member's volume. Kubernetes does not allow changing these values later.
+# Each member's volume. The class cannot change later, and the manual shows how to raise the size.
 storage:
   size: 10Gi
   # The default is the default StorageClass.
@@ -29,10 +29,17 @@ database:
   owner: app
   # A Secret with the key `password`. Without it, the chart creates the Secret NAME-app.
   existingSecret: ""
+  # SQL that the superuser runs once in that database, or else in `postgres`. It is skipped after a restore. It is
+  # stored in a ConfigMap, so it must contain no password.
+  initSQL: ""
 
 passwords:
   # A Secret with the keys raft, rest, superuser, replication and rewind. Without it, the chart creates the Secret
   # NAME-passwords.
+  existingSecret: ""
+
+tls:
+  # A Secret with the keys tls.crt and tls.key, such as one of cert-manager. It enables TLS in PostgreSQL.
   existingSecret: ""
 
 # The dynamic configuration. Each `helm upgrade` replaces the cluster's dynamic configuration with this one.
@@ -42,18 +49,23 @@ config:
     use_pg_rewind: true
     parameters:
       password_encryption: scram-sha-256
-    # `samenet` would exclude the pods on other nodes.
+    # `samenet` would exclude the pods on other nodes. The chart adds the rules for Surus's own logins if they are missing.
     pg_hba:
       - local all all peer
       - host replication replicator all scram-sha-256
       - host all all all scram-sha-256
 
+# Rules that precede those of config.postgresql.pg_hba.
+pgHba: []
+
 # Keys that are merged into each member's configuration file, such as `log` or `bootstrap.initdb`.
 nodeConfig: {}
 
-# WAL archiving and scheduled backups with pgBackRest.
+# WAL archiving and scheduled backups with pgBackRest. The default of the parameter archive_timeout becomes 5 minutes.
 backup:
   enabled: false
+  # Creates the cluster from the repository instead of with initdb. This has no effect on an existing cluster.
+  restore: false
   # Options for the section [global] of pgbackrest.conf. The default of repo1-path is /NAMESPACE/NAME.
   options:
     repo1-type: s3
@@ -66,9 +78,26 @@ backup:
   # It takes a full backup when the last full one is older than this.
   fullIntervalHours: 168
 
+# The Services NAME-rw and NAME-ro. The default type is ClusterIP.
+services:
+  rw: {type: "", annotations: {}}
+  ro: {type: "", annotations: {}}
+
+serviceAccount:
+  annotations: {}
+
+# A PodMonitor for the Prometheus Operator.
+podMonitor:
+  enabled: false
+  labels: {}
+
 # `required` places the members in different failure domains. `preferred` allows more members than domains.
 antiAffinity: required
 topologyKey: kubernetes.io/hostname
+# Further rules. The chart adds that of `antiAffinity`.
+affinity: {}
+# The default `labelSelector` of a constraint selects the members.
+topologySpreadConstraints: []
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
@@ -82,12 +111,20 @@ podSecurityContext:
   runAsGroup: 999
   fsGroup: 999
 podAnnotations: {}
+podLabels: {}
+# Labels of all objects, except the volume claims.
+commonLabels: {}
 
-# The resources of the container `postgres`, and those of each other container.
+# The resources of the container `postgres`, and those of each other container. If they are empty, `postgres` requests
+# 100m of CPU and 256Mi of memory, and each other container 10m and 32Mi.
 resources: {}
 sidecarResources: {}
 
-# Additions to the containers `postgres` and `backup`, such as a Secret with a TLS certificate.
+# Additions to the containers `postgres` and `backup`.
 env: []
 extraVolumes: []
 extraVolumeMounts: []
+
+# Further containers of the members' pods, such as postgres_exporter.
+extraContainers: []
+initContainers: []

@@ -47,10 +47,10 @@ def refused_upgrades(release):
 def broken_pods(release, values, message):
     """Kubernetes replaces only the last pod, which does not start."""
     with release.step(f"Upgrade with {values}") as writer:
-        run(f"{UPGRADE} --set {values}")
+        run(f"{UPGRADE} --no-hooks --set {values}")
         assert logged("main-2", "postgres", message) >= 1
         wait_for_commits(writer)
-        follow(f"{UPGRADE} --no-hooks")
+        follow(UPGRADE)
 
 
 def missing_service(release):
@@ -90,7 +90,9 @@ def reinstall(release):
         pass
     run("helm uninstall main --wait && kubectl wait --for=delete pods --all --timeout=5m")
 
-    run(f"kubectl delete secret other && kubectl create --filename=passwords.yaml && {install}")
+    run("kubectl delete secret other && kubectl create --filename=passwords.yaml")
+    run(f"{install} --set config.postgresql.parameters.work_mem=7MB")
+    assert "work_mem: 7MB" in release.ctl("show-config")
     release.wait_until_healthy()
     with release.step("Write after the installation"):
         pass

@@ -3,11 +3,14 @@
 #
 #     backup.sh schedule HOURS FULL_HOURS    runs forever, and takes each backup that is due
 #     backup.sh on_cutover ROLE SCOPE        takes a full backup after a restore or a major upgrade
+#     backup.sh check COMMAND... CONNINFO    runs COMMAND unless the new cluster conflicts with the repository
 #
 # The schedule depends on the age of the backups in the repository, so a failover skips no backup.
 set -uo pipefail
 
 readonly CHECK_S=600 RETRY_S=60 POLL_S=5
+# The daemon exports the modification time of this file as `surus_last_backup_time_seconds`.
+readonly LAST_BACKUP=/var/lib/postgresql/surus/postgresql/last-backup
 
 run() {
     pgbackrest --stanza=main "$@"
@@ -19,21 +22,33 @@ has_metric() (
         timeout 10 grep -q "^$1{.*} $2\$" <&3
 ) 2>/dev/null
 
-# Succeeds if the output of `pgbackrest info` in $1 lists a backup of a type in $2 from the last $3 hours. A label ends
+# Prints the start time of the last backup of a type in $2 that the output of `pgbackrest info` in $1 lists. A label ends
 # with the backup's start time and its type.
+last_backup() {
+    sed -nE "s/^ *[a-z]+ backup: (.*_)?([0-9]{8}-[0-9]{6})[$2]\$/\\2/p" <<<"$1" | sort | tail -n 1
+}
+
+# Succeeds if that backup is from the last $3 hours.
 has_backup() {
+    [[ $(last_backup "$1" "$2") > $(date --date="-$3 hours" +%Y%m%d-%H%M%S) ]]
+}
+
+# Reads the list of backups into `info`, and records the time of the last one.
+list_backups() {
     local last
-    last=$(sed -nE "s/^ *[a-z]+ backup: (.*_)?([0-9]{8}-[0-9]{6})[$2]\$/\\2/p" <<<"$1" | sort | tail -n 1)
-    [[ $last > $(date --date="-$3 hours" +%Y%m%d-%H%M%S) ]]
+    info=$(run info) || return
+    last=$(last_backup "$info" FDI)
+    [ -z "$last" ] || touch -t "${last:0:8}${last:9:4}.${last:13}" $LAST_BACKUP
 }
 
 take_due_backup() {
     local info
-    run stanza-create && info=$(run info) || return
+    [ -e $LAST_BACKUP ] || touch --date=@0 $LAST_BACKUP
+    run stanza-create && list_backups || return
     if ! has_backup "$info" F "$2"; then
-        run --log-level-console=info --type=full backup || return
+        run --log-level-console=info --type=full backup && list_backups || return
     elif ! has_backup "$info" FDI "$1"; then
-        run --log-level-console=info --type=diff backup || return
+        run --log-level-console=info --type=diff backup && list_backups || return
     fi
     # Until a restore or major upgrade is finished, another attempt may need the old backups.
     ! has_metric surus_cutover_in_progress 0 || run expire
@@ -41,6 +56,24 @@ take_due_backup() {
 
 take_first_backup() {
     run stanza-upgrade && run --type=full backup
+}
+
+# Fails unless the repository has no backup, or the server $1 was restored from one.
+check_repository() {
+    local info id
+    # `pgbackrest info` reports a repository that it cannot read with the status code 99, and still succeeds.
+    if ! info=$(run info --output=json) || [[ $info == *'"code":99'* ]]; then
+        run info >&2
+        echo "could not check whether the repository has a backup; correct backup.options or backup.existingSecret" >&2
+        return 1
+    fi
+    id=$(psql --no-psqlrc --no-align --tuples-only --command 'SELECT system_identifier FROM pg_control_system()' "$1") ||
+        return
+    if [[ $info == *'"label":'* && $info != *"\"system-id\":$id"* ]]; then
+        echo "the repository has a backup of an earlier cluster; set backup.restore to true to restore it, or set" \
+            "backup.options.repo1-path to another path to create an empty cluster" >&2
+        return 1
+    fi
 }
 
 # Runs a command after any backup of the other container has ended. pgBackRest itself would fail instead of waiting.
@@ -64,6 +97,8 @@ if [ "$1" = schedule ]; then
     trap 'exit 0' TERM
     schedule "$2" "$3" &
     wait
+elif [ "$1" = check ]; then
+    check_repository "${!#}" && exec "${@:2}"
 else
     exclusively take_first_backup
 fi

@@ -16,6 +16,33 @@ while [ -e $hold ]; do
     sleep 1
 done
 
+# Restarts the container when the values change before the cluster exists. The daemon keeps the file with which the
+# container has started, so a wrong value could otherwise not be corrected. A member with data is never restarted.
+follow_values() {
+    until surus ctl wait leader --timeout 0 >/dev/null 2>&1; do
+        if has_no_data && ! cmp --silent /etc/surus/surus.yml /usr/local/lib/surus/surus.yml; then
+            echo "INFO: restarting with the changed values, because the cluster does not exist yet" >&2
+            kill $$
+            return
+        fi
+        sleep 5
+    done
+}
+
+has_no_data() {
+    ! compgen -G '/var/lib/postgresql/main/*' >/dev/null
+}
+
+if has_no_data; then
+    follow_values &
+fi
+
+# With a lower score than the daemon's, a session that exhausts the memory would get the daemon or the guard killed.
+score=$(</proc/self/oom_score_adj)
+export PG_OOM_ADJUST_VALUE=${PG_OOM_ADJUST_VALUE:-$((score > 0 ? score : 0))}
+
+# The container `backup` writes this file again, unless the backups were disabled.
+rm -f /var/lib/postgresql/surus/postgresql/last-backup
 # The lock file outlives a killed container, and a new process may get the PID in it.
 rm -f /run/postgresql/.s.PGSQL.*
 exec surus-entrypoint run /etc/surus/surus.yml

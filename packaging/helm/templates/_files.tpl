@@ -22,6 +22,11 @@ postgresql:
     rewind: {username: rewinder, password_file: /run/secrets/passwords/rewind}
   parameters:
     unix_socket_directories: /run/postgresql
+{{- if (.Values.tls).existingSecret }}
+    ssl: "on"
+    ssl_cert_file: /run/secrets/surus-tls/tls.crt
+    ssl_key_file: /run/secrets/surus-tls/tls.key
+{{- end }}
 {{- if .Values.backup.enabled }}
     archive_mode: "on"
     archive_command: pgbackrest --stanza=main archive-push %p
@@ -49,17 +54,87 @@ raft:
 bootstrap:
   initdb: [encoding: UTF8, locale: C.UTF-8, data-checksums, auth-local: peer, auth-host: scram-sha-256]
   dcs:
-    {{- toYaml .Values.config | nindent 4 }}
-  {{- if .Values.database.name }}
-  post_bootstrap: bash /usr/local/lib/surus/create-database.sh {{ .Values.database.name }} {{ .Values.database.owner }}
+    {{- include "surus.config" . | nindent 4 }}
+  {{- if or .Values.database.name .Values.database.initSQL }}
+  post_bootstrap: bash /usr/local/lib/surus/create-database.sh {{ .Values.database.name | default "''" }} {{ .Values.database.owner }}
   {{- end }}
+  {{- if .Values.backup.restore }}
+  {{- if not .Values.backup.enabled }}
+  {{- fail "backup.restore needs the repository; also set backup.enabled and backup.options" }}
+  {{- end }}
+  method: pgbackrest
+  pgbackrest: {command: pgbackrest --stanza=main restore, keep_existing_recovery_conf: true, no_params: true}
+  {{- end }}
+{{- end }}
+
+{{- define "surus.nodeFile" -}}
+{{- $file := mergeOverwrite (include "surus.settings" . | fromYaml) (include "surus.creation" . | fromYaml) (deepCopy (.Values.nodeConfig | default dict)) }}
+{{- include "surus.completeRules" (list $file.postgresql .Values.pgHba) }}
+{{- if and .Values.backup.enabled $file.bootstrap }}
+{{- $next := $file.bootstrap.post_bootstrap | default $file.bootstrap.post_init | default "true" }}
+{{- $_ := set $file.bootstrap "post_bootstrap" (printf "bash /usr/local/lib/surus/backup.sh check %s" $next) }}
+{{- end }}
+{{- toYaml $file }}
+{{- end }}
+
+{{/* The dynamic configuration. */}}
+{{- define "surus.config" -}}
+{{- $config := deepCopy (.Values.config | default dict) }}
+{{- $postgresql := $config.postgresql | default dict }}
+{{- if and .Values.pgHba (not $postgresql.pg_hba) }}
+{{- fail "pgHba adds rules to config.postgresql.pg_hba, which is empty; put the rules into that list" }}
+{{- end }}
+{{- include "surus.completeRules" (list $postgresql .Values.pgHba) }}
+{{- $parameters := $postgresql.parameters | default dict }}
+{{- if and .Values.backup.enabled (not (hasKey $parameters "archive_timeout")) }}
+{{- $_ := set $config "postgresql" (set $postgresql "parameters" (set $parameters "archive_timeout" 300)) }}
+{{- end }}
+{{- toYaml $config }}
+{{- end }}
+
+{{/*
+Takes a section `postgresql` and additional rules, and prepends these rules to each pg_hba list of the section. It then
+prepends a rule for each login of Surus that the list does not admit. A rule of the user for such a login is respected,
+because it may require TLS or name a network.
+*/}}
+{{- define "surus.completeRules" -}}
+{{- $section := first . | default dict }}
+{{- $added := last . | default list }}
+{{- $logins := list
+  (list "local" "all|postgres|sameuser" "postgres" "local all postgres peer")
+  (list "host[a-z]*" "replication" "replicator" "host replication replicator all scram-sha-256")
+  (list "host[a-z]*" "all|postgres" "rewinder" "host postgres rewinder all scram-sha-256") }}
+{{- range $key := list "pg_hba" "pg_hba_primary" "pg_hba_replica" "pg_hba_standby_leader" }}
+{{- $rules := get $section $key }}
+{{- if and $rules (kindIs "slice" $rules) }}
+{{- $rules = concat $added $rules }}
+{{- $missing := list }}
+{{- range $login := $logins }}
+{{- $pattern := printf `^\s*%s\s+(\S*,)?"?(%s)"?(,\S*)?\s+(\S*,)?"?(all|%s)"?(,\S*)?\s` (index $login 0) (index $login 1) (index $login 2) }}
+{{- $verdict := "" }}
+{{- range $rules }}
+{{- $rule := regexReplaceAll "#.*" (toString .) "" }}
+{{- if or $verdict (not (regexMatch $pattern $rule)) (regexMatch `\s(127\.\S+|::1(/128)?|localhost|samehost|samenet)\s` $rule) }}
+{{- else if not (regexMatch `\sreject\s*$` $rule) }}
+{{- $verdict = "admitted" }}
+{{- else if regexMatch `^\s*(local\s|host\s+\S+\s+\S+\s+(all|\S+/0)\s)` $rule }}
+{{- $verdict = "rejected" }}
+{{- end }}
+{{- end }}
+{{- if ne $verdict "admitted" }}
+{{- $missing = append $missing (last $login) }}
+{{- end }}
+{{- end }}
+{{- $_ := set $section $key (concat $missing $rules) }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "surus.pgbackrest" -}}
 [global]
 {{- $defaults := dict "repo1-path" (printf "/%s/%s" .Release.Namespace (include "surus.name" .)) "expire-auto" "n" "start-fast" "y" "log-level-file" "off" "spool-path" "/tmp/spool" }}
-{{- range $option, $value := mergeOverwrite $defaults .Values.backup.options }}
-{{ $option }}={{ if kindIs "float64" $value }}{{ int64 $value }}{{ else }}{{ $value }}{{ end }}
+{{- range $option, $value := mergeOverwrite $defaults (.Values.backup.options | default dict) }}
+{{ $option }}={{ if kindIs "float64" $value }}{{ int64 $value }}{{ else if kindIs "bool" $value }}{{ ternary "y" "n" $value }}{{ else }}{{ $value }}{{ end }}
 {{- end }}
 
 [main]

@@ -32,4 +32,12 @@ app.kubernetes.io/instance: {{ include "surus.name" . | quote }}
 {{- define "surus.labels" -}}
 {{ include "surus.selector" . }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{/* The user's labels of all pods. */}}
+{{- define "surus.podLabels" -}}
+{{ merge dict (.Values.podLabels | default dict) (.Values.commonLabels | default dict) | toYaml }}
 {{- end }}

@@ -5,6 +5,9 @@ metadata:
   name: {{ $name | quote }}
   labels:
     {{- include "surus.labels" . | nindent 4 }}
+  {{- with (.Values.serviceAccount).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -24,7 +27,11 @@ rules:
       {{- range until (int .Values.replicas) }}
       - {{ $name }}-{{ . }}
       {{- end }}
-    verbs: [get, patch]
+    verbs: [get, patch, delete]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [{{ $name | quote }}]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

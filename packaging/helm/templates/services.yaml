@@ -24,7 +24,13 @@ metadata:
   name: {{ $name }}-rw
   labels:
     {{- include "surus.labels" . | nindent 4 }}
+  {{- with ((.Values.services).rw).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
+  {{- with ((.Values.services).rw).type }}
+  type: {{ . }}
+  {{- end }}
   publishNotReadyAddresses: true
   ports:
     - {name: postgresql, port: 5432}
@@ -35,7 +41,13 @@ metadata:
   name: {{ $name }}-ro
   labels:
     {{- include "surus.labels" . | nindent 4 }}
+  {{- with ((.Values.services).ro).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
+  {{- with ((.Values.services).ro).type }}
+  type: {{ . }}
+  {{- end }}
   selector:
     {{- include "surus.selector" . | nindent 4 }}
     surus/role: replica
