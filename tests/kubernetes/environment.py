@@ -235,7 +235,7 @@ def create_volumes():
     """Creates volumes that every node can mount, as with network storage. Unlike `hostPath`, they apply `fsGroup`."""
     default = {"name": "local", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
     storage_class = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": default}
-    items = [storage_class | {"provisioner": "kubernetes.io/no-provisioner"}]
+    items = [storage_class | {"provisioner": "kubernetes.io/no-provisioner", "allowVolumeExpansion": True}]
     every_node = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
     for name in (f"volume{number}" for number in range(VOLUMES)):
         (LAB / "volumes" / name).mkdir(parents=True)

@@ -73,16 +73,21 @@ def title(description):
     print(f"\n== {description} (at {time.monotonic() - START:.0f} s)", flush=True)
 
 
+def link_chart():
+    """Makes the chart available at the path that the page uses."""
+    if not (LAB / "packaging").exists():
+        (LAB / "packaging").symlink_to(ROOT / "packaging")
+
+
 class Release:
-    def __init__(self, tag, **values):
-        """Installs the chart with the image `tag`, and creates the table `writes`."""
+    def __init__(self, tag, install=None, **values):
+        """Installs the chart with the image `tag`, and creates the table `writes`. `install` replaces the commands."""
         title(f"Install the image {tag}")
-        if not (LAB / "packaging").exists():
-            (LAB / "packaging").symlink_to(ROOT / "packaging")
+        link_chart()
         ids = {"runAsUser": UID, "runAsGroup": 0, "fsGroup": UID}
         self.values = {"image": {"repository": programs.REPOSITORY, "tag": tag}, "podSecurityContext": ids}
         self.set(**values)
-        follow(block("Install"))
+        follow(install or block("Install"))
         self.password = secret("main-app", "password")
         self.conninfo = f"host={secret('main-app', 'host')} user=app"
         # The rows that must exist, and the last number that a writer may have used.

@@ -13,7 +13,10 @@ import time
 import bad_input
 import environment
 import failures
+import maintenance
 import programs
+import repairs
+import syncs
 from environment import S3_HOST, S3_KEYS, Node
 from lab import wait_until
 from release import DOMAIN, UID, Release, attempt, block, follow, get, run, title
@@ -90,11 +93,14 @@ def scale(release):
     check_doctor()
 
 
-def enable_backups(release):
-    environment.start_s3()
-    secret = block("Back up and restore").replace("ACCESS-KEY", S3_KEYS[0]).replace("SECRET-KEY", S3_KEYS[1])
-    run(secret.replace("--from-file=s3.conf", "--from-file=s3.conf --from-file=server.crt"))
+def backup_values(path):
+    """Starts the S3 server unless it runs, and returns the value `backup` for a repository at `path`."""
+    if not (environment.LAB / "s3").exists():
+        environment.start_s3()
+        secret = block("Back up and restore").replace("ACCESS-KEY", S3_KEYS[0]).replace("SECRET-KEY", S3_KEYS[1])
+        run(secret.replace("--from-file=s3.conf", "--from-file=s3.conf --from-file=server.crt"))
     options = {
+        "repo1-path": path,
         "repo1-s3-endpoint": S3_HOST,
         "repo1-s3-region": "test",
         "repo1-s3-bucket": "backups",
@@ -103,8 +109,12 @@ def enable_backups(release):
         "repo1-storage-ca-file": "/etc/pgbackrest/conf.d/server.crt",
         "repo1-bundle": "y",
     }
+    return {"enabled": True, "existingSecret": "s3", "options": options}
+
+
+def enable_backups(release):
     with release.step("Enable backups"):
-        release.upgrade(nodeConfig={}, backup={"enabled": True, "existingSecret": "s3", "options": options})
+        release.upgrade(nodeConfig={}, backup=backup_values("/operations"))
         wait_for_full_backups(1)
     with release.step("Test the backups"):
         follow(block("Back up and restore", 1))
@@ -150,7 +160,41 @@ def operations():
     release.uninstall()
 
 
-SCENARIOS = {test.__name__: test for test in (upgrades, pod_failures, node_failures, operations)}
+def mistakes():
+    sql = "CREATE TABLE created AS SELECT 42; GRANT SELECT ON created TO app"
+    values = {"storage": {"size": "1024Mi"}, "database": {"initSQL": sql}}
+    release = Release(programs.chart_version(), repairs.INSTALL_WITH_WRONG_TAG, **values)
+    assert release.query("TABLE created") == "42"
+    # The next step needs the new passwords for its Job and for a new pod.
+    maintenance.change_passwords(release)
+    repairs.wrong_access_rules(release)
+    repairs.member_without_node(release)
+    maintenance.enlarge_volumes(release)
+    maintenance.stop_with_long_checkpoint(release)
+    check_doctor()
+    release.uninstall()
+
+
+def earlier_release():
+    install = maintenance.unpack_earlier_chart()
+    release = Release(programs.chart_version(), install, backup=backup_values("/earlier"))
+    wait_for_full_backups(1)
+    maintenance.upgrade_with_tls(release)
+    maintenance.renew_certificate(release)
+    maintenance.check_backup_metric(release)
+    repairs.lose_all_volumes(release)
+    check_doctor()
+    release.uninstall()
+
+
+def gitops():
+    syncs.apply_rendered_chart()
+
+
+SCENARIOS = {
+    test.__name__: test
+    for test in (upgrades, pod_failures, node_failures, operations, mistakes, earlier_release, gitops)
+}
 
 
 def print_state():
