@@ -162,6 +162,32 @@ groups:
           summary: Member {{ $labels.name }} rejected its configuration file, so its next start will fail.
           action: Run `surus validate` on that host, correct the file, then run `systemctl reload surus`.
 
+      - alert: SurusDiskNearlyFull
+        # The directories of a member often share one file system.
+        expr: min by (scope, name) (surus_disk_free_bytes / surus_disk_size_bytes) < 0.1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A disk of {{ $labels.name }} has only {{ $value | humanizePercentage }} of its space left.
+          action: Run `surus doctor`. Enlarge the disk, or remove what retains the WAL or data.
+
+      - alert: SurusArchiveFailing
+        expr: max by (scope) (surus_archive_failing) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.scope }} cannot archive its WAL, which accumulates on the primary.
+          action: Run `surus doctor`, and see PostgreSQL's log for the error of `archive_command`.
+
+      - alert: SurusBackupOld
+        # Adjust the limit to your schedule. The delay leaves time for the first backup.
+        expr: time() - max by (scope) (surus_last_backup_time_seconds) > 2 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.scope }} has no backup from the last two days.
+          action: Check the log of the backup job on the primary, and see docs/backup.md.
+
       - alert: SurusRestoreDrillFailed
         expr: max by (scope) (surus_restore_drill_failed) == 1
         labels: {severity: warning}
@@ -174,4 +200,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The certificate {{ $labels.file }} of {{ $labels.name }} expires within 14 days.
-          action: Replace the certificate, then run `systemctl reload surus`.
+          action: Replace the certificate's files. The daemon loads them.

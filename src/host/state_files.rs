@@ -75,6 +75,8 @@ pub(crate) const TABLESPACES: &str = "copied-tablespaces";
 pub(crate) const DELTA_RECORD: &str = "delta-copy.json";
 /// The directory that a check of the delta copy examines in place of the data directory.
 pub(crate) const DELTA_PREVIEW: &str = "delta-preview";
+/// A backup job sets the modification time of this file to the time of the last backup.
+pub(crate) const LAST_BACKUP: &str = "last-backup";
 /// The restore_command that a replica method has written.
 pub(crate) const RESTORE_COMMAND: &str = "restore_command";
 /// The record of which copies of logical slots are ready.

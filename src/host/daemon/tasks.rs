@@ -4,7 +4,7 @@ use std::rc::Rc;
 use actix::Addr;
 
 use crate::node::NodeContext;
-use crate::node::archive::{backlog, history_files, pending_wal};
+use crate::node::archive::{backlog, history_files, last_backup, pending_wal};
 use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
 use crate::node::ha_loop::{self, guard_report, rejoin_note, second_primaries, status_log};
@@ -41,6 +41,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<guard_report::GuardReport>(context);
     start::<held_replay::HeldReplayCheck>(context);
     start::<history_files::HistoryArchiver>(context);
+    start::<last_backup::LastBackup>(context);
     start::<log_probe::LogProbe>(context);
     start::<log_size::LogSize>(context);
     start::<logical::LogicalSlots>(context);

@@ -46,7 +46,8 @@ fn page() -> String {
     let passwords = metrics::wrong_passwords(&node.snapshot(), 0);
     let spaces = [DirectorySpace { name: "data", free: 1, size: 2 }];
     let storage = storage::text(&node.snapshot(), &spaces, false);
-    metrics::text(&node.snapshot()) + &passwords + &reload + &storage + &guard
+    let backup = storage::last_backup(&node.snapshot(), Some(1));
+    metrics::text(&node.snapshot()) + &passwords + &reload + &storage + &backup + &guard
 }
 
 fn all_metrics() -> Vec<Metric> {

@@ -1,4 +1,5 @@
 //! Watches the WAL archive, and completes it after a change of primary.
 pub(crate) mod backlog;
 pub mod history_files;
+pub(crate) mod last_backup;
 pub mod pending_wal;

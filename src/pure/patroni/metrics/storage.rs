@@ -1,4 +1,4 @@
-//! The series about disk space and the WAL archive. Only the daemon knows their values.
+//! The series about disk space, the WAL archive and backups. Only the daemon knows their values.
 use super::Page;
 use crate::patroni::snapshot::Snapshot;
 
@@ -22,5 +22,15 @@ pub fn text(snapshot: &Snapshot, spaces: &[DirectorySpace], is_archive_failing: 
     page.gauges("surus_disk_size_bytes", help, "directory", samples);
     let help = "1 on a primary that has failed to archive the next WAL file for 90 s.";
     page.flag("surus_archive_failing", help, is_archive_failing);
+    page.text
+}
+
+/// Returns the series about the last backup, or nothing if its Unix time is unknown.
+pub fn last_backup(snapshot: &Snapshot, time: Option<i64>) -> String {
+    let mut page = Page::new(snapshot);
+    let help = "Unix time of the last backup that a job on this member has recorded; else absent.";
+    if let Some(time) = time {
+        page.gauge("surus_last_backup_time_seconds", help, time);
+    }
     page.text
 }
