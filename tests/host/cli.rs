@@ -298,6 +298,7 @@ fn validate_confirms_success_but_patroni_stays_silent() {
     assert!(result.out.ends_with("s.yml is valid, with 1 warning\n"), "{}", result.out);
     file(dir.path(), "s.yml", "scope: [a]\n");
     assert!(!surus(dir.path(), &["validate", "-i", "s.yml"]).out.contains("is valid"));
+    assert_eq!(patroni.output().expect("surus runs").status.code(), Some(1));
 }
 
 #[test]

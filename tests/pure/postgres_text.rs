@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Map, Value, json};
-use surus::ctl::command::validate;
 use surus::host::config::bin_dir::program_version;
 use surus::host::config::{check_host, check_ports, find_bin_dir, load_file};
 use surus::pure::config::{Config, HostPort, PgUser, PostgresSettings, Postgresql, load};
@@ -182,7 +181,6 @@ fn host_check_errors_have_line_numbers() {
     assert!(shown.iter().any(|f| f.starts_with(&start(11, "postgresql.pgpass"))), "{shown:#?}");
     let config_dir = start(16, "postgresql.config_dir");
     assert!(shown.iter().any(|f| f.starts_with(&config_dir)), "{shown:#?}");
-    assert_eq!(validate::run(&file, true, false), 1);
 }
 
 /// Spec: A-5.
@@ -210,14 +208,19 @@ fn data_directory_must_be_empty_or_complete() {
 #[test]
 fn port_in_use_is_an_error() {
     let dir = TempDir::new().expect("a directory");
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = taken.local_addr().expect("an address").port();
-    let text = node(dir.path(), "").replace("8008", &port.to_string());
-    let errors = check_ports(&config(&text));
+    let taken = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let [rest, raft] = taken.each_ref().map(|it| it.local_addr().expect("an address"));
+    // With a `postgresql` section, the check would search the host for Debian's clusters.
+    let witness = |listen: &str| {
+        let dir = dir.path().display();
+        config(&format!(
+            "scope: s\nname: n\nrestapi: {{listen: '{listen}'}}\n\
+             raft: {{data_dir: {dir}/raft, self_addr: '{raft}'}}\n"
+        ))
+    };
+    let errors = check_ports(&witness(&rest.to_string()));
     assert_eq!(errors.iter().filter(|error| error.key == "restapi.listen").count(), 1);
-    let elsewhere =
-        node(dir.path(), "").replace("listen: 127.0.0.1:8008", "listen: 192.0.2.1:8008");
-    let errors = check_ports(&config(&elsewhere));
+    let errors = check_ports(&witness("192.0.2.1:8008"));
     let found =
         errors.iter().find(|error| error.key == "restapi.listen").expect("a validation error");
     assert!(found.message.contains("not an address of this host"), "{found}");

@@ -96,6 +96,7 @@ fn default_command_fails_if_a_cluster_test_does_not_exist() {
 fn runner_reports_each_test_and_fails_if_one_fails() {
     let Some(checkout) = Checkout::new() else { return };
     let binary = r#"#!/bin/sh
+        [ "$1" != --quiet ] || shift
         case $1 in
             --list) printf '%s: test\n' good bad killed needy ;;
             bad) echo the reason; exit 101 ;;
@@ -103,13 +104,17 @@ fn runner_reports_each_test_and_fails_if_one_fails() {
             needy) echo 'skipped needy, which needs root' ;;
         esac"#;
     fs::write(checkout.0.path().join("binary"), binary).expect("the directory is writable");
-    let (code, output) = checkout.shell(&format!(
-        "install -D binary deps/host-0 && '{}/scripts/test-runner' ./deps/host-0",
-        super::root().display()
-    ));
-    assert_eq!(code, Some(101), "{output}");
-    assert!(output.contains("test bad ... FAILED\nthe reason\n"), "{output}");
-    assert!(output.contains("FAILED. 1 passed; 2 failed; 0 ignored; 1 skipped"), "{output}");
+    for option in ["", "--quiet"] {
+        let (code, output) = checkout.shell(&format!(
+            "install -D binary deps/host-0 && '{}/scripts/test-runner' ./deps/host-0 {option}",
+            super::root().display()
+        ));
+        assert_eq!(code, Some(101), "{output}");
+        assert_eq!(output.contains("good"), option.is_empty(), "{output}");
+        assert!(output.contains("test bad ... FAILED\nthe reason\n"), "{output}");
+        assert!(output.contains("test needy ... skipped\n"), "{output}");
+        assert!(output.contains("FAILED. 1 passed; 2 failed; 0 ignored; 1 skipped"), "{output}");
+    }
 }
 
 #[test]
