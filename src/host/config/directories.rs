@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use crate::os::account::Account;
-use crate::os::fs::Files;
+use crate::os::fs::{Files, create_dirs};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::process::backends::real_path;
@@ -91,7 +91,7 @@ pub(crate) fn restrict_state_files(state_dir: &Path) {
 /// Returns an error if the directory cannot be created or contains foreign data.
 pub fn make_state_subdir(dir: &Path, account: Option<&Account>) -> std::io::Result<()> {
     let files = Files::of(account);
-    if let Err(error) = files.at(dir, || std::fs::create_dir_all(dir)) {
+    if let Err(error) = files.at(dir, || create_dirs(dir, 0o777)) {
         let Some(account) = account else { return Err(error) };
         make_for(dir, account).map_err(|_| error)?;
     }

@@ -19,6 +19,7 @@ use crate::node::api::requests::serve_proposals;
 use crate::node::state::context::{GuardState, PendingRequests, Wake};
 use crate::node::state::method_history::TriedMethods;
 use crate::node::state::scheduled_restart::ScheduledRestart;
+use crate::os::fs::create_dirs;
 use crate::os::rng::random_id;
 use crate::postgres::Server;
 use crate::postgres::process::callback::Callbacks;
@@ -234,7 +235,7 @@ async fn upgrade_files(server: &Server, own: Option<&Member>) {
 }
 
 fn make_state_dir(dir: &Path) -> Result<PathBuf, Problem> {
-    let made = std::fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
+    let made = create_dirs(dir, 0o777).and_then(|()| dir.canonicalize());
     made.context(format_args!("raft.data_dir: {}", dir.display()))
 }
 

@@ -10,6 +10,7 @@ use crate::node::NodeContext;
 use crate::node::health::peer_monitor;
 use crate::node::watchdog::open_watchdog;
 use crate::os::clock;
+use crate::os::fs::create_dirs;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::remove::make_data_dir;
@@ -178,7 +179,7 @@ async fn prepare_data_dir(server: &Server) -> Result<(), Problem> {
     if let (false, Some(parent)) = (server.files().exists(dir)?, dir.parent()) {
         server
             .files()
-            .at(parent, || std::fs::create_dir_all(parent))
+            .at(parent, || create_dirs(parent, 0o777))
             .context(format_args!("could not create {}", parent.display()))?;
         if server.may_write(parent).await {
             return Ok(());

@@ -256,8 +256,8 @@ impl<'a> Files<'a> {
         done.context(format_args!("could not write {}", path.display()))
     }
 
-    /// Creates a directory and its parents if it is missing. A daemon that runs as root makes the
-    /// PostgreSQL OS user its owner.
+    /// Creates a directory and its parents durably if it is missing. A daemon that runs as root
+    /// makes the PostgreSQL OS user its owner.
     pub fn make_dir(self, dir: &Path) -> io::Result<()> {
         self.make_dir_with(dir, 0o777)
     }
@@ -265,13 +265,22 @@ impl<'a> Files<'a> {
     /// Like [`Files::make_dir`], but a new directory never has more permissions than `mode`. Its
     /// parents get the default mode.
     fn make_dir_with(self, dir: &Path, mode: u32) -> io::Result<()> {
+        self.make_dir_by(dir, || {
+            create_dirs(parent_dir(dir), 0o777)?;
+            create_dirs(dir, mode)
+        })
+    }
+
+    /// Like [`Files::make_dir`], for a directory that need not survive a power failure.
+    pub(crate) fn make_scratch_dir(self, dir: &Path) -> io::Result<()> {
+        self.make_dir_by(dir, || fs::create_dir_all(dir))
+    }
+
+    fn make_dir_by(self, dir: &Path, create: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         if self.at(dir, || dir.try_exists())? {
             return Ok(());
         }
-        self.at(dir, || {
-            dir.parent().map_or(Ok(()), fs::create_dir_all)?;
-            fs::DirBuilder::new().recursive(true).mode(mode).create(dir)
-        })?;
+        self.at(dir, create)?;
         match self.0.filter(|_| self.may_chown(dir)) {
             Some(account) => account.own(dir),
             None => Ok(()),
@@ -402,6 +411,24 @@ pub(super) fn replace(
         .inspect_err(|_| drop(fs::remove_file(&temporary)))?;
     drop(file);
     if is_synced { File::open(parent_dir(path))?.sync_all() } else { Ok(()) }
+}
+
+/// Creates a directory and its missing parents durably, all with this mode.
+pub(crate) fn create_dirs(dir: &Path, mode: u32) -> io::Result<()> {
+    let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
+    let missing: Vec<&Path> = dir.ancestors().take_while(is_missing).collect();
+    fs::DirBuilder::new().recursive(true).mode(mode).create(dir)?;
+    missing.into_iter().try_for_each(sync_name)
+}
+
+/// Makes the name `path` durable. Like PostgreSQL, this skips a parent directory that this OS user
+/// may not read, or whose file system does not support fsync on directories.
+pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied};
+    match File::open(parent_dir(path)).and_then(|dir| dir.sync_all()) {
+        Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput) => Ok(()),
+        synced => synced,
+    }
 }
 
 /// Returns the directory that contains `path`, which may be a bare file name.

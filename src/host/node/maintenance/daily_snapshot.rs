@@ -3,9 +3,8 @@
 //!
 //! Other locations are deliberately not supported. To survive the loss of a disk, the operator must
 //! copy the snapshots elsewhere.
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,6 +17,7 @@ use crate::consensus::snapshot_key::GenerateSnapshotKey;
 use crate::node::NodeContext;
 use crate::node::maintenance::key_rotation;
 use crate::node::task::{Schedule, Scope, Task};
+use crate::os::fs::create_dirs;
 use crate::os::procfs::blocking;
 use crate::os::{clock, private_file};
 use crate::state_files::SNAPSHOTS;
@@ -121,7 +121,7 @@ async fn wait_for_key(
 /// Writes the snapshot and removes the oldest snapshots. The file contains secrets, so only the
 /// daemon's OS user can read it.
 fn write_and_prune(dir: &Path, file: &Path, text: &str) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    create_dirs(dir, 0o700)?;
     if !fs::symlink_metadata(dir)?.is_dir() {
         return Err(ErrorKind::NotADirectory.into());
     }

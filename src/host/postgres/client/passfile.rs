@@ -120,7 +120,11 @@ fn change(files: Files<'_>, path: &Path, by: impl FnOnce(&str) -> String) -> Res
     if changed == present && (present.is_empty() || files.is_private(path)) {
         return Ok(());
     }
-    if changed.is_empty() { files.remove(path) } else { files.write_private(path, &changed) }
+    if changed.is_empty() {
+        files.remove_durably(path)
+    } else {
+        files.write_private(path, &changed)
+    }
 }
 
 /// Returns `present` with each line replaced by the new line for the same server and user, if any.

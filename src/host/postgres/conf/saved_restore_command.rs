@@ -31,7 +31,7 @@ impl Server {
         let (server, path) = (self.clone(), self.data().restore_command_path());
         blocking(move || match command {
             Some(command) => server.files().write_if_changed(&path, &command).map(|_| ()),
-            None => server.files().remove(&path),
+            None => server.files().remove_durably(&path),
         })
         .await?
     }

@@ -120,8 +120,8 @@ impl Server {
     pub async fn seal(&self) -> Result<(), Problem> {
         let server = self.clone();
         let seal = move || {
-            server.files().remove(&trusting_hba(&server.data_dir))?;
-            server.files().remove(&server.data().restore_record_path())?;
+            server.files().remove_durably(&trusting_hba(&server.data_dir))?;
+            server.files().remove_durably(&server.data().restore_record_path())?;
             server.data().keep_generated_conf()?;
             server.data().mark_finished()
         };
@@ -144,8 +144,8 @@ impl Server {
             if !server.files().exists(&ident)? {
                 server.files().write(&ident, "")?;
             }
-            server.files().remove(&server.data_dir.join("promote"))?;
-            let remove = |path: &String| server.files().remove(&server.data_dir.join(path));
+            server.files().remove_durably(&server.data_dir.join("promote"))?;
+            let remove = |path: &String| server.files().remove_durably(&server.data_dir.join(path));
             triggers.iter().try_for_each(remove)
         };
         self.held.changing(complete).await?

@@ -11,7 +11,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::external_dirs::{ExternalDir, external_dirs};
-use crate::os::fs::Files;
+use crate::os::fs::{Files, sync_name};
 use crate::os::procfs::with_suffix;
 use crate::postgres::{DataDir, Server};
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -101,8 +101,7 @@ impl DataDir<'_> {
         let files = self.files();
         let tail = unused_suffix(files, &[dir.to_owned()], "left")?;
         let target = create_destination(files, dir, &tail)?;
-        move_entries(files, entries, &target)?;
-        files.sync_dir(&target)?;
+        move_entries(files, entries, (dir, &target))?;
         Ok(target)
     }
 
@@ -176,13 +175,10 @@ fn move_data(files: Files<'_>, Move { tail, real }: &Move) -> Result<PathBuf, Pr
     if is_renamed || !files.exists(real)? {
         create_dir_like(files, &beside, real)
             .context(format_args!("could not create {}", real.display()))?;
-        real.parent().map_or(Ok(()), |parent| files.sync_dir(parent))?;
         return Ok(beside);
     }
     let target = create_destination(files, real, tail)?;
-    move_entries(files, &files.entries(real)?, &target)?;
-    files.sync_dir(&target)?;
-    files.sync_dir(real)?;
+    move_entries(files, &files.entries(real)?, (real, &target))?;
     Ok(target)
 }
 
@@ -192,8 +188,7 @@ fn move_outside(files: Files<'_>, outside: &ExternalDir, tail: &str) -> Result<(
         return Ok(());
     }
     let target = create_destination(files, &outside.target, tail)?;
-    move_entries(files, &outside.ours, &target)?;
-    files.sync_dir(&target)?;
+    move_entries(files, &outside.ours, (&outside.target, &target))?;
     retarget_symlink(files, &outside.link, &target)
 }
 
@@ -244,7 +239,7 @@ pub(crate) fn create_destination(
 fn try_create_sibling(files: Files<'_>, dir: &Path, beside: &Path) -> bool {
     let is_made = create_dir_like(files, dir, beside).is_ok() && can_rename(files, dir, beside);
     if !is_made {
-        let _ = files.at(beside, || fs::remove_dir(beside));
+        let _ = files.at(beside, || fs::remove_dir(beside).and_then(|()| sync_name(beside)));
     }
     is_made
 }
@@ -288,10 +283,11 @@ fn unused_suffix(files: Files<'_>, dirs: &[PathBuf], suffix: &str) -> Result<Str
     }
 }
 
+/// Moves these entries of `source` durably into `target`, without replacing anything.
 pub(crate) fn move_entries(
     files: Files<'_>,
     paths: &[PathBuf],
-    target: &Path,
+    (source, target): (&Path, &Path),
 ) -> Result<(), Problem> {
     for path in paths {
         let to = target.join(path.file_name().unwrap_or_default());
@@ -302,11 +298,12 @@ pub(crate) fn move_entries(
         });
         moved.context(format_args!("could not move {} to {}", path.display(), to.display()))?;
     }
-    Ok(())
+    files.sync_dir(target)?;
+    files.sync_dir(source)
 }
 
-/// Retargets a symlink with a single rename, so that the link always exists. The temporary link has
-/// a fixed name, so that an interrupted attempt leaves no stale file behind.
+/// Retargets a symlink durably with a single rename, so that the link always exists. The temporary
+/// link has a fixed name, so that an interrupted attempt leaves no stale file behind.
 pub(crate) fn retarget_symlink(
     files: Files<'_>,
     link: &Path,
@@ -320,7 +317,8 @@ pub(crate) fn retarget_symlink(
         if (had.uid(), had.gid()) != (has.uid(), has.gid()) {
             std::os::unix::fs::lchown(&temporary, Some(had.uid()), Some(had.gid()))?;
         }
-        fs::rename(&temporary, link)
+        fs::rename(&temporary, link)?;
+        sync_name(link)
     });
     if result.is_err() {
         let _ = files.at(link, || fs::remove_file(&temporary));
@@ -328,7 +326,7 @@ pub(crate) fn retarget_symlink(
     result.context(format_args!("could not change the target of symlink {}", link.display()))
 }
 
-/// Creates a directory, unless it exists, and gives it the owner and mode of `model`.
+/// Creates a directory durably, unless it exists, and gives it the owner and mode of `model`.
 fn create_dir_like(files: Files<'_>, model: &Path, new: &Path) -> io::Result<()> {
     let meta = files.at(model, || fs::metadata(model))?;
     files.at(new, || {
@@ -341,7 +339,8 @@ fn create_dir_like(files: Files<'_>, model: &Path, new: &Path) -> io::Result<()>
         }
         // Ignore a failure, because the owner may not be in the group of a root-created directory.
         let _ = std::os::unix::fs::chown(new, None, Some(meta.gid()));
-        fs::set_permissions(new, Permissions::from_mode(meta.mode() & 0o7777))
+        fs::set_permissions(new, Permissions::from_mode(meta.mode() & 0o7777))?;
+        sync_name(new)
     })
 }
 

@@ -2,17 +2,18 @@
 //!
 //! A symlinked data directory remains a symlink, and a mount point remains mounted. Files that
 //! PostgreSQL did not create are never removed.
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, open, openat2};
 
 use super::external_dirs::external_dirs;
 use super::inspect::CLEARING;
 use crate::os::account::Account;
-use crate::os::fs::Files;
+use crate::os::fs::{Files, create_dirs};
 use crate::postgres::{DataDir, Server};
 use surus_pure::cluster::progress::Step;
 use surus_pure::doctor::preflight::{Action, Obstacle, Report};
@@ -70,13 +71,8 @@ impl DataDir<'_> {
         // allows the rest to be removed even without a leader.
         let elsewhere = external_dirs(files, self.data_dir, catalog)?;
         self.mark_unfinished(CLEARING)?;
-        for outside in elsewhere {
-            outside.ours.iter().try_for_each(|path| remove(files, path))?;
-        }
-        for path in files.entries(self.data_dir)? {
-            remove(files, &path)?;
-        }
-        files.sync_dir(self.data_dir)?;
+        elsewhere.iter().try_for_each(|outside| remove_durably(files, &outside.ours))?;
+        remove_durably(files, &files.entries(self.data_dir)?)?;
         self.record_locations();
         self.mark_finished()
     }
@@ -90,10 +86,8 @@ impl DataDir<'_> {
         }
         let elsewhere = external_dirs(files, &staging, None)?;
         self.refuse_shared(&elsewhere)?;
-        for outside in elsewhere {
-            outside.ours.iter().try_for_each(|path| remove(files, path))?;
-        }
-        remove(files, &staging)
+        elsewhere.iter().try_for_each(|outside| remove_durably(files, &outside.ours))?;
+        remove_durably(files, &[staging])
     }
 
     /// Fails if a PostgreSQL process uses the data directory or another cluster shares its files.
@@ -110,7 +104,24 @@ impl DataDir<'_> {
     }
 }
 
+/// Removes a file or a directory tree if it exists. A power failure may undo the removal.
 pub(crate) fn remove(files: Files<'_>, path: &Path) -> Result<(), Problem> {
+    try_remove(files, path).map(drop)
+}
+
+/// Like [`remove`], but then syncs each affected directory once.
+pub(crate) fn remove_durably(files: Files<'_>, paths: &[PathBuf]) -> Result<(), Problem> {
+    let mut dirs = BTreeSet::new();
+    for path in paths {
+        if try_remove(files, path)? {
+            dirs.extend(path.parent());
+        }
+    }
+    dirs.into_iter().try_for_each(|dir| files.sync_dir(dir))
+}
+
+/// Returns false if `path` did not exist.
+fn try_remove(files: Files<'_>, path: &Path) -> Result<bool, Problem> {
     let removed = files.at(path, || match fs::symlink_metadata(path)?.is_dir() {
         true => files.below(path, || fs::remove_dir_all(path)),
         false => fs::remove_file(path),
@@ -119,7 +130,7 @@ pub(crate) fn remove(files: Files<'_>, path: &Path) -> Result<(), Problem> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(problem!("could not remove {}: {error}", path.display()))
         }
-        _ => Ok(()),
+        removed => Ok(removed.is_ok()),
     }
 }
 
@@ -130,7 +141,7 @@ pub fn make_data_dir(dir: &Path, owner: Option<&Account>) -> Result<(), Problem>
     let files = Files::of(owner);
     if !files.at(dir, || fs::metadata(dir)).is_ok_and(|meta| meta.is_dir()) {
         let make = || {
-            fs::create_dir_all(dir)?;
+            create_dirs(dir, 0o777)?;
             fs::set_permissions(dir, Permissions::from_mode(0o700))
         };
         files.at(dir, make).map_err(create_error)?;

@@ -6,7 +6,7 @@ use rustix::fs::syncfs;
 use super::external_dirs::external_dirs;
 use super::inspect::COPIED;
 use super::remove::{STAGING, make_data_dir};
-use crate::os::fs::Files;
+use crate::os::fs::{Files, sync_name};
 use crate::os::procfs::blocking;
 use crate::postgres::{DataDir, Postmaster, Server};
 use surus_pure::cluster::progress::Step;
@@ -109,6 +109,7 @@ impl Server {
                 if target.staged {
                     move_up(server.files(), &target.path, &server.data_dir)?;
                 }
+                server.data().sync_external_names()?;
                 server.data().mark_unfinished(&mark)
             })
             .await?
@@ -148,6 +149,17 @@ impl DataDir<'_> {
         let path = self.data_dir.join(STAGING);
         make_data_dir(&path, self.run_as)?;
         Ok(CopyTarget { path, staged: true })
+    }
+
+    /// initdb and pg_basebackup sync the contents of a WAL or tablespace directory that they have
+    /// created, but not its name.
+    fn sync_external_names(&self) -> Result<(), Problem> {
+        for outside in external_dirs(self.files(), self.data_dir, None)? {
+            let (dir, files) = (&outside.target, self.files());
+            let synced = files.at(dir, || sync_name(dir));
+            synced.context(format_args!("could not fsync the parent of {}", dir.display()))?;
+        }
+        Ok(())
     }
 
     /// Blocking implementation of [`Server::flush`].

@@ -77,7 +77,7 @@ impl DataDir<'_> {
             if !self.has_run_since(&record) {
                 return Ok(());
             }
-            files.remove(&record)?;
+            files.remove_durably(&record)?;
         }
         for path in files.entries(self.data_dir)? {
             let target = files.at(&path, || target(&path)).ok().flatten();
@@ -107,7 +107,7 @@ impl DataDir<'_> {
             // Sync before removing the record, so that a power failure cannot lose both.
             files.sync_dir(self.data_dir)?;
         }
-        files.remove(&record)
+        files.remove_durably(&record)
     }
 
     fn restore_link(&self, path: &Path, target: &Path) -> Result<(), Problem> {

@@ -60,7 +60,7 @@ impl DataDir<'_> {
             if !self.has_run_since(&saved) {
                 return Ok(());
             }
-            files.remove(&saved)?;
+            files.remove_durably(&saved)?;
         }
         let mut texts = Texts::new();
         for inside in named.iter().filter_map(|file| inside(self.data_dir, file)) {
@@ -108,7 +108,7 @@ impl DataDir<'_> {
             }
             tracing::info!(path = %path.display(), "restored this server's TLS file");
         }
-        files.remove(&saved)
+        files.remove_durably(&saved)
     }
 
     /// Returns true if a server was started here outside of Surus since the file `saved` was

@@ -105,7 +105,7 @@ impl Server {
             server.data().mark_unfinished(COPIED)?;
             server.data().forget_tablespaces()?;
             remove(server.files(), &server.state_dir.join(DELTA_PREVIEW))?;
-            server.files().remove(&server.state_dir.join(DELTA_RECORD))
+            server.files().remove_durably(&server.state_dir.join(DELTA_RECORD))
         };
         self.held.changing(finish).await?
     }

@@ -39,6 +39,7 @@ impl Server {
             tracing::info!(aside = %aside.display(), "moving aside a configuration file from the failed bootstrap attempt");
             let moved = files.at(&path, || fs::rename(&path, &aside));
             moved.context(format_args!("could not rename {}", path.display()))?;
+            files.sync_dir(dir)?;
         }
         Ok(())
     }
@@ -57,6 +58,6 @@ impl Server {
 impl DataDir<'_> {
     /// Removes the marker, leaving the files to the cluster or the operator. This call blocks.
     pub(crate) fn keep_generated_conf(&self) -> Result<(), Problem> {
-        self.files().remove(&self.state_dir.join(state_files::GENERATED_CONF))
+        self.files().remove_durably(&self.state_dir.join(state_files::GENERATED_CONF))
     }
 }

@@ -9,13 +9,14 @@
 //! version, or no WAL, beforehand. Invariant: nothing else is removed.
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::slice::from_ref;
 
 use crate::os::fs::is_absent;
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
 use crate::postgres::datadir::external_dirs::{ExternalDir, external_dirs, wal_in};
 use crate::postgres::datadir::move_aside::{move_entries, retarget_symlink};
-use crate::postgres::datadir::remove::{STAGING, remove};
+use crate::postgres::datadir::remove::{STAGING, remove, remove_durably};
 use crate::postgres::process::backends::real_path;
 use crate::postgres::{Connection, DataDir, Server};
 use crate::state_files::TABLESPACES;
@@ -139,13 +140,11 @@ impl DataDir<'_> {
             let dir = inside.map_or_else(|_| one.dir.clone(), |rest| target.join(rest));
             let created = files.make_dir_like(&dir, target);
             created.context(format_args!("could not create {}", dir.display()))?;
-            move_entries(files, &files.entries(&one.staging)?, &dir)?;
-            files.sync_dir(&dir)?;
+            move_entries(files, &files.entries(&one.staging)?, (&one.staging, &dir))?;
             retarget_symlink(files, &link, &one.dir)?;
         }
-        staged.iter().try_for_each(|one| remove(files, &one.staging))?;
-        remove(files, &target.join(STAGING))?;
-        files.sync_dir(&links)
+        staged.iter().try_for_each(|one| remove_durably(files, from_ref(&one.staging)))?;
+        remove_durably(files, &[target.join(STAGING)])
     }
 
     /// Returns the files of a cluster of this version in a tablespace directory, unless they are
@@ -225,7 +224,7 @@ impl DataDir<'_> {
     pub(crate) fn forget_tablespaces(&self) -> Result<(), Problem> {
         // Nothing would refer to a staging directory afterwards. A failure only wastes disk space.
         for dir in self.recorded_dirs().unwrap_or_default().iter().filter(|dir| !dir.wal) {
-            remove(self.files(), &dir.target.join(STAGING)).ok();
+            remove_durably(self.files(), &[dir.target.join(STAGING)]).ok();
         }
         self.files().remove_durably(&self.state_dir.join(TABLESPACES))
     }
@@ -238,11 +237,11 @@ impl DataDir<'_> {
             return Ok(());
         }
         for dir in recorded {
-            self.refuse_shared(std::slice::from_ref(&dir))?;
+            self.refuse_shared(from_ref(&dir))?;
             if !dir.ours.is_empty() {
                 tracing::warn!(dir = %dir.target.display(), "removing files left by an interrupted base backup");
             }
-            dir.ours.iter().try_for_each(|path| remove(self.files(), path))?;
+            remove_durably(self.files(), &dir.ours)?;
         }
         self.forget_tablespaces()
     }

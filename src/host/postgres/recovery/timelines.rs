@@ -55,7 +55,7 @@ impl Server {
     pub fn remove_skipped(&self) -> Result<Vec<u32>, Problem> {
         let left = self.wal().newest_histories()?.placeholders;
         for number in &left {
-            self.files().remove(&file(&self.wal().wal_dir(), *number))?;
+            self.files().remove_durably(&file(&self.wal().wal_dir(), *number))?;
         }
         Ok(left)
     }

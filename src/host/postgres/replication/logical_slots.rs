@@ -176,7 +176,7 @@ impl Server {
             let text = self.files().read(&staged)?.unwrap_or_default();
             // Remove the staged file first, so that a slot that cannot be installed is not retried
             // at every start.
-            self.files().remove(&staged)?;
+            self.files().remove_durably(&staged)?;
             if wanted.iter().any(|wanted| wanted == name) && has_capacity && !exists {
                 let (state, snapshot) =
                     text.split_once(SNAPSHOT_SEPARATOR).unwrap_or((text.as_str(), ""));

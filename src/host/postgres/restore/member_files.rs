@@ -12,9 +12,10 @@ use surus_pure::postgres::guc::inherited::RESTORE_COMMAND;
 use surus_pure::postgres::guc::recovery::{without, without_recovery};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
+use crate::os::fs::create_dirs;
 use crate::postgres::datadir::external_dirs::{external_dirs, wal_in};
 use crate::postgres::datadir::move_aside::retarget_symlink;
-use crate::postgres::datadir::remove::{STAGING, make_data_dir, remove};
+use crate::postgres::datadir::remove::{STAGING, make_data_dir, remove, remove_durably};
 use crate::postgres::datadir::staging::move_up;
 use crate::postgres::{Server, local_files};
 use crate::state_files::MEMBER_FILES;
@@ -47,15 +48,14 @@ impl Server {
             linked => linked,
         };
         let wal = wal.map(|dir| format!("{}\n", dir.display())).unwrap_or_default();
-        files.write_state_file(&saved.join(INDEX), &format!("{id}\n{wal}"))?;
-        files.sync_dir(&self.state_dir)
+        files.write_state_file(&saved.join(INDEX), &format!("{id}\n{wal}"))
     }
 
     /// Deletes what a restore keeps outside the data directory. A failure is only logged, because
     /// it must not keep the member out of service. This call blocks.
     pub(crate) fn forget_member_files(&self) {
         let staging = self.member_waldir().ok().flatten().map(|wal| wal.join(STAGING));
-        let removed = staging.map_or(Ok(()), |dir| remove(self.files(), &dir));
+        let removed = staging.map_or(Ok(()), |dir| remove_durably(self.files(), &[dir]));
         if let Err(problem) = removed.and(self.remove_member_files()) {
             tracing::warn!(%problem, "could not delete the temporary files of the restore");
         }
@@ -63,8 +63,9 @@ impl Server {
 
     fn remove_member_files(&self) -> Result<(), Problem> {
         let (files, saved) = (self.files(), self.state_dir.join(MEMBER_FILES));
+        files.remove_durably(&saved.join(INDEX))?;
         // The PostgreSQL OS user can only empty the directory if root owns the state directory.
-        remove(files, &saved)
+        remove_durably(files, std::slice::from_ref(&saved))
             .or_else(|problem| files.at(&saved, || fs::remove_dir(&saved)).map_err(|_| problem))
     }
 
@@ -105,7 +106,7 @@ impl Server {
     /// Makes the member's WAL directory `wal` ready for the method. This call blocks.
     pub(super) fn prepare_waldir(&self, wal: &Path) -> Result<(), Problem> {
         let files = self.files();
-        let made = files.as_postgres_user(|| fs::create_dir_all(wal));
+        let made = files.as_postgres_user(|| create_dirs(wal, 0o777));
         made.context(format_args!("could not create the WAL directory {}", wal.display()))?;
         remove(files, &wal.join(STAGING))?;
         let present = wal_in(files, wal)?;

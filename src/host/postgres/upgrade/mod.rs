@@ -30,7 +30,7 @@ use crate::os::procfs::blocking;
 use crate::os::procfs::with_suffix;
 use crate::postgres::datadir::external_dirs::external_dirs;
 use crate::postgres::datadir::move_aside::{create_destination, inside};
-use crate::postgres::datadir::remove::remove;
+use crate::postgres::datadir::remove::remove_durably;
 use crate::postgres::process::command::Stream;
 use crate::postgres::{Connection, Server};
 
@@ -225,8 +225,7 @@ impl Server {
         let (files, ending) = (self.files(), format!(".{suffix}"));
         for dir in self.external_wal_dir()?.into_iter().chain([self.data().real_dir()?]) {
             let nested = inside(&dir);
-            remove(files, &with_suffix(&dir, &ending))?;
-            remove(files, &with_suffix(&nested, &ending))?;
+            remove_durably(files, &[with_suffix(&dir, &ending), with_suffix(&nested, &ending)])?;
             // This fails if the directory holds other data that was moved aside.
             let holder = nested.parent().unwrap_or(&nested);
             files.at(holder, || std::fs::remove_dir(holder)).ok();

@@ -74,7 +74,8 @@ fn shell_command() -> String {
     format!(
         "if test -e {MARKER}; then for dir in {dirs}; do \
          test ! -d $dir || (cd $dir && ln -f * .. && sync ..) || exit 126; done; \
-         rm {MARKER} && sync . || exit 126; rm -rf {dirs}; fi;"
+         rm {MARKER} && sync . || exit 126; for dir in {dirs}; do \
+         test ! -d $dir || (rm -rf $dir && sync $(dirname $dir)); done; fi;"
     )
 }
 

@@ -319,7 +319,9 @@ impl Server {
         let parent = dir.parent().unwrap_or(Path::new("/"));
         if self.may_write(parent).await {
             let program = Program::new("/bin/mkdir", &self.state_dir, self.run_as.as_ref());
-            return program.args(["-m", "0700", "--"]).arg(dir).run().await.map(|_| ());
+            program.args(["-m", "0700", "--"]).arg(dir).run().await?;
+            let (server, parent) = (self.clone(), parent.to_owned());
+            return blocking(move || server.files().sync_dir(&parent)).await?;
         }
         make_data_dir(dir, self.run_as.as_ref())
     }
@@ -367,8 +369,9 @@ impl Server {
                         self.wal().preserved_status_path(&name),
                         self.wal().unarchived_dir().join(&name),
                     ];
-                    let remove =
-                        move || paths.iter().try_for_each(|path| server.files().remove(path));
+                    let remove = move || {
+                        paths.iter().try_for_each(|path| server.files().remove_durably(path))
+                    };
                     blocking(remove).await??;
                     outcome.archived.push(name);
                 }
@@ -415,6 +418,12 @@ impl Wal<'_> {
 
     /// Marks a waiting file as archived, so that the archiver ignores it. This call blocks.
     pub(crate) fn mark_archived_blocking(&self, name: &str) -> Result<(), Problem> {
+        self.rename_status_file(name)?;
+        self.files().sync_dir(&self.status_dir())
+    }
+
+    /// Like [`Wal::mark_archived_blocking`], but does not sync the directory.
+    fn rename_status_file(&self, name: &str) -> Result<(), Problem> {
         let status = self.status_dir().join(name);
         let named = |end: &str| procfs::with_suffix(&status, end);
         let (ready, done) = (named(".ready"), named(".done"));
@@ -476,10 +485,12 @@ impl Wal<'_> {
         }
         files.sync_dir(&dir)?;
         names.iter().try_for_each(|name| match copied.contains(name) {
-            true => self.mark_archived_blocking(name),
+            true => self.rename_status_file(name),
             // PostgreSQL never removes a `.done` file whose segment is missing.
             false => files.remove(&self.status_dir().join(format!("{name}.ready"))),
-        })
+        })?;
+        files.sync_dir(&self.status_dir())?;
+        files.sync_dir(&self.wal_dir())
     }
 
     /// Returns a path that is unique to the attempt, because a canceled copy may still be running.

@@ -215,9 +215,11 @@ impl Server {
         self.data().check_free_space_in(&wal, bytes, true)?;
         let copied = self.files().as_postgres_user(|| {
             fs::copy(&preserved, &temporary)?;
+            fs::File::open(&temporary)?.sync_all()?;
             fs::rename(&temporary, &destination)
         });
-        copied.context(format_args!("could not copy {file} back into pg_wal"))
+        copied.context(format_args!("could not copy {file} back into pg_wal"))?;
+        self.files().sync_dir(&wal)
     }
 }
 
@@ -243,13 +245,13 @@ impl Wal<'_> {
     fn request_archiving(&self, file: &str) -> Result<(), Problem> {
         self.withdraw_all()?;
         // PostgreSQL may remove a segment with a `.done` file, even if it also has a `.ready` file.
-        self.files().remove(&self.status_path(file, "done"))?;
+        self.files().remove_durably(&self.status_path(file, "done"))?;
         self.files().write(&self.status_path(file, "ready"), OWN_STATUS_CONTENT)
     }
 
     fn withdraw(&self, file: &str) -> Result<(), Problem> {
         match file.ends_with(".history") {
-            true => self.files().remove(&self.status_path(file, "ready")),
+            true => self.files().remove_durably(&self.status_path(file, "ready")),
             // PostgreSQL would archive a segment that has no status file.
             false => self.mark_archived_blocking(file),
         }

@@ -29,6 +29,7 @@ use sled::{Batch, Config, Db, Mode, Tree};
 use self::commit_marker::Mark;
 use self::reserve::Headroom;
 use self::waker::Waker;
+use crate::os::fs::create_dirs;
 use crate::os::timer_slack::with_long_slack;
 
 /// The key under which each tree stores its commit count.
@@ -139,6 +140,8 @@ fn open(path: &Path) -> io::Result<Database> {
     if is_new {
         waker.watch(|| db.flush()).map_err(from_sled)?;
         file.sync_data()?;
+        // sled does not sync this file, and reports corruption if its contents are lost.
+        File::open(path.join("conf"))?.sync_data()?;
         sync_directory(path)?;
     }
     let blobs = Dir::new(File::open(path.join("blobs"))?)?;
@@ -196,11 +199,7 @@ fn create_directory(path: &Path) -> io::Result<()> {
         let restrict = || fs::set_permissions(path, Permissions::from_mode(0o700));
         return if is_private { Ok(()) } else { restrict() };
     }
-    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-    match path.parent() {
-        Some(parent) if parent != Path::new("") => sync_directory(parent),
-        _ => Ok(()),
-    }
+    create_dirs(path, 0o700)
 }
 
 fn sync_directory(path: &Path) -> io::Result<()> {

@@ -104,7 +104,7 @@ impl<'a> Trial<'a> {
             _lock: lock,
         };
         let (files, dir) = (server.files(), &trial.dir);
-        trial.remove().and_then(|()| files.make_dir(dir)).context(dir.display())?;
+        trial.remove().and_then(|()| files.make_scratch_dir(dir)).context(dir.display())?;
         let private = || fs::set_permissions(dir, fs::Permissions::from_mode(0o700));
         files.at(dir, private).context(dir.display())?;
         Ok(trial)
@@ -305,7 +305,7 @@ impl<'a> Trial<'a> {
 
     fn make_dir(&self, name: &str) -> Result<(), Problem> {
         let path = self.dir.join(name);
-        self.server.files().make_dir(&path).context(path.display())
+        self.server.files().make_scratch_dir(&path).context(path.display())
     }
 
     fn remove(&self) -> std::io::Result<()> {

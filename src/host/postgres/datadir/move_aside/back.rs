@@ -8,7 +8,7 @@ use super::{INSIDE, destination_in_use, ends_with, move_entries, places, retarge
 use crate::os::fs::Files;
 use crate::postgres::DataDir;
 use crate::postgres::datadir::external_dirs::external_dirs;
-use crate::postgres::datadir::remove::{make_data_dir, remove};
+use crate::postgres::datadir::remove::{make_data_dir, remove, remove_durably};
 use crate::postgres::process::backends::real_path;
 
 /// Marker file prefix for a move into the data directory, followed by the suffix.
@@ -44,7 +44,6 @@ impl DataDir<'_> {
                 let Some(original) = original_of(&outside.target, suffix) else { continue };
                 replace_entries(files, &outside.target, &original)?;
                 retarget_symlink(files, &outside.link, &original)?;
-                files.sync_dir(outside.link.parent().unwrap_or(&aside))?;
                 remove_if_empty(files, &outside.target);
             }
             replace_entries(files, &aside, &real)?;
@@ -69,13 +68,13 @@ impl DataDir<'_> {
         let has_version = files.exists(&aside.join("PG_VERSION"))?;
         for outside in external_dirs(files, &aside, None)? {
             if ends_with(&outside.target, suffix) {
-                remove(files, &outside.target)?;
+                remove_durably(files, std::slice::from_ref(&outside.target))?;
                 remove_if_empty(files, &outside.target);
             } else if shares_tablespaces && has_version && !outside.wal {
-                outside.ours.iter().try_for_each(|path| remove(files, path))?;
+                remove_durably(files, &outside.ours)?;
             }
         }
-        remove(files, &aside)?;
+        remove_durably(files, std::slice::from_ref(&aside))?;
         remove_if_empty(files, &aside);
         Ok(Some(aside))
     }
@@ -95,9 +94,7 @@ fn replace_entries(files: Files<'_>, from: &Path, to: &Path) -> Result<(), Probl
     for name in entries.iter().filter_map(|path| path.file_name()) {
         remove(files, &to.join(name))?;
     }
-    move_entries(files, &entries, to)?;
-    files.sync_dir(to)?;
-    files.sync_dir(from)
+    move_entries(files, &entries, (from, to))
 }
 
 /// Moves the dot files that were renamed together with their directory. A failure is ignored,
@@ -105,7 +102,7 @@ fn replace_entries(files: Files<'_>, from: &Path, to: &Path) -> Result<(), Probl
 fn move_hidden_entries(files: Files<'_>, from: &Path, to: &Path) {
     let list = || Ok(fs::read_dir(from)?.flatten().map(|entry| entry.path()).collect::<Vec<_>>());
     for path in files.below(from, list).unwrap_or_default() {
-        move_entries(files, &[path], to).ok();
+        move_entries(files, &[path], (from, to)).ok();
     }
 }
 

@@ -41,7 +41,7 @@ fn existing_destination_file_is_not_replaced() {
     fs::create_dir(&to).expect("mkdir");
     fs::write(&from, "new").expect("written");
     fs::write(to.join("PG_VERSION"), "old").expect("written");
-    assert!(move_entries(Files::of(None), std::slice::from_ref(&from), &to).is_err());
+    assert!(move_entries(Files::of(None), std::slice::from_ref(&from), (dir.path(), &to)).is_err());
     assert_eq!(fs::read_to_string(to.join("PG_VERSION")).expect("there"), "old");
     assert!(from.exists());
 }
