@@ -2,5 +2,6 @@
 pub(crate) mod compaction;
 pub(crate) mod crash;
 pub(crate) mod disk_errors;
+mod durability;
 pub(crate) mod power_cut;
 pub(crate) mod stuck_disk;
