@@ -21,7 +21,19 @@ async fn only_writable_leader_is_considered_unguarded() {
     assert!(lacks(true, false, State::Leading));
     assert!(!lacks(false, false, State::Leading) && !lacks(true, true, State::Leading));
     assert!(!lacks(true, false, State::Promoting));
+}
+
+#[actix::test]
+async fn writes_require_guard_with_future_deadline_of_same_epoch() {
+    let node = FakeNode::new("");
     assert!(must_be_armed(&node.context, 0).is_err(), "there is no guard");
+    let is_armed = |epoch: u64, deadline: Millis| {
+        let guard = Rc::new(Guard::without_process(epoch, deadline));
+        *node.context.guarding.process.borrow_mut() = Some(guard);
+        must_be_armed(&node.context, 3).is_ok()
+    };
+    assert!(is_armed(3, clock::now() + 60_000));
+    assert!(!is_armed(2, clock::now() + 60_000) && !is_armed(3, clock::now()));
 }
 
 /// Nothing else would fence the server at lease expiry if this daemon hangs (P1).

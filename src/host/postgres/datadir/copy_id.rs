@@ -130,7 +130,7 @@ mod tests {
         std::fs::write(server.data_dir.join(COPY_ID_FILE), "7\n").expect("written");
         assert_eq!((server.copy_id().await, server.knows_copy(7).await), (Ok(7), Ok(false)));
         let next = server.ensure_copy_id().await.expect("a new ID is assigned");
-        assert!(next != own && server.copy_id().await == Ok(next));
+        assert!(next != own && next != 7 && server.copy_id().await == Ok(next));
     }
 
     /// The host may reboot without the data directory's disk before the server's first start.

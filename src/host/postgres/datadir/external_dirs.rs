@@ -107,6 +107,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn foreign_files_in_wal_directory_are_excluded() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let wal = dir.path().canonicalize().expect("the directory exists").join("wal");
+        let [own, foreign] = ["00000002.history", "notes.txt"].map(|name| wal.join(name));
+        fs::create_dir(&wal).expect("mkdir");
+        [&own, &foreign].iter().for_each(|path| fs::write(path, "").expect("write"));
+        std::os::unix::fs::symlink(&wal, dir.path().join("pg_wal")).expect("symlink");
+        let found = external_dirs(Files::of(None), dir.path(), None).expect("readable");
+        assert_eq!(found[0].ours, [own]);
+    }
+
+    #[test]
     fn wal_directory_names_are_recognized() {
         for name in [
             "000000010000000000000002",
