@@ -41,14 +41,13 @@ pub(super) fn position_on_leader_history(
     member: &Member,
     sql: &SqlFacts,
 ) -> Option<EffectivePosition> {
-    let Some(on) = election.led_on.filter(|on| sql.timeline > *on || sql.wrote_without_lease())
-    else {
-        return Some((sql.timeline, sql.position()));
-    };
-    if election.is_chosen_by_operator(member) || election.is_standby_cluster() {
+    let is_past_leader = |timeline: u32| election.led_on.is_some_and(|on| timeline > on);
+    // The member's own record also applies if the last lease holder never reported a timeline.
+    let was_promoted = is_past_leader(sql.timeline) || sql.wrote_without_lease();
+    if !was_promoted || election.is_chosen_by_operator(member) || election.is_standby_cluster() {
         return Some((sql.timeline, sql.position()));
     }
-    let left = sql.left.filter(|left| left.timeline <= on)?;
+    let left = sql.left.filter(|left| !is_past_leader(left.timeline))?;
     Some((left.timeline, left.at.min(sql.position())))
 }
 
