@@ -107,10 +107,12 @@ pub fn release(world: &mut World, at: usize) {
     let protected = epoch.is_some_and(|of| world.checks.synchronous_epochs.contains(&of));
     let (now, epoch) = (world.ctx.now, epoch.unwrap_or(0));
     // Just after a suspended host resumes, P2 depends on synchronous standbys. A leader that waits
-    // for none, while another member holds the lease, acknowledges commits that are lost.
+    // for none, while another member holds the lease, acknowledges commits that are lost. So does
+    // one whose successor the operator has named, because that need not be a synchronous standby.
     let wakes = now < host.guard.waking_until;
     let deposed = || newest(&world.hosts).is_some_and(|core| core.cluster().epoch > epoch);
-    let excused = wakes && (!protected || theirs.is_none() && deposed());
+    let is_overridden = || world.checks.failovers.iter().any(|(after, _)| *after >= epoch);
+    let excused = wakes && (!protected || (theirs.is_none() || is_overridden()) && deposed());
     let is_tracked = !excused && !host.postgres.is_manually_promoted();
     let mut acknowledged = false;
     let Some(server) = &mut world.hosts[at].postgres.server else { return };

@@ -39,9 +39,12 @@ pub(crate) fn operation_begins(
 ) {
     let demotes = matches!(operation, Operation::StopPostgres { .. })
         && host.state() == Some(State::Demoting);
-    // The daemon can notice the end of `primary_suspend_timeout` before the guard's next poll.
-    let is_stopped_anyway =
-        matches!(host.guard_action(ctx), None | Some(Action::Stop(StopReason::Limit)));
+    // The daemon can notice the end of `primary_suspend_timeout`, or of the wait for a restarted
+    // daemon, before the guard's next poll.
+    let is_stopped_anyway = matches!(
+        host.guard_action(ctx),
+        None | Some(Action::Stop(StopReason::Limit | StopReason::DaemonExited))
+    );
     let is_suspended = host.postgres.is_suspended() && !is_stopped_anyway;
     let is_kept = is_suspended && matches!(host.guard.order, Order::Suspend { .. });
     if demotes && is_kept && is_rightful_primary(checks, host) {
