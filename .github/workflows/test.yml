@@ -52,6 +52,7 @@ jobs:
           - differential
           - busy
           - large
+          - seeds
           - upgrade-0.2.0
           - upgrade-0.4.0
           - upgrade-0.5.0

@@ -3,7 +3,7 @@
 
 readonly PARTS=(
     lint core pg13 pg14 pg15 pg16 pg17 pg18 exhaustive-sim exhaustive-disk exhaustive-crash differential busy large
-    upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 upgrade-0.6.0 patroni package backup kubernetes soak mutations builds
+    seeds upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 upgrade-0.6.0 patroni package backup kubernetes soak mutations builds
 )
 declare -rA RELEASES=([0.2.0]=f9640382 [0.4.0]=1d673039 [0.5.0]=3e23f449 [0.6.0]=85f1b9a7)
 results=$target/test-parts
@@ -36,6 +36,7 @@ run_part() {
             SURUS_ALL=1 SURUS_SEED=${SURUS_SEED:-$((10#${SURUS_ROUND:-0}))} \
                 SURUS_SEEDS=$((PROPTEST_RNG_SEED * 300))..$((PROPTEST_RNG_SEED * 300 + 300)) check nextest "$1"
             ;;
+        seeds) check_seeds ;;
         differential | busy | large)
             scripts/install-postgresql iproute2
             check nextest "$1" --run-ignored only
@@ -52,6 +53,28 @@ run_part() {
             ;;
         builds) check_builds ;;
     esac
+}
+
+# Runs 100,000 seeds that PROPTEST_RNG_SEED selects. Each mode stops at its first failure.
+check_seeds() {
+    local faults=kill_daemon,freeze,power_cut,kill_postgres,isolate,switchover mode words
+    local first=$((10 ** 10 + PROPTEST_RNG_SEED * 100000))
+    local modes=(
+        36000 "28000 --clustered" "3000 --clustered --nodes 5" "3000 --nodes 2" "1000 --nodes 1"
+        "4000 --sites 2+2+witness" "2000 --sites 2+1" "6000 --faults restore,major_upgrade,$faults"
+        "3000 --faults rolling_restart,cancel_rolling_restart,$faults"
+        "3000 --faults remove_alive,move_node,$faults" "1000 --faults long_step,$faults"
+        "8000 --vary tests/scenario" "2000 --corpus"
+    )
+    rm -rf "$results/corpus" "$results"/seed-*.yaml
+    mkdir -p "$results"
+    for mode in "${modes[@]}"; do
+        read -ra words <<<"$mode"
+        [ "${words[-1]}" != --corpus ] || words+=("$results/corpus")
+        check cargo run --locked --release --bin surus -- sim --seeds "$first..$((first + words[0]))" \
+            --failure "$results/seed-$first.yaml" "${words[@]:1}"
+        first=$((first + words[0]))
+    done
 }
 
 upgrade_from() {
