@@ -1,5 +1,6 @@
 //! Simulates `StartPostgres`, `StopPostgres`, `Checkpoint`, `WriteBuffers` and `ShipWal`.
 use super::data_directory::adopt_if_ours;
+use super::guard;
 use crate::driver::long_step::{prolong, record_progress};
 use crate::driver::{facts, standby_maintenance};
 use crate::engine::context::Context;
@@ -33,6 +34,13 @@ const MEASURE_MS_MAX: u64 = 10_000;
 pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) -> Progress {
     let nodes = world.hosts.len();
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
+    // The lease can outlast a reboot, so the daemon arms the guard again for a restored cluster.
+    if let StartAs::Restored { epoch, .. } = start_as
+        && host.guard.armed_epoch(ctx.now) != Some(*epoch)
+        && let progress @ (Again(_) | Progress::Failed(_)) = guard::arm(host, *epoch, ctx)
+    {
+        return progress;
+    }
     let recovers = host.postgres.cluster().is_some_and(|cluster| cluster.recovers);
     let (standby, source) = match start_as {
         StartAs::Primary { .. } => (false, None),
