@@ -33,7 +33,7 @@ pub(super) fn assumptions(dumped: &Dumped) -> Vec<String> {
         notes.push("the source of this standby cluster is assumed to be reachable".into());
     }
     if dumped.config["watchdog"]["mode"] == "automatic" {
-        notes.push("no host is assumed to have a watchdog device, which can reset it".into());
+        notes.push("the hosts are assumed to have no watchdog device, which can reset them".into());
     }
     notes.extend(GENERAL.map(String::from));
     notes

@@ -105,7 +105,7 @@ fn member_that_could_not_be_promoted_is_not_promoted() {
 
 fn merge(value: &mut Value, change: Value) {
     match change {
-        Value::Object(fields) => {
+        Value::Object(fields) if value.is_object() => {
             fields.into_iter().for_each(|(key, it)| merge(&mut value[key], it))
         }
         change => *value = change,
