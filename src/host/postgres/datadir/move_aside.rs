@@ -247,7 +247,7 @@ fn try_create_sibling(files: Files<'_>, dir: &Path, beside: &Path) -> bool {
 /// Returns true if entries can be renamed from one directory into the other. Equal device numbers
 /// are not sufficient, because a rename also fails between two mounts of one file system. The kernel
 /// reports that before it looks up the entry, so a name that does not exist serves as a probe.
-fn can_rename(files: Files<'_>, from: &Path, to: &Path) -> bool {
+pub(crate) fn can_rename(files: Files<'_>, from: &Path, to: &Path) -> bool {
     const ABSENT: &str = ".surus-probe";
     let probe = files.below(from, || fs::rename(from.join(ABSENT), to.join(ABSENT)));
     same_device(from, to) && !probe.is_err_and(|it| it.kind() == io::ErrorKind::CrossesDevices)

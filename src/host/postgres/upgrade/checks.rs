@@ -9,10 +9,12 @@ use tokio::sync::Mutex;
 
 use super::isolated::{column, session};
 use super::subscriptions::COPYING_QUERY;
-use super::{NewCluster, debian, settings};
+use super::{NewCluster, debian, settings, unlogged};
+use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::client::catalog::databases;
 use crate::postgres::datadir::external_dirs::external_dirs;
+use crate::postgres::datadir::move_aside::can_rename;
 use crate::postgres::provision::initdb::script_dsn;
 
 /// The suffix of the scratch data directory.
@@ -131,6 +133,8 @@ async fn of_server(server: &Server, found: &mut Findings) -> Result<bool, Proble
         ));
     }
     found.obstacles.extend(check_layout(server).await.err());
+    let old = server.clone();
+    found.obstacles.extend(blocking(move || check_links(&old)).await?.err());
     Ok(true)
 }
 
@@ -149,6 +153,24 @@ async fn check_layout(server: &Server) -> Result<(), Problem> {
          elsewhere, and link to it",
         names.join(", ")
     ))
+}
+
+/// Checks that pg_upgrade can link the files of each database, whereas its own check tries only
+/// `PG_VERSION`. A link, like a rename, fails between two mounts. This call blocks.
+fn check_links(server: &Server) -> Result<(), Problem> {
+    for database in unlogged::databases(server)? {
+        // This is the data directory or the location of a tablespace.
+        let Some(home) = database.ancestors().nth(2) else { continue };
+        // A database may have been dropped meanwhile.
+        if !can_rename(server.files(), &database, home) && server.files().exists(&database)? {
+            let (database, home) = (database.display(), home.display());
+            return Err(problem!(
+                "pg_upgrade cannot link the files in {database}, because they are on another file \
+                 system than {home}; move them there, or into a tablespace"
+            ));
+        }
+    }
+    Ok(())
 }
 
 impl NewCluster {
@@ -200,5 +222,23 @@ impl NewCluster {
         let restored = psql.current_dir(&new.data_dir).run().await;
         restored.context("the new version cannot restore the schema")?;
         self.stop(new).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn database_on_another_file_system_is_an_obstacle() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        fs::create_dir_all(server.data_dir.join("base/5")).expect("mkdir");
+        assert_eq!(check_links(&server), Ok(()));
+        std::os::unix::fs::symlink("/proc", server.data_dir.join("base/16384")).expect("symlink");
+        let obstacle = check_links(&server).expect_err("/proc is another file system");
+        assert!(obstacle.says("base/16384"), "{obstacle}");
     }
 }

@@ -80,7 +80,7 @@ fn shell_command() -> String {
 }
 
 /// Returns the cluster's directory of each database in each tablespace.
-fn databases(server: &Server) -> Result<Vec<PathBuf>, Problem> {
+pub(super) fn databases(server: &Server) -> Result<Vec<PathBuf>, Problem> {
     let (files, dir) = (server.files(), &server.data_dir);
     let major = files.read(&dir.join("PG_VERSION"))?.unwrap_or_default();
     let prefix = format!("PG_{}_", major.trim());
