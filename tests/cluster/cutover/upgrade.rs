@@ -210,6 +210,13 @@ fn wait_for_orders(cluster: &Cluster, k: usize, wanted: &str) {
     wait_until("the orders", 60, || cluster.nodes[k].sql(query).as_deref() == Some(wanted));
 }
 
+/// Returns true if the member can plan an upgrade, which it cannot right after its daemon's start.
+fn has_plan(cluster: &Cluster, k: usize, to: u32) -> bool {
+    let body = json!({"action": "upgrade", "to": to, "dry_run": true}).to_string();
+    let answer = crate::harness::http::post(&cluster.nodes[k].rest(), "/cutover", &body);
+    answer.is_some_and(|(code, _)| code == 200)
+}
+
 /// Creates event triggers that write to the table `audit` on a server of another version, and an
 /// enabled subscription without a publisher.
 fn create_audit(cluster: &Cluster, k: usize) {
@@ -285,6 +292,7 @@ fn failure_or_crash_before_switch_keeps_old_version_and_crash_after_it_completes
         cluster.start_with(leader, &[("SURUS_CRASH_AT", &format!("cutover:{state}"))]);
         wait_until("the lease", 60, || {
             cluster.ctl(leader, &["wait", "streaming=2", "--timeout", "1"]).0 == 0
+                && has_plan(&cluster, leader, new)
         });
         request(&cluster);
         cluster.nodes[leader].wait_exit(180);
