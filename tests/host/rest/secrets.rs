@@ -25,7 +25,6 @@ const PUBLIC: &str = "allowlist application_name bin_dir bind_addr callbacks_mod
     site slots tags watchdog";
 /// A key that no table has, such as the section of a custom method.
 const UNKNOWN: &str = "own";
-const DYNAMIC: &str = "bootstrap.dcs.";
 /// The values that are tried for each key, with `@` for the marker.
 const FORMS: &str = r#"["run @", "@", "/@", "user=@", ["run @"], [{"label": "@"}], {"own.key": "@"},
     {"own": "user=@"}]"#;
@@ -83,39 +82,54 @@ impl Marked {
             "pgbouncer": {"admin": "host=127.0.0.1 user=u", "file": "/f"},
             "postgresql": {"listen": "127.0.0.1:2", "data_dir": state_dir.with_file_name("data"),
                 "authentication": {"superuser": login, "replication": login, "rewind": login}}});
-        let config = load(path, &file).unwrap_or_else(|| panic!("{:?}", examine_node(path).faults));
-        let mut marked = Marked { file, config, keys: BTreeMap::new(), passwords: BTreeMap::new() };
-        let dynamic = private_keys("", Dynamic::KEYS.to_vec());
-        let mut keys = private_keys("", key_names(""));
-        keys.extend(dynamic.iter().map(|key| format!("{DYNAMIC}{key}")));
-        // A key may be valid only together with a later one.
-        for _ in 0..2 {
-            keys.retain(|key| !marked.mark(path, key));
+        let (mut marked, mut keys, mut passwords) =
+            (file.clone(), BTreeMap::new(), BTreeMap::new());
+        // Loading takes most of the time, so a key is tried only with the keys of its own section.
+        let mut sections = BTreeMap::new();
+        let (plain, _) = secret_fields(&load(path, &file).expect("the file is valid"), "");
+        for key in private_keys("", key_names("")) {
+            let (marker, section) =
+                (marker(keys.len()), key.rsplit_once('.').unwrap_or_default().0);
+            let trial = sections.entry(section.to_owned()).or_insert_with(|| (file.clone(), plain));
+            let loaded = |value: Value| {
+                let config = load(path, &with_key(trial.0.clone(), &key, &value))?;
+                Some((value, secret_fields(&config, &marker)))
+            };
+            let found = forms(&key, &marker).find_map(loaded);
+            let Some((value, (secrets, is_visible))) = found else { continue };
+            if key.contains("password") || secrets > trial.1 && !is_visible {
+                passwords.insert(marker.clone(), key.clone());
+            }
+            *trial = (with_key(trial.0.take(), &key, &value), secrets);
+            marked = with_key(marked, &key, &value);
+            keys.insert(marker, key);
         }
-        load(path, &marked.file).expect("the final file is valid");
-        marked
+        for key in private_keys("", Dynamic::KEYS.to_vec()) {
+            let marker = marker(keys.len());
+            let valid = forms(&key, &marker).find(|value| is_effective(&key, value, &marker));
+            // An invalid value is stored too. It is public only for a known key at the top level.
+            let is_private = key.contains('.') || key == UNKNOWN;
+            let invalid = forms(&key, &marker).next().filter(|_| is_private);
+            let Some(value) = valid.or(invalid) else { continue };
+            let key = format!("bootstrap.dcs.{key}");
+            marked = with_key(marked, &key, &value);
+            keys.insert(marker, key);
+        }
+        let config = load(path, &marked);
+        let config = config.unwrap_or_else(|| panic!("{:?}", examine_node(path).faults));
+        Marked { file: marked, config, keys, passwords }
     }
+}
 
-    /// Sets the key to the first value that the loader accepts. Returns false if there is none.
-    fn mark(&mut self, path: &Path, key: &str) -> bool {
-        let marker = marker(self.keys.len());
-        let forms = if key.ends_with(UNKNOWN) { METHOD } else { FORMS }.replace('@', &marker);
-        for value in serde_json::from_str::<Vec<Value>>(&forms).expect("JSON") {
-            let mut file = self.file.clone();
-            *key.split('.').fold(&mut file, |node, name| &mut node[name]) = value;
-            let Some(config) = load(path, &file) else { continue };
-            if is_ignored(key, &file["bootstrap"]["dcs"], &marker) {
-                continue;
-            }
-            if key.contains("password") || secret_fields(&config) > secret_fields(&self.config) {
-                self.passwords.insert(marker.clone(), key.to_owned());
-            }
-            self.keys.insert(marker, key.to_owned());
-            (self.file, self.config) = (file, config);
-            return true;
-        }
-        false
-    }
+/// Returns the values to try for a key.
+fn forms(key: &str, marker: &str) -> std::vec::IntoIter<Value> {
+    let forms = if key.ends_with(UNKNOWN) { METHOD } else { FORMS }.replace('@', marker);
+    serde_json::from_str::<Vec<Value>>(&forms).expect("JSON").into_iter()
+}
+
+fn with_key(mut tree: Value, key: &str, value: &Value) -> Value {
+    *key.split('.').fold(&mut tree, |node, name| &mut node[name]) = value.clone();
+    tree
 }
 
 fn load(path: &Path, file: &Value) -> Option<NodeConfig> {
@@ -123,20 +137,19 @@ fn load(path: &Path, file: &Value) -> Option<NodeConfig> {
     examine_node(path).config
 }
 
-/// Returns true for an invalid value of a top-level dynamic key, about which the loader only warns.
-fn is_ignored(key: &str, dcs: &Value, marker: &str) -> bool {
-    let is_top = |name: &str| !name.contains('.') && name != UNKNOWN;
-    key.strip_prefix(DYNAMIC).is_some_and(is_top) && {
-        let dynamic = Dynamic { warnings: Vec::new(), ..Dynamic::from_value(Some(dcs)) };
-        !format!("{dynamic:?}{:?}", DynamicAdditions::of(Some(dcs))).contains(marker)
-    }
+/// Returns true if the dynamic configuration uses this value, and does not only warn about it.
+fn is_effective(key: &str, value: &Value, marker: &str) -> bool {
+    let dcs = with_key(json!({}), key, value);
+    let dynamic = Dynamic { warnings: Vec::new(), ..Dynamic::from_value(Some(&dcs)) };
+    format!("{dynamic:?}{:?}", DynamicAdditions::of(Some(&dcs))).contains(marker)
 }
 
-/// Counts the values that their type hides.
-fn secret_fields(config: &NodeConfig) -> usize {
+/// Counts the values that their type hides, and returns whether the marker remains visible.
+fn secret_fields(config: &NodeConfig, marker: &str) -> (usize, bool) {
     let mut fields = json!([*config.released, config]);
     fields[0]["warnings"].take();
-    fields.to_string().matches(HIDDEN).count()
+    let text = fields.to_string();
+    (text.matches(HIDDEN).count(), text.contains(marker))
 }
 
 fn surus(dir: &Path, args: &str) -> String {
