@@ -19,7 +19,7 @@ from events import Actor, Event, Kind, parse
 # The names that may be lost or may return, with everything below them.
 VOLATILE = (
     # Logs, locks and probes.
-    r"surus\.log|postgresql\.log(\.1)?|audit\.jsonl|[^/]*\.surus-lock|surus\.disk",
+    r"surus\.log|(postgresql|recent)\.log(\.1)?|audit\.jsonl|[^/]*\.surus-lock|surus\.disk",
     # Temporary names. A rename makes their contents count.
     r"\.[^/]*\.surus-[0-9a-f]+|xlogtemp\.[^/]*",
     # Descriptions of processes, which end with the power failure.
