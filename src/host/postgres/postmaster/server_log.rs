@@ -28,6 +28,8 @@ const LOG_BYTES_MAX: u64 = 16 << 20;
 const LOG_BYTES_READ: u64 = 1 << 20;
 /// Maximum length of the log line that follows the exit status of a failed start, in characters.
 const CONTEXT_CHARS_MAX: usize = 160;
+/// A file system with fewer free inodes has run out of them. An exiting server releases a few.
+const INODES_MIN: u64 = 10;
 /// File in the data directory that lists the logging collector's current files.
 pub(crate) const CURRENT_LOGFILES: &str = "current_logfiles";
 /// Text that appears in the first log line of every start, in any language.
@@ -110,28 +112,30 @@ impl ServerLog<'_> {
     /// Formats PostgreSQL's message, any full disk and the log's path as the suffix of a message.
     /// The disks are checked because PostgreSQL may have had no space to log the cause.
     fn explanation(&self, cause: Option<String>, log: &Path) -> String {
-        let full = self.full_directory();
-        let full = full.map(|dir| format!("the file system of {} is full", dir.display()));
-        let causes: Vec<String> = cause.into_iter().chain(full).collect();
+        let causes: Vec<String> = cause.into_iter().chain(self.full_disk()).collect();
         let separator = if causes.is_empty() { "" } else { ": " };
         format!("{separator}{}; see {}", causes.join("; "), log.display())
     }
 
-    /// Returns the first directory that PostgreSQL writes to and that has less free space than a
-    /// default WAL segment (pg_wal) or 1 MB (the others).
-    fn full_directory(&self) -> Option<PathBuf> {
+    /// Describes the first directory that PostgreSQL writes to and that lacks inodes, or has less
+    /// free space than a default WAL segment (pg_wal) or 1 MB (the others).
+    fn full_disk(&self) -> Option<String> {
         let needs = [
             (self.data_dir.to_owned(), 1 << 20),
             (self.data_dir.join("pg_wal"), 16 << 20),
             (self.state_dir.to_owned(), 1 << 20),
         ];
-        let is_full = |(dir, needed): &(PathBuf, u64)| {
-            let space = self.files().at(dir, || Ok(rustix::fs::statvfs(dir.as_path())?));
-            space.is_ok_and(|it| {
-                it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < *needed
-            })
-        };
-        needs.into_iter().find(is_full).map(|(dir, _)| dir)
+        needs.iter().find_map(|(dir, needed): &(PathBuf, u64)| {
+            let it = self.files().at(dir, || Ok(rustix::fs::statvfs(dir.as_path())?)).ok()?;
+            let state = if it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < *needed {
+                "is full"
+            } else if it.f_files > 0 && it.f_favail < INODES_MIN {
+                "has run out of inodes"
+            } else {
+                return None;
+            };
+            Some(format!("the file system of {} {state}", dir.display()))
+        })
     }
 
     /// Returns the log that explains a failed start, and its lines that are safe to publish.
