@@ -304,9 +304,9 @@ mod tests {
         assert!(missing.says("{major}/bin") && !missing.says("PATH"), "{missing}");
         for major in [18, 19] {
             let version = format!("echo 'postgres (PostgreSQL) {major}.1'");
-            for name in PROGRAMS {
-                install(&dir.path().join(major.to_string()), name, &version);
-            }
+            let root = dir.path().join(major.to_string());
+            std::fs::create_dir(&root).expect("mkdir");
+            PROGRAMS.into_iter().for_each(|name| install(&root, name, &version));
         }
         assert_eq!(select(&own, None), Ok(dir.path().join("19/bin")));
     }
