@@ -1,7 +1,7 @@
 //! Tests that Surus evaluates pg_hba.conf in the same way as a real server.
 use surus::host::postgres::client::session::Session;
 use surus::pure::postgres::hba::login::{Login, Origin, refusal};
-use surus::pure::postgres::hba::unreadable;
+use surus::pure::postgres::hba::unreadable_to;
 
 use super::harness::*;
 
@@ -11,7 +11,7 @@ use super::harness::*;
 async fn hba_rule_validation_matches_postgres() {
     let Some(mut fixture) = Fixture::new() else { return };
     let server = fixture.primary("one").await;
-    let session = session(&server).await;
+    let (session, version) = (session(&server).await, server.version().await.expect("a version"));
     let path = server.data_dir.join("pg_hba.conf");
     let original = std::fs::read_to_string(&path).expect("read pg_hba.conf");
     for rule in RULES.lines().map(str::trim).filter(|rule| !rule.is_empty()) {
@@ -22,7 +22,7 @@ async fn hba_rule_validation_matches_postgres() {
         let error = session.value(query).await.expect("the query succeeds");
         // Only the running server knows its build options. conda-forge's build has no PAM.
         if !error.as_ref().is_some_and(|error| error.ends_with("not supported by this build")) {
-            let is_refused = !unreadable(&[rule.to_owned()]).is_empty();
+            let is_refused = !unreadable_to(&[rule.to_owned()], version).is_empty();
             assert_eq!(is_refused, error.is_some(), "{rule}: {error:?}");
         }
     }

@@ -11,6 +11,7 @@ use surus::host::os::account::Account;
 use surus::host::postgres::Server;
 use surus::pure::postgres::delta::baseline::Baseline;
 use surus::pure::postgres::format::controldata::{self, Control};
+use surus::pure::postgres::version::Version;
 use surus::pure::postgres::wal::lsn::Lsn;
 use surus::pure::postgres::wal::timeline_history;
 
@@ -173,8 +174,7 @@ impl Node {
 
     pub fn major(&self) -> u32 {
         let version = self.run(self.program("postgres").arg("--version"));
-        let mut numbers = version.split([' ', '.']).filter_map(|word| word.parse().ok());
-        numbers.next().expect("the output contains a version")
+        Version::of_program(&version).expect("the output contains a version").major()
     }
 
     pub fn create_dir(&self, path: &Path) {
