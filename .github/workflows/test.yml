@@ -46,6 +46,7 @@ jobs:
           - pg16
           - pg17
           - pg18
+          - pg19
           - exhaustive-sim
           - exhaustive-disk
           - exhaustive-crash

@@ -7,6 +7,7 @@ not_run=()
 durations=()
 # Cargo's default selection lacks tests/cluster and tests/postgres.
 readonly ALL_TESTS=(--lib --bins --test '*')
+readonly VERSIONS_DIR=${PG_VERSIONS_DIR:-/opt/postgresql}
 
 # Runs a command and reports its duration.
 timed() {
@@ -47,14 +48,22 @@ nextest() {
     return $code
 }
 
-# Runs a command with conda-forge's build of the major version $1 first on PATH.
+# Prints the directory of the programs of the major version $1, and installs them if necessary.
+postgresql_programs() {
+    if [ "$1" = 19 ]; then
+        scripts/install-postgresql-19 "$VERSIONS_DIR/19" >&2 && echo "$VERSIONS_DIR/19/usr/lib/postgresql/19/bin"
+    else
+        scripts/install-conda "$VERSIONS_DIR/$1/pgsql" "postgresql=$1" >&2 && echo "$VERSIONS_DIR/$1/pgsql/bin"
+    fi
+}
+
+# Runs a command with the major version $1 first on PATH. Major upgrades go to the version `upgrade_to`.
 on_postgresql() {
-    local dir=${PG_VERSIONS_DIR:-/opt/postgresql}/$1/pgsql newest=${PG_VERSIONS_DIR:-/opt/postgresql}/18/pgsql
+    local programs new='' to=${upgrade_to:-18}
     wants "postgresql-$1" || return 0
-    scripts/install-conda "$dir" "postgresql=$1" || return
-    # The tests of a major upgrade also need the newest version.
-    ! wants postgresql-18 || scripts/install-conda "$newest" postgresql=18 || return
-    SURUS_NEW_BIN_DIR=$newest/bin PATH="$dir/bin:$PATH" "${@:2}"
+    programs=$(postgresql_programs "$1") || return
+    ! wants "postgresql-$to" || new=$(postgresql_programs "$to") || return
+    SURUS_NEW_BIN_DIR=$new PATH="$programs:$PATH" "${@:2}"
 }
 
 lint() {
@@ -73,7 +82,7 @@ lint() {
     check cargo clippy --locked --all-targets -- -D warnings
     wait "$installer" || { cat "$target/install.log" >&2; exit 1; }
     check shellcheck .ci/run .github/run-in-debian scripts/{benchmark,build-release,package,test,unpack-package} \
-        scripts/install-{conda,patroni,test-programs} scripts/test-runner scripts/tiers/*.sh \
+        scripts/install-{conda,patroni,postgresql-19,test-programs} scripts/test-runner scripts/tiers/*.sh \
         packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh \
         packaging/helm/scripts/*.sh tests/kubernetes/node.sh
     check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/{backup,kubernetes,patroni/migration,soak} \

@@ -2,7 +2,7 @@
 # shellcheck shell=bash disable=SC2154 # scripts/test sets `target` and `filter`.
 
 readonly PARTS=(
-    lint core pg13 pg14 pg15 pg16 pg17 pg18 exhaustive-sim exhaustive-disk exhaustive-crash differential busy large
+    lint core pg13 pg14 pg15 pg16 pg17 pg18 pg19 exhaustive-sim exhaustive-disk exhaustive-crash differential busy large
     seeds upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 upgrade-0.6.0 patroni package backup kubernetes soak mutations builds
 )
 declare -rA RELEASES=([0.2.0]=f9640382 [0.4.0]=1d673039 [0.5.0]=3e23f449 [0.6.0]=85f1b9a7)
@@ -25,6 +25,7 @@ run_part() {
             check scripts/check-test-filters
             check cargo test --locked --doc
             ;;
+        pg19) ! wants postgresql-19 || check_postgresql_19 ;;
         pg*)
             install_programs
             check on_postgresql "${1#pg}" nextest versions
@@ -75,6 +76,14 @@ check_seeds() {
             --failure "$results/seed-$first.yaml" "${words[@]:1}"
         first=$((first + words[0]))
     done
+}
+
+check_postgresql_19() {
+    install_programs
+    check on_postgresql 19 nextest versions
+    excluded='not (test(#delta::pages::*) or test(#delta::layout::*))' check on_postgresql 19 nextest servers
+    upgrade_to=19 excluded='not test(#cutover::upgrade::*)' check on_postgresql 18 nextest versions
+    ! wants containers || check tests/backup/run.py --postgresql-19 "$VERSIONS_DIR/19"
 }
 
 upgrade_from() {

@@ -38,6 +38,15 @@ def tree(suite: str = SUITE, packages: str = PACKAGES) -> Path:
     return path
 
 
+def add_postgresql_19(files: Path, source: Path) -> None:
+    """Adds the programs that scripts/install-postgresql-19 has unpacked in `source` to a host's own `files`."""
+    # The programs find their libraries only at this path.
+    shutil.copytree(source, files / source.relative_to("/"), symlinks=True)
+    for name in ["usr/lib/postgresql/19", "usr/bin/pgbackrest"]:
+        (files / name).parent.mkdir(parents=True, exist_ok=True)
+        (files / name).symlink_to(source / name)
+
+
 def bootstrap(path: Path, suite: str, packages: str) -> None:
     """Downloads the packages with this machine's apt settings."""
     mirrors = output("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian", "Identifier: Packages")

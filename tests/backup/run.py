@@ -65,11 +65,13 @@ class Cluster(Lab):
         super().__init__(directory)
         self.members = [self.hosts[name] for name in DATABASE_HOSTS]
 
-    def boot(self, package: Path) -> None:
-        """Creates the cluster of docs/first-cluster.md."""
+    def boot(self, package: Path, postgresql_19: Path | None = None) -> None:
+        """Creates the cluster of docs/first-cluster.md, with the newest installed PostgreSQL."""
         self.create(root.tree())
         for host in self.members:
             host.create(None)
+            if postgresql_19:
+                root.add_postgresql_19(host.directory / "files", postgresql_19.resolve())
             host.power_on()
             host.upload(package)
             host.run(f"sudo dpkg --install {package.name}")
@@ -240,6 +242,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", type=Path, metavar="FILE", help="the program to test (default: a debug build)")
     parser.add_argument("--keep", action="store_true", help="leave the hosts in target/backup-test running")
+    parser.add_argument("--postgresql-19", type=Path, metavar="DIR", help="the output of scripts/install-postgresql-19")
     arguments = parser.parse_args()
     if os.geteuid() != 0:
         raise SystemExit("this test needs root")
@@ -257,7 +260,7 @@ def main() -> None:
             binary = arguments.binary or TARGET / "debug/surus"
             output(ROOT / "scripts/package", "--binary", binary, "--output", directory)
             (package,) = Path(directory).glob("*.deb")
-            cluster.boot(package)
+            cluster.boot(package, arguments.postgresql_19)
         print(cluster.members[0].run("pgbackrest version"), "with PostgreSQL", cluster.sql("SHOW server_version"))
         set_up(cluster)
         drill(cluster)
