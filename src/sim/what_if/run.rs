@@ -14,8 +14,9 @@ use surus_pure::node::status;
 use surus_pure::postgres::guc::sync_standby_names;
 use surus_pure::problem::Problem;
 
-/// The least and the longest time in ms that a simulated cluster gets to reach the dumped state.
-const SETTLING_MS_MIN: Millis = 5_000;
+/// The time in ms that a simulated cluster needs under its first arbiter to reach the dumped state.
+const SETTLING_MS: Millis = 2_000;
+/// The time limit for a simulated cluster to reach that state.
 const SETTLING_MS_MAX: Millis = 60_000;
 /// How long a run continues after the last action, as a multiple of `ttl` and as a minimum in ms.
 const WATCHED_TTLS: Millis = 4;
@@ -49,12 +50,14 @@ pub(super) fn settled(dumped: &Dumped, run: u64, verbose: bool) -> Result<World,
     for attempt in 0..STARTS_MAX {
         let mut world = start::world(dumped, 1 + run * STARTS_MAX + attempt);
         world.ctx.verbose = verbose;
-        let mut outage = Outage::default();
+        let (mut outage, mut settled_at) = (Outage::default(), SETTLING_MS);
         while world.ctx.now < SETTLING_MS_MAX {
             outage.step(&mut world).map_err(|broken| broken.to_string())?;
             let leader = leader(&world);
             let kept = dumped.leader().is_none() || leader == dumped.leader();
-            if kept && world.ctx.now > SETTLING_MS_MIN && has_arbiter(&world) {
+            if !has_arbiter(&world) {
+                settled_at = world.ctx.now + SETTLING_MS;
+            } else if kept && world.ctx.now > settled_at {
                 return Ok(world);
             }
             if leader.is_some() && !kept {
