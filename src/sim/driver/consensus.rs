@@ -142,14 +142,11 @@ fn connect(one: &Host, other: &Host, network: &mut Network, ctx: &mut Context) -
     true
 }
 
-/// Returns true if the daemon on `host` dials the current address of `other`. The operator gives a
-/// new node the current addresses.
+/// Returns true if the daemon on `host` dials the current address of `other`.
 fn dials(host: &Host, other: &Host) -> bool {
     let addr = &other.member.raft_addr;
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
-    let knows =
-        |core: &Consensus| core.cluster().members.is_empty() || core.targets().contains(addr);
-    *addr == addr_of(other.at) || core.is_some_and(knows)
+    *addr == addr_of(other.at) || core.is_some_and(|core| core.targets().contains(addr))
 }
 
 fn facts_in(input: &Input) -> Option<&Facts> {

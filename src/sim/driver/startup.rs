@@ -3,6 +3,7 @@ use super::{monitor, pooler};
 use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
 use crate::model::daemon::Daemon;
+use crate::model::host::Host;
 use crate::model::network::addr_of;
 use surus_pure::cluster::Millis;
 use surus_pure::consensus::Consensus;
@@ -11,8 +12,17 @@ use surus_pure::consensus::io::Options;
 /// The possible delays in ms until a daemon finds the guard of an earlier incarnation.
 const FINDS_GUARD_MS: [Millis; 4] = [5, 20, 150, 1_000];
 
+/// Returns `raft.partner_addrs` of a node. The operator gives a new node the current addresses, but
+/// does not update the file of a member when another member moves.
+fn partners(hosts: &[Host], at: usize) -> Vec<String> {
+    let is_new = hosts[at].disk.log.last() == 0;
+    let addr = |host: &Host| if is_new { host.member.raft_addr.clone() } else { addr_of(host.at) };
+    hosts.iter().filter(|host| host.at != at).map(addr).collect()
+}
+
 /// Starts a node's daemon, unless it is already running, has no power or must stay down.
 pub fn start_daemon(world: &mut World, at: usize) {
+    let partners = partners(&world.hosts, at);
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     if host.daemon.is_some() || !host.powered || host.is_away {
         return;
@@ -27,7 +37,7 @@ pub fn start_daemon(world: &mut World, at: usize) {
     let core = Consensus::new(Options {
         id: host.raft_id,
         member: host.member.clone(),
-        partners: (0..ctx.plan.nodes).filter(|other| *other != at).map(addr_of).collect(),
+        partners,
         voters_max: ctx.plan.voters_max,
         ttl_ms: ctx.plan.ttl_ms,
         seed: ctx.plan.seed.wrapping_mul(31).wrapping_add((at as u64) << 8),
