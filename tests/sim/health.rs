@@ -12,7 +12,7 @@ use surus_sim::plan::Plan;
 use super::scenarios::{run_until, step};
 
 const BEGIN_MS: u64 = 15_000;
-/// Every symptom has led to a failover by this time.
+/// Every symptom has ended the lease by this time.
 const END_MS: u64 = 80_000;
 
 /// Returns a cluster and its primary. The clients are idle, so that no commit refutes a symptom.
@@ -74,7 +74,11 @@ fn primary_gives_way_for_every_symptom() {
         let (mut world, primary) = cluster();
         cause(&mut world, primary, symptom);
         assert_eq!(outcome(&mut world, primary), (Some(symptom), true));
-        assert!(world.leader().is_some_and(|next| next != primary), "{symptom:?}");
+        // A server that restarts before the election can be chosen again, and then gives way again.
+        while world.leader().is_none_or(|next| next == primary) {
+            assert!(world.now() < 4 * END_MS, "{symptom:?}\n{}", world.describe_state());
+            step(&mut world);
+        }
     }
 }
 
