@@ -1,6 +1,6 @@
 """Converts the output of strace to the events that change or flush files.
 
-The trace must have been made with the options in tests/cluster/storage/durability/traced.rs.
+The trace must have been made with the options in the file `strace-options`.
 """
 
 import os

@@ -87,10 +87,30 @@ fn missing_file_is_distinguished_from_unreadable_file() {
     assert!(files.entries(&file).is_err() && files.remove(dir.path()).is_err());
 }
 
-/// These tests need root.
+/// These tests need root or take seconds.
 mod slow {
+    use std::process::Command;
+
     use super::*;
     use crate::testing::prerequisite::{has, has_root};
+
+    /// Traces other unit tests, and applies the rules in `tests/durability/` to them. Promise P6.
+    #[test]
+    fn changes_of_unit_tests_are_flushed() {
+        let runs = |program: &str, args: &[&str]| {
+            Command::new(program).args(args).output().is_ok_and(|it| it.status.success())
+        };
+        if !has("strace", runs("strace", &["--version"]), "the program is not installed")
+            || !has("python", runs("python3", &["-c", "import tomllib"]), "needs Python 3.11")
+        {
+            return;
+        }
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/durability/unit_tests.py");
+        let binary = std::env::current_exe().expect("the test binary has a path");
+        let output = Command::new(script).arg(binary).output().expect("the script starts");
+        let printed = [output.stdout, output.stderr].concat();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&printed));
+    }
 
     /// Spec: SEC-1.
     #[test]
@@ -137,7 +157,7 @@ mod slow {
 
     impl Drop for Mounted<'_> {
         fn drop(&mut self) {
-            std::process::Command::new("umount").arg("-l").arg(self.0).status().ok();
+            Command::new("umount").arg("-l").arg(self.0).status().ok();
         }
     }
 
@@ -147,7 +167,7 @@ mod slow {
     #[test]
     fn removing_missing_file_succeeds_on_read_only_file_system() {
         let dir = tempfile::tempdir().expect("a directory");
-        let mut mount = std::process::Command::new("mount");
+        let mut mount = Command::new("mount");
         let mounted = mount.args(["-t", "tmpfs", "-o", "ro", "none"]).arg(dir.path()).output();
         let is_mounted = mounted.is_ok_and(|output| output.status.success());
         if !has("namespaces", is_mounted, "could not mount a tmpfs") {

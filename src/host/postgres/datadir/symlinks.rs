@@ -9,6 +9,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use super::remove::remove;
+use crate::os::fs::create_dirs;
 use crate::os::procfs::blocking;
 use crate::postgres::process::command::option_name;
 use crate::postgres::{DataDir, Server};
@@ -201,10 +202,7 @@ impl DataDir<'_> {
             return Ok(Some(dir.to_owned()));
         }
         let inside = dir.join(WAL);
-        files.below(dir, || fs::create_dir(&inside)).or_else(|error| match error.kind() {
-            ErrorKind::AlreadyExists => Ok(()),
-            _ => Err(error),
-        })?;
+        files.below(dir, || create_dirs(&inside, 0o777))?;
         Ok(is_empty(&inside)?.then_some(inside))
     }
 

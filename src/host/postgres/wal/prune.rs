@@ -12,6 +12,7 @@ use rustix::fs::statvfs;
 
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
+use crate::postgres::datadir::remove::remove_durably;
 use crate::postgres::{Connection, Server};
 use surus_pure::cluster::failover::movable_wal::first_needed;
 use surus_pure::postgres::format::controldata::Control;
@@ -124,7 +125,7 @@ impl Server {
             is_before && !waiting.iter().any(|file| file == name)
         };
         let all = self.files().entries(dir)?;
-        let old: Vec<_> = all.iter().filter(is_old).collect();
+        let old: Vec<PathBuf> = all.iter().filter(is_old).cloned().collect();
         if !old.is_empty() {
             tracing::warn!(
                 files = old.len(),
@@ -132,7 +133,7 @@ impl Server {
                  needs"
             );
         }
-        old.into_iter().try_for_each(|path| self.files().remove(path))
+        remove_durably(self.files(), &old)
     }
 }
 

@@ -22,10 +22,7 @@ pub const SUBDIRECTORIES: usize = 0;
 pub const MOUNT_POINTS: usize = 1;
 
 pub const CHECKER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/durability");
-const STRACE: &str = "strace -Dfqqy -ttt -s40 --seccomp-bpf --signal=none \
-    --trace=/^(open(at)?|creat|p?writev?(64|2)?|sendfile|splice|copy_file_range|f?truncate|\
-    fallocate|f(data)?sync|syncfs|(mkdir|link|symlink|unlink|rename)(at2?)?|rmdir|f?chdir|\
-    execve|clone3?|v?fork)$";
+const STRACE_OPTIONS: &str = include_str!("../../../durability/strace-options");
 
 pub struct Traced {
     pub cluster: Cluster,
@@ -53,8 +50,9 @@ impl Traced {
             traced.mount(k);
             traced.configure(k);
             let output = format!("--output={}", traced.trace(k).display());
-            traced.cluster.nodes[k].prefix =
-                STRACE.split(' ').map(String::from).chain([output]).collect();
+            // With -D, the daemon remains a child of this process.
+            let words = ["strace", "-D", output.as_str()].into_iter().chain(STRACE_OPTIONS.lines());
+            traced.cluster.nodes[k].prefix = words.map(String::from).collect();
         }
         traced.cluster.remove_section(1 - first, "bootstrap");
         Some(traced)
