@@ -89,6 +89,8 @@ class Checker:
         path, what = event.path, f"{event.kind.name.lower()} of {event.path}"
         if event.kind not in FLUSHES and (marker := self.last_marker.pop(event.thread, None)):
             self.require(what, self.unflushed(lambda it, _: it == marker))
+        if event.kind in (Kind.OPEN, Kind.MKDIR, Kind.LINK) and event.actor == Actor.SURUS:
+            self.require(what, self.links_to(path))
         if IS_DATABASE.search(path) and event.kind in (Kind.WRITE, Kind.FSYNC):
             self.step_database(event)
         elif is_marker(event):
@@ -131,6 +133,14 @@ class Checker:
         if change.event == event or is_deletion(change.event) or change.is_deletion:
             return False
         return change.event.thread == event.thread if is_deletion(event) else is_within(path, event.path)
+
+    def links_to(self, path: str) -> Iterator[tuple[str, str, Change]]:
+        """Returns the unflushed symlinks without which nothing would find and delete `path`."""
+        for link, target in self.disk.targets.items():
+            change = self.disk.names.get(link)
+            is_own = change and (change.event.actor, change.event.kind) == (Actor.SURUS, Kind.SYMLINK)
+            if change and is_own and path.startswith(target + "/"):
+                yield "creation of", link, change
 
     def unflushed(
         self, is_wanted: Callable[[str, Change], bool] = lambda *_: True

@@ -36,7 +36,7 @@ def child(program: str, calls: list[str], arguments: str = "") -> list[str]:
 BEGIN = replace(MARKER, r"copy\n")
 END = call("unlink", MARKER) + fsync("/n")
 DONE = ["done copy"]
-TABLESPACE = call("symlink", "/n/disk/space", "/n/data/link") + call("mkdir", "/n/data/link/5", "0700")
+TABLESPACE = call("symlink", "/n/disk/space", "/n/data/link") + call("mkdir", "/n/data/link/5")
 START = child("/bin/postgres", write("/n/data/postmaster.pid"))
 COMMIT = ["fdatasync(3</n/raft/log/db>) = 0", 'pwrite64(4</n/raft/log/acknowledged>, "ack1", 16, 0) = 16']
 
@@ -44,7 +44,8 @@ CORRECT = {
     "replaced file": replace("/n/data/conf") + DONE,
     "marker around a tool": BEGIN + child("/bin/cp", write("/n/data/a")) + fsync("/n/data/a", "/n/data") + END + DONE,
     "marker before the first change": BEGIN + call("unlink", "/n/data/a"),
-    "two file systems": BEGIN + TABLESPACE + ["syncfs(3</n/data>) = 0", "syncfs(3</n/disk/space>) = 0"] + END + DONE,
+    "two file systems": child("/bin/cp", TABLESPACE) + ["syncfs(3</n/data>) = 0", "syncfs(3</n/disk>) = 0"] + DONE,
+    "symlink before its contents": TABLESPACE[:1] + fsync("/n/data") + TABLESPACE[1:],
     "copy before deletion": write("/n/b/a") + fsync("/n/b/a", "/n/b") + call("unlink", "/n/a"),
     "copy before archive status": write("/n/b/a") + fsync("/n/b/a", "/n/b") + call("rename", "/n/a.ready", "/n/a.done"),
     "contents before link": write("/n/xlogtemp.1") + fsync("/n/xlogtemp.1") + call("link", "/n/xlogtemp.1", "/n/a"),

@@ -12,7 +12,7 @@ use surus_pure::postgres::guc::inherited::RESTORE_COMMAND;
 use surus_pure::postgres::guc::recovery::{without, without_recovery};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-use crate::os::fs::create_dirs;
+use crate::os::fs::{create_dirs, sync_name};
 use crate::postgres::datadir::external_dirs::{external_dirs, wal_in};
 use crate::postgres::datadir::move_aside::retarget_symlink;
 use crate::postgres::datadir::remove::{STAGING, make_data_dir, remove, remove_durably};
@@ -145,7 +145,8 @@ impl Server {
             if link.symlink_metadata().is_ok() {
                 fs::rename(&link, &restored)?;
             }
-            symlink(wal, &link)
+            symlink(wal, &link)?;
+            sync_name(&link)
         });
         linked.context(format_args!("could not link {} to {}", link.display(), wal.display()))?;
         let entries = files.entries(&restored)?;
