@@ -85,10 +85,11 @@ lint() {
         scripts/install-{conda,patroni,postgresql-19,test-programs} scripts/test-runner scripts/tiers/*.sh \
         packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh \
         packaging/helm/scripts/*.sh tests/kubernetes/node.sh
-    check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/{backup,kubernetes,patroni/migration,soak} \
+    check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/{backup,durability,kubernetes,patroni/migration,soak} \
         benches/{copy,pooler}
     check "${mypy[@]}" "${python[@]}"
     check "${mypy[@]}" benches/copy
+    check "${mypy[@]}" tests/durability
     MYPYPATH=tests/package check "${mypy[@]}" tests/backup
     MYPYPATH=tests/backup:tests/package check "${mypy[@]}" tests/soak
     MYPYPATH=tests/patroni/migration check "${mypy[@]}" --follow-imports silent benches/pooler
