@@ -66,6 +66,18 @@ fn assert_unlogged_is_kept(cluster: &Cluster, k: usize) {
     assert_eq!(cluster.nodes[k].column(insert), Some(Vec::new()), "the index has the key");
 }
 
+fn assert_removed_database_setting_is_an_obstacle(cluster: &Cluster, k: usize, majors: (u32, u32)) {
+    let name = match majors {
+        (..16, _) => "force_parallel_mode",
+        (_, 19..) => "escape_string_warning",
+        _ => return,
+    };
+    run(cluster, k, &format!("ALTER DATABASE postgres SET {name} = off"));
+    let output = upgrade(cluster, k, 1, &["--to", &majors.1.to_string(), "--dry-run"]);
+    assert!(output.contains(name), "{output}");
+    run(cluster, k, &format!("ALTER DATABASE postgres RESET {name}"));
+}
+
 /// Gives the reserve a history file of the upgraded data, as its restore_command does if its server
 /// still runs when the new primary is promoted.
 fn fetch_new_history(cluster: &Cluster, leader: usize, reserve: usize) {
@@ -118,6 +130,7 @@ fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
     assert!(output.contains("reg*") && output.contains("public.stale.at"), "{output}");
     assert!(output.contains("unlogged") && output.contains("(public.carts"), "{output}");
     run(&cluster, leader, "DROP TABLE stale");
+    assert_removed_database_setting_is_an_obstacle(&cluster, leader, (old, new));
     assert!(upgrade(&cluster, leader, 1, &["--to", &old.to_string()]).contains("higher version"));
 
     let rows = without_errors(&[pooler], || {

@@ -20,6 +20,12 @@ use crate::postgres::provision::initdb::script_dsn;
 /// The suffix of the scratch data directory.
 const SCRATCH: &str = "upgrade-check";
 
+/// Each row is a statement that tries one setting of the database postgres or template1.
+const SETTINGS_QUERY: &str = "SELECT format('ALTER DATABASE template1 SET %I TO %L;', \
+        split_part(setting, '=', 1), substr(setting, strpos(setting, '=') + 1)) \
+    FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting \
+    WHERE datname IN ('postgres', 'template1')";
+
 /// Each row is an obstacle that exists only on the primary.
 const PRIMARY_QUERY: &str = "\
     SELECT pg_catalog.format('the transaction %L is prepared; commit it or roll it back', gid) \
@@ -217,11 +223,22 @@ impl NewCluster {
         let pg_dumpall = pg_dumpall.args(options).args(["--quote-all-identifiers", "--no-sync"]);
         pg_dumpall.arg("--file").arg(&dump).current_dir(&new.data_dir).run().await?;
         self.start(new, &["-F".into()]).await.context("the new version does not start")?;
+        let tried = self.try_database_settings().await;
+        tried.context("the new version rejects a setting of the database postgres or template1")?;
         let psql = new.tool("psql").args(["-Xq", "-v", "ON_ERROR_STOP=1", "-o", "/dev/null"]);
         let psql = psql.arg("--dbname").arg(script_dsn(&new.connection)).arg("--file").arg(&dump);
         let restored = psql.current_dir(&new.data_dir).run().await;
         restored.context("the new version cannot restore the schema")?;
         self.stop(new).await
+    }
+
+    /// Tries the settings of the two databases that initdb creates. pg_upgrade restores them, but
+    /// pg_dumpall omits them.
+    async fn try_database_settings(&self) -> Result<(), Problem> {
+        let (old, new) = (&self.old.connection, &self.new.connection);
+        let statements = column(&session(old, &old.database).await?, SETTINGS_QUERY).await?;
+        let trial = format!("BEGIN READ WRITE; {} ROLLBACK", statements.concat());
+        session(new, &new.database).await?.run(&trial).await
     }
 }
 
