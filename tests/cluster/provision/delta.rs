@@ -56,8 +56,10 @@ fn assert_resumed(node: &Node, file: &fs::File) {
 fn stale_replica_is_refreshed_without_rewriting_unchanged_tables() {
     let Some((cluster, leader, replica)) = pair() else { return };
     let (from, to) = (&cluster.nodes[leader], &cluster.nodes[replica]);
+    // A page is compared by hash if its change is the last WAL record before the checkpoint.
+    from.sql("CREATE TABLE small (n int)");
     from.sql("CHECKPOINT");
-    from.sql("CREATE TABLE small AS SELECT 1 AS n");
+    from.sql("INSERT INTO small VALUES (1)");
     wait_until("the checkpoint", 10, || to.sql("SELECT n FROM small").is_some());
     to.sql("CHECKPOINT");
     to.sql("SELECT pg_wal_replay_pause()");
