@@ -14,7 +14,7 @@ use surus_pure::patroni::bodies::status::Status;
 use surus_pure::patroni::why::Explanation;
 use surus_pure::patroni::why::milestones::GuardAction;
 use surus_pure::problem::ResultExt;
-use surus_pure::web_view::Recording;
+use surus_pure::web_view::{Recording, recorded_why};
 
 /// The response to `GET /why`.
 #[derive(serde::Deserialize)]
@@ -37,7 +37,7 @@ pub(crate) fn from_dumps(task: &Why) -> Outcome {
     for file in &task.dump {
         recording.add(&read_json(file, RECORDING_BYTES_MAX)?).context(file.display())?;
     }
-    let body: Body = decode(recording.why()?)?;
+    let body: Body = decode(recorded_why(&recording)?)?;
     if task.member.is_some() && body.explanation.members.is_empty() {
         return Err("the dump of a stopped daemon does not show who could be promoted".into());
     }

@@ -122,30 +122,30 @@ impl Recording {
         Ok(page)
     }
 
-    /// Returns the body of `GET /why` according to the best-informed dump.
-    ///
-    /// # Errors
-    /// Returns an error if the files contain no dump.
-    pub fn why(&self) -> Result<Value, Problem> {
-        let dump = self.best()?;
-        dump.with_snapshot(|snapshot| {
-            let (mut explanation, cluster) = (why::explain(snapshot, true), &dump.view.cluster);
-            if dump.report.is_journal {
-                keep_stored(&mut explanation, cluster.leader());
-            }
-            let mut body = json!(explanation);
-            body["standby_cluster"] = snapshot.in_standby_cluster().into();
-            body["guard"] = json!(guard_actions(cluster, &dump.report.node, None));
-            body
-        })
-    }
-
     fn best(&self) -> Result<&Dump, Problem> {
         let rank = |dump: &&Dump| {
             (dump.view.cluster.epoch, !dump.report.is_journal, dump.had_quorum, dump.at_ms())
         };
         Ok(self.dumps.values().max_by_key(rank).ok_or("the list of dumps is empty")?)
     }
+}
+
+/// Returns the body of `GET /why` according to the best-informed dump.
+///
+/// # Errors
+/// Returns an error if the files contain no dump.
+pub fn recorded_why(recording: &Recording) -> Result<Value, Problem> {
+    let dump = recording.best()?;
+    dump.with_snapshot(|snapshot| {
+        let (mut explanation, cluster) = (why::explain(snapshot, true), &dump.view.cluster);
+        if dump.report.is_journal {
+            keep_stored(&mut explanation, cluster.leader());
+        }
+        let mut body = json!(explanation);
+        body["standby_cluster"] = snapshot.in_standby_cluster().into();
+        body["guard"] = json!(guard_actions(cluster, &dump.report.node, None));
+        body
+    })
 }
 
 impl Dump {
