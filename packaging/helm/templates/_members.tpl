@@ -5,7 +5,9 @@ metadata:
   labels:
     {{- merge (include "surus.selector" . | fromYaml) (include "surus.podLabels" . | fromYaml) | toYaml | nindent 4 }}
   annotations:
-    {{- $files := list (include "surus.settings" .) (omit (.Values.nodeConfig | default dict) "bootstrap") (.Files.Get "scripts/backup.sh") }}
+    {{- $file := omit (include "surus.nodeFile" . | fromYaml) "bootstrap" }}
+    {{- $_ := unset $file.raft "partner_addrs" }}
+    {{- $files := list $file (.Files.Get "scripts/backup.sh") }}
     {{- $own := dict "kubectl.kubernetes.io/default-container" "postgres" "surus/files" (toJson $files | sha256sum) }}
     {{- merge $own (.Values.podAnnotations | default dict) | toYaml | nindent 4 }}
 spec:

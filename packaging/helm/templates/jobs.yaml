@@ -25,6 +25,10 @@ metadata:
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 0
+  {{- if not $runsHooks }}
+  # Argo CD would wait forever for a pod with a wrong image. A rolling restart continues without the Job.
+  activeDeadlineSeconds: 1800
+  {{- end }}
   ttlSecondsAfterFinished: 86400
   template:
     {{- $pod | nindent 4 }}
