@@ -62,6 +62,7 @@ jobs:
           - package
           - backup
           - kubernetes
+          - helm
           - soak
           - mutations
           - builds

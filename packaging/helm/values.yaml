@@ -49,7 +49,7 @@ config:
     use_pg_rewind: true
     parameters:
       password_encryption: scram-sha-256
-    # `samenet` would exclude the pods on other nodes. The chart adds the rules for Surus's own logins if they are missing.
+    # `samenet` would exclude the pods on other nodes. The chart adds missing rules for Surus's own logins.
     pg_hba:
       - local all all peer
       - host replication replicator all scram-sha-256

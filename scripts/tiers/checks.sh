@@ -96,6 +96,7 @@ lint() {
     NODE_PATH=$node_modules check "$node_modules/.bin/eslint" --config .config/eslint.cjs src/host/rest/ui/assets
     check "$node_modules/.bin/tsc" --project .config/tsconfig.json
     ! wants helm || check "$target/lint/bin/python" tests/kubernetes/chart.py
+    check "$target/lint/bin/python" tests/kubernetes/job.py
     if [ -d "$advisories" ]; then
         check scripts/audit --no-fetch --db "$advisories"
     else

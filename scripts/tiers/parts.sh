@@ -3,7 +3,8 @@
 
 readonly PARTS=(
     lint core pg13 pg14 pg15 pg16 pg17 pg18 pg19 exhaustive-sim exhaustive-disk exhaustive-crash differential busy large
-    seeds upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 upgrade-0.6.0 patroni package backup kubernetes soak mutations builds
+    seeds upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 upgrade-0.6.0 patroni package backup kubernetes helm soak
+    mutations builds
 )
 declare -rA RELEASES=([0.2.0]=f9640382 [0.4.0]=1d673039 [0.5.0]=3e23f449 [0.6.0]=85f1b9a7)
 results=$target/test-parts
@@ -46,7 +47,8 @@ run_part() {
         patroni) ! wants patroni || check migrate ;;
         package) ! wants containers || check tests/package/run.py --release ;;
         backup) ! wants containers || check tests/backup/run.py ;;
-        kubernetes) ! wants containers || check tests/kubernetes/run.py ;;
+        kubernetes) ! wants containers || check tests/kubernetes/run.py --only={upgrades,{pod,node}_failures,operations} ;;
+        helm) ! wants containers || check tests/kubernetes/run.py --only={mistakes,earlier_release,gitops} ;;
         soak) ! wants containers || check tests/soak/main.py --seed "$PROPTEST_RNG_SEED" ;;
         mutations)
             install_programs

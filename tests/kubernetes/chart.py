@@ -183,7 +183,9 @@ class ChartTest(unittest.TestCase):
             for result in (file["postgresql"], file["bootstrap"]["dcs"]["postgresql"]):
                 self.assertEqual([result["pg_hba"], result["pg_hba_primary"]], [added + rules] * 2)
         own = ["host app app all md5", "host all all all reject"]
-        self.assertEqual(node_file(render(pgHba=own))["bootstrap"]["dcs"]["postgresql"]["pg_hba"], [rewind, *own, *defaults])
+        self.assertEqual(
+            node_file(render(pgHba=own))["bootstrap"]["dcs"]["postgresql"]["pg_hba"], [rewind, *own, *defaults]
+        )
 
     def test_backups_limit_age_of_wal_and_guard_creation(self):
         check = "bash /usr/local/lib/surus/backup.sh check"
@@ -226,7 +228,9 @@ class ChartTest(unittest.TestCase):
         selector = objects["StatefulSet/main"]["spec"]["selector"]
         self.assertEqual(pod(objects)["metadata"]["labels"], selector["matchLabels"] | {"team": "shop", "mesh": "off"})
         self.assertEqual(objects["PodMonitor/main"]["spec"]["selector"], selector)
-        self.assertEqual([objects[f"Service/main-{it}"]["spec"].get("type") for it in ("rw", "ro")], ["LoadBalancer", None])
+        self.assertEqual(
+            [objects[f"Service/main-{it}"]["spec"].get("type") for it in ("rw", "ro")], ["LoadBalancer", None]
+        )
         for name in ("Service/main-rw", "ServiceAccount/main"):
             self.assertEqual(objects[name]["metadata"]["annotations"], notes)
         spec = pod(objects)["spec"]

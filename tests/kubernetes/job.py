@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks the decisions of the chart's upgrade.sh without a cluster. Shell functions replace the programs that it runs."""
+"""Checks the decisions of upgrade.sh without a cluster. Shell functions replace the programs that it runs."""
 
 import os
 import subprocess
@@ -69,7 +69,10 @@ class JobTest(unittest.TestCase):
             self.assertIn(f"`kubectl delete pod --namespace db {pods}`", run("before", states, PODS="new")[1])
 
     def test_work_in_progress_is_not_interrupted(self) -> None:
-        for metric, message in (("surus_replica_build_attempt", "being built"), ("surus_cutover_in_progress", "finish")):
+        for metric, message in (
+            ("surus_replica_build_attempt", "being built"),
+            ("surus_cutover_in_progress", "finish"),
+        ):
             self.assertIn(message, run("before", "rrn", PODS="new", METRICS=f"surus_raft_quorum {metric}")[1])
 
     def test_only_removal_of_member_is_checked(self) -> None:

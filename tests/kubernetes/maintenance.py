@@ -55,7 +55,9 @@ def stop_with_long_checkpoint(release: Release) -> None:
         pid = run(f'{in_pod} psql -Atc "{sql}"')
         run(f"{in_pod} bash -c 'kill -STOP {pid}' && kubectl delete pod {pod} --wait=false")
         sql = "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query ILIKE 'checkpoint%'"
-        wait_until("the daemon waits for the checkpoint", lambda: attempt(f'{in_pod} psql -Atc "{sql}"').stdout == "1\n")
+        wait_until(
+            "the daemon waits for the checkpoint", lambda: attempt(f'{in_pod} psql -Atc "{sql}"').stdout == "1\n"
+        )
         wait_for_commits(writer)
         assert not writer.errors, writer.errors
         run(f"kubectl exec {pod} -c services -- true")

@@ -187,13 +187,9 @@ def earlier_release():
     release.uninstall()
 
 
-def gitops():
-    syncs.apply_rendered_chart()
-
-
 SCENARIOS = {
     test.__name__: test
-    for test in (upgrades, pod_failures, node_failures, operations, mistakes, earlier_release, gitops)
+    for test in (upgrades, pod_failures, node_failures, operations, mistakes, earlier_release, syncs.gitops)
 }
 
 

@@ -40,7 +40,7 @@ def sync(work_mem: str) -> None:
     wait_for_jobs(work_mem)
 
 
-def apply_rendered_chart() -> None:
+def gitops() -> None:
     link_chart()
     create_passwords("own-passwords", KEYS)
     sync("5MB")

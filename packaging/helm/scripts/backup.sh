@@ -22,8 +22,8 @@ has_metric() (
         timeout 10 grep -q "^$1{.*} $2\$" <&3
 ) 2>/dev/null
 
-# Prints the start time of the last backup of a type in $2 that the output of `pgbackrest info` in $1 lists. A label ends
-# with the backup's start time and its type.
+# Prints the start time of the last backup of a type in $2 that the output of `pgbackrest info` in $1 lists. A label
+# ends with the backup's start time and its type.
 last_backup() {
     sed -nE "s/^ *[a-z]+ backup: (.*_)?([0-9]{8}-[0-9]{6})[$2]\$/\\2/p" <<<"$1" | sort | tail -n 1
 }
@@ -67,8 +67,8 @@ check_repository() {
         echo "could not check whether the repository has a backup; correct backup.options or backup.existingSecret" >&2
         return 1
     fi
-    id=$(psql --no-psqlrc --no-align --tuples-only --command 'SELECT system_identifier FROM pg_control_system()' "$1") ||
-        return
+    id=$(psql --no-psqlrc --no-align --tuples-only --command 'SELECT system_identifier FROM pg_control_system()' \
+        "$1") || return
     if [[ $info == *'"label":'* && $info != *"\"system-id\":$id"* ]]; then
         echo "the repository has a backup of an earlier cluster; set backup.restore to true to restore it, or set" \
             "backup.options.repo1-path to another path to create an empty cluster" >&2

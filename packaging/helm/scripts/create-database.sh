@@ -17,7 +17,7 @@ if [ -n "$1" ]; then
     fi
     password=$(<$file)
 
-    # A restored backup may have both objects. `\password` sends only a verifier, which keeps the password out of the log.
+    # A restored backup may have both objects. `\password` sends only a verifier, so no password is logged.
     run "$@" --file /dev/fd/3 <<<"$password"$'\n'"$password" 3<<'SQL'
 SELECT format('CREATE ROLE %I LOGIN', :'owner') WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = :'owner') \gexec
 \password :"owner"

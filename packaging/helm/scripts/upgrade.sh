@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Applies the dynamic configuration in CONFIG to the cluster CLUSTER in NAMESPACE. REPLICAS is the new number of members,
-# and PODS is the checksum of the pods' new definition.
+# Applies the dynamic configuration in CONFIG to the cluster CLUSTER in NAMESPACE. REPLICAS is the new number of
+# members, and PODS is the checksum of the pods' new definition.
 #
 #     upgrade.sh before    runs before Helm changes any object, and also refuses a change that the cluster cannot bear
 #     upgrade.sh after     runs afterwards, and does what was impossible while the cluster was down or degraded
@@ -32,8 +32,8 @@ get() {
         "$CLUSTER-$1.$CLUSTER-pods" "$2" 2>/dev/null
 }
 
-# Succeeds if every request times out, as it does behind a network policy. A pod that does not run refuses the connection
-# or has no address.
+# Succeeds if every request times out, as it does behind a network policy. A pod that does not run refuses the
+# connection or has no address.
 is_cut_off() {
     local pod status
     for ((pod = 0; pod < kept; pod++)); do
@@ -75,7 +75,8 @@ check_removal() {
     done
     case ${#removed[@]} in
         0) ;;
-        1) surus ctl wait "may-stop=${removed[0]}" || refuse "${removed[0]} cannot be removed yet; fix the cause above" ;;
+        1) surus ctl wait "may-stop=${removed[0]}" ||
+            refuse "${removed[0]} cannot be removed yet; fix the cause above" ;;
         *) refuse "one upgrade cannot remove the members ${removed[*]}; remove one member at a time" ;;
     esac
 }
@@ -145,8 +146,8 @@ is_running() {
 
 after() {
     retry $START_S is_running ||
-        refuse "the value \`config\` was not applied, because the cluster has not started or this pod cannot reach its" \
-            "port 8008. ${output:+$output. }If a pod still has earlier values, run" \
+        refuse "the value \`config\` was not applied, because the cluster has not started or this pod cannot reach" \
+            "its port 8008. ${output:+$output. }If a pod still has earlier values, run" \
             "\`kubectl delete pod --namespace $NAMESPACE $(all_ready)\`. Then repeat the Helm command"
     apply_configuration "$output"
     needs_restart || return 0
