@@ -38,7 +38,7 @@ pub struct Known {
 pub struct Target {
     /// The newest timeline of this cluster that the standby can reach.
     pub timeline: u32,
-    /// The histories from `timeline` onward that are not this cluster's, oldest first.
+    /// The histories that PostgreSQL could choose but that are not this cluster's, oldest first.
     pub foreign: Vec<History>,
 }
 
@@ -81,13 +81,26 @@ impl Known {
         let reachable = found.iter().map(|history| history.timeline).filter(|n| is_ours(*n));
         let timeline = reachable.fold(own, u32::max);
         let is_foreign = |history: &&History| match began(history.timeline) {
-            _ if history.timeline < timeline => false,
+            // A cluster that records its timelines has noticed this one while it was the latest.
+            _ if history.timeline < timeline => {
+                began(self.timeline).is_none() && passes_fork(history, timeline, found)
+            }
             _ if history.timeline > timeline => history.is_archived || !history.switches.is_empty(),
             Some(switch) => history.is_archived && history.switches.last() != Some(&switch),
             None => history.is_archived && self.is_confirmed && timeline > self.timeline,
         };
         Target { timeline, foreign: found.iter().filter(is_foreign).cloned().collect() }
     }
+}
+
+/// Returns true if `history` follows a timeline beyond the point at which the history of `target`
+/// leaves it, as after the undo of a major upgrade. A running standby that has chosen `history`
+/// stops at that point, because PostgreSQL changes only to a descendant of its choice.
+fn passes_fork(history: &History, target: u32, found: &[History]) -> bool {
+    let mut forks = found.iter().filter(|it| it.timeline == target).flat_map(|it| &it.switches);
+    forks.any(|fork| {
+        history.switches.iter().any(|it| it.timeline == fork.timeline && it.at > fork.at)
+    })
 }
 
 impl Target {
@@ -111,8 +124,10 @@ impl Target {
     pub fn needs_restart(&self, running: Option<u32>, sql: &SqlFacts) -> bool {
         let is_ahead = |fork: &Switch| fork.timeline == sql.timeline && sql.replay_lsn <= fork.at;
         let attracts = |history: &History| {
-            history.timeline == sql.timeline && !sql.streams_on(sql.timeline)
-                || history.switches.iter().any(is_ahead)
+            let is_idle = !sql.streams_on(sql.timeline);
+            let may_be_chosen = is_idle || history.timeline >= self.timeline;
+            history.timeline == sql.timeline && is_idle
+                || may_be_chosen && history.switches.iter().any(is_ahead)
         };
         match running {
             Some(fixed) => self.timeline > fixed,
@@ -193,6 +208,22 @@ mod tests {
         let primary = RemoteFacts::of_primary("7", 4);
         let standby = RemoteFacts { accepts_writes: Some(false), ..primary.clone() };
         assert_eq!([Some(&primary), Some(&standby), None].map(known), [Some(4), None, None]);
+    }
+
+    /// The upgraded data has left timeline 1 after the reserve's last record, which ends at 500.
+    #[test]
+    fn standby_cluster_is_restarted_at_fork_of_undone_upgrade() {
+        let restarts = |abandoned_at: u64, timeline: u32, state: Option<&str>| {
+            let remote = Known { timeline: 3, is_confirmed: true, ..Known::default() };
+            let found = [archived(2, left(1, abandoned_at)), archived(3, left(1, 500))];
+            let (target, replication_state) = (remote.target(1, &found), state.map(String::from));
+            assert_eq!((target.fixed(), target.collides()), (None, false));
+            let sql = SqlFacts { in_recovery: true, replay_lsn: Lsn(500), ..SqlFacts::default() };
+            target.needs_restart(None, &SqlFacts { timeline, replication_state, ..sql })
+        };
+        assert!(restarts(900, 1, None));
+        assert!(!restarts(900, 1, Some("streaming")) && !restarts(900, 3, None));
+        assert!(!restarts(500, 1, None), "timeline 2 is a skipped ID");
     }
 
     #[test]

@@ -101,8 +101,10 @@ fn known(context: &NodeContext, local_wal: u32) -> Option<Known> {
 }
 
 fn finding(target: &Target) -> Option<Finding> {
-    let names: Vec<String> = target.foreign.iter().map(|it| name(it.timeline)).collect();
-    let is_archived = target.foreign.iter().any(|history| history.is_archived);
+    // A server that starts now ignores an older history, so the operator need not remove it.
+    let harmful = || target.foreign.iter().filter(|it| it.timeline >= target.timeline);
+    let names: Vec<String> = harmful().map(|it| name(it.timeline)).collect();
+    let is_archived = harmful().any(|history| history.is_archived);
     let place = if is_archived { "the WAL archive" } else { "pg_wal" };
     (!names.is_empty()).then(|| foreign_history(&names.join(" "), place))
 }
