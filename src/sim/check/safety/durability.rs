@@ -47,8 +47,8 @@ pub fn synchronous_set(world: &mut World, names: Vec<(String, Option<u64>)>) {
         let lacks: Vec<_> = world.client.commits.iter().filter(lacks).collect();
         if let Some(first) = lacks.first() {
             let what = format!(
-                "{name} (with {} WAL records) is eligible but lacks {} acknowledged commits, starting with \
-                 {first}",
+                "{name} (with {} WAL records) is eligible but lacks {} acknowledged commits, \
+                 starting with {first}",
                 wal.len(),
                 lacks.len()
             );
