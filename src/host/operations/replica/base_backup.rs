@@ -12,7 +12,7 @@ use surus_pure::operation::Source;
 use surus_pure::postgres::slot::slot_name;
 use surus_pure::postgres::version::Feature;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::problem::Problem;
+use surus_pure::problem::{Problem, problem};
 
 /// The compression for a distant source, best first, as the library's name and the option.
 const COMPRESSIONS: [(&str, &str); 2] =
@@ -65,10 +65,18 @@ pub(super) async fn take(
         } else if skips_slot {
             tracing::info!(%problem, "repeating the base backup without a temporary slot");
             options.push(NO_SLOT.into());
+        } else if has_damaged_source(context) {
+            return Err(problem!("the source {} has damaged pages: {problem}", source.member));
         } else {
             return Err(problem);
         }
     }
+}
+
+/// Returns true if the source has reported a wrong checksum. The source's own statistics omit a file
+/// with only one damaged page.
+fn has_damaged_source(context: &NodeContext) -> bool {
+    context.copying.borrow().lines.iter().any(|line| line.contains("checksum error occurred"))
 }
 
 /// Returns true if the source had no free slot for pg_basebackup, but retains the backup's WAL with
@@ -185,6 +193,16 @@ mod tests {
             let runs = std::fs::read_to_string(node.dir.path().join("given")).expect("it ran");
             assert_eq!(Vec::from_iter(runs.lines().map(|run| run.contains(NO_SLOT))), expected);
         }
+    }
+
+    #[actix::test]
+    async fn wrong_checksum_is_attributed_to_the_source() {
+        let (node, source) =
+            (FakeNode::new(""), Source { member: "n2".into(), ..Source::default() });
+        compressions(&node, &source, "echo 'error: checksum error occurred' >&2; exit 1").await;
+        let server = node.context.server().expect("the node has a server");
+        let error = take(&node.context, &server, &source, &Remote::default()).await;
+        assert!(error.is_err_and(|it| it.says("the source n2 has damaged pages")));
     }
 
     /// Spec: CPY-11.
