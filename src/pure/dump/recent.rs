@@ -17,9 +17,8 @@ const COMPLETE_BYTES_MAX: usize = 2 << 20;
 const CAUSE_CHARS_MAX: usize = 300;
 /// The number of lines of each log.
 const LINES_MAX: usize = 1000;
-/// A line is a repetition if it equals one of this many preceding lines, because each attempt of a
-/// retry loop logs several lines.
-const CYCLE_LINES_MAX: usize = 3;
+/// The number of lines that each attempt of a retry loop may log.
+const CYCLE_LINES_MAX: usize = 4;
 /// The longest interval between repetitions. The daemon logs a lasting failure once a minute.
 const REPEAT_INTERVAL_S: i64 = 120;
 
@@ -115,16 +114,19 @@ pub fn add_logs(dump: &mut Value, mut logs: Logs) {
     dump["logs"] = json!(logs);
 }
 
-/// Counts repeated lines, so that a retry loop does not displace the beginning of an incident.
+/// Counts repeated lines, so that a retry loop does not displace the beginning of an incident. The
+/// second occurrence is kept, because it usually is an event of its own, such as a restart.
 fn without_repetitions(lines: Vec<LogLine>) -> Vec<LogLine> {
     let mut kept: Vec<LogLine> = Vec::new();
     for line in lines {
-        let is_repeated = |earlier: &&mut LogLine| {
+        let is_recent = |earlier: &&mut LogLine| {
             let last = earlier.repeated.as_ref().map_or(&earlier.at, |(_, at)| at);
             let second = |at: &str| events::time(at).as_second();
-            earlier.text == line.text && second(&line.at) - second(last) <= REPEAT_INTERVAL_S
+            second(&line.at) - second(last) <= REPEAT_INTERVAL_S
         };
-        match kept.iter_mut().rev().take(CYCLE_LINES_MAX).find(is_repeated) {
+        let two_cycles = kept.iter_mut().rev().take(2 * CYCLE_LINES_MAX);
+        let mut same = two_cycles.filter(|earlier| earlier.text == line.text);
+        match same.next().filter(is_recent).filter(|_| same.next().is_some()) {
             Some(earlier) => {
                 let count = earlier.repeated.as_ref().map_or(0, |(count, _)| *count);
                 earlier.repeated = Some((count + 1, line.at));

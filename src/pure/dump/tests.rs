@@ -43,7 +43,7 @@ fn timeline_has_each_fact_once_and_in_order() {
     let own =
         [line(4, "the guard suspended PostgreSQL"), line(5, "POST /reload: 202 (request 7a)")];
     add_logs(&mut n1, Logs { surus: [&own[..], &shared[..]].concat(), ..Logs::default() });
-    let postgresql = vec![line(4, "redo done"), line(7, "redo done")];
+    let postgresql = [4, 7, 8].map(|second| line(second, "redo done")).to_vec();
     add_logs(&mut n2, Logs { surus: shared.to_vec(), postgresql, gaps: vec!["a gap".into()] });
     let mut timeline = Timeline::default();
     for file in [&json!({"dumps": [n2, n1]}), &n1] {
@@ -53,8 +53,8 @@ fn timeline_has_each_fact_once_and_in_order() {
     let shown = entries.iter().map(|it| format!("{} {}", it.members.join(","), it.source));
     let expected =
         ["n1 node", " arbiter decision", " event", "n2 postgresql", " request", "n1,n2 surus"];
-    assert_eq!(Vec::from_iter(shown), expected);
-    assert_eq!(entries[3].details, [format!("repeated 1 times until {}", at(7))]);
+    assert_eq!(Vec::from_iter(shown), [&expected[..], &["n2 postgresql"][..]].concat());
+    assert_eq!(entries[6].details, [format!("and 1 more until {}", at(8))]);
     assert_eq!(timeline.gaps(), ["n2: a gap"]);
     let printed = text(&json!({"dumps": [n1, n2]}));
     assert!(entries.iter().all(|it| printed.matches(&it.to_string()).count() == 1), "{printed}");

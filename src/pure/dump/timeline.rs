@@ -144,7 +144,7 @@ impl Timeline {
             let text = format!("{}: {}", line.level, line.text);
             let repeated = line.repeated.iter();
             let details: Vec<String> =
-                repeated.map(|(count, at)| format!("repeated {count} times until {at}")).collect();
+                repeated.map(|(count, at)| format!("and {count} more until {at}")).collect();
             let since_ms = millisecond(&line.at) - SAME_ENTRY_MS;
             let is_shared = *log == DAEMON && !line.at.is_empty() && details.is_empty();
             let recent = entries.iter_mut().rev();

@@ -58,10 +58,11 @@ fn failed_replica_methods_fall_through_to_next() {
     assert!(output.contains(&format!("Reinitialize is completed on: {to}")), "{output}");
     cluster.wait_settled(30);
     assert_retried_until_canceled(&mut cluster, leader, replica);
-    // The replica's daemon was killed after these transitions.
-    let story =
-        ["does not exist", "PG_VERSION", "POST /reinitialize", "→ backing_off", "starting Surus"];
-    Incident::dump(&cluster, leader).assert_shows(&story);
+    // The replica's daemon was killed and started again after the failures.
+    let story = ["does not exist", "PG_VERSION", "POST /reinitialize", "starting Surus"];
+    let incident = Incident::dump(&cluster, leader);
+    incident.assert_shows(&story);
+    incident.assert_shows(&["POST /reinitialize", "→ backing_off"]);
 }
 
 /// Checks that the build in progress is reported everywhere, including on the other node.
