@@ -268,12 +268,14 @@ fn bad_links(rng: &mut Rng) -> LinkProfile {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::world::World;
 
     #[test]
     fn small_cluster_has_a_server() {
         for (nodes, seed) in (1..=2).flat_map(|nodes| (0..200).map(move |seed| (nodes, seed))) {
             let wanted = PlanConstraints { nodes: Some(nodes), ..PlanConstraints::default() };
-            assert!(Plan::generate_with(seed, &wanted).witnesses < nodes, "seed {seed}");
+            let world = World::new(Plan::generate_with(seed, &wanted));
+            assert!(!world.hosts[0].member.witness, "seed {seed}");
         }
     }
 }

@@ -22,7 +22,7 @@ pub fn create_existing_data(hosts: &mut [Host], plan: &Plan) {
         return;
     }
     hosts[0].postgres.data = Data::Present(old_cluster(ADOPTED, false));
-    if plan.adopts == Adopts::RunningWithStandby {
+    if plan.adopts == Adopts::RunningWithStandby && hosts.len() > 1 {
         hosts[1].postgres.data = Data::Present(old_cluster(ADOPTED, true));
         hosts[1].postgres.start_unmanaged(Some(0));
     }
