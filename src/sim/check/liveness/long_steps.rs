@@ -83,7 +83,10 @@ fn bystander(world: &World) -> Option<String> {
     let ctx = &world.ctx;
     let leader = world.leader().filter(|_| ctx.healed && !ctx.long_steps.running.is_empty())?;
     let cuts_over = world.checks.state.as_ref()?.cutover().is_some_and(|it| it.is_active());
-    if cuts_over || ctx.long_step(leader).is_some() {
+    if cuts_over
+        || ctx.long_step(leader).is_some()
+        || !world.runs_this_cluster(&world.hosts[leader])
+    {
         return None;
     }
     let waits = |host: &&Host| {
