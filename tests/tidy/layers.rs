@@ -98,6 +98,7 @@ const HOST: Rows = &[
         "postgres config/bin_dir operations/propose operations/cutover/directories",
     ),
     ("operations", "postgres guard config consensus node"),
+    ("operations/cutover/restore", "postgres node storage/durable/reserve"),
     ("daemon", "fatal postgres storage guard config rest rest_client consensus node operations"),
 ];
 

@@ -85,12 +85,8 @@ pub fn stream(world: &mut World, at: usize) {
     let Some(server) = receives.filter(|_| streams) else { return };
     match server.upstream.filter(|from| *from != at) {
         Some(REMOTE) => stream_from_remote(world, at),
-        Some(from) => {
-            if !is_stalled(world, at, from) {
-                stream_from(world, at, from);
-            }
-        }
-        None => {}
+        Some(from) if !is_stalled(world, at, from) => stream_from(world, at, from),
+        _ => {}
     }
 }
 

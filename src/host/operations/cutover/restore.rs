@@ -1,7 +1,6 @@
 //! The steps of a restore around the `bootstrap` flow, which restores and recovers the backup.
 use std::rc::Rc;
 
-use crate::storage::durable::reserve;
 use surus_pure::cluster::cutover::{Restore, Restored, Step};
 use surus_pure::config::section::restore;
 use surus_pure::config::{CommandOption, quote_word};
@@ -19,6 +18,7 @@ use crate::operations::bootstrap::Mode;
 use crate::operations::{bootstrap, inspect, recovery_target, start_stop};
 use crate::os::procfs::blocking;
 use crate::postgres::provision::tablespaces::waldir_of;
+use crate::storage::durable::reserve;
 
 pub(super) async fn check(context: &Rc<NodeContext>, job: &Restore) -> Result<Report, Problem> {
     let (config, server) = (context.node_config(), context.server()?);
