@@ -82,7 +82,7 @@ pub(super) enum Task {
     WhatIf(surus_sim::what_if::WhatIfArgs),
     /// Run a three-node demo cluster on this machine
     Demo(demo::DemoArgs),
-    /// Keep the Services of the Helm chart up to date; this runs as a sidecar of each member
+    /// Update the Services of the Helm chart and delete stuck pods, as a sidecar of each member
     Kubernetes(kubernetes::KubernetesArgs),
     /// Restore the latest WAL-E backup, unless too much WAL has been written since
     WaleRestore(wale::WaleArgs),
