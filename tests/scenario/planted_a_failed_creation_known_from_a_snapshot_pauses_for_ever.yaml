@@ -2,7 +2,7 @@ scenario: >-
   Breaks P7 under the mutation `bootstrap_failure_from_snapshot_blocks_forever`.
 source: scripts/mutations and tests/faults/bootstrap.toml
 cluster:
-  seed: 1798541311134
+  seed: 2592
   nodes: 3
   config:
     ttl: 2
@@ -46,25 +46,25 @@ cluster:
   copy_ms_max: 1500
   stream_ms_max: 40
   write_ms_max: 120
-  heal_at: 13414
+  heal_at: 13364
 story:
-- at_ms: 1
+- at_ms: 170
   fault:
     cut_one_way:
       from: 0
       to: 2
       ms: 10548
-- at_ms: 6128
+- at_ms: 6305
   fault:
     fail_operations:
       target: leader
       count: 1
-- at_ms: 9949
+- at_ms: 9996
   fault:
     stop:
       target: leader
       ms: 8604
-- at_ms: 12414
+- at_ms: 12364
   fault:
     sleep:
       target: n2

@@ -54,7 +54,7 @@ cluster:
   copy_ms_max: 1500
   stream_ms_max: 40
   write_ms_max: 30
-  heal_at: 26814
+  heal_at: 26766
 story:
 - at_ms: 7036
   fault: switchover

@@ -48,6 +48,7 @@ async fn rejected_wal_is_preserved_and_archived_later() {
     assert_eq!(waiting, names);
     let outcome = server.archive_waiting(&failing_command, waiting, MINUTE).await.expect("handed");
     assert_eq!((&outcome.archived[..], &outcome.left[..]), (&names[..1], &names[1..]));
+    assert_eq!(server.waiting_for_archive().expect("read"), names[1..]);
     let preserved_dir =
         server.preserve_unarchived(&outcome.left, Originals::Stay).await.expect("kept");
     assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
