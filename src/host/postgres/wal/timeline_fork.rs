@@ -104,8 +104,14 @@ mod tests {
 
     const SEGMENT_BYTES: u64 = 1 << 20;
 
-    #[test]
-    fn first_segment_has_old_wal_up_to_switch_and_replaces_nothing() {
+    /// Runs on a blocking thread, as in the daemon, so that the durability check applies.
+    async fn copy(server: &Server, fork: Fork) -> Result<(), Problem> {
+        let server = server.clone();
+        blocking(move || server.wal().copy_to_switch(fork, SEGMENT_BYTES)).await?
+    }
+
+    #[tokio::test]
+    async fn first_segment_has_old_wal_up_to_switch_and_replaces_nothing() {
         for offset in [0, 8192, 9000] {
             let dir = tempfile::tempdir().expect("a directory");
             let server = Server::example(dir.path());
@@ -123,13 +129,13 @@ mod tests {
             content.resize(SEGMENT_BYTES as usize, 0);
             fs::write(&old, vec![7; content.len()]).expect("written");
 
-            assert_eq!(server.wal().copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
+            assert_eq!(copy(&server, fork).await, Ok(()));
             assert!(
                 fs::read(&new).expect("the segment was created") == content
                     && !file(TEMPORARY_SEGMENT).exists()
             );
             fs::write(&new, "streamed").expect("written");
-            assert_eq!(server.wal().copy_to_switch(fork, SEGMENT_BYTES), Ok(()));
+            assert_eq!(copy(&server, fork).await, Ok(()));
             assert_eq!(fs::read(&new).expect("the segment exists"), b"streamed");
         }
     }
