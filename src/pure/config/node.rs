@@ -68,7 +68,7 @@ impl NodeConfig {
         NodeConfig::read(released, &Section::top(&empty, &Report::default()))
     }
 
-    /// Returns the released keys. They carry those of a restore for [`NodeConfig::with_released`].
+    /// Returns the released keys. [`NodeConfig::with_released`] can recover the restore keys.
     pub fn into_released(self) -> Config {
         let keys = RestoreKeys {
             method: self.restore_method,

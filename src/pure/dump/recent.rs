@@ -115,7 +115,7 @@ pub fn add_logs(dump: &mut Value, mut logs: Logs) {
 }
 
 /// Counts repeated lines, so that a retry loop does not displace the beginning of an incident. The
-/// second occurrence is kept, because it usually is an event of its own, such as a restart.
+/// second occurrence is kept, because it is usually a separate event, such as a restart.
 fn without_repetitions(lines: Vec<LogLine>) -> Vec<LogLine> {
     let mut kept: Vec<LogLine> = Vec::new();
     for line in lines {

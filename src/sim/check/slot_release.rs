@@ -1,5 +1,5 @@
-//! Checks I-SL for the slots that Surus gives up: no member's slot fills a WAL volume, and no slot
-//! or `xmin` is given up in vain.
+//! Checks I-SL for the slots that Surus drops. No member's slot may fill a WAL volume, and Surus
+//! must not release a slot or its `xmin` unnecessarily.
 use crate::engine::world::World;
 use crate::model::retention::Feedback;
 use crate::postgres::slots::Slots;

@@ -19,7 +19,7 @@ recovery_end_command = ''
 /// The data directory of a member whose data the cluster does not use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unused {
-    /// No cluster, or a restore that has not been released and has its own isolation.
+    /// The directory contains no cluster, or an unaccepted restore that is already isolated.
     Harmless,
     /// A cluster whose copy ID this node has recorded.
     Known,
