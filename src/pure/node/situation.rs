@@ -47,7 +47,7 @@ pub struct Situation {
     /// a standby leader is being rewound or copied, so that its timeline is not known yet.
     pub timeline_behind_since: Option<u32>,
     /// The leader's timeline, if this replica has replayed WAL that is not in that timeline's
-    /// history and therefore can never stream.
+    /// history and therefore can never stream, or if its timeline may be another with that ID.
     pub timeline_diverged_from: Option<u32>,
     /// A switchover that is due. Always `None` unless this node is the leader.
     pub hand_over: Option<HandOver>,

@@ -4,8 +4,9 @@ use std::iter;
 
 use super::{LeaseStatus, Sources, TIMELINE_IS_CHANGING};
 use crate::cluster::facts::Facts;
+use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::standby::remote::remote_lacks_timeline;
-use crate::cluster::standby::repair::{is_source, is_under_repair};
+use crate::cluster::standby::repair::{is_source, is_under_repair, may_be_timeline_of_other_site};
 use crate::cluster::state::Initialize;
 use crate::node::lease_in_pause::Leadership;
 use crate::operation::{Offer, OfferKind, Remote, Source};
@@ -105,10 +106,20 @@ pub(super) fn timeline_behind_since(s: &Sources, lease: &LeaseStatus) -> Option<
     let streams = own.replication_state.as_deref() == Some("streaming");
     let is_elsewhere = match lead.timeline.cmp(&own.timeline) {
         Ordering::Less => remote_lacks(s, leader, own.timeline),
-        Ordering::Equal => follows && own.left.is_some() && lead.left != own.left,
+        Ordering::Equal => {
+            (follows && own.left.is_some() && lead.left != own.left) || may_collide(s, own, lead)
+        }
         Ordering::Greater => true,
     };
     (own.in_recovery && !streams && is_elsewhere).then_some(lead.timeline)
+}
+
+/// Returns true if the standby leader streams a timeline that only its WAL can distinguish from
+/// this node's. A member that was cut off during the leader's repair has no other sign of it.
+fn may_collide(s: &Sources, own: &SqlFacts, lead: &SqlFacts) -> bool {
+    s.dynamic.standby_cluster.is_some()
+        && lead.streams_on(own.timeline)
+        && may_be_timeline_of_other_site(s.cluster, own.left.as_slice())
 }
 
 /// Returns true if this standby leader will never receive `timeline`, because the remote accepts
@@ -127,12 +138,15 @@ fn leader<'a>(s: &'a Sources, lease: &LeaseStatus) -> Option<&'a Facts> {
 /// Returns the leader's timeline once this node has replayed an older timeline past the leader's
 /// switch point. A lagging replica replays all WAL that it has received, including WAL that the
 /// leader never had. A comparison made before it got that far would not have found a divergence.
+/// The same applies to a comparison with another timeline that had the same ID.
 pub(super) fn timeline_diverged_from(s: &Sources, lease: &LeaseStatus) -> Option<u32> {
     let newest = timeline_behind_since(s, lease).filter(|it| *it != TIMELINE_IS_CHANGING)?;
     let own = s.heard.get(&s.own)?.sql.as_ref()?;
-    let timelines = leader(s, lease)?.as_leader(0).timelines(s.cluster);
+    let leader = leader(s, lease)?;
+    let timelines = leader.as_leader(0).timelines(s.cluster);
     let at = (own.timeline, own.replay_lsn);
-    timelines.shared_position(at.0, at.1).is_some_and(|kept| kept != at).then_some(newest)
+    let is_past = timelines.shared_position(at.0, at.1).is_some_and(|kept| kept != at);
+    (is_past || may_collide(s, own, leader.sql.as_ref()?)).then_some(newest)
 }
 
 /// Returns the running members as base backup sources, best first: members tagged `clonefrom`, then

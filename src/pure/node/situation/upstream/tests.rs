@@ -139,6 +139,28 @@ fn replica_ahead_of_rewound_leader_is_compared_again() {
     );
 }
 
+/// Both sites have branched off timeline 2 at the same position.
+#[test]
+fn replica_on_timeline_that_both_sites_may_have_is_compared() {
+    let found = |binds_from, leader_streams: bool| {
+        let standby = cluster(json!({"standby_cluster": {"host": "r"}}), Some(2));
+        let led = ClusterState { binds_from, ..standby };
+        let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
+        let left = Some(Switch { timeline: 1, at: Lsn(500) });
+        let sql = SqlFacts { in_recovery: true, timeline: 2, left, ..SqlFacts::default() };
+        let own = Facts { sql: Some(sql.clone()), ..facts(1, "a", json!({})) };
+        let replication_state = leader_streams.then(|| "streaming".into());
+        let sql = Some(SqlFacts { replication_state, ..sql });
+        let b = Facts { sql, ..facts(2, "b", json!({})) };
+        let heard = BTreeMap::from([(1, &own), (2, &b)]);
+        let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
+        (situation.timeline_behind_since, situation.timeline_diverged_from)
+    };
+    assert_eq!(found(3, true), (Some(2), Some(2)));
+    assert_eq!(found(3, false), (None, None), "the leader may still have this site's timeline");
+    assert_eq!(found(0, true), (None, None), "this cluster was never promoted");
+}
+
 /// A node copies neither from itself nor from a member that is not running.
 #[test]
 fn running_replicas_are_offered_after_leader() {
