@@ -76,7 +76,12 @@ pub(super) async fn build_node(
     let state_dir = make_state_dir(&config.raft.data_dir)?;
     // The daemon also works without a reserve, as long as the disk has space.
     reserve::make_room(&state_dir).ok();
-    reserve::refill(&state_dir).ok();
+    if let Err(error) = reserve::refill(&state_dir) {
+        tracing::warn!(
+            %error,
+            "could not reserve space in raft.data_dir; the daemon will exit if that disk fills up"
+        );
+    }
     let server = config.postgresql.as_ref().map(|p| server_at_start(p, &state_dir)).transpose()?;
     if let Some(server) = &server {
         server.lock_data_dir().await?;
