@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
@@ -303,7 +303,14 @@ fn load_key_pair(tls: &RaftTls) -> Result<CertifiedKey, PkiError> {
     let key = if keyfile == certfile { CERTFILE } else { KEYFILE };
     // Load the key separately first, so that an error names the right configuration key.
     files.private_key().map_err(|problem| PkiError { key, problem })?;
-    files.read(&default_provider()).map_err(|problem| PkiError { key: CERTFILE, problem })
+    let pair = files.read(&default_provider());
+    let pair = pair.map_err(|problem| PkiError { key: CERTFILE, problem })?;
+    if pair.key.choose_scheme(&SCHEMES).is_none() {
+        let problem =
+            problem!("{key}: unsupported key type; use ECDSA (P-256 or P-384), RSA or Ed25519");
+        return Err(PkiError { key, problem });
+    }
+    Ok(pair)
 }
 
 fn authorities(file: &Path) -> Result<Arc<dyn ClientCertVerifier>, Problem> {

@@ -73,7 +73,7 @@ impl Tls {
     /// # Errors
     /// Returns an error if the kernel provides no random bytes.
     pub fn new() -> io::Result<Tls> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let temporary_key = certified(&PrivateKey::generate()?).map_err(io::Error::other)?;
         let own = Arc::new(OwnKey(RwLock::new(temporary_key)));
         let server = server(provider.clone(), own.clone()).map_err(io::Error::other)?;
@@ -119,7 +119,7 @@ impl Tls {
 /// Returns an error if the key is invalid.
 pub fn certified(key: &PrivateKey) -> Result<Arc<CertifiedKey>, Error> {
     let key = PrivatePkcs8KeyDer::from([&PRIVATE[..], &key.0].concat());
-    let key = rustls::crypto::ring::sign::any_eddsa_type(&key)?;
+    let key = rustls::crypto::aws_lc_rs::sign::any_eddsa_type(&key)?;
     let public = key.public_key().ok_or(Error::General("the key has no public part".into()))?;
     let shown = CertificateDer::from(public.to_vec());
     Ok(Arc::new(CertifiedKey::new(vec![shown], key)))

@@ -125,7 +125,7 @@ mod tests {
                 keyfile: &dir.join(key),
                 password: password.as_ref(),
             };
-            files.read(&rustls::crypto::ring::default_provider()).map(drop)
+            files.read(&rustls::crypto::aws_lc_rs::default_provider()).map(drop)
         };
         for key in ["req", "aes", "sha1"] {
             read(key, Some("geheim")).expect(key);

@@ -13,12 +13,11 @@ const SERVER_KEY: &str = "Surus supports only server keys of the types RSA (2048
     not RSA-PSS), ECDSA (P-256, P-384 or P-521) and Ed25519; issue the certificate for such a key";
 
 pub(super) const OWN_KEY: &str = "the key is damaged or of an unsupported type; use RSA (2048 to \
-    4096 bits, not RSA-PSS), ECDSA (P-256 or P-384) or Ed25519";
+    8192 bits, not RSA-PSS), ECDSA (P-256, P-384 or P-521) or Ed25519";
 
 const SIGNATURE: &str = "a certificate or revocation list is signed with an algorithm that Surus \
-    does not support, such as SHA-1, SHA-512 with P-256 or P-384, or RSA-PSS with a salt longer \
-    than the digest; sign it again with SHA-256 (openssl x509 -req -sha256), by a CA with an RSA, \
-    ECDSA or Ed25519 key";
+    does not support, such as SHA-1, or RSA-PSS with a salt longer than the digest; sign it again \
+    with SHA-256 (openssl x509 -req -sha256), by a CA with an RSA, ECDSA or Ed25519 key";
 
 const GROUP: &str = "Surus supports only the key exchange groups X25519, prime256v1, secp384r1 \
     and secp521r1; allow one of them";

@@ -26,8 +26,9 @@ fn server_certificate_beyond_a_limit_is_reported() {
         ("rsa:1024", "localhost", "root", full, "only server keys of the types"),
         ("rsa-pss", "localhost", "root", full, "only server keys of the types"),
         ("ed448", "localhost", "root", ("sslmode", "disable"), ""),
-        (P256, "localhost", "root -sha512", full, "sign it again with SHA-256"),
-        (P256, "localhost", "root -sha512", ("sslmode", "prefer"), ""),
+        (P256, "localhost", "root -sha1", full, "sign it again with SHA-256"),
+        (P256, "localhost", "root -sha1", ("sslmode", "prefer"), ""),
+        (P256, "localhost", "root -sha512", full, ""),
         (P256, "localhost", "root -sha512", require, "`channel_binding: require` only with"),
         (P256, "other", "root", full, "not valid for name"),
     ] {

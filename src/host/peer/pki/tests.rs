@@ -119,6 +119,7 @@ fn unusable_files_are_reported_with_config_key() {
         (Authority::new(dir.path(), "ours"), Authority::new(dir.path(), "foreign"));
     let good = ours.sign("good", "URI:surus:s/n1", KEY_TYPES[0]);
     let other = ours.sign("other", "DNS:n1", KEY_TYPES[0]);
+    let p521 = ours.sign("p521", "URI:surus:s/n1", crate::tls::testing::P521);
     let encrypted = dir.path().join("encrypted.key");
     let done = std::process::Command::new("openssl")
         .args(["pkcs8", "-topk8", "-v2", "aes-256-cbc", "-passout", "pass:geheim", "-in"])
@@ -140,6 +141,7 @@ fn unusable_files_are_reported_with_config_key() {
             KEYFILE,
             "specify its password in raft.tls.keyfile_password",
         ),
+        (with(&p521.certfile, &p521.keyfile, ""), KEYFILE, "unsupported key type"),
         (with(&other.certfile, &other.keyfile, ""), CERTFILE, "(subjectAltName=URI:surus:s/n1)"),
         (
             with(&good.certfile, &good.keyfile, &cafile_setting(&foreign)),

@@ -2,9 +2,8 @@
 //! postgres-protocol always uses 4,096 iterations.
 use std::num::NonZeroU32;
 
+use aws_lc_rs::{digest, hmac, pbkdf2, rand};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use ring::rand::SystemRandom;
-use ring::{digest, hmac, pbkdf2};
 
 use surus_pure::problem::Problem;
 
@@ -20,8 +19,8 @@ pub(super) fn iterations(setting: Option<&str>) -> NonZeroU32 {
 
 /// Returns a verifier with a random salt, in the format of `pg_authid.rolpassword`.
 pub(super) fn verifier(password: &str, iterations: NonZeroU32) -> Result<String, Problem> {
-    let salt = ring::rand::generate::<[u8; 16]>(&SystemRandom::new());
-    let salt = salt.map_err(|_| "could not generate a random salt")?.expose();
+    let mut salt = [0; 16];
+    rand::fill(&mut salt).map_err(|_| "could not generate a random salt")?;
     Ok(verifier_with_salt(password, iterations, &salt))
 }
 

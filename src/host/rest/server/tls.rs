@@ -148,7 +148,7 @@ impl Protocols {
 
 /// Builds the TLS configuration for the self-signed certificate. It requests no client certificate.
 fn server_with(own: Arc<OwnCertificate>) -> Result<ServerConfig, Problem> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ServerConfig::builder_with_provider(provider);
     let builder = builder.with_safe_default_protocol_versions().context("TLS")?;
     let mut server = builder.with_no_client_auth().with_cert_resolver(own);

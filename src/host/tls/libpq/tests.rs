@@ -167,7 +167,7 @@ async fn certificate_without_matching_key_is_rejected() {
     let dir = tempfile::tempdir().expect("a directory");
     create_ca(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let options = [("sslrootcert".to_owned(), at("root"))];
     let ours = client(&options, SslMode::VerifyFull, None).expect("the file is valid");
     let ours = TlsConnector::from(Arc::new(ours));
@@ -198,7 +198,7 @@ async fn client_certificate_is_sent_when_requested() {
     let dir = tempfile::tempdir().expect("a directory");
     create_ca(dir.path());
     let at = |name: &str| dir.path().join(name).display().to_string();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(
         certificates("sslrootcert", &at("root")).expect("the root certificate was generated"),

@@ -36,7 +36,7 @@ fn pair_valid_for(at: &Path, name: &str, days: &str) -> ServerTls {
 fn replaced_certificate_takes_effect_with_its_key() {
     let at = tempfile::tempdir().expect("a directory");
     let (used, next) = (pair(at.path(), "used"), pair(at.path(), "next"));
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let served = Certificate::of(&used, &provider).expect("a pair");
     let before = served.current().cert.clone();
     fs::rename(&next.certfile, &used.certfile).expect("rename succeeds");
@@ -51,7 +51,7 @@ fn replaced_certificate_takes_effect_with_its_key() {
 fn reported_expiry_follows_certificate_in_use() {
     let at = tempfile::tempdir().expect("a directory");
     let (used, next) = (pair(at.path(), "used"), pair_valid_for(at.path(), "next", "90"));
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let served = Certificate::of(&used, &provider).expect("a pair");
     let before = served.ends_at().expect("the certificate has an expiry time");
     fs::rename(&next.certfile, &used.certfile).expect("rename succeeds");
@@ -70,7 +70,7 @@ fn reported_expiry_follows_certificate_in_use() {
 fn clients_get_complete_pair_during_rotation() {
     let at = tempfile::tempdir().expect("a directory");
     let (used, other) = (pair(at.path(), "used"), pair(at.path(), "other"));
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let texts = [&used, &other].map(|pair| {
         let read = |path: &Path| fs::read(path).expect("there");
         let chain = certificates("certfile", &pair.certfile.display().to_string());
@@ -124,7 +124,7 @@ fn directly_trusted_client_certificate_still_expires() {
 async fn client_needs_private_key_and_trusted_issuer() {
     let at = tempfile::tempdir().expect("a directory");
     let (known, other) = (pair(at.path(), "known"), pair(at.path(), "other"));
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let chain = |of: &ServerTls| {
         certificates("certfile", &of.certfile.display().to_string()).expect("a certificate")
     };
