@@ -1,4 +1,4 @@
-# Runs CI and the README's test commands on each push, and the parts of the full tier each night.
+# Runs CI and the README's test commands on each push, and the audit and the full tier each night.
 name: Test
 
 on:
@@ -29,6 +29,14 @@ jobs:
       - uses: actions/checkout@v4
       - run: cargo test --locked
       - run: scripts/test
+
+  audit:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: scripts/audit
 
   part:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{assert_none, entries, files_under, read, root, rust_files};
 
 fn markdown_files() -> Vec<String> {
-    let mut files = files_under(&["docs", "src", "statecharts", "tests"], ".md");
+    let mut files = files_under(&[".github", "docs", "src", "statecharts", "tests"], ".md");
     files.extend(entries(".").into_iter().filter(|path| path.ends_with(".md")));
     // This fragment is included in the generated CLI reference, whose links are checked.
     files.retain(|path| path != "src/cli/reference.md");
