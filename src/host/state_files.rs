@@ -1,6 +1,6 @@
 //! Names everything that Surus keeps in `raft.data_dir`. The names are a stored format.
 //!
-//! A test requires that docs/reference/data-directory.md describes each of them.
+//! A test requires that docs/reference/data-directory.md or docs/dev/mechanisms.md describes each.
 
 /// The database with the Raft log, the vote and the node key.
 pub const LOG: &str = "log";
@@ -93,7 +93,10 @@ pub(crate) const UNFINISHED_SUFFIX: &str = ".surus-incomplete";
 mod tests {
     #[test]
     fn manual_describes_every_file() {
-        let manual = include_str!("../../docs/reference/data-directory.md");
+        let manual = concat!(
+            include_str!("../../docs/reference/data-directory.md"),
+            include_str!("../../docs/dev/mechanisms.md"),
+        );
         let constants = include_str!("state_files.rs").lines().filter(|it| it.starts_with("pub"));
         let names: Vec<&str> = constants.filter_map(|line| line.split('"').nth(1)).collect();
         assert!(names.contains(&super::LOG));

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Tests the packages on bare hosts (see lab.py). Needs root and Debian, and installs the tools that it needs.
 
-Runs docs/first-cluster.md and docs/recipes/haproxy.cfg as they are written, then updates and reboots the hosts,
-and removes and purges the .deb. Also installs the tarball and the .rpm, and runs the container recipe.
+Runs docs/first-cluster.md, docs/common-tasks.md and the HAProxy recipe as they are written, then updates and reboots
+the hosts, and removes and purges the .deb. Also installs the tarball and the .rpm, and runs the container recipe.
 """
 
 import argparse
@@ -23,6 +23,7 @@ import container
 import formats
 import page
 import routines
+import tasks
 from debian import ROOT, TARGET, install_tools, output
 from lab import DATABASE_HOSTS, Host, Lab, wait_until
 
@@ -213,6 +214,19 @@ def test_reload(cluster: Cluster) -> None:
     assert not re.search(r"^<\d>", host.run(journal), re.MULTILINE), "a priority prefix is part of a message"
 
 
+def test_common_tasks(cluster: Cluster) -> None:
+    step("Common tasks")
+    before = cluster.pids()
+    tasks.allow_network(cluster.members)
+    tasks.enable_tls(cluster.members, cluster.app, lambda command: run_command(cluster, command))
+    tasks.special_replicas(*cluster.replicas())
+    assert cluster.pids() == before, "a task restarted PostgreSQL or the daemon"
+    for command in tasks.commands("Preload a library"):
+        run_command(cluster, command)
+    cluster.primary().run("sudo -iu postgres psql -d app -c 'TABLE pg_stat_statements'")
+    tasks.move_data_directory(cluster.replicas()[0])
+
+
 def test_updates(cluster: Cluster) -> None:
     step("apt autoremove, and a minor update of PostgreSQL")
     before = cluster.pids()
@@ -332,6 +346,7 @@ def test_hosts(files: dict[str, Path], upgrades: dict[str, Path], keep: bool) ->
         test_first_cluster(cluster)
         test_contents(cluster.members[0])
         test_reload(cluster)
+        test_common_tasks(cluster)
         test_upgrade(cluster, upgrades[".deb"])
         test_power_failure(cluster)
         test_updates(cluster)

@@ -115,7 +115,7 @@ fn check_versions(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     if older.version == 1 {
         return Err(problem!(
             "{} runs Surus 0.1.0, which cannot be upgraded node by node: stop all nodes, install \
-             the new version on each, then start them (see docs/upgrades.md)",
+             the new version on each, then start them (see CHANGELOG.md)",
             clip(&older.name)
         ));
     }

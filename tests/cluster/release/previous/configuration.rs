@@ -9,7 +9,7 @@ use super::Release;
 use crate::harness::cluster::{Cluster, Node, Spec, merge};
 use crate::release::{Ended, run};
 
-/// The keys that a release accepted and this version deliberately does not, as docs/upgrades.md
+/// The keys that a release accepted and this version deliberately does not, as CHANGELOG.md
 /// describes. 0.2.0 ran a Citus node as a plain server, and was silent about a `bootstrap.pg_hba`
 /// that `postgresql.pg_hba` replaces.
 const CORRECTIONS: [(&str, &str); 2] = [("0.2.0", "bootstrap.pg_hba"), ("0.2.0", "citus")];
