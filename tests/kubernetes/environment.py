@@ -28,6 +28,8 @@ BRIDGE = "10.77.0.1"
 S3_HOST = "s3.test"
 S3_KEYS = ("test-access-key", "test-secret-key")
 VOLUMES = 40
+# The volumes of the StorageClass `small`. Each is a file system of its own, so that a test can fill it.
+SMALL_VOLUMES = [LAB / "volumes" / f"small{number}" for number in range(4)]
 # Settings of the machine that a kubelet changes by default.
 SYSCTLS = ("vm/overcommit_memory", "kernel/panic", "kernel/panic_on_oops", "kernel/keys/root_maxkeys")
 
@@ -231,22 +233,29 @@ def start_control_plane():
     start("coredns", "coredns")
 
 
+def mount_small_volumes():
+    for volume in SMALL_VOLUMES:
+        volume.mkdir(parents=True)
+        output("mount", "-t", "tmpfs", "-o", "size=1G", "none", volume)
+
+
 def create_volumes():
     """Creates volumes that every node can mount, as with network storage. Unlike `hostPath`, they apply `fsGroup`."""
     default = {"name": "local", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
-    storage_class = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": default}
-    items = [storage_class | {"provisioner": "kubernetes.io/no-provisioner", "allowVolumeExpansion": True}]
+    storage_class = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "allowVolumeExpansion": True}
+    storage_class |= {"provisioner": "kubernetes.io/no-provisioner"}
+    items = [storage_class | {"metadata": metadata} for metadata in (default, {"name": "small"})]
     every_node = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
-    for name in (f"volume{number}" for number in range(VOLUMES)):
-        (LAB / "volumes" / name).mkdir(parents=True)
+    for volume in [*SMALL_VOLUMES, *(LAB / "volumes" / f"volume{number}" for number in range(VOLUMES))]:
+        volume.mkdir(exist_ok=True)
         spec = {
             "capacity": {"storage": "10Gi"},
             "accessModes": ["ReadWriteOnce"],
-            "storageClassName": "local",
-            "local": {"path": str(LAB / "volumes" / name)},
+            "storageClassName": "small" if volume in SMALL_VOLUMES else "local",
+            "local": {"path": str(volume)},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [every_node]}},
         }
-        items.append({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec})
+        items.append({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": volume.name}, "spec": spec})
     admin("create", "--filename=-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
 
 
@@ -275,6 +284,8 @@ def wait_for_nodes():
 def start_kubernetes():
     write_credentials()
     start_network()
+    # A node sees only the mounts that exist when it starts.
+    mount_small_volumes()
     for node in NODES:
         node.configure()
         node.power_on()

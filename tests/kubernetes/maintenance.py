@@ -3,13 +3,14 @@
 import base64
 import json
 import secrets
+import shutil
 import ssl
 import time
 import urllib.request
 
 from bad_input import KEYS, UPGRADE, refused
 from debian import ROOT
-from environment import LAB
+from environment import LAB, SMALL_VOLUMES
 from lab import wait_until
 from release import DOMAIN, Release, attempt, block, follow, get, run, title, wait_for_commits
 
@@ -21,11 +22,41 @@ def pod_ids() -> list[str]:
     return [pod["metadata"]["uid"] for pod in get("pods -l app.kubernetes.io/name=surus")["items"]]
 
 
+def restart_counts() -> list[int]:
+    return [status["restartCount"] for pod in get("pods")["items"] for status in pod["status"]["containerStatuses"]]
+
+
+def resize_file_systems(free_bytes: int) -> None:
+    """Takes the place of a storage driver."""
+    for volume in SMALL_VOLUMES:
+        run(f"mount -o remount,size={shutil.disk_usage(volume).used + free_bytes} {volume}")
+
+
+def fill_volume(release: Release) -> None:
+    """The table is unlogged, so that it fills the primary's volume before the WAL does."""
+    title("Fill the primary's volume with a table, and drop the table")
+    primary, before = release.primary(), restart_counts()
+    psql = f"kubectl exec {primary} -c postgres -- psql -v ON_ERROR_STOP=1"
+    # The WAL of the following statements fits into a new segment.
+    run(f"{psql} -c 'SELECT pg_switch_wal()' -c 'CREATE UNLOGGED TABLE filler (line text)'")
+    resize_file_systems(45 << 20)
+    insert = "INSERT INTO filler SELECT repeat('x', 1000) FROM generate_series(1, 1000000)"
+    assert "could not extend file" in attempt(f'{psql} -c "{insert}"').stdout
+    # Each change needs space in the primary's Raft log.
+    for number in range(20):
+        release.ctl(f"edit-config --force --strict -s maximum_lag_on_failover={2_000_000 + number}")
+    doctor = "kubectl exec main-0 -- surus doctor"
+    wait_until("doctor reports the volume", lambda: time.sleep(2) or "disk full" in attempt(doctor).stdout, 60)
+    run(f"{psql} -c 'DROP TABLE filler'")
+    assert (release.primary(), restart_counts()) == (primary, before)
+    resize_file_systems(1 << 30)
+
+
 def enlarge_volumes(release: Release) -> None:
     """The test's volumes have no driver, so only the claims change."""
     with release.step("Enlarge the volumes") as writer:
         before = pod_ids()
-        release.set(storage={"size": "2Gi"})
+        release.set(storage=release.values["storage"] | {"size": "2Gi"})
         refused(UPGRADE, "delete statefulset main --cascade=orphan")
         follow(block("Enlarge the volumes").replace("20Gi", "2Gi"))
         claims = get("pvc")["items"] + get("statefulset/main")["spec"]["volumeClaimTemplates"]

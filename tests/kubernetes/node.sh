@@ -33,6 +33,7 @@ if [ ! -e imported ]; then
     ctr --namespace k8s.io images import "$5"
     touch imported
 fi
-kubelet --config kubelet.json --kubeconfig ../admin.conf --node-ip "$2" >>log/kubelet 2>&1 &
+# The kubelet exits if containerd is still initializing. On a real node, systemd then restarts it.
+until kubelet --config kubelet.json --kubeconfig ../admin.conf --node-ip "$2" >>log/kubelet 2>&1; do sleep 1; done &
 # While it waits, bash also reaps the orphaned processes of the node.
 wait

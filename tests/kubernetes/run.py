@@ -162,13 +162,14 @@ def operations():
 
 def mistakes():
     sql = "CREATE TABLE created AS SELECT 42; GRANT SELECT ON created TO app"
-    values = {"storage": {"size": "1024Mi"}, "database": {"initSQL": sql}}
+    values = {"storage": {"size": "1024Mi", "className": "small"}, "database": {"initSQL": sql}}
     release = Release(programs.chart_version(), repairs.INSTALL_WITH_WRONG_TAG, **values)
     assert release.query("TABLE created") == "42"
     # The next step needs the new passwords for its Job and for a new pod.
     maintenance.change_passwords(release)
     repairs.wrong_access_rules(release)
     repairs.member_without_node(release)
+    maintenance.fill_volume(release)
     maintenance.enlarge_volumes(release)
     maintenance.stop_with_long_checkpoint(release)
     check_doctor()
