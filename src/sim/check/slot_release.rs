@@ -60,7 +60,7 @@ pub(crate) fn cleared_needed_xmin(world: &World, at: usize, feedback: Feedback) 
     let core = &host.daemon.as_ref()?.core;
     let heard_at = core.received_facts().get(&standby.raft_id)?.heard_at;
     let is_known = heard_at > feedback.since + REPORT_MS + 2 * world.ctx.plan.look_ms_max;
-    let is_source = core.cluster().leader() == Some(host.name.as_str())
+    let is_source = core.cluster().lease.as_ref().is_some_and(|lease| lease.holder == host.raft_id)
         && core.cluster().members.get(&standby.raft_id)?.tags.replicatefrom().is_none();
     (is_known && is_source && standby.postgres.is_generation(feedback.generation)).then(|| {
         format!("{} cleared the xmin that protects the queries on {}", host.name, standby.name)

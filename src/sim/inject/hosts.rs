@@ -42,7 +42,7 @@ pub fn suspend(world: &mut World, at: usize, ms: Millis) {
 /// Removes the state directory, so that the daemon restarts with an unknown identity. Returns false
 /// if the cluster cannot tolerate the loss now.
 pub fn wipe_state(world: &mut World, at: usize, ms: Millis) -> bool {
-    let was_removed = is_removed(world, at) && is_awake(world, at);
+    let was_removed = is_removed(world, at) && is_awake(world, at) && others_have_state(world, at);
     if !was_removed && !may_lose_state(world, at) {
         return false;
     }
@@ -57,6 +57,13 @@ pub fn wipe_state(world: &mut World, at: usize, ms: Millis) -> bool {
     host.guard.process.iter_mut().for_each(|guard| guard.stray = true);
     ctx.on_host(at, ms, HostEvent::StartDaemon);
     true
+}
+
+/// Returns true if every other node knows the cluster. Two nodes without state can otherwise form a
+/// second one, unless `raft.require_all_partners` is set.
+fn others_have_state(world: &World, at: usize) -> bool {
+    let has_state = |host: &Host| host.disk.founding_record.cluster_id.is_some();
+    world.hosts.iter().all(|host| host.at == at || has_state(host))
 }
 
 /// Returns true if the node's member was removed. It can never rejoin with its old state.
@@ -86,7 +93,10 @@ pub fn may_lose_state(world: &World, at: usize) -> bool {
         !host.is_away && !stops && !host.member.tags.novote()
     };
     let steady = steady && is_in_place && world.hosts.iter().all(stays);
-    world.checks.identity.is_some() && steady && has_enough_votes(&world.hosts, group, at)
+    // A member counts a new voter only after it has applied that entry.
+    let groups = world.hosts.iter().filter_map(|host| host.daemon.as_ref()?.core.group());
+    let has_votes = groups.chain([group]).all(|group| has_enough_votes(&world.hosts, group, at));
+    world.checks.identity.is_some() && steady && has_votes
 }
 
 fn has_enough_votes(hosts: &[Host], group: &Group, at: usize) -> bool {

@@ -12,8 +12,8 @@ pub(crate) const UPGRADED: u64 = 9_000_000;
 pub(crate) struct CutoverFiles {
     /// The data that was moved aside, with the ID of the operation.
     pub(crate) previous: Option<(u64, Cluster)>,
-    /// The result of pg_upgrade before it is installed.
-    pub(crate) upgraded: Option<Cluster>,
+    /// The result of pg_upgrade before it is installed, with the ID of the operation.
+    pub(crate) upgraded: Option<(u64, Cluster)>,
     /// The move in progress. The data directory has a part of the files meanwhile.
     pub(crate) moving: Option<Move>,
     /// The ID of the restore whose method has written the contents of the data directory.
@@ -34,7 +34,7 @@ impl CutoverFiles {
             Data::Present(cluster) => Contents::Cluster { timeline: cluster.wal.timeline() },
         };
         let has_previous = self.previous.as_ref().is_some_and(|(of, _)| *of == id);
-        let has_upgraded = self.upgraded.is_some();
+        let has_upgraded = self.upgraded.as_ref().is_some_and(|(of, _)| *of == id);
         Found { contents, interrupted: self.moving, has_previous, has_upgraded }
     }
 }

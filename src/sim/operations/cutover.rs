@@ -28,6 +28,14 @@ fn runs_isolated(host: &Host) -> bool {
     host.cutover.isolated_in == Some(host.boot)
 }
 
+/// Returns true if the last operation has left upgraded data that is not installed. The files of an
+/// earlier operation remain if the member has missed its end.
+fn has_upgraded_data(host: &Host) -> bool {
+    let record = host.daemon.as_ref().and_then(|daemon| daemon.core.cluster().cutover());
+    let of = host.cutover.upgraded.as_ref().map(|(id, _)| *id);
+    of.is_some_and(|of| record.is_none_or(|record| record.id <= of))
+}
+
 /// Polls an operation that a cutover affects. Returns `None` if its usual code must run.
 pub(super) fn intercept(
     world: &mut World,
@@ -48,9 +56,7 @@ pub(super) fn intercept(
         (operation, Some((part, Job::Restore(job)))) => {
             bootstrap(world, at, work, operation.clone(), (part, job))
         }
-        (Operation::StartPostgres { .. }, _)
-            if runs_isolated(host) || host.cutover.upgraded.is_some() =>
-        {
+        (Operation::StartPostgres { .. }, _) if runs_isolated(host) || has_upgraded_data(host) => {
             let what =
                 format!("{} starts a server on the data of an unfinished cutover", host.name);
             world.checks.violate("P1", what);
@@ -247,7 +253,8 @@ fn convert(
     let Some(old) = host.postgres.cluster().filter(|it| it.clean && !fails) else {
         return Progress::failed("pg_upgrade failed");
     };
-    host.cutover.upgraded = Some(Cluster::complete(UPGRADED + part.id, old.wal.clone(), true));
+    let upgraded = Cluster::complete(UPGRADED + part.id, old.wal.clone(), true);
+    host.cutover.upgraded = Some((part.id, upgraded));
     if work.polls == 1 {
         return Again(1_500);
     }

@@ -42,7 +42,9 @@ pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
 
 pub fn disarm(host: &mut Host, ctx: &mut Context) -> Progress {
     let promoted = host.postgres.server.as_ref().is_some_and(|server| server.is_promoted);
-    if host.postgres.runs_as_primary() || promoted {
+    // A restore has no standby.signal, and accepts writes at the end of its recovery.
+    let restores = host.postgres.runs() && host.postgres.cluster().is_some_and(|it| it.recovers);
+    if host.postgres.runs_as_primary() || promoted || restores {
         return Progress::failed("PostgreSQL is still running, so the guard stays armed");
     }
     // A disarmed guard has no grant of the suspended server's lease, so it kills that server.

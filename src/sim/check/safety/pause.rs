@@ -41,7 +41,11 @@ pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation)
     let is_over = is_past(daemon.core.cluster(), pause) || is_past_in_the_log(checks, pause);
     // A node that has lost its state directory does not know about the pause.
     let is_known = promotion.node == host.raft_id;
-    let is_requested = host.state().is_some_and(|state| REQUESTED_STATES.contains(&state));
+    // After a resume, a stopping daemon also stops PostgreSQL, although the pause has not ended yet.
+    let shuts_down =
+        host.state() == Some(State::ShuttingDown) && !daemon.core.cluster().pause_is_active();
+    let is_requested =
+        shuts_down || host.state().is_some_and(|state| REQUESTED_STATES.contains(&state));
     let stops = matches!(operation, Operation::StopPostgres { .. });
     if stops && is_known && !is_over && !is_requested {
         let name = &host.name;

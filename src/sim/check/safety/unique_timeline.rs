@@ -3,9 +3,14 @@
 use crate::engine::world::World;
 
 /// Checks a timeline created at Surus's request. Manual and other sites' timelines are exempt.
+/// So is a promotion that has slept beyond its lease and finds its successor's timeline in the
+/// archive, because PostgreSQL then chooses a number that is not reserved.
 pub fn begins(world: &mut World, at: usize, timeline: u32) {
     let host = &world.hosts[at];
-    let is_checked = !world.ctx.plan.standby && !host.postgres.is_manually_promoted();
+    let reserved = host.postgres.server.as_ref().map_or(0, |server| server.next_timeline);
+    let has_overslept = world.ctx.now < host.guard.waking_until && timeline > reserved;
+    let is_checked =
+        !world.ctx.plan.standby && !host.postgres.is_manually_promoted() && !has_overslept;
     let Some(cluster) = host.postgres.cluster().filter(|_| is_checked) else { return };
     let is_first = world.checks.timelines.insert((cluster.system_identifier, timeline));
     if !is_first {

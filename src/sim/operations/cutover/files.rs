@@ -81,7 +81,7 @@ fn change_files(host: &mut Host, action: Action, id: u64) {
         Action::MoveBack | Action::MoveUpgraded => {
             let moved: Option<Cluster> = match action {
                 Action::MoveBack => files.previous.take().map(|(_, cluster)| cluster),
-                _ => files.upgraded.take(),
+                _ => files.upgraded.take().map(|(_, cluster)| cluster),
             };
             (files.moving, postgres.data) = (None, moved.map_or(Data::Empty, Data::Present));
         }

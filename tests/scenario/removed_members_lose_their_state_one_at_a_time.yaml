@@ -1,0 +1,68 @@
+scenario: Two members are removed and reset while the leader is isolated. They form no second cluster.
+source: seed 10000186912
+cluster:
+  seed: 10000186912
+  nodes: 3
+  config:
+    ttl: 3
+    loop_wait: 1
+    retry_timeout: 1
+    maximum_lag_on_failover: 1048576
+    synchronous_mode: false
+    member_slots_ttl: 20
+    slots:
+      archive:
+        type: physical
+    synchronous_mode_strict: false
+    synchronous_node_count: 1
+  methods:
+  - initdb
+  has_script: true
+  use_pg_rewind: true
+  pre_promote: false
+  has_tool: false
+  watchdog: false
+  poolers: false
+  has_consumer: false
+  one_disk: false
+  silent_power_cuts: true
+  witnesses: 0
+  voters_max: 5
+  adopts: nothing
+  look_ms_max: 20
+  reload_ms_max: 0
+  operation_ms_max: 2500
+  wal_flush_ms_max: 0
+  ppm:
+  - 0
+  - 0
+  - 0
+  link_profile:
+    delay_min: 1
+    delay_max: 4
+    lost: 0
+    doubled: 0
+    late: 0
+  operations_fail: 0
+  flush_ms_max: 8
+  start_ms_max: 800
+  copy_ms_max: 1500
+  stream_ms_max: 40
+  write_ms_max: 120
+  heal_at: 30591
+story:
+- at_ms: 9921
+  fault:
+    remove_alive:
+      target: n2
+      ms: 9205
+- at_ms: 10496
+  fault:
+    remove_alive:
+      target: n1
+      ms: 13509
+- at_ms: 11941
+  fault:
+    isolate:
+      target: leader
+      ms: 18650
