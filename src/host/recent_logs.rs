@@ -161,6 +161,12 @@ mod tests {
     }
 
     #[test]
+    fn lines_of_0_7_0_are_read() {
+        let lines = daemon_lines(&crate::testing::golden("0.7.0/markers/recent.log"));
+        assert_eq!(lines.expect("the file is readable").len(), 3);
+    }
+
+    #[test]
     fn damaged_line_of_the_daemon_is_skipped() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join(RECENT_LOG);

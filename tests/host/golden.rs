@@ -26,7 +26,7 @@ use tempfile::TempDir;
 use crate::consensus::peers::{hello, node_with};
 use crate::ports::free_ports;
 
-const RELEASES: [&str; 5] = ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0"];
+const RELEASES: [&str; 6] = ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"];
 const NODES: [&str; 3] = ["n1", "n2", "witness"];
 /// Frame types.
 const HELLO: u8 = 1;
@@ -78,7 +78,7 @@ impl StateDir {
 /// A different digest would split a cluster during its rolling upgrade.
 #[test]
 fn state_has_the_digest_that_its_release_reported() {
-    for release in ["0.2.0", "0.1.0-then-0.2.0", "0.4.0", "0.5.0", "0.6.0"] {
+    for release in ["0.2.0", "0.1.0-then-0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"] {
         let digests = read_json(&sample(release, "digests.json"));
         for node in NODES {
             let state = StateDir::unpack(release, node).replay();
@@ -195,10 +195,12 @@ fn cutover_of_0_5_0_is_read_in_every_stage() {
 }
 
 #[test]
-fn switches_of_0_6_0_are_read() {
-    for node in NODES {
-        let state = StateDir::unpack("0.6.0", node).replay();
-        assert_eq!(state.feature_level(), "0.6.0", "{node}");
+fn entries_that_raise_the_feature_level_are_read() {
+    for release in ["0.6.0", "0.7.0"] {
+        for node in NODES {
+            let state = StateDir::unpack(release, node).replay();
+            assert_eq!(state.feature_level(), release, "{node}");
+        }
     }
 }
 

@@ -203,6 +203,19 @@ mod tests {
         assert!(exit_reasons.concat().starts_with("could not write the Raft log"));
     }
 
+    #[test]
+    fn peer_messages_of_0_7_0_are_accepted() {
+        let sample = std::fs::read_to_string(crate::testing::golden("0.7.0/peer-messages.jsonl"));
+        let mut has_step = false;
+        for line in sample.expect("the file exists").lines() {
+            let message = check_peer_message(line.as_bytes(), 1).expect("a valid message");
+            if let PeerMessage::Facts(facts) = message {
+                has_step |= FactAdditions::of(&facts).step.is_some();
+            }
+        }
+        assert!(has_step, "no report has a step");
+    }
+
     fn append() -> Message {
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgAppend);
