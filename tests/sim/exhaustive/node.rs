@@ -308,7 +308,8 @@ fn stored_knowledge(world: &World, case: Case, upstream: Option<usize>) -> NodeF
         numbered: true,
     };
     let upstream = known.map(source);
-    NodeFlow { epoch, upstream, inspection, ..NodeFlow::default() }
+    let paused = case.paused && case.has_current_knowledge;
+    NodeFlow { epoch, upstream, inspection, paused, ..NodeFlow::default() }
 }
 
 fn world(case: Case, state_name: &str, seed: u64) -> World {
