@@ -25,7 +25,7 @@ use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
 
-/// Timeout for one run of restore_command during pg_rewind. After a timeout the replica is rebuilt.
+/// Timeout for one run of restore_command. A timeout during pg_rewind causes a rebuild.
 const RESTORE_MAX: Duration = Duration::from_secs(120);
 /// Backoff after the second consecutive postponed attempt. It doubles with each further attempt.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
@@ -167,6 +167,9 @@ async fn prepare(
 
 /// Describes the first WAL segment that the rewound server needs, if neither the source nor the
 /// archive provides it. pg_rewind itself does not check this.
+///
+/// # Errors
+/// Returns an error if the check fails, for example because restore_command is killed or times out.
 async fn missing_wal(
     server: &Server,
     remote: &Remote,
@@ -182,18 +185,14 @@ async fn missing_wal(
     if !server.has_removed(remote, &segment).await? {
         return Ok(None);
     }
-    let is_archived = match server.restore_command_in_files().await? {
-        Some(command) => server.is_in_archive(&command, &segment, RESTORE_MAX).await,
-        None => Ok(false),
-    };
-    let archive = match is_archived {
-        Ok(true) => return Ok(None),
-        Ok(false) => String::from("no restore_command provides it"),
-        Err(problem) => problem.to_string(),
-    };
+    if let Some(command) = server.restore_command_in_files().await?
+        && server.is_in_archive(&command, &segment, RESTORE_MAX).await?
+    {
+        return Ok(None);
+    }
     Ok(Some(problem!(
         "the rewound server could not catch up: {} does not have WAL segment {segment}, and \
-         {archive}",
+         no restore_command provides it",
         source.member
     )))
 }
@@ -403,6 +402,33 @@ mod tests {
         assert!(matches!(report, Ok(Report::Diverged { yes: true, .. })), "{report:?}");
         std::fs::remove_file(node.dir.path().join("bin/pg_rewind")).expect("the binary exists");
         rewind(&node.context, source).await.expect_err("the replica can only be rebuilt");
+    }
+
+    /// The source has removed the segment. A killed command says nothing about the archive.
+    #[actix::test]
+    async fn data_is_kept_if_archive_cannot_be_checked() {
+        for (restore_command, expected) in [
+            ("touch %p", "Ok(Done)"),
+            ("exit 1", "no restore_command provides it"),
+            ("kill -9 $$", "the rewind is postponed: restore_command"),
+        ] {
+            let node = FakeNode::new(LOGINS);
+            node.install_programs();
+            let history = "*TIMELINE*) echo '00000002.history|1 0/4000000'";
+            let position = "*) echo '7000000000000000007|2|0/5000000|'";
+            node.install("psql", &format!("case \"$*\" in {history};; {position};; esac"));
+            let setting = format!("*'-C restore_command'*) echo '{restore_command}'");
+            let version = "*) echo 'postgres (PostgreSQL) 16.1'";
+            node.install("postgres", &format!("case \"$*\" in {setting};; {version};; esac"));
+            node.install("pg_receivewal", "echo '000000020000000000000004 removed' >&2; exit 1");
+            node.install("pg_waldump", "exit 1");
+            node.install("pg_rewind", "exit 0");
+            let (listener, to) = listening().await;
+            actix::spawn(refuse(listener, node.dir.path().join("gone"), Rc::default()));
+            let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
+            let report = format!("{:?}", rewind(&node.context, source).await);
+            assert!(report.contains(expected), "{restore_command}: {report}");
+        }
     }
 
     /// Otherwise PostgreSQL would flush every file again at its next start.
