@@ -144,10 +144,11 @@ fn rewind_fetches_missing_wal_from_archive() {
     let Some(_) = bin_dir() else { return };
     let (bin, log) = logging_bin_dir(dir.path());
     let archive = dir.path().display();
+    let restore = format!("test ! -e {archive}/%f.kill || kill -9 $$; cp {archive}/%f %p");
     let file = json!({"postgresql": {
         "bin_dir": bin,
         "parameters": {"archive_mode": "on", "archive_command": format!("cp %p {archive}/%f")},
-        "recovery_conf": {"restore_command": format!("cp {archive}/%f %p")},
+        "recovery_conf": {"restore_command": restore},
     }});
     let spec = Spec { ttl_s: 2, file, ..Spec::default() };
     let Some(mut cluster) = Cluster::start_all(spec) else { return };
@@ -174,7 +175,13 @@ fn rewind_fetches_missing_wal_from_archive() {
     let first = dir.path().join(first.expect("the leader responds"));
     wait_until("the new timeline in the archive", 30, || first.exists());
     remove_wal_since_promotion(&cluster, next);
+    // A killed restore_command does not prove that the archive lacks the segment.
+    let kill = first.with_extension("kill");
+    fs::write(&kill, "").expect("create the file");
     cluster.start(old);
+    let postponed = "the rewind is postponed: restore_command";
+    wait_until("a postponed rewind", 60, || cluster.nodes[old].log_count(postponed) > 0);
+    fs::remove_file(kill).expect("remove the file");
     cluster.wait_settled(60);
     cluster.wait_same_rows();
     let invocations = fs::read_to_string(log).expect("read the invocation log");
@@ -182,9 +189,11 @@ fn rewind_fetches_missing_wal_from_archive() {
     assert_eq!(called, 1, "pg_rewind succeeded on the first attempt: {invocations}");
     let conf = cluster.nodes[old].data().join("postgresql.conf");
     let config = format!("--config-file={}", conf.display());
+    let has_option = "SELECT current_setting('server_version_num')::int >= 150000";
+    let has_option = cluster.nodes[next].sql(has_option).expect("the leader responds") == "t";
+    assert_eq!(invocations.contains(&config), has_option, "{invocations}");
     let wanted = [
         "--restore-target-wal",
-        &config,
         "LANG=C",
         "LC_ALL=C",
         "PGOPTIONS=",
