@@ -99,7 +99,9 @@ def stop_with_long_checkpoint(release: Release) -> None:
 
 def unpack_earlier_chart() -> str:
     """Returns the commands that install the chart of the previous release."""
-    run(f"mkdir earlier && git -C {ROOT} archive {EARLIER_COMMIT} packaging/helm | tar --extract --directory=earlier")
+    # The lab runs as root without sudo's variables, and another user may own the checkout.
+    git = f"git -c safe.directory={ROOT} -C {ROOT}"
+    run(f"mkdir earlier && {git} archive {EARLIER_COMMIT} packaging/helm | tar --extract --directory=earlier")
     return block("Install").replace("./packaging", "./earlier/packaging")
 
 
