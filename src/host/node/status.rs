@@ -13,6 +13,7 @@ use crate::node::state::local::LocalState;
 use crate::os::clock;
 use bootstrap_facts::BootstrapFacts;
 use surus_pure::chart::Name;
+use surus_pure::cluster::consistency;
 use surus_pure::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
 use surus_pure::cluster::failover::health::report::add_outage;
 use surus_pure::cluster::failover::last_leader::LastLeader;
@@ -125,6 +126,7 @@ impl NodeContext {
             version: env!("CARGO_PKG_VERSION").to_string(),
         };
         fill_additions(&mut facts, &seen);
+        consistency::add_to_report(&seen.server.contradictions, &self.view().cluster, &mut facts);
         facts
     }
 

@@ -12,6 +12,7 @@ use crate::node::remote_choice::narrowed;
 use crate::node::source;
 use crate::os::clock;
 use crate::postgres::Server;
+use surus_pure::cluster::divergence::{Counterpart, decide};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
@@ -19,13 +20,11 @@ use surus_pure::cluster::state::command::Command;
 use surus_pure::node::recovery::{is_ready, may_rejoin};
 use surus_pure::operation::{Report, Source, StartAs};
 use surus_pure::postgres::state::PgState;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::{Divergence, Lineage, Switch};
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::View;
 
-/// Number of polls within which a repointed standby must start streaming.
-const STREAM_POLLS: u32 = 10;
-const STREAM_POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum interval between checks of a server that is not ready for the comparison.
 const WAIT_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for counting the commits that the leader lacks and recording them in the Raft log. The
@@ -63,27 +62,18 @@ pub async fn check_divergence(
     let follows = context.dynamic().standby_cluster.is_some();
     let ours = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.timeline);
     wait_for_standby_leader(context, &source, (lineage.timeline, ours))?;
-    let replayed = context
-        .seen
-        .borrow()
-        .server
-        .sql
-        .as_ref()
-        .filter(|sql| sql.in_recovery)
-        .map(|sql| sql.replay_lsn);
-    let mut divergence = server.check_divergence(&lineage, replayed).await?;
-    let other = timeline_collision(context, &server, (&source, &lineage)).await?;
-    let is_another = other.is_some();
-    if let Some(because) = other {
-        divergence = Divergence { yes: true, because };
-    } else if divergence.yes && streams_on(context, lineage.timeline).await {
-        let timeline = lineage.timeline;
-        let because = format!("this node is streaming the leader's timeline {timeline}");
-        divergence = Divergence { yes: false, because };
-    }
-    if divergence.yes && !other_site::may_repair_from(context, &source) {
+    let local = server.local_wal(&lineage, replayed(context, &lineage).await?).await?;
+    let collision = timeline_collision(context, &server, (&source, &lineage)).await?;
+    let (is_another, view) = (collision.is_some(), context.view());
+    let named = |name| context.reports(&view).named(name);
+    let (report, leader) = (named(&source.member), view.cluster.leader().and_then(named));
+    let counterpart = match source.is_remote() {
+        true => Counterpart::Remote,
+        false => Counterpart::Member { report, leader, in_standby_cluster: follows },
+    };
+    let Some(divergence) = decide(&local, collision, (counterpart, &lineage)) else {
         return other_site::undecided(context, &source.member);
-    }
+    };
     let because = &divergence.because;
     match divergence.yes {
         true => tracing::info!("the local WAL has diverged from the leader's history: {because}"),
@@ -259,21 +249,12 @@ async fn try_report_loss(
     Ok(())
 }
 
-/// Returns true if this standby streams `timeline`. Only then is its timeline certain, as its
-/// control file dates from its last restartpoint. Diverged data cannot stream and waits in full.
-async fn streams_on(context: &Rc<NodeContext>, timeline: u32) -> bool {
-    for _ in 0..STREAM_POLLS {
-        if !context.seen.borrow().server.postmaster_alive {
-            return false;
-        }
-        monitor::poll(context, 0).await;
-        let sql = context.seen.borrow().server.sql.clone();
-        if sql.is_some_and(|sql| sql.streams_on(timeline)) {
-            return true;
-        }
-        tokio::time::sleep(STREAM_POLL_INTERVAL).await;
-    }
-    false
+/// Returns the timeline and replay LSN of the local server, if it is a running standby.
+async fn replayed(context: &NodeContext, source: &Lineage) -> Result<Option<(u32, Lsn)>, Problem> {
+    let sql = context.seen.borrow().server.sql.clone().filter(|sql| sql.in_recovery);
+    let Some(sql) = sql else { return Ok(None) };
+    let replay = monitor::replay_timeline::find(context, &sql, &source.history).await?;
+    Ok(Some((replay.timeline, sql.replay_lsn)))
 }
 
 /// Rejects the comparison while the standby leader can still receive this node's timeline.

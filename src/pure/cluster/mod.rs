@@ -1,5 +1,7 @@
 //! The state that Raft replicates, and the rules that operate on it.
+pub mod consistency;
 pub mod cutover;
+pub mod divergence;
 pub mod facts;
 pub mod failover;
 pub mod membership;

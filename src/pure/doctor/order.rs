@@ -2,7 +2,8 @@
 use super::{Finding, Severity};
 
 /// The findings that come first among those of equal severity, in this order.
-const CAUSES: [&str; 11] = [
+const CAUSES: [&str; 12] = [
+    "diverged",
     "disk_space",
     "disk_inodes",
     "raft_disk",
@@ -32,7 +33,7 @@ const PREVENT_CHECKS: [&str; 11] = [
 /// The findings that explain a failed start better than its general remedy does.
 const PREVENT_START: [&str; 2] = ["unusable_programs", "port_taken_at_boot"];
 /// A finding, and the findings about the same member that it replaces.
-const REPLACES: [(&str, &[&str]); 18] = [
+const REPLACES: [(&str, &[&str]); 19] = [
     ("start_failed", &["crashed", "not_running", "no_wal", "not_listening", "no_answer"]),
     ("start_failed", &["missing_library", "invalid_settings", "pending_restart"]),
     ("crashed", &["not_running", "not_listening", "no_answer"]),
@@ -42,6 +43,7 @@ const REPLACES: [(&str, &[&str]); 18] = [
     ("suspended", &["not_running", "primary_down", "not_a_replica"]),
     ("cannot_stream", &["no_wal"]),
     ("wal_removed", &["no_wal"]),
+    ("diverged", &["wal_removed"]),
     ("remote", &["no_wal"]),
     ("build_stalled", &["building"]),
     ("invalid_config", &["reload_failed"]),

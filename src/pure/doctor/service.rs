@@ -3,6 +3,7 @@
 //! These findings depend only on a member's report, so every member can give them. The affected
 //! member adds the cause ([`super::failures`]).
 use super::{Finding, Severity, critical, wal, warning};
+use crate::cluster::consistency::Contradiction;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
 use crate::cluster::progress::Step;
@@ -39,12 +40,36 @@ fn out_of_service(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
         _ if is_leader && facts.is_writable() => None,
         _ if facts.build.is_some() || is_building(facts) => Some(replica_build(snapshot, facts)),
         Some(sql) if sql.in_recovery && (!is_leader || snapshot.in_standby_cluster()) => {
-            not_streaming(snapshot, facts, sql, is_leader)
+            diverged(snapshot, facts).or_else(|| not_streaming(snapshot, facts, sql, is_leader))
         }
         _ if is_leader => Some(primary_down(snapshot, facts)),
         _ if facts.is_writable() => snapshot.leader().map(|_| second_primary()),
         _ => Some(not_running(snapshot, facts)),
     }
+}
+
+fn diverged(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
+    let found = Contradiction::of(facts, &snapshot.view.cluster)?;
+    let (scope, name) = (&snapshot.config.scope, &facts.name);
+    let reinit = format!(
+        "copy the rows that you need from {name}, and run `surus ctl reinit {scope} {name}`"
+    );
+    let remedy = match found {
+        Contradiction::PastFork(_) if snapshot.view.cluster.is_paused() => format!(
+            "copy the rows that you need from {name}, and run `surus ctl resume`; Surus then \
+             rewinds or rebuilds the member"
+        ),
+        Contradiction::PastFork(_) => {
+            format!("wait until Surus has rewound or rebuilt the member; if it does not, {reinit}")
+        }
+        Contradiction::Ahead(_) => format!(
+            "the primary may have lost commits, so compare the data first; to continue with the \
+             data of {name}, run `surus ctl failover {scope} --candidate {name}`; to continue with \
+             the primary's, {reinit}"
+        ),
+        Contradiction::Replaced(_) => reinit,
+    };
+    Some(critical("diverged", found.to_string(), remedy))
 }
 
 fn is_building(facts: &Facts) -> bool {

@@ -2,6 +2,7 @@
 use serde_json::{Map, Value};
 
 use super::format::strip_output;
+use crate::cluster::consistency::Contradiction;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::reception::shared_position;
@@ -141,6 +142,7 @@ impl<'a> Snapshot<'a> {
         let restarts = cluster.rollout.as_ref().is_some_and(|it| it.drains(self.view.own_id));
         (restarts || cluster.drains_for_restore(name)) && self.leader().is_some()
             || cluster.withheld(name).is_some()
+            || self.facts().is_some_and(|facts| Contradiction::of(facts, cluster).is_some())
     }
 
     /// Returns why a cutover keeps this member from leading, as a phrase that follows its name.

@@ -1,6 +1,7 @@
 //! WAL file names, segment headers and records, and archive command expansion.
 pub mod continuity;
 pub mod empty_segment;
+pub mod local;
 pub mod lsn;
 pub mod position;
 pub mod timeline_history;

@@ -2,18 +2,21 @@
 //!
 //! Only one regular poll runs at a time. A slow poll reports the state as of its start.
 use super::{consensus, facts};
+use crate::check::liveness::contradictions;
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
 use crate::model::ailment::Ailment;
 use crate::model::host::Host;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::consistency::{self, Polled};
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::failover::health::{Conditions, Symptom};
 use surus_pure::config::POLL_MS_MAX;
 use surus_pure::consensus::io::Input;
 use surus_pure::machine::any::Occurrence;
+use surus_pure::shared::Shared;
 
 /// The maximum extra delay of a regular poll in ms, which models the duration of the previous poll.
 const LATE_MS_MAX: Millis = 50;
@@ -46,13 +49,16 @@ pub fn poll(world: &mut World, at: usize, round: u64) -> bool {
 pub fn poll_immediately(world: &mut World, at: usize, round: u64) -> bool {
     let host = &mut world.hosts[at];
     let (number, sql) = (host.polls.sequence.begin(), query(host, &world.ctx));
-    publish(world, at, (round, number), sql)
+    let earlier = reports_before_poll(host, &world.ctx);
+    publish(world, at, (round, number), sql, &earlier)
 }
 
 /// Finishes a regular poll with its result and starts the next poll if one is pending.
 pub fn end_poll(world: &mut World, at: usize, poll: (u64, u64), sql: Option<SqlFacts>) -> bool {
     world.hosts[at].polls.is_polling = false;
-    let is_idle = publish(world, at, poll, sql);
+    let daemon = world.hosts[at].daemon.as_mut();
+    let earlier = daemon.map(|it| std::mem::take(&mut it.reports_before_poll)).unwrap_or_default();
+    let is_idle = publish(world, at, poll, sql, &earlier);
     begin_poll(&mut world.hosts[at], &mut world.ctx);
     is_idle
 }
@@ -60,7 +66,7 @@ pub fn end_poll(world: &mut World, at: usize, poll: (u64, u64), sql: Option<SqlF
 /// Handles the exit of the postmaster: publishes new facts and notifies the flows.
 pub fn postgres_died(world: &mut World, at: usize) {
     let number = world.hosts[at].polls.sequence.begin();
-    publish(world, at, (0, number), None);
+    publish(world, at, (0, number), None, &[]);
     world.flows(at).occurred(Occurrence::PostgresDied);
 }
 
@@ -72,6 +78,32 @@ fn query(host: &Host, ctx: &Context) -> Option<SqlFacts> {
     facts::sql(host, ctx).filter(|_| !host.query_fails)
 }
 
+/// Returns the other members' reports, unless a poll would only repeat a suspended server's facts.
+fn reports_before_poll(host: &Host, ctx: &Context) -> Vec<Shared<Facts>> {
+    let daemon = host.daemon.as_ref().filter(|_| !host.postgres.is_suspended());
+    let Some(core) = daemon.map(|daemon| &daemon.core) else { return Vec::new() };
+    let current = core.reports(host.local(ctx));
+    let reports = core.received_facts().iter().filter(|(id, _)| **id != core.id());
+    reports.filter(|(id, _)| current.get(**id).is_some()).map(|(_, it)| it.facts.clone()).collect()
+}
+
+/// Compares a new poll with the reports from before it.
+fn check_consistency(world: &mut World, at: usize, facts: &Facts, earlier: &[Shared<Facts>]) {
+    let Some((daemon, own)) = world.hosts[at].daemon.as_mut().zip(Polled::of(facts)) else {
+        return;
+    };
+    let earlier: Vec<&Facts> = earlier.iter().map(|facts| &**facts).collect();
+    let known = consistency::review(&daemon.contradictions, daemon.core.cluster(), own, &earlier);
+    let before = std::mem::replace(&mut daemon.contradictions, known.clone());
+    let own_entries = known.ahead.iter().filter(|it| it.primary.copy == own.copy);
+    for ahead in
+        own_entries.filter(|it| it.primary.member == own.name && !before.ahead.contains(it))
+    {
+        let finding = contradictions::false_alarm(world, at, ahead);
+        world.checks.record("P7", finding);
+    }
+}
+
 fn begin_poll(host: &mut Host, ctx: &mut Context) {
     if host.polls.is_polling {
         return;
@@ -80,6 +112,10 @@ fn begin_poll(host: &mut Host, ctx: &mut Context) {
     let number = host.polls.sequence.begin();
     host.polls.is_polling = true;
     let sql = Box::new(query(host, ctx));
+    let earlier = reports_before_poll(host, ctx);
+    if let Some(daemon) = &mut host.daemon {
+        daemon.reports_before_poll = earlier;
+    }
     let takes = ctx.rng.between(0, ctx.plan.look_ms_max);
     ctx.for_daemon(host.at, takes, DaemonEvent::Polled { round, number, sql });
 }
@@ -122,9 +158,11 @@ fn publish(
     at: usize,
     (round, number): (u64, u64),
     sql: Option<SqlFacts>,
+    earlier: &[Shared<Facts>],
 ) -> bool {
     let host = &mut world.hosts[at];
-    let sql = match host.polls.sequence.is_newest(number) {
+    let is_newest = host.polls.sequence.is_newest(number);
+    let sql = match is_newest {
         true => sql,
         false => host.daemon.as_ref().and_then(|it| it.published.as_ref()?.sql.clone()),
     };
@@ -134,8 +172,14 @@ fn publish(
     }
     host.polls.facts_serial += 1;
     probe_health(host, &world.ctx);
-    let facts = Facts { round, ..facts::of(host, sql, &world.remote, &world.ctx) };
+    let mut facts = Facts { round, ..facts::of(host, sql, &world.remote, &world.ctx) };
     record_unleased_writes(host, &facts);
+    if is_newest {
+        check_consistency(world, at, &facts, earlier);
+    }
+    if let Some(daemon) = &world.hosts[at].daemon {
+        consistency::add_to_report(&daemon.contradictions, daemon.core.cluster(), &mut facts);
+    }
     // The resulting view change notifies the flows.
     let is_idle = consensus::feed(world, at, Input::Local(Box::new(facts)));
     let Some(daemon) = &mut world.hosts[at].daemon else { return false };

@@ -5,6 +5,7 @@ use crate::driver::situation_inputs::IdleSituation;
 use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::facts::contradiction::Contradictions;
 use surus_pure::cluster::failover::health::{Evidence, Symptom};
 use surus_pure::cluster::failover::readiness::CandidateWait;
 use surus_pure::cluster::pooler::PoolerFacts;
@@ -155,6 +156,9 @@ pub struct Daemon {
     pub(crate) stranded_copy: Option<u64>,
     pub(crate) pooler: Driver,
     pub(crate) pooler_facts: PoolerFacts,
+    pub(crate) contradictions: Contradictions,
+    /// The other members' reports at the beginning of the slow poll that is running.
+    pub(crate) reports_before_poll: Vec<Shared<Facts>>,
     pub(crate) confirmations: Confirmations,
     pub(crate) removals: Removals,
     /// The real time in ms of the last report of a leader that accepted writes, or 0.
@@ -194,6 +198,8 @@ impl Daemon {
             stranded_copy: None,
             pooler: Driver::default(),
             pooler_facts: PoolerFacts::default(),
+            contradictions: Contradictions::default(),
+            reports_before_poll: Vec::new(),
             confirmations: Confirmations::default(),
             removals: Removals::default(),
             leader_heard_at: 0,

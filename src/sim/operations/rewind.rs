@@ -10,18 +10,18 @@ use crate::model::remote_site::REMOTE;
 use crate::postgres::data_directory::Cluster;
 use crate::postgres::replication::{copy_of, responding_source};
 use crate::postgres::wal::{RECORD_BYTES, Wal};
+use surus_pure::cluster::divergence::{Counterpart, decide};
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
-use surus_pure::cluster::standby::repair::{
-    is_source, is_under_repair, may_be_timeline_of_other_site,
-};
+use surus_pure::cluster::standby::repair::{is_under_repair, may_be_timeline_of_other_site};
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
 use surus_pure::node::recovery::may_rejoin;
 use surus_pure::operation::{Report, Source};
+use surus_pure::postgres::wal::local::LocalWal;
 use surus_pure::postgres::wal::timeline_history::{
-    Divergence, LastRun, Lineage, concurrent_writes, divergence, timeline_collision,
+    LastRun, Lineage, concurrent_writes, timeline_collision,
 };
 
 pub fn await_leader(world: &World, at: usize, work: &Work, source: &Source) -> Progress {
@@ -62,17 +62,18 @@ pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progre
     if from != REMOTE && leader_lacks(world, at, (lineage.timeline, shown)) {
         return Progress::failed("the leader has not received the local timeline yet");
     }
-    let mut found = divergence(ours.wal.timeline(), Some(&mine), ours.last_run(), &lineage);
-    let other = conflicting_history(world, at, from, &lineage);
-    let is_conflicting = other.is_some();
-    if let Some(because) = other {
-        found = Divergence { yes: true, because };
-    }
-    let reports = report_of(host, Some(&source.member)).zip(report_of(host, None));
-    if found.yes && follows && from != REMOTE && !reports.is_some_and(|(it, by)| is_source(it, by))
-    {
+    let local =
+        LocalWal { timeline: ours.wal.timeline(), history: Some(mine), end: ours.last_run() };
+    let collision = conflicting_history(world, at, from, &lineage);
+    let is_conflicting = collision.is_some();
+    let (report, leader) = (report_of(host, Some(&source.member)), report_of(host, None));
+    let counterpart = match from {
+        REMOTE => Counterpart::Remote,
+        _ => Counterpart::Member { report, leader, in_standby_cluster: follows },
+    };
+    let Some(found) = decide(&local, collision, (counterpart, &lineage)) else {
         return undecided(host);
-    }
+    };
     if found.yes && !follows && from != REMOTE {
         report_loss(world, at, &theirs, is_conflicting);
     }

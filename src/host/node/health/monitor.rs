@@ -2,6 +2,7 @@
 mod held_wal;
 mod pending_restart;
 mod postmaster;
+pub(crate) mod replay_timeline;
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -16,6 +17,7 @@ use crate::os::procfs::blocking;
 use crate::os::{clock, pulse};
 use crate::postgres::client::error::Refusal;
 use crate::postgres::replication::shared_monitor;
+use surus_pure::cluster::consistency::{self, Contradiction, Polled};
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::failover::health;
 use surus_pure::cluster::failover::reception::shared_position;
@@ -25,6 +27,7 @@ use surus_pure::postgres::guc::session_options::status_query_timeout_ms;
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
+use surus_pure::view::View;
 
 pub use pending_restart::{pending_restart, refresh_pending_restart};
 pub use postmaster::{PostgresDied, watch_data, watch_postmaster};
@@ -74,12 +77,18 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
     } else if context.guarding.has_suspended() {
         // A suspended server does not respond, and its last facts remain true.
     } else if context.seen.borrow().server.postmaster_alive {
-        let started = clock::now();
+        let (started, earlier) = (clock::now(), context.view());
         let ours = context.sync_names.borrow().is_some();
         let number = context.seen.borrow_mut().server.looks.begin();
         let mut result = query(context).await;
         if let Ok(sql) = &mut result {
             held_wal::add_unreplayed_wal(context, sql).await;
+            if sql.in_recovery {
+                match replay_timeline::correct(context, sql).await {
+                    Ok(replay) => context.seen.borrow_mut().server.replay = Some(replay),
+                    Err(problem) => tracing::debug!(%problem, "could not find the replay timeline"),
+                }
+            }
             sql.beside_on = second_primary::second_primary_timeline(context).await;
             sql.left = timeline_switch(context, sql).await;
             // The first part of a record does not advance the position, but is progress.
@@ -96,6 +105,7 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
                 actix::spawn(postmaster::report_internal_restart(context.clone()));
             }
             record_poll(context, number, result);
+            check_consistency(context, &earlier);
         }
         second_primary::record_writes(context).await;
     }
@@ -106,6 +116,24 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
     if fingerprint(context) != before {
         context.wake.cycle.notify_one();
     }
+}
+
+/// Compares the last poll with the reports in `earlier`, which is a view from before that poll.
+fn check_consistency(context: &NodeContext, earlier: &View) {
+    let (view, reports) = (context.view(), context.reports(earlier).others());
+    let seen = &mut *context.seen.borrow_mut();
+    let Some(sql) = &seen.server.sql else { return };
+    let own = Polled { name: &view.own_name, copy: seen.local_copy.id, sql };
+    let known = consistency::review(&seen.server.contradictions, &view.cluster, own, &reports);
+    let [before, now] = [&seen.server.contradictions, &known]
+        .map(|known| Contradiction::among(known, own, view.cluster.leader()));
+    match now.filter(|_| now != before) {
+        // This is an ordinary result of a failover, and the comparison with the leader repairs it.
+        Some(found @ Contradiction::PastFork(_)) => tracing::info!("{found}"),
+        Some(found) => tracing::error!("{found}; run `surus doctor`"),
+        None => {}
+    }
+    seen.server.contradictions = known;
 }
 
 /// Returns true if a standby's WAL reception has stalled relative to its source: the leader, or the

@@ -17,6 +17,7 @@ use crate::postgres::conf::validate::Verdict;
 use crate::postgres::datadir::copy_id::SecondPrimary;
 use crate::postgres::provision::progress::CopyProgress;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::contradiction::Contradictions;
 use surus_pure::cluster::facts::outage::{Outage, Symptom};
 use surus_pure::cluster::facts::poll_sequence::PollSequence;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
@@ -178,6 +179,10 @@ pub struct Observed {
     pub(crate) wal_search: Option<(tokio::time::Instant, watch::Receiver<()>)>,
     /// The start time of a server and the size of its WAL segments; `None` if not read yet.
     pub(crate) segment_bytes: Option<(String, u64)>,
+    /// The timeline that a standby is replaying; `None` if not determined yet.
+    pub(crate) replay: Option<Replay>,
+    /// The evidence that a standby does not have the primary's data.
+    pub(crate) contradictions: Contradictions,
     /// Progress of a standby's WAL reception.
     pub(crate) reception: Reception,
     /// Progress of the standbys, as a primary sees it.
@@ -212,6 +217,16 @@ impl HeldWal {
     pub fn is_same_recovery(&self, other: &HeldWal) -> bool {
         (&self.started, self.recovery_pid) == (&other.started, other.recovery_pid)
     }
+}
+
+/// The newest timeline that a standby's replay is known to have entered.
+#[derive(Clone, Debug)]
+pub(crate) struct Replay {
+    /// The start time of the postmaster and the PID of its startup process.
+    pub(crate) recovery: (String, u32),
+    pub(crate) timeline: u32,
+    /// The replay LSN at which PostgreSQL last named the timeline.
+    pub(crate) asked_at: Option<Lsn>,
 }
 
 impl Observed {

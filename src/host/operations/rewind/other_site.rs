@@ -7,9 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::node::{NodeContext, remote_choice, source};
 use crate::postgres::Server;
-use surus_pure::cluster::standby::repair::{
-    is_source, is_under_repair, may_be_timeline_of_other_site,
-};
+use surus_pure::cluster::standby::repair::{is_under_repair, may_be_timeline_of_other_site};
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::{Lineage, timeline_collision};
@@ -41,21 +39,11 @@ pub(super) async fn await_repair(context: &NodeContext) -> Result<Option<Report>
     Ok(None)
 }
 
-/// Returns false if `source` is a member of a standby cluster that may itself have diverged.
-pub(super) fn may_repair_from(context: &NodeContext, source: &Source) -> bool {
-    if source.is_remote() || context.dynamic().standby_cluster.is_none() {
-        return true;
-    }
-    let view = context.view();
-    let named = |name| context.reports(&view).named(name);
-    let leader = view.cluster.leader().and_then(named);
-    named(&source.member).zip(leader).is_some_and(|(member, leader)| is_source(member, leader))
-}
-
 /// Returns the result of a comparison that must wait for `member`. A stopped server is compared
 /// again after its start.
 pub(super) fn undecided(context: &NodeContext, member: &str) -> Result<Report, Problem> {
-    let because = format!("keeping the local data until {member} follows the remote server");
+    let primary = context.dynamic().standby_cluster.as_ref().map_or("primary", |_| "remote server");
+    let because = format!("keeping the local data until {member} follows the {primary}");
     match context.seen.borrow().server.postmaster_alive {
         true => Err(problem!("{because}")),
         false => Ok(Report::Diverged { yes: false, because }),

@@ -2,12 +2,11 @@ use serde_json::json;
 
 use super::*;
 use crate::node::testing::FakeNode;
-use crate::postgres::testing::{control_data, server_with_facts, server_with_row};
+use crate::postgres::testing::{control_data, server_with_row};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::facts::{Facts, RemoteFacts};
 use surus_pure::cluster::state::Pause;
 use surus_pure::flow::node::State;
-use surus_pure::postgres::wal::lsn::Lsn;
 
 /// A leader that was rewound never receives that timeline, and a replica would wait forever.
 #[actix::test]
@@ -51,15 +50,6 @@ async fn former_primary_in_crash_recovery_is_not_compared() {
         let ended = tokio::time::timeout(limit, await_crash_recovery(&node.context, &server)).await;
         assert_eq!(ended.ok(), (!waits).then_some(Ok(())), "{state}");
     }
-}
-
-/// Otherwise a rejoin would wait three seconds for it.
-#[actix::test]
-async fn stopped_server_is_not_awaited_for_streaming() {
-    let node = FakeNode::new("");
-    let streams = streams_on(&node.context, 1);
-    let answer = tokio::time::timeout(Duration::ZERO, streams).await;
-    assert_eq!(answer.ok(), Some(false));
 }
 
 /// Until its promotion the leader has a standby's history, so a diverged node would follow it.
@@ -121,15 +111,6 @@ async fn compared(node: &FakeNode) -> Result<bool, Problem> {
     Ok(matches!(report, Report::Diverged { yes: true, .. }))
 }
 
-/// A standby's control file is as old as its last restartpoint, which must not cause a rebuild.
-#[actix::test]
-async fn standby_streaming_from_leader_has_not_diverged() {
-    let node = diverged("");
-    assert_eq!(compared(&node).await, Ok(true));
-    node.runs_at(server_with_facts(true, 2).await);
-    assert_eq!(compared(&node).await, Ok(false));
-}
-
 /// Nothing is rewound automatically during a pause, and the operator must know why this standby is
 /// not streaming.
 /// Spec: PA-9.
@@ -184,22 +165,30 @@ async fn old_wal_is_removed_before_space_check() {
     assert!(matches!(report, Report::Diverged { yes: true, .. }) && !old.exists(), "{report:?}");
 }
 
-/// A standby's control file is as old as its last restartpoint. PostgreSQL would wait forever for
-/// WAL that matches.
+/// The control file dates from timeline 1, and the WAL receiver streams timeline 2. Neither shows
+/// which timeline replay has taken at the fork.
 #[actix::test]
-async fn standby_replayed_past_fork_has_diverged() {
+async fn streaming_standby_is_judged_by_timeline_that_it_replays() {
     let node = diverged("");
-    let psql =
-        std::fs::read_to_string(node.dir.path().join("bin/psql")).expect("the script exists");
-    node.install("psql", &psql.replace("0/3000000", "0/4000000"));
+    let psql = std::fs::read_to_string(node.dir.path().join("bin/psql"));
+    let psql = psql.expect("the script exists").replace("0/3000000", "0/4000000");
     node.install("pg_controldata", &control_data("in archive recovery"));
-    let diverges = async |replayed: u64| {
-        let (in_recovery, replay_lsn) = (true, Lsn(replayed));
-        node.set_sql_facts(SqlFacts { in_recovery, replay_lsn, ..SqlFacts::default() });
-        compared(&node).await
+    let diverges = async |replayed: u64, answer: &str| {
+        let local = format!("*replication=database*) {answer};; *TIMELINE*)");
+        node.install("psql", &psql.replace("*TIMELINE*)", &local));
+        node.set_sql_facts(SqlFacts {
+            in_recovery: true,
+            timeline: 2,
+            replay_lsn: Lsn(replayed),
+            replication_state: Some("streaming".into()),
+            ..SqlFacts::default()
+        });
+        compared(&node).await.ok()
     };
-    assert_eq!(diverges(0x350_0000).await, Ok(false));
-    assert_eq!(diverges(0x500_0000).await, Ok(true));
+    assert_eq!(diverges(0x400_0000, "exit 2").await, Some(false));
+    assert_eq!(diverges(0x500_0000, "echo '7|1|0/5000000|'").await, Some(true));
+    assert_eq!(diverges(0x500_0000, "echo '7|2|0/5000000|'").await, Some(false));
+    assert_eq!(diverges(0x500_0000, "exit 2").await, None);
 }
 
 /// Otherwise a site that kept writing would wait forever to stream from the other site. A remote

@@ -15,6 +15,7 @@ use surus_pure::config::value::tool_options::REWIND_FORBIDDEN;
 use surus_pure::postgres::format::rewind_progress;
 use surus_pure::postgres::guc::session_options::{NO_IDLE_TIMEOUT, tool_options};
 use surus_pure::postgres::version::Feature;
+use surus_pure::postgres::wal::local::has_interrupted_crash_recovery;
 use surus_pure::problem::{Problem, problem};
 
 /// Part of the line that pg_rewind prints just before it changes the first file.
@@ -76,10 +77,11 @@ impl Server {
     /// See [`Server::rewind`].
     pub async fn rewind_by(&self, program: Program, restore_max: Duration) -> Result<(), Problem> {
         let (control, uses_syncfs) = (self.control().await?, syncfs_reports_errors());
-        let crashed = !control.clean();
+        // After an interrupted crash recovery, pg_rewind would ignore the WAL after the checkpoint.
+        let crashed = !control.clean() || has_interrupted_crash_recovery(&control);
         // Crash recovery appends WAL that no other member has, so the server cannot follow any
         // leader until it is rewound.
-        let was_standby = crashed && !control.out_of_recovery();
+        let was_standby = !control.clean() && !control.out_of_recovery();
         let server = self.clone();
         self.held.changing(move || server.data().prepare_rewind(crashed, was_standby)).await??;
         let step = RunningStep::begin(Step::Rewind);

@@ -1,4 +1,4 @@
-//! Queries another server for its identity, timeline and history.
+//! Queries a server for its identity, timeline and history.
 //!
 //! The queries are IDENTIFY_SYSTEM and TIMELINE_HISTORY over a replication connection, because a
 //! replication role can run them with its default privileges, whereas the equivalent SQL functions
@@ -7,11 +7,15 @@
 //! as pg_basebackup.
 use std::time::Duration;
 
-use crate::postgres::Server;
 use crate::postgres::client::session::identifier;
 use crate::postgres::process::command::{Program, quoted};
 use crate::postgres::provision::basebackup::Remote;
+use crate::postgres::provision::initdb::script_dsn;
+use crate::postgres::{Connection, Server};
 use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::config::{HostPort, PgUser};
+use surus_pure::postgres::conninfo::pgpass;
+use surus_pure::postgres::wal::local::{LocalWal, has_interrupted_crash_recovery, last_run};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::{
     self, Divergence, LastRun, Lineage, Switch, divergence,
@@ -27,6 +31,8 @@ const DUPLICATE_OBJECT: &str = "42710:";
 const NO_CONNECTION: i32 = 2;
 /// Timeout for one run of psql, including the connection.
 const PSQL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for the local server. The member's next report waits for it.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Server {
     /// Queries the lineage of the server at `from` as a replication user.
@@ -87,6 +93,34 @@ impl Server {
         leader: &Lineage,
         replayed: Option<Lsn>,
     ) -> Result<Divergence, Problem> {
+        let local = self.local_wal(leader, replayed.map(|lsn| (0, lsn))).await?;
+        Ok(divergence(local.timeline, local.history.as_deref(), local.end, leader))
+    }
+
+    /// Returns the timeline of the last record that the local standby has replayed. The connection
+    /// is of the logical kind, which the superuser's ordinary rule in pg_hba.conf admits.
+    pub(crate) async fn replay_timeline(&self) -> Result<u32, Problem> {
+        let passfile = |to: &Connection| {
+            let (username, password) = (to.user.clone(), to.password.clone());
+            let user = PgUser { username, password, options: Vec::new() };
+            pgpass(&user, &HostPort { host: to.host.clone(), port: to.port })
+        };
+        let to = self.with_verified_host(self.script_connection().await?, passfile).await;
+        let mut psql = self.tool("psql").args(["-XAtw", "-c", "IDENTIFY_SYSTEM", "-d"]);
+        if let Some(password) = &to.password {
+            psql = psql.env("PGPASSWORD", &password.0);
+        }
+        let psql = psql.arg(format!("{} replication=database", script_dsn(&to)));
+        Ok(parse_identify_system(&psql.timeout(LOCAL_TIMEOUT).run().await?.stdout)?.timeline)
+    }
+
+    /// Returns the WAL to compare with `leader`. `replayed` is the timeline and replay LSN of a
+    /// running standby, whose control file may date from its last restartpoint.
+    pub(crate) async fn local_wal(
+        &self,
+        leader: &Lineage,
+        replayed: Option<(u32, Lsn)>,
+    ) -> Result<LocalWal, Problem> {
         let found = self.inspect().await?;
         let control = found.control.ok_or("the data directory has no readable control file")?;
         if control.system_identifier != leader.system_identifier {
@@ -97,18 +131,14 @@ impl Server {
                 leader.system_identifier
             ));
         }
-        let (timeline, end) = control.position();
-        // A signal file only determines the next start, whereas the control file shows the last
-        // state. A fresh base backup has its source's control file, but recovers like a standby.
-        let left = if !control.out_of_recovery() || found.backup_label.is_some() {
-            LastRun::Standby { end: end.max(replayed.unwrap_or_default()) }
-        } else if control.clean() {
-            LastRun::CleanPrimary { checkpoint: control.checkpoint }
-        } else {
-            LastRun::CrashedPrimary
-        };
-        let ours = self.own_history(timeline)?;
-        Ok(divergence(timeline, ours.as_deref(), left, leader))
+        let (is_backup, mut observed) = (found.backup_label.is_some(), replayed.map(|it| it.1));
+        if has_interrupted_crash_recovery(&control) && !is_backup {
+            // Without a result, the data counts as that of a crashed primary.
+            observed = self.end_of_received_wal(control.checkpoint).await.ok();
+        }
+        let timeline = control.position().0.max(replayed.map_or(0, |it| it.0));
+        let end = last_run(&control, is_backup, observed);
+        Ok(LocalWal { timeline, history: self.own_history(timeline)?, end })
     }
 
     /// Checks whether this server was a second primary on the timeline of `leader`, because an

@@ -1,6 +1,7 @@
 //! The facts that the released `Facts` cannot get as fields.
 use serde::{Deserialize, Serialize};
 
+use super::contradiction::Contradictions;
 use super::outage::{self, Outage};
 use crate::cluster::progress::StepReport;
 use crate::cluster::slots::retention::Space;
@@ -22,6 +23,9 @@ pub struct FactAdditions {
     /// The file system of pg_wal, while a slot retains WAL from before the last checkpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wal_space: Option<Space>,
+    /// The evidence that this member or another standby does not have the primary's data.
+    #[serde(skip_serializing_if = "Contradictions::is_empty")]
+    pub contradictions: Contradictions,
     /// The long step that the member is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<StepReport>,

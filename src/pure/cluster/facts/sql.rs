@@ -177,7 +177,7 @@ impl SqlFacts {
         senders.any(|sender| Some(&sender.client_addr) != first)
     }
 
-    /// Returns true if this server streams `timeline`, and thus has no locally written WAL on it.
+    /// Returns true if this server has a WAL receiver for `timeline`.
     pub fn streams_on(&self, timeline: u32) -> bool {
         let streams = self.replication_state.as_deref() == Some("streaming");
         self.in_recovery && streams && self.timeline == timeline

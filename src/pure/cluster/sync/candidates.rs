@@ -1,6 +1,7 @@
 //! Lists the members that could be synchronous standbys, in order of preference.
 use std::cmp::Reverse;
 
+use crate::cluster::consistency::is_contradicted;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::backlog::{ReplayCost, SMALL_BYTES};
@@ -27,6 +28,8 @@ pub(super) fn able(
         .filter(|f| !f.tags.nosync() && !sql.has_duplicate_standby_name(&f.name))
         .filter_map(|f| Some((*f, sender_of(&f.name, sql)?)))
         .filter(|(f, sender)| !may_have_gap(f, sender, sql))
+        // A current standby stays eligible, because it may have commits that the leader has lost.
+        .filter(|(f, sender)| is_synchronous(sender) || !is_contradicted(f, leader, members))
         .collect();
     let direct = |(f, _): &&(&Facts, &Walsender)| !has_an_upstream(f, &streaming, members);
     let acknowledged = |sender: &Walsender| sender.acknowledged_lsn(&sql.synchronous_commit);
@@ -158,6 +161,24 @@ mod tests {
             "the member is restarting"
         );
         assert_eq!(found("streaming", &member("c")), 0, "the standby is not a member");
+    }
+
+    /// Such a standby would confirm commits that it cannot replay.
+    #[test]
+    fn standby_with_other_data_is_not_newly_chosen() {
+        let state = String::from("streaming");
+        let replication_state = Some(state.clone());
+        let sql = Some(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
+        let mut b = Facts { copy: 2, sql, ..member("b") };
+        crate::cluster::facts::FactAdditions::of_mut(&mut b).contradictions.past_fork =
+            Some(Switch { timeline: 1, at: Lsn(8) });
+        let row = Walsender { application_name: "b".into(), state, ..Walsender::default() };
+        let found = |sync_state: &str| {
+            let replication = vec![Walsender { sync_state: sync_state.into(), ..row.clone() }];
+            let sql = SqlFacts { replication, ..SqlFacts::default() };
+            able("a", &Dynamic::default(), &sql, &[&b]).len()
+        };
+        assert_eq!((found("async"), found("sync")), (0, 1));
     }
 
     /// Either server could acknowledge a commit, so the member could become the leader without it.

@@ -6,10 +6,11 @@ use crate::patroni::bodies::cutover::Progress;
 use crate::patroni::snapshot::Snapshot;
 
 /// The findings about a member whose usual remedy is to restart or reinitialize it.
-const REPAIRED_ON_REQUEST: [&str; 9] = [
+const REPAIRED_ON_REQUEST: [&str; 10] = [
     "broken_data",
     "build_stalled",
     "copy_fails",
+    "diverged",
     "no_wal",
     "not_listening",
     "not_running",

@@ -26,7 +26,8 @@ impl Node {
             Action::ForgetOwnStop => self.stopped_here = false,
             Action::NoteFailedPromotion => self.failed_timeline = self.reserved_timeline,
             Action::ForgetReinit => self.reinit = None,
-            Action::ForgetUpstream => self.upstream = None,
+            // A restarted standby may pass the same fork again after its first comparison.
+            Action::ForgetUpstream => (self.upstream, self.timeline_diverged_from) = (None, 0),
             Action::NoteDetached => self.detached_at = self.ended_at,
             Action::NoteSyncSettled => {
                 self.sync_settled |= matches!(self.sync_step, Some(SyncStep::Publish(_)));

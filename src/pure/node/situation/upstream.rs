@@ -3,6 +3,7 @@ use std::cmp::Ordering;
 use std::iter;
 
 use super::{LeaseStatus, Sources, TIMELINE_IS_CHANGING};
+use crate::cluster::consistency::Contradiction;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::standby::remote::remote_lacks_timeline;
@@ -146,7 +147,10 @@ pub(super) fn timeline_diverged_from(s: &Sources, lease: &LeaseStatus) -> Option
     let timelines = leader.as_leader(0).timelines(s.cluster);
     let at = (own.timeline, own.replay_lsn);
     let is_past = timelines.shared_position(at.0, at.1).is_some_and(|kept| kept != at);
-    (is_past || may_collide(s, own, leader.sql.as_ref()?)).then_some(newest)
+    // A standby cluster does not record the timelines of its remote.
+    let lead = leader.sql.as_ref()?;
+    let is_past = is_past || lead.left.is_some_and(|it| it.timeline == at.0 && it.at < at.1);
+    (is_past || may_collide(s, own, lead)).then_some(newest)
 }
 
 /// Returns the running members as base backup sources, best first: members tagged `clonefrom`, then
@@ -174,7 +178,7 @@ pub(super) fn clone_offers(
         .values()
         .filter(|f| f.raft_id != s.own && f.state == PgState::Running)
         .filter(|f| s.fresh(f.raft_id).is_some())
-        .filter(|f| leader != Some(f.name.as_str()))
+        .filter(|f| leader != Some(f.name.as_str()) && Contradiction::of(f, s.cluster).is_none())
         .filter_map(|f| {
             let sql = f.sql.as_ref().filter(|sql| sql.in_recovery)?;
             // A copy of a replica that can no longer follow the leader could not follow it either.

@@ -1,5 +1,6 @@
 //! Liveness properties: progress that the cluster must make after faults stop.
 pub mod commit_progress;
+pub(crate) mod contradictions;
 pub mod flow_termination;
 pub mod idle_log;
 pub mod lease_grant;

@@ -1,0 +1,96 @@
+use super::*;
+use crate::cluster::state::{Lease, Member, Purpose};
+use crate::postgres::wal::lsn::Lsn;
+
+const FORK: Switch = Switch { timeline: 1, at: Lsn(100) };
+
+fn led_by(id: u64) -> ClusterState {
+    let mut cluster = ClusterState::default();
+    let member = |id| (id, Member { name: format!("n{id}"), ..Member::default() });
+    cluster.members.extend((1..=3).map(member));
+    cluster.lease = Some(Lease::new(id, id, 6_000, Purpose::Lead));
+    cluster
+}
+
+fn server(id: u64, in_recovery: bool, timeline: u32, end: u64) -> Facts {
+    let sql = SqlFacts {
+        in_recovery,
+        timeline,
+        left: (timeline > 1).then_some(FORK),
+        flush_lsn: Lsn(end),
+        replay_lsn: Lsn(end),
+        replication_state: Some("streaming".into()),
+        ..SqlFacts::default()
+    };
+    Facts { name: format!("n{id}"), copy: id, sql: Some(sql), ..Facts::default() }
+}
+
+fn primary(id: u64, timeline: u32, end: u64) -> Facts {
+    server(id, false, timeline, end)
+}
+
+fn standby(id: u64, timeline: u32, end: u64) -> Facts {
+    server(id, true, timeline, end)
+}
+
+/// Returns the first report of a daemon that has received `earlier`.
+fn report(leader: u64, mut own: Facts, earlier: &[&Facts]) -> Facts {
+    let (cluster, polled) = (led_by(leader), Polled::of(&own).expect("the server responds"));
+    let known = review(&Contradictions::default(), &cluster, polled, earlier);
+    add_to_report(&known, &cluster, &mut own);
+    own
+}
+
+fn is_clear(report: &Facts) -> bool {
+    FactAdditions::of(report).contradictions.is_empty()
+}
+
+#[test]
+fn replay_past_fork_contradicts_primary() {
+    let leader = primary(1, 2, 900);
+    let found = report(1, standby(2, 1, 108), &[&leader]);
+    assert_eq!(Contradiction::of(&found, &led_by(1)), Some(Contradiction::PastFork(FORK)));
+    assert_eq!(found.remarks.len(), 1);
+
+    let mut delayed = standby(2, 1, 100);
+    delayed.sql.as_mut().expect("facts").receive_lsn = Lsn(500);
+    assert!(is_clear(&report(1, delayed, &[&leader])), "the WAL has not been replayed");
+    assert!(is_clear(&report(1, standby(2, 2, 108), &[&leader])));
+}
+
+#[test]
+fn being_ahead_of_old_report_or_of_standby_is_harmless() {
+    let replica = standby(2, 2, 500);
+    assert!(is_clear(&report(1, replica.clone(), &[&primary(1, 1, 90)])));
+    assert!(is_clear(&report(1, primary(1, 2, 500), &[&replica])));
+    assert!(is_clear(&report(1, standby(1, 2, 400), &[&replica])), "a standby leader");
+    assert!(is_clear(&report(3, primary(1, 1, 90), &[&replica])), "a former primary");
+}
+
+#[test]
+fn standby_ahead_of_primary_stays_contradicted_when_primary_passes_it() {
+    let replica = standby(2, 2, 500);
+    let leader = report(1, primary(1, 2, 400), &[&replica]);
+    assert!(is_contradicted(&replica, "n1", &[&leader, &replica]));
+    assert!(!is_contradicted(&standby(3, 2, 400), "n1", &[&leader, &replica]));
+
+    let replica = report(1, replica, &[&leader]);
+    assert!(matches!(Contradiction::of(&replica, &led_by(1)), Some(Contradiction::Ahead(_))));
+    let restarted = report(1, primary(1, 2, 900), &[&replica]);
+    assert!(!is_clear(&report(1, standby(2, 2, 500), &[&restarted])));
+
+    let rebuilt = Facts { copy: 9, ..standby(2, 2, 500) };
+    assert!(is_clear(&report(1, rebuilt, &[&restarted])));
+    assert!(is_clear(&report(3, standby(2, 2, 508), &[&restarted])), "it follows another primary");
+}
+
+/// The former primary's WAL ends before the fork, so the timeline histories show no divergence.
+#[test]
+fn primary_that_was_behind_is_contradicted_after_failover() {
+    let leader = report(1, primary(1, 1, 60), &[&standby(2, 1, 100)]);
+    let promoted = report(2, primary(2, 2, 200), &[&leader]);
+    assert_eq!(Contradiction::of(&promoted, &led_by(2)), None);
+    let former = report(2, standby(1, 1, 80), &[&promoted]);
+    assert!(matches!(Contradiction::of(&former, &led_by(2)), Some(Contradiction::Replaced(_))));
+    assert!(is_clear(&report(2, Facts { copy: 9, ..standby(1, 2, 200) }, &[&promoted])));
+}
