@@ -13,7 +13,7 @@ use surus::host::postgres::Server;
 pub use super::node::{Address, Node};
 use super::sql::PASSWORD;
 use super::writers::Writers;
-use super::{http, process};
+use super::{http, process, same_data};
 use crate::ports::free_ports;
 use crate::prerequisite::require;
 
@@ -50,6 +50,7 @@ pub struct Cluster {
     temp_dir: tempfile::TempDir,
     spec: Spec,
     started: Instant,
+    has_final_check: bool,
 }
 
 /// Returns the directory of the PostgreSQL binaries, or `None` if the test must be skipped.
@@ -119,7 +120,8 @@ impl Cluster {
             child: None,
         };
         let nodes: Vec<Node> = (0..spec.nodes).map(node).collect();
-        let cluster = Cluster { nodes, temp_dir, spec, started: Instant::now() };
+        let cluster =
+            Cluster { nodes, temp_dir, spec, started: Instant::now(), has_final_check: true };
         for k in 0..cluster.nodes.len() {
             cluster.write_files(k, &bin_dir);
         }
@@ -476,6 +478,17 @@ impl Cluster {
         });
     }
 
+    /// Runs the check of [`same_data`], which also runs when the cluster is dropped.
+    #[track_caller]
+    pub fn assert_same_data(&self) {
+        assert_eq!(same_data::check(&self.nodes, Duration::from_secs(MIN_WAIT_TIMEOUT_S)), Ok(()));
+    }
+
+    /// Omits that check at the end. Say in a comment why it cannot pass.
+    pub fn skip_final_check(&mut self) {
+        self.has_final_check = false;
+    }
+
     pub fn timeline(&self, k: usize) -> u32 {
         let text = self.nodes[k].sql("SELECT timeline_id FROM pg_control_checkpoint()");
         text.and_then(|text| text.parse().ok()).unwrap_or_default()
@@ -518,7 +531,11 @@ fn is_progress(line: &str) -> bool {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        let checked = match self.has_final_check && !std::thread::panicking() {
+            true => same_data::check(&self.nodes, Duration::from_secs(MIN_WAIT_TIMEOUT_S)),
+            false => Ok(()),
+        };
+        if std::thread::panicking() || checked.is_err() {
             eprintln!("after {:?}:", self.started.elapsed());
             self.nodes.iter().for_each(Node::print_log);
         }
@@ -534,6 +551,7 @@ impl Drop for Cluster {
             self.temp_dir.disable_cleanup(true);
             eprintln!("kept: {}", temp_dir.display());
         }
+        assert_eq!(checked, Ok(()), "the final check of the members' data failed");
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod incident;
 pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod process;
+pub(crate) mod same_data;
 pub(crate) mod sessions;
 pub(crate) mod sql;
 pub(crate) mod state_disks;

@@ -10,3 +10,4 @@ pub(crate) mod sync;
 pub(crate) mod timelines;
 pub(crate) mod torn_record;
 pub(crate) mod two_sites;
+pub(crate) mod wrong_data;

@@ -13,7 +13,7 @@ use surus::pure::config::SynchronousMode;
 use super::checker::{Mode, Report, Rules, check};
 use super::clients::{Clients, TABLES};
 use super::clocks::Clocks;
-use super::cluster::{Cluster, Spec, merge};
+use super::cluster::{Cluster, Node, Spec, merge};
 use super::faults::{Step, longest_ttl_s, schedule};
 use super::history::{Entry, Final, lsn_of};
 use super::inject::{FaultInjector, FaultTargets};
@@ -34,6 +34,8 @@ const RECOVERY_TIMEOUT_S: u64 = 120;
 const DOCTOR_INTERVAL: Duration = Duration::from_secs(10);
 /// The duration of the faults, divided by the duration of the stalls that follow them.
 const STALL_SHARE: u64 = 5;
+/// Parts of the log lines with which a node begins to rewind or replace its data.
+const REPAIRS: [&str; 2] = ["rewinding the data directory", "building this replica"];
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -44,13 +46,16 @@ pub struct Settings {
     pub seed: u64,
     /// The number of additional sessions on the primary. A tenth of them run queries.
     pub sessions: usize,
+    /// Whether the members share a WAL archive, which stays reachable during partitions.
+    pub has_archive: bool,
 }
 
 impl Settings {
     /// Parses text such as `minutes=10 mode=sync nodes=5 seed=7`. Omitted keys use defaults.
     pub fn parse(text: &str) -> Result<Settings, String> {
         let mode = SynchronousMode::Off;
-        let mut settings = Settings { seconds: 60, nodes: 3, mode, seed: 1, sessions: 0 };
+        let mut settings =
+            Settings { seconds: 60, nodes: 3, mode, seed: 1, sessions: 0, has_archive: false };
         for item in text.split_whitespace() {
             let (key, value) = item.split_once('=').ok_or(format!("{item}: expected KEY=VALUE"))?;
             let number = || value.parse::<u64>().map_err(|_| format!("{item}: not a number"));
@@ -60,11 +65,13 @@ impl Settings {
                 ("nodes", "3" | "5") => settings.nodes = number()? as usize,
                 ("seed", _) => settings.seed = number()?,
                 ("sessions", _) => settings.sessions = number()? as usize,
+                ("archive", "on" | "off") => settings.has_archive = value == "on",
                 ("mode", "async") => settings.mode = SynchronousMode::Off,
                 ("mode", "sync") => settings.mode = SynchronousMode::On,
                 ("mode", "quorum") => settings.mode = SynchronousMode::Quorum,
                 _ => {
-                    let known = "nodes must be 3 or 5, and mode must be async, sync or quorum";
+                    let known =
+                        "nodes must be 3 or 5, archive on or off, and mode async, sync or quorum";
                     return Err(format!("{item}: unknown; {known}"));
                 }
             }
@@ -124,6 +131,9 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
     let mut cluster = network.plan(settings.spec())?;
     let clocks = Clocks::make(settings.nodes, &cluster.root())?;
     let means = fault_targets(&mut cluster, network, &clocks);
+    if settings.has_archive {
+        add_archive(&cluster);
+    }
     println!("{}", cluster.root().display());
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
     let leader = cluster.wait_settled(90);
@@ -152,6 +162,7 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
     report.violations.extend(violations);
     report.violations.extend(harm);
     report.violations.extend(unequal);
+    report.violations.extend(cluster.nodes.iter().flat_map(false_alarms));
     report.violations.extend(panics(&cluster));
     report.violations.extend(stop(&mut cluster));
     if !report.violations.is_empty() {
@@ -162,6 +173,20 @@ pub fn torture(settings: &Settings) -> Option<Outcome> {
     drop(cluster);
     drop(means);
     Some(Outcome { report, back, ended, dir })
+}
+
+/// Configures an archive that keeps the first file of each name.
+fn add_archive(cluster: &Cluster) {
+    let dir = cluster.root().join("archive");
+    fs::create_dir(&dir).expect("create the archive");
+    cluster.chown_to_daemon_user(&dir);
+    let dir = dir.display();
+    let store = format!("test -e {dir}/%f || (cp %p {dir}/new.$$ && mv {dir}/new.$$ {dir}/%f)");
+    let change = json!({"postgresql": {
+        "parameters": {"archive_mode": "on", "archive_command": store},
+        "recovery_conf": {"restore_command": format!("cp {dir}/%f %p")},
+    }});
+    cluster.numbers().into_iter().for_each(|k| cluster.edit(k, &change));
 }
 
 /// Uses a long timeout, because a commit waits for a synchronous standby that has just started.
@@ -333,6 +358,27 @@ fn reported(rest: &str) -> Vec<u32> {
     let rows = http::get_json(rest, "/history").unwrap_or_default();
     let first = |row: &serde_json::Value| row[0].as_u64().map(|timeline| timeline as u32);
     rows.as_array().into_iter().flatten().filter_map(first).collect()
+}
+
+/// Returns the node's false reports that its data differs from the primary's. No fault takes a
+/// primary's data back, so no member can be ahead. Replay past a fork is true only if the data is
+/// rewound or replaced before the node reports another fork.
+fn false_alarms(node: &Node) -> Vec<String> {
+    let (log, mut alarms, mut unconfirmed) = (node.log_text(), Vec::new(), None);
+    let is_report = |line: &&str| line.contains("the member's data differs from the primary's");
+    for line in log.lines() {
+        let fork = line.split_once("has replayed WAL after").map(|(_, fork)| fork);
+        if let Some(fork) = fork {
+            alarms.extend(unconfirmed.replace(fork).filter(|earlier| *earlier != fork));
+        } else if is_report(&line) {
+            alarms.push(line);
+        } else if REPAIRS.iter().any(|repair| line.contains(repair)) {
+            unconfirmed = None;
+        }
+    }
+    println!("{} reported other data {} times", node.name, log.lines().filter(is_report).count());
+    alarms.extend(unconfirmed);
+    alarms.iter().map(|alarm| format!("false alarm on {}: {alarm}", node.name)).collect()
 }
 
 fn panics(cluster: &Cluster) -> Vec<String> {
