@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use surus::pure::postgres::delta::protocol::{JOBS_MAX, Login, Request};
 
 use super::copier::{Copier, copy, has_strace, request, request_with_baseline};
-use super::lab::{Lab, Node, PASSWORD, Protection, differences};
+use super::lab::{Lab, Node, PAGE, PASSWORD, Protection, differences};
 use super::pages::tear_page;
 use super::verify::{assert_correct, assert_same_contents};
 use crate::disk::large_disk_with_power;
@@ -259,9 +259,27 @@ fn corrupt_source_page_fails_copy() {
     let (primary, target) = (lab.primary("primary", Protection::Checksums), lab.node("target"));
     primary.sql("CHECKPOINT");
     let file = primary.file_of("accounts");
-    tear_page(&primary.data.join(&file), 550);
-    copy(&target, &request(&target, &primary)).assert_error(&["checksum", &file, "block 550"]);
-    assert!(!target.data.join("global/pg_control").exists());
+    let (theirs, ours) = (primary.data.join(&file), target.data.join(&file));
+    let intact = fs::read(&theirs).expect("read the table");
+    let assert_rejected = || {
+        copy(&target, &request(&target, &primary)).assert_error(&["checksum", &file, "block 550"]);
+        assert!(!target.data.join("global/pg_control").exists());
+    };
+    tear_page(&theirs, 550);
+    assert_rejected();
+
+    // A failed base backup leaves the same damage in the target. A damaged header makes the page
+    // look unused, or newer than the backup.
+    for (offset, byte) in [(PAGE / 2, 0x55), (0, 0), (0, 0x55)] {
+        let mut damaged = intact.clone();
+        damaged[550 * PAGE + offset..][..512].fill(byte);
+        primary.write(&theirs, &damaged);
+        target.write(&ours, &damaged);
+        assert_rejected();
+    }
+    primary.write(&theirs, &intact);
+    copy(&target, &request(&target, &primary)).success();
+    assert!(fs::read(ours).expect("read the table") == intact);
 }
 
 /// Reading a page while PostgreSQL writes it can return a torn page, which recovery replaces.

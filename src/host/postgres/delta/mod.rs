@@ -143,6 +143,7 @@ impl Copier {
             stop,
             segment_bytes: source.server.wal_segment_bytes,
         };
+        work.check_torn_pages(&range)?;
         self.fetch_wal(&source, &target, range).await?;
         backup.release().await?;
         target.finish(&label, &control_file).map(|()| true)

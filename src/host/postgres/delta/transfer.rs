@@ -11,9 +11,9 @@ use tokio_postgres::types::{ToSql, Type};
 use super::local::{self, AtPath};
 use super::work::Work;
 use surus_pure::postgres::delta::files;
-use surus_pure::postgres::delta::page::{Block, LSN_BYTES, PAGE_BYTES};
+use surus_pure::postgres::delta::page::{Block, LSN_BYTES, PAGE_BYTES, lsn_if_invalid};
 use surus_pure::postgres::delta::work::{PIECE_BYTES, Piece};
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::Problem;
 
 /// Returns at least one row for each piece: its number, its length on the source (NULL if the file
 /// has vanished), and the offset and contents of a range that differs, if any. A page with a token
@@ -208,15 +208,14 @@ impl<'a> Transfer<'a> {
         Ok(())
     }
 
-    /// Writes fetched data, except for damaged pages. The next attempt would find a damaged local
-    /// page equal to the source's, and would not verify it.
+    /// Writes fetched data, except for pages with a wrong checksum, which are read again.
     fn store(&mut self, file: usize, offset: u64, bytes: &[u8]) -> Result<(), Problem> {
         let (rules, first) = (self.work.rules, self.block(file, offset));
         let mut handled = 0;
         for (index, page) in bytes.chunks(PAGE_BYTES).enumerate() {
             let block = first.map(|block| block.plus(index));
             let at = index * PAGE_BYTES;
-            if rules.is_damaged(page, block) {
+            if lsn_if_invalid(&rules, page, block).is_some() {
                 self.damaged.push((file, offset + at as u64));
             } else if rules.must_write_lsn_last(page, block) {
                 self.local(file)?.write_lsn_last(page, offset + at as u64)?;
@@ -235,12 +234,13 @@ impl<'a> Transfer<'a> {
         let row = self.client.query_one(READ_PAGE, &[&path, &offset.cast_signed()]).await?;
         let mut page = row.try_get::<_, Option<Vec<u8>>>(0)?.unwrap_or_default();
         page.resize(PAGE_BYTES, 0);
-        if self.work.rules.is_damaged(&page, self.block(file, offset)) {
-            return Err(Failure::Other(problem!(
-                "checksum verification failed in the source's file {path}, block {}; the source's \
-                 data is damaged, so repair it or copy from another member",
-                offset / PAGE_BYTES as u64
-            )));
+        let (rules, block) = (self.work.rules, self.block(file, offset));
+        if rules.is_damaged(&page, block) {
+            return Err(self.work.damaged_source(file, offset).into());
+        }
+        if let Some(lsn) = lsn_if_invalid(&rules, &page, block) {
+            let newest = &mut self.work.state().newest_torn;
+            *newest = (*newest).max(Some((lsn, file, offset)));
         }
         Ok(self.local(file)?.write(&page, offset)?)
     }

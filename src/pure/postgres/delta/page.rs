@@ -2,6 +2,7 @@
 use sha2::{Digest, Sha256};
 
 use super::files;
+use super::wal_range::WalRange;
 use crate::postgres::wal::lsn::Lsn;
 
 /// The size of a page. Files of a server with another block size are compared by hash only.
@@ -11,9 +12,8 @@ pub const LSN_BYTES: usize = 8;
 /// The size of a [`Token`].
 pub const TOKEN_BYTES: usize = 16;
 
-/// The offsets of `pd_checksum` and `pd_upper` in the page header.
+/// The offset of `pd_checksum` in the page header.
 const CHECKSUM_AT: usize = 8;
-const UPPER_AT: usize = 14;
 
 type Page = [u8; PAGE_BYTES];
 
@@ -24,6 +24,9 @@ pub struct Token {
     pub is_lsn: bool,
     pub bytes: [u8; TOKEN_BYTES],
 }
+
+/// A hash that no page has, so the source always sends its page.
+const MISMATCH: Token = Token { is_lsn: false, bytes: [0; TOKEN_BYTES] };
 
 /// The position of a page in a relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,11 +66,15 @@ impl PageRules {
     }
 
     /// Returns the token of a local page. The last page of a file may be incomplete.
+    ///
+    /// A page with a wrong checksum is always fetched, and thereby verified. The source may have the
+    /// same damage, for example if a failed base backup has written the local page.
     pub fn token(&self, bytes: &[u8], block: Option<Block>) -> Token {
-        let is_lsn = as_page(bytes, block).is_some_and(|(page, block)| {
-            is_below(self.bound, page, block)
-                && (!self.checksums || has_valid_checksum(page, block))
-        });
+        if lsn_if_invalid(self, bytes, block).is_some() {
+            return MISMATCH;
+        }
+        let is_lsn =
+            as_page(bytes, block).is_some_and(|(page, block)| is_below(self.bound, page, block));
         let mut token = Token { is_lsn, bytes: [0; TOKEN_BYTES] };
         if is_lsn {
             token.bytes.copy_from_slice(&bytes[..TOKEN_BYTES]);
@@ -77,13 +84,10 @@ impl PageRules {
         token
     }
 
-    /// Returns true if a fetched page has a wrong checksum and recovery will not replace the page.
+    /// Returns true if a fetched page has a wrong checksum and is older than the backup, so that
+    /// recovery will not replace the page.
     pub fn is_damaged(&self, bytes: &[u8], block: Option<Block>) -> bool {
-        self.checksums
-            && as_page(bytes, block).is_some_and(|(page, block)| {
-                let is_new = page[UPPER_AT..UPPER_AT + 2] == [0, 0];
-                !is_new && lsn(page) < self.start && !has_valid_checksum(page, block)
-            })
+        lsn_if_invalid(self, bytes, block).is_some_and(|lsn| lsn < self.start)
     }
 
     /// Returns true if a fetched page's LSN must be written after the rest of the page. A kill or a
@@ -93,6 +97,19 @@ impl PageRules {
             && as_page(bytes, block)
                 .is_some_and(|(page, block)| is_below(self.later_bound, page, block))
     }
+}
+
+/// Returns the LSN in the header of a page that has a wrong checksum, or `None` for other data.
+/// Only a page that consists of zeros is valid without a checksum, as in `PageIsVerified`.
+pub fn lsn_if_invalid(rules: &PageRules, bytes: &[u8], block: Option<Block>) -> Option<Lsn> {
+    let (page, block) = as_page(bytes, block).filter(|_| rules.checksums)?;
+    (page != &[0; PAGE_BYTES] && !has_valid_checksum(page, block)).then(|| lsn(page))
+}
+
+/// Returns true if a page with this LSN was changed during the backup. The backup's WAL then has an
+/// image of the page. An LSN after the end of the backup can only come from a damaged header.
+pub fn is_restored_by(wal: &WalRange, lsn: Lsn) -> bool {
+    (wal.start..=wal.stop).contains(&lsn)
 }
 
 /// The visibility map and the free space map change without advancing their pages' LSNs. No WAL
@@ -191,11 +208,32 @@ mod tests {
     /// Spec: CPY-12.
     #[test]
     fn wrong_checksum_is_damage_unless_recovery_replaces_the_page() {
-        assert!(RULES.is_damaged(&torn(199), MAIN));
+        let mut without_header = page(199);
+        without_header[..512].fill(0);
+        assert!(RULES.is_damaged(&torn(199), MAIN) && RULES.is_damaged(&without_header, MAIN));
         for bytes in [page(199), torn(200), [0; PAGE_BYTES]] {
             assert!(!RULES.is_damaged(&bytes, MAIN));
         }
         assert!(!PageRules { checksums: false, ..RULES }.is_damaged(&torn(199), MAIN));
+    }
+
+    /// Spec: CPY-12.
+    #[test]
+    fn local_page_with_wrong_checksum_is_never_kept() {
+        for lsn in [99, 199, 200] {
+            assert_eq!(RULES.token(&torn(lsn), MAIN), MISMATCH);
+            assert_ne!(RULES.token(&page(lsn), MAIN), MISMATCH);
+            assert_ne!(PageRules { checksums: false, ..RULES }.token(&torn(lsn), MAIN), MISMATCH);
+        }
+        assert_ne!(RULES.token(&[0; PAGE_BYTES], MAIN), MISMATCH);
+    }
+
+    /// Spec: CPY-12.
+    #[test]
+    fn recovery_restores_only_pages_changed_during_backup() {
+        let wal = WalRange { timeline: 1, start: Lsn(200), stop: Lsn(300), segment_bytes: 1 << 24 };
+        let restored = [199, 200, 300, 301].map(|lsn| is_restored_by(&wal, Lsn(lsn)));
+        assert_eq!(restored, [false, true, true, false]);
     }
 
     /// Spec: CPY-10.
