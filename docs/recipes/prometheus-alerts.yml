@@ -179,6 +179,15 @@ groups:
           summary: Cluster {{ $labels.scope }} cannot archive its WAL, which accumulates on the primary.
           action: Run `surus doctor`, and see PostgreSQL's log for the error of `archive_command`.
 
+      - alert: SurusForeignTimeline
+        # A member repeats the check only while its PostgreSQL is running.
+        expr: max by (scope) (surus_foreign_timeline unless patroni_postgres_running == 0) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Another server has written to the WAL archive of {{ $labels.scope }}, so a restore can return its data.
+          action: Run `surus doctor`, which names the files, and see docs/backup.md.
+
       - alert: SurusBackupOld
         # Adjust the limit to your schedule. The delay leaves time for the first backup.
         expr: time() - max by (scope) (surus_last_backup_time_seconds) > 2 * 86400

@@ -34,7 +34,7 @@ pub(super) async fn execute(
         (Work::WatchParked, _) => Box::pin(reserve::watch(node)),
         (Work::CheckRestore, Job::Restore(job)) => Box::pin(restore::check(node, job)),
         (Work::SetAside, Job::Restore(job)) => Box::pin(restore::set_aside(node, part, job)),
-        (Work::Announce, Job::Restore(_)) => Box::pin(restore::announce(node, part)),
+        (Work::Announce, Job::Restore(job)) => Box::pin(restore::announce(node, part, job)),
         (Work::StartIsolated, Job::Restore(_)) => Box::pin(restore::start_isolated(node, mode)),
         (Work::MoveBack, Job::Restore(_)) => Box::pin(restore::move_back(node, part)),
         (Work::Convert, Job::Upgrade(job)) => Box::pin(upgrade::convert(node, part, job)),

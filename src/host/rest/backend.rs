@@ -29,6 +29,8 @@ pub(crate) struct FileStatus {
     pub(crate) spaces: Vec<DirectorySpace>,
     /// True while the primary's archiver makes no progress.
     pub(crate) is_archive_failing: bool,
+    /// True if the last check found a history file of another server.
+    pub(crate) has_foreign_timeline: bool,
     /// The Unix time of the last backup, if a backup job has recorded it.
     pub(crate) last_backup_at: Option<i64>,
     /// The errors of the last reload.

@@ -50,6 +50,7 @@ pub fn foreign_history(files: &str, place: &str) -> Finding {
          latest timeline would fail or return another server's data"
     );
     let remedy = "stop the other server from archiving there, remove its history files and WAL \
-                  segments from the archive and from pg_wal, and take a new backup";
+                  segments from the archive and from pg_wal, delete its backups, and take a new \
+                  full backup";
     warning("foreign_history", text, remedy)
 }

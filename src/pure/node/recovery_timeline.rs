@@ -5,6 +5,8 @@
 //! such as a promoted test restore. A standby that is past the fork then fails to start, and any
 //! other standby replays the other server's changes. A standby is therefore started with a fixed
 //! target timeline, and needs a restart when the cluster moves to a newer timeline.
+use std::ops::Range;
+
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{Facts, RemoteFacts};
 use crate::cluster::failover::timelines::Timelines;
@@ -91,6 +93,20 @@ impl Known {
         };
         Target { timeline, foreign: found.iter().filter(is_foreign).cloned().collect() }
     }
+}
+
+/// Returns the timelines of other servers that a recovery has found in the archive, given the
+/// timeline that it has `started` at its end. PostgreSQL takes the ID after the latest one there.
+///
+/// `reserved` is the highest ID that the cluster has assigned. It counts only while no primary
+/// confirms the current timeline, because another server may take an ID that remained unused.
+pub fn foreign_before(started: u32, known: Option<&Known>, reserved: u32) -> Range<u32> {
+    let newest = match known {
+        Some(known) if known.is_confirmed => known.timeline,
+        Some(known) => known.timeline.max(reserved),
+        None => reserved,
+    };
+    newest.saturating_add(1)..started
 }
 
 /// Returns true if `history` follows a timeline beyond the point at which the history of `target`
@@ -187,6 +203,17 @@ mod tests {
     fn foreign_history_with_id_of_leaders_timeline_collides() {
         let collides = |at| led_on(2).target(2, &[archived(2, left(1, at))]).collides();
         assert!(collides(100) && !collides(500));
+    }
+
+    /// Spec: RES-9.
+    #[test]
+    fn recovery_reveals_timelines_after_that_of_leader() {
+        assert!(foreign_before(4, Some(&led_on(3)), 3).is_empty());
+        assert_eq!(foreign_before(6, Some(&led_on(3)), 3), 4..6);
+        assert_eq!(foreign_before(5, Some(&led_on(3)), 4), 4..5, "a canceled restore reserved 4");
+        let in_failover = Known { is_confirmed: false, ..led_on(3) };
+        assert!(foreign_before(5, Some(&in_failover), 4).is_empty());
+        assert_eq!(foreign_before(6, Some(&in_failover), 4), 5..6);
     }
 
     /// A leader may have failed before it recorded its timeline. Promise P2.

@@ -239,6 +239,12 @@ fn failed_and_refused_restores_leave_cluster_unchanged() {
     assert!(archived(&cluster).iter().all(|name| name.starts_with("00000001")));
     assert_replicas_match(&cluster, leader, None);
 
+    let foreign = cluster.root().join("archive/00000002.history");
+    fs::write(&foreign, "1\t0/1000000\tclone\n").expect("write the history file");
+    cluster.chown_to_daemon_user(&foreign);
+    fails(&["--verify"], "00000002.history, which is not part of this cluster's history");
+    fs::remove_file(foreign).expect("the file exists");
+
     let newest = archived(&cluster).into_iter().rfind(|name| name.len() == 24).expect("a segment");
     fs::remove_file(cluster.root().join("archive").join(newest)).expect("removed");
     fails(&["--verify"], "recovery");

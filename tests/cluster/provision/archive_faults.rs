@@ -8,6 +8,7 @@ use surus::pure::doctor::Finding;
 use super::origin::as_postgres;
 use crate::admin::scripts::{plain_script, scripts};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
+use crate::harness::http;
 use crate::harness::sql::PASSWORD;
 
 /// Starts two nodes that archive to `dir`, and returns the cluster, its leader and its replica.
@@ -64,6 +65,9 @@ fn replica_ignores_foreign_timeline_and_follows_next_one() {
     wait_until("both rows", 60, || cluster.stored(replica).len() == 2);
     let finding = wait_for_finding(&cluster, replica, "foreign_history");
     assert!(finding.sentence.contains("00000002.history"), "{finding:?}");
+    let metrics = http::get(&cluster.nodes[replica].rest(), "/metrics").unwrap_or_default().1;
+    let sample = metrics.lines().find(|line| line.starts_with("surus_foreign_timeline{"));
+    assert!(sample.is_some_and(|line| line.ends_with(" 1")), "{sample:?}");
 
     let target = |k: usize| cluster.nodes[k].sql("SHOW recovery_target_timeline");
     assert_eq!(target(replica).as_deref(), Some("1"));

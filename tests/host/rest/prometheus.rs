@@ -45,7 +45,8 @@ fn page() -> String {
     let reload = surus_pure::patroni::metrics::last_reload(&node.snapshot(), true);
     let passwords = metrics::wrong_passwords(&node.snapshot(), 0);
     let spaces = [DirectorySpace { name: "data", free: 1, size: 2 }];
-    let storage = storage::text(&node.snapshot(), &spaces, false);
+    let storage = storage::text(&node.snapshot(), &spaces, false)
+        + &storage::foreign_timeline(&node.snapshot(), false);
     let backup = storage::last_backup(&node.snapshot(), Some(1));
     metrics::text(&node.snapshot()) + &passwords + &reload + &storage + &backup + &guard
 }

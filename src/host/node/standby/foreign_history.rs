@@ -16,7 +16,7 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::wal::foreign_history;
-use surus_pure::node::recovery_timeline::{Known, Target};
+use surus_pure::node::recovery_timeline::{Known, Target, foreign_before};
 use surus_pure::node::repair::Symptom;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
@@ -29,6 +29,7 @@ const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks of the archive while neither the server nor the timeline changes.
 const CHECK_INTERVAL_MS: Millis = 30_000;
+const ARCHIVE: &str = "the WAL archive";
 const TARGET_OPTION: &str = "--recovery_target_timeline=";
 const SETTINGS_QUERY: &str = "SELECT pg_catalog.current_setting('recovery_target_timeline'), \
     pg_catalog.current_setting('restore_command')";
@@ -105,8 +106,16 @@ fn finding(target: &Target) -> Option<Finding> {
     let harmful = || target.foreign.iter().filter(|it| it.timeline >= target.timeline);
     let names: Vec<String> = harmful().map(|it| name(it.timeline)).collect();
     let is_archived = harmful().any(|history| history.is_archived);
-    let place = if is_archived { "the WAL archive" } else { "pg_wal" };
+    let place = if is_archived { ARCHIVE } else { "pg_wal" };
     (!names.is_empty()).then(|| foreign_history(&names.join(" "), place))
+}
+
+/// Returns the finding for the foreign timelines that the recovery of a drill has found, given the
+/// timeline that it has `started`.
+pub(crate) fn found_by_drill(context: &NodeContext, started: u32) -> Option<Finding> {
+    let (known, reserved) = (known(context, 0), context.view().cluster.timeline);
+    let names: Vec<String> = foreign_before(started, known.as_ref(), reserved).map(name).collect();
+    (!names.is_empty()).then(|| foreign_history(&names.join(" "), ARCHIVE))
 }
 
 fn log(finding: &Finding) {
@@ -176,6 +185,7 @@ async fn check(
     let Some((_, target)) = found.filter(|(known, _)| known.is_confirmed) else { return Ok(None) };
     let (new, failures) = (finding(&target), &mut context.seen.borrow_mut().server.failures);
     new.iter().filter(|_| new != failures.foreign_history).for_each(log);
+    context.rest.backend.files().has_foreign_timeline = new.is_some();
     failures.foreign_history = new;
     Ok(Some((running, target)))
 }

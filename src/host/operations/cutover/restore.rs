@@ -13,6 +13,7 @@ use surus_pure::problem::{Problem, problem};
 use super::directories::arrange;
 use super::{record, trial};
 use crate::node::provision::preflight::{self, PlannedCopy};
+use crate::node::standby::foreign_history;
 use crate::node::state::context::NodeContext;
 use crate::operations::bootstrap::Mode;
 use crate::operations::{bootstrap, inspect, recovery_target, start_stop};
@@ -114,12 +115,21 @@ pub(super) async fn start_isolated(
     }
 }
 
+/// Records the result. A drill follows the cluster's timeline, but a restore after the loss of the
+/// cluster follows the latest one, so a foreign timeline fails the drill.
 pub(super) async fn announce(
     context: &Rc<NodeContext>,
     part: &Assignment,
+    job: &Restore,
 ) -> Result<Report, Problem> {
     let server = context.server()?;
     let end = recovery_target::recovery_end(&server).await?;
+    if job.is_drill
+        && let Some(found) = foreign_history::found_by_drill(context, end.timeline)
+    {
+        let problem = format!("the backup was restored, but {}; {}", found.sentence, found.remedy);
+        return record(context, part, Step::Failed { problem }).await;
+    }
     let at = &server.connection;
     let (dir, user, database) =
         (quote_word(&at.host), quote_word(&at.user), quote_word(&at.database));

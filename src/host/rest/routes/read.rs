@@ -161,6 +161,7 @@ pub(crate) fn metrics(backend: &Backend) -> Reply {
             + &metrics::wrong_passwords(snapshot, lockout::total())
             + &metrics::last_reload(snapshot, files.reload_problems.is_empty())
             + &metrics::storage::text(snapshot, &files.spaces, files.is_archive_failing)
+            + &metrics::storage::foreign_timeline(snapshot, files.has_foreign_timeline)
             + &metrics::storage::last_backup(snapshot, files.last_backup_at)
             + &metrics::guard::text(snapshot, &suspension::totals())
     }))

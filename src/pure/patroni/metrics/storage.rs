@@ -25,6 +25,14 @@ pub fn text(snapshot: &Snapshot, spaces: &[DirectorySpace], is_archive_failing: 
     page.text
 }
 
+/// Returns the series that corresponds to the finding `foreign_history`.
+pub fn foreign_timeline(snapshot: &Snapshot, is_found: bool) -> String {
+    let mut page = Page::new(snapshot);
+    let help = "1 if the last check found another server's timeline in the WAL archive or pg_wal.";
+    page.flag("surus_foreign_timeline", help, is_found);
+    page.text
+}
+
 /// Returns the series about the last backup, or nothing if its Unix time is unknown.
 pub fn last_backup(snapshot: &Snapshot, time: Option<i64>) -> String {
     let mut page = Page::new(snapshot);
