@@ -7,6 +7,9 @@
 #
 # pgBackRest writes recovery.signal and the recovery settings, and keep_existing_recovery_conf preserves them.
 # Without --target-action, Surus promotes the server at the target. The bootstrap fails if recovery misses the target.
+#
+# The new cluster archives to the same stanza, so it must replace the backup's origin. If the origin remains in
+# use, follow "Clone a cluster" in ../backup.md, and omit the archive settings under `dcs`.
 scope: batman
 name: pg1
 restapi:

@@ -64,8 +64,12 @@ nodeConfig: {}
 # WAL archiving and scheduled backups with pgBackRest. The default of the parameter archive_timeout becomes 5 minutes.
 backup:
   enabled: false
-  # Creates the cluster from the repository instead of with initdb. This has no effect on an existing cluster.
+  # Creates the cluster from its own repository instead of with initdb, and continues to write there. This has no effect
+  # on an existing cluster.
   restore: false
+  # Creates the cluster as a clone of the release with this repo1-path, such as /NAMESPACE/NAME. That path is only read,
+  # and the clone's own repository must be empty. This overrides `restore`, and has no effect on an existing cluster.
+  restoreFrom: ""
   # Options for the section [global] of pgbackrest.conf. The default of repo1-path is /NAMESPACE/NAME.
   options:
     repo1-type: s3

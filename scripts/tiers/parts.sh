@@ -46,7 +46,10 @@ run_part() {
         upgrade-*) ! wants previous-release || check upgrade_from "${1#upgrade-}" ;;
         patroni) ! wants patroni || check migrate ;;
         package) ! wants containers || check tests/package/run.py --release ;;
-        backup) ! wants containers || check tests/backup/run.py ;;
+        backup)
+            ! wants containers || check tests/backup/run.py
+            ! { wants helm && wants pgbackrest && wants namespaces; } || check check_clones
+            ;;
         kubernetes) ! wants containers || check tests/kubernetes/run.py --only={upgrades,{pod,node}_failures,operations} ;;
         helm) ! wants containers || check tests/kubernetes/run.py --only={mistakes,earlier_release,gitops} ;;
         soak) ! wants containers || check tests/soak/main.py --seed "$PROPTEST_RNG_SEED" ;;
@@ -86,6 +89,11 @@ check_postgresql_19() {
     excluded='not (test(#delta::pages::*) or test(#delta::layout::*))' check on_postgresql 19 nextest servers
     upgrade_to=19 excluded='not test(#cutover::upgrade::*)' check on_postgresql 18 nextest versions
     ! wants containers || check tests/backup/run.py --postgresql-19 "$VERSIONS_DIR/19"
+}
+
+check_clones() {
+    install_programs && cargo build --locked --bin surus &&
+        "$target/lint/bin/python" -B tests/kubernetes/clone.py "$target/debug/surus"
 }
 
 upgrade_from() {

@@ -63,6 +63,10 @@ class ChartTest(unittest.TestCase):
             ("main", {"database": {"owner": "postgres"}}, "choose another database.owner"),
             ("main", {"backup": {"options": {"repo1-path": "/a\n[main]"}}}, "repo1-path"),
             ("main", {"backup": {"restore": True}}, "also set backup.enabled"),
+            ("main", {"backup": {"restoreFrom": "/db/live"}}, "also set backup.enabled"),
+            ("main", {"backup": {"enabled": True, "restoreFrom": "live"}}, "restoreFrom"),
+            ("main", {"backup": {"enabled": True, "restoreFrom": "/db//main/"}}, "write to its source"),
+            ("test", {"backup": {"enabled": True, "restoreFrom": "/a", "options": {"repo1-path": "/a"}}}, "its source"),
             ("main", {"podLabels": {"app.kubernetes.io/name": "shop"}}, "app.kubernetes.io/name"),
             ("main", {"image": {"repository": "surus", "tag": 10**17}}, "tag"),
         ]
@@ -202,6 +206,17 @@ class ChartTest(unittest.TestCase):
         self.assertEqual(bootstrap["dcs"]["postgresql"]["parameters"]["archive_timeout"], 0)
         self.assertEqual((bootstrap["post_bootstrap"], bootstrap["method"]), (f"{check} own", "pgbackrest"))
         self.assertNotIn("init.sql", objects["ConfigMap/main"]["data"])
+
+    def test_only_bootstrap_of_clone_names_its_source(self):
+        for restore in (False, True):
+            backup = BACKUP["backup"] | {"restore": restore, "restoreFrom": "/db/live"}
+            objects = render(backup=backup, database={"initSQL": "SELECT 1"})
+            bootstrap, files = node_file(objects)["bootstrap"], objects["ConfigMap/main"]["data"]
+            self.assertRegex(bootstrap[bootstrap["method"]]["command"], "backup.sh clone /db/live$")
+            self.assertEqual(json.dumps(objects).count("/db/live"), 1)
+            self.assertIn("repo1-path=/db/main", files["pgbackrest.conf"].splitlines())
+            self.assertNotIn("init.sql", files)
+            self.assertEqual(pod(objects), pod(render(**BACKUP)))
 
     def test_default_requests_yield_to_any_resources(self):
         self.assertTrue(all(it["resources"]["requests"] for it in pod(render(**BACKUP))["spec"]["containers"]))

@@ -4,6 +4,7 @@
 #     backup.sh schedule HOURS FULL_HOURS    runs forever, and takes each backup that is due
 #     backup.sh on_cutover ROLE SCOPE        takes a full backup after a restore or a major upgrade
 #     backup.sh check COMMAND... CONNINFO    runs COMMAND unless the new cluster conflicts with the repository
+#     backup.sh clone PATH                   restores the last backup of the release whose repo1-path is PATH
 #
 # The schedule depends on the age of the backups in the repository, so a failover skips no backup.
 set -uo pipefail
@@ -58,22 +59,42 @@ take_first_backup() {
     run stanza-upgrade && run --type=full backup
 }
 
-# Fails unless the repository has no backup, or the server $1 was restored from one.
-check_repository() {
-    local info id
+# Reads the description of all of this release's repositories into `info`.
+describe_repositories() {
     # `pgbackrest info` reports a repository that it cannot read with the status code 99, and still succeeds.
     if ! info=$(run info --output=json) || [[ $info == *'"code":99'* ]]; then
         run info >&2
         echo "could not check whether the repository has a backup; correct backup.options or backup.existingSecret" >&2
         return 1
     fi
+}
+
+# Fails unless the repository has no backup, or the server $1 was restored from one.
+check_repository() {
+    local info id
+    describe_repositories || return
     id=$(psql --no-psqlrc --no-align --tuples-only --command 'SELECT system_identifier FROM pg_control_system()' \
         "$1") || return
     if [[ $info == *'"label":'* && $info != *"\"system-id\":$id"* ]]; then
-        echo "the repository has a backup of an earlier cluster; set backup.restore to true to restore it, or set" \
-            "backup.options.repo1-path to another path to create an empty cluster" >&2
+        echo "the repository has a backup of an earlier cluster; set backup.restore to true to restore it if that" \
+            "cluster is gone, or set backup.options.repo1-path to another path to create an empty cluster" >&2
         return 1
     fi
+}
+
+# A clone has the system identifier of its source, so pgBackRest would let it write to any repository of the source or
+# of an earlier clone. The templates cannot detect these, because a path may come from a Secret or the environment.
+clone() {
+    local info
+    describe_repositories || return
+    if [[ $info == *'"system-id":'* ]]; then
+        echo "the clone would write to a repository that is not empty; set repo1-path, and the path of any other" \
+            "repository, to an unused path in backup.options, backup.existingSecret or env. To restore a lost clone" \
+            "from its own backups, replace backup.restoreFrom with backup.restore" >&2
+        return 1
+    fi
+    # pgBackRest copies these options to the restore_command of this recovery.
+    run --repo=1 --repo1-path="$1" restore
 }
 
 # Runs a command after any backup of the other container has ended. pgBackRest itself would fail instead of waiting.
@@ -99,6 +120,8 @@ if [ "$1" = schedule ]; then
     wait
 elif [ "$1" = check ]; then
     check_repository "${!#}" && exec "${@:2}"
+elif [ "$1" = clone ]; then
+    clone "$2"
 else
     exclusively take_first_backup
 fi

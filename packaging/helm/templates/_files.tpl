@@ -58,12 +58,22 @@ bootstrap:
   {{- if or .Values.database.name .Values.database.initSQL }}
   post_bootstrap: bash /usr/local/lib/surus/create-database.sh {{ .Values.database.name | default "''" }} {{ .Values.database.owner }}
   {{- end }}
-  {{- if .Values.backup.restore }}
+  {{- if or .Values.backup.restore .Values.backup.restoreFrom }}
   {{- if not .Values.backup.enabled }}
-  {{- fail "backup.restore needs the repository; also set backup.enabled and backup.options" }}
+  {{- fail "backup.restore and backup.restoreFrom need the repository; also set backup.enabled and backup.options" }}
   {{- end }}
   method: pgbackrest
-  pgbackrest: {command: pgbackrest --stanza=main restore, keep_existing_recovery_conf: true, no_params: true}
+  pgbackrest:
+    {{- with .Values.backup.restoreFrom }}
+    {{- if eq (clean .) (include "surus.repositoryPath" $ | clean) }}
+    {{- fail (printf "the clone would write to its source %s; set backup.options.repo1-path to an unused path" .) }}
+    {{- end }}
+    command: {{ printf "bash /usr/local/lib/surus/backup.sh clone %s" (clean .) | quote }}
+    {{- else }}
+    command: pgbackrest --stanza=main restore
+    {{- end }}
+    keep_existing_recovery_conf: true
+    no_params: true
   {{- end }}
 {{- end }}
 
@@ -130,9 +140,14 @@ because it may require TLS or name a network.
 {{- end }}
 {{- end }}
 
+{{/* The path to which this release writes its WAL and backups. */}}
+{{- define "surus.repositoryPath" -}}
+{{ get (.Values.backup.options | default dict) "repo1-path" | default (printf "/%s/%s" .Release.Namespace (include "surus.name" .)) }}
+{{- end }}
+
 {{- define "surus.pgbackrest" -}}
 [global]
-{{- $defaults := dict "repo1-path" (printf "/%s/%s" .Release.Namespace (include "surus.name" .)) "expire-auto" "n" "start-fast" "y" "log-level-file" "off" "spool-path" "/tmp/spool" }}
+{{- $defaults := dict "repo1-path" (include "surus.repositoryPath" .) "expire-auto" "n" "start-fast" "y" "log-level-file" "off" "spool-path" "/tmp/spool" }}
 {{- range $option, $value := mergeOverwrite $defaults (.Values.backup.options | default dict) }}
 {{ $option }}={{ if kindIs "float64" $value }}{{ int64 $value }}{{ else if kindIs "bool" $value }}{{ ternary "y" "n" $value }}{{ else }}{{ $value }}{{ end }}
 {{- end }}
