@@ -3,6 +3,7 @@
 //! Passes inputs from peers, the Raft log and the node to [`consensus::Consensus`] and executes its
 //! outputs in order. The guard's deadline is updated with a plain store to shared memory.
 mod event_log;
+mod forked_log;
 pub mod key_rotation;
 pub mod keyring;
 mod mailbox;
@@ -196,6 +197,9 @@ impl Consensus {
                 Output::Changed => changed = true,
                 Output::Keys(keys) => self.peers.set_known_keys(keys),
                 Output::Halt(reason) => {
+                    if consensus::has_forked_log(&self.core) {
+                        forked_log::record();
+                    }
                     self.await_guard();
                     halt(&reason)
                 }

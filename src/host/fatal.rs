@@ -32,8 +32,8 @@ pub(crate) fn notify_and_fence(what: &str, why: &dyn Display) -> ! {
 pub const HALTED: i32 = 78;
 
 /// Exits the daemon when it must not continue with its current configuration or version: the Raft
-/// log contains an entry that this version does not know, or another node is running under the same
-/// name. If the local server may be accepting writes, the guard stops it.
+/// log contains an entry that this version does not know or has gone back, or another node is
+/// running under the same name. If the local server may be accepting writes, the guard stops it.
 pub fn halt(message: &str) -> ! {
     tracing::error!(target: CRITICAL, "{message}");
     log::flush();

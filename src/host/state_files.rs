@@ -30,6 +30,8 @@ pub(crate) const POSTMASTER: &str = "postmaster.held";
 pub(crate) const PROMOTED: &str = "postmaster.promoted";
 /// What this node has done to its pooler.
 pub(crate) const POOLER: &str = "pooler.json";
+/// Exists if this node has continued a reverted Raft log as its only voter.
+pub(crate) const REVERTED: &str = "reverted";
 /// The scheduled restart.
 pub(crate) const SCHEDULED_RESTART: &str = "restart.json";
 /// The replica methods that have built this node.

@@ -6,6 +6,7 @@ pub mod environment;
 pub mod long_steps;
 pub(crate) mod mutate;
 pub(crate) mod random;
+pub mod revert;
 pub mod scenario;
 pub mod schedule;
 pub(crate) mod sites;

@@ -14,6 +14,7 @@ mod long_steps;
 mod operations;
 mod repairs;
 mod replay;
+mod revert;
 mod rollout;
 mod round_trips;
 mod scenarios;

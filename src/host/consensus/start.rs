@@ -92,6 +92,7 @@ pub async fn start(parts: Parts) -> Result<Addr<Consensus>, Problem> {
 
 async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
     let config = parts.config.clone();
+    super::forked_log::check(&config.raft.data_dir)?;
     let pki = raft_pki_at_start(&config).map_err(|fault| fault.to_string())?;
     let lost = |error: Problem| format!("{error}; {}", state_dir_advice::advice(&config));
     let record = founding_record_of(&parts.loaded).map_err(lost)?;

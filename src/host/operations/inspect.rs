@@ -3,6 +3,7 @@
 //! Postcondition: the data is unchanged. An error means that something could not be read. It proves
 //! neither that PostgreSQL is running nor that it is stopped.
 use std::rc::Rc;
+use std::time::Duration;
 
 use crate::config::bin_dir::{data_version, find_bin_dir_of};
 use crate::node::{NodeContext, takeover};
@@ -10,9 +11,12 @@ use crate::operations::guard;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::inspect::new_data::NewData;
-use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::facts::{DataDirectory, Facts};
 use surus_pure::operation::{Inspection, Report};
 use surus_pure::problem::Problem;
+
+/// Maximum time by which the search for the end of the WAL delays the start of a standby.
+const WAL_SEARCH_MAX: Duration = Duration::from_secs(1);
 
 /// Inspects the node. `numbered` is true only for a copy ID recorded in this state directory.
 ///
@@ -83,6 +87,9 @@ pub async fn inspect_and_record(context: &Rc<NodeContext>) -> Result<Report, Pro
         unmanaged,
         numbered: copy != 0,
     };
+    if is_known && found.postmaster.is_none() {
+        add_received_wal(context, &server, &mut found.data).await;
+    }
     {
         let mut seen = context.seen.borrow_mut();
         (seen.server.data, seen.server.data_is_gone, seen.local_copy.id) =
@@ -98,6 +105,20 @@ pub async fn inspect_and_record(context: &Rc<NodeContext>) -> Result<Report, Pro
     context.wake.postmaster.notify_one();
     context.wake.poll.notify_one();
     Ok(Report::Inspected(inspection))
+}
+
+/// Raises the LSN of a crashed standby to the end of its WAL, unless a primary is running. After a
+/// power failure of all hosts, the primary compares its WAL with this report, and does not wait for
+/// the standby's recovery. If the search fails, the LSN remains a lower bound.
+async fn add_received_wal(context: &NodeContext, server: &Server, data: &mut DataDirectory) {
+    let has_primary = context.reports(&context.view()).all().any(Facts::is_writable);
+    if let DataDirectory::Present { timeline, lsn, was_primary: false, clean: false, .. } = data
+        && !has_primary
+        && let Ok(Ok(end)) =
+            tokio::time::timeout(WAL_SEARCH_MAX, server.received_position(*timeline, *lsn)).await
+    {
+        (*timeline, *lsn) = end.max((*timeline, *lsn));
+    }
 }
 
 /// Returns true if the operator has restored a backup from which the cluster can be created. A

@@ -20,6 +20,7 @@ use crate::postgres::client::session::Session;
 use crate::postgres::recovery::progress::Recovery;
 use crate::postgres::replication::shared_monitor::session_after_poll;
 use surus_pure::cluster::facts::Phase;
+use surus_pure::cluster::failover::lost_wal::Evidence;
 use surus_pure::cluster::failover::promotion_progress::{PromotionTimeouts, has_led_before};
 use surus_pure::cluster::progress::Step;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
@@ -143,7 +144,10 @@ fn has_led(context: &NodeContext, reserved: u32, on_disk: u32) -> bool {
     let sql = seen.server.sql.as_ref();
     let is_standby = sql.is_none_or(|sql| sql.in_recovery);
     let own = sql.map_or(on_disk, |sql| sql.timeline);
-    is_standby && has_led_before(&view.cluster, &view.own_name, reserved, own)
+    let end = sql.map(|sql| sql.position()).unwrap_or_default();
+    is_standby
+        && (has_led_before(&view.cluster, &view.own_name, reserved, own)
+            || Evidence::of(&view).has_led(reserved, (own, end)))
 }
 
 /// Records whether commits have waited for a standby since the first transaction, as they should in

@@ -1,4 +1,5 @@
 //! Starts PostgreSQL. The operations that stop it are in `shutdown`.
+mod lost_wal;
 mod shutdown;
 
 use std::rc::Rc;
@@ -132,6 +133,9 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
         return Err(problem!("{} contains no cluster to start", server.data_dir.display()));
     }
     ensure_same_cluster(context, &server).await?;
+    if standby.is_none() {
+        lost_wal::check(context, &server).await?;
+    }
     let (config, server) = (context.postgresql()?, context.listening_as_configured()?);
     config_files::prepare_first_start(context, &server, standby, || match &start_as {
         StartAs::Primary { epoch } => guard::must_be_armed(context, *epoch),

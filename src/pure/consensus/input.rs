@@ -11,6 +11,7 @@ use super::membership::self_requests::must_ask_to_leave;
 use super::message::{Greeting, PeerMessage};
 use super::raft::encoding::{StoredProposal, encode};
 use super::raft::entry::Admission;
+use super::raft::reverted;
 use super::raft::unknown_entry::Unknown;
 use super::{Consensus, context_of};
 use crate::cluster::facts::Facts;
@@ -29,6 +30,11 @@ pub fn propose_entry(core: &mut Consensus, now: Millis, ticket: u64, entry: LogE
 /// Applies `raft.require_all_partners`. Call this before the first input.
 pub fn require_all_partners(core: &mut Consensus) {
     core.joining.require_all_partners();
+}
+
+/// Returns true if the node has halted, and must never start again with its present state.
+pub fn has_forked_log(core: &Consensus) -> bool {
+    core.has_forked_log
 }
 
 impl Consensus {
@@ -118,6 +124,10 @@ impl Consensus {
 
     fn receive(&mut self, facts: Shared<Facts>) {
         let ctx = context_of!(self);
+        if self.raft.group().is_some_and(|group| reverted::is_reported(group, ctx.cluster, &facts))
+        {
+            return self.halt_reverted();
+        }
         if self.gossip.is_newer(&ctx, &facts) && !self.gossip.is_misnamed(&ctx, &facts) {
             self.evidence.seen.observe(&ctx, &facts);
             self.gossip.receive(&ctx, &mut self.out, facts);
@@ -206,6 +216,9 @@ impl Consensus {
         if !ctx.role.is_inside {
             return;
         }
+        if self.raft.group().is_some_and(|group| reverted::is_proven_by(group, &message)) {
+            return self.halt_reverted();
+        }
         self.gossip.record_response(ctx.now, from);
         // Any other message, such as a vote request, proves only one direction of the link.
         let responses = [MessageType::MsgHeartbeatResponse, MessageType::MsgAppendResponse];
@@ -217,6 +230,15 @@ impl Consensus {
         if let Err(rejection) = self.raft.step(ctx.now, from, message) {
             self.out.emit_event_once(ConsensusEvent::MessageRejected { rejection });
         }
+    }
+
+    /// Halts a node whose state has gone back. A lease that it has granted to itself is void.
+    fn halt_reverted(&mut self) {
+        self.has_forked_log = self.raft.group().is_some_and(reverted::decides_alone);
+        if self.has_forked_log {
+            self.holder.end_writes(&context_of!(self), &mut self.out);
+        }
+        self.halt(reverted::STATE_WENT_BACK.to_owned());
     }
 
     /// Handles a report that another cluster has superseded this one, so that they do not both run.

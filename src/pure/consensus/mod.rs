@@ -23,7 +23,8 @@ pub mod recovery;
 pub mod tick_schedule;
 mod view;
 
-pub use input::{propose_entry, require_all_partners};
+pub use self::raft::reverted::STATE_WENT_BACK;
+pub use input::{has_forked_log, propose_entry, require_all_partners};
 
 use std::collections::BTreeMap;
 
@@ -77,6 +78,8 @@ pub struct Consensus {
     /// The start time of this daemon run and the last Raft log index at that time. `None` if this
     /// node was not in a cluster before.
     returned: Option<(Millis, u64)>,
+    /// Whether this node has halted after it continued a reverted log as the only voter.
+    has_forked_log: bool,
     out: Outbox,
 }
 
@@ -122,6 +125,7 @@ impl Consensus {
             arbiter: None,
             evidence: Evidence::default(),
             returned: log.as_ref().map(|log| (now, log.last().0)),
+            has_forked_log: false,
             out: Outbox::default(),
         };
         consensus.gossip.started_at = now;

@@ -4,6 +4,7 @@ pub(crate) mod entry;
 pub mod group;
 pub mod log;
 pub mod message_filter;
+pub(crate) mod reverted;
 pub(crate) mod unknown_entry;
 pub(crate) mod unpersisted;
 

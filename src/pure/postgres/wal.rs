@@ -73,7 +73,7 @@ impl Segment {
 }
 
 /// Sizes of a WAL page and its header in bytes (`XLOG_BLCKSZ`, `SizeOfXLogShortPHD`).
-const PAGE_BYTES: u64 = 8192;
+pub(crate) const PAGE_BYTES: u64 = 8192;
 const PAGE_HEADER_BYTES: u64 = 24;
 
 /// Returns the offset within its segment of the record that follows `end`, the end of another

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ReceivedFacts, View};
 use crate::cluster::facts::Facts;
+use crate::cluster::failover::lost_wal::Evidence;
 use crate::cluster::state::ClusterState;
 use crate::cluster::{Millis, RaftId};
 use crate::config::POLL_MS_MAX;
@@ -23,6 +24,18 @@ impl View {
     pub fn reports(&self, now: Millis, ttl_ms: Millis) -> Reports<'_> {
         let deadline = self.lease.deadline.filter(|_| self.lease.held);
         Reports::new(self.own_id, &self.facts, now, ttl_ms, deadline)
+    }
+}
+
+impl<'a> Evidence<'a> {
+    pub fn of(view: &'a View) -> Evidence<'a> {
+        let reports = view.cluster.members.keys().filter_map(|id| view.facts.get(id));
+        Evidence {
+            own: view.own_id,
+            cluster: &view.cluster,
+            reports: reports.map(|it| &*it.facts).collect(),
+            disconnected: view.raft.disconnected().collect(),
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use crate::fault::random::{ADDED_KINDS, BASIC_KINDS, ROLLOUT_KINDS};
 use crate::plan::Plan;
 use crate::plan::cutover::CUTOVER_KINDS;
 use crate::plan::long_steps::LONG_STEP_KIND;
+use crate::plan::revert::REVERT_KIND;
 use crate::plan::schedule::Schedule;
 use crate::plan::sites::{SITE_KINDS, SiteLayout};
 use surus_pure::problem::{Problem, problem};
@@ -99,7 +100,7 @@ fn kinds() -> impl TypedValueParser<Value = String> {
         .chain(&SITE_KINDS)
         .chain(&ROLLOUT_KINDS)
         .chain(&CUTOVER_KINDS)
-        .chain(&[LONG_STEP_KIND])
+        .chain(&[LONG_STEP_KIND, REVERT_KIND])
         .map(|name| PossibleValue::new(*name));
     let former = RENAMED.map(|(name, _)| PossibleValue::new(name).hide(true));
     PossibleValuesParser::new(current.chain(former)).map(|name| {

@@ -52,6 +52,9 @@ fn describe(failure: &Failure, schedule: &Schedule) -> String {
     moments.extend(schedule.long_steps.iter().map(|it| {
         (it.at_ms, format!("the next {} will take {} ms", it.step.step().name(), it.ms))
     }));
+    moments.extend(schedule.revert.map(|it| {
+        (it.at_ms, format!("{} is reverted to its snapshot of {} ms", it.target, it.snapshot_ms))
+    }));
     moments.push((plan.heal_at, "all faults end".into()));
     moments.retain(|(at, _)| *at <= failure.at);
     moments.push((failure.at, "the promise is broken".into()));

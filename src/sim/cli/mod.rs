@@ -14,6 +14,7 @@ pub use scenarios::load_plans;
 use super::plan::correlated;
 use super::plan::cutover::CUTOVER_KINDS;
 use super::plan::long_steps::LONG_STEP_KIND;
+use super::plan::revert::REVERT_KIND;
 
 /// Returns exit code 0 if every promise held, 1 if one was broken, and 2 if nothing could be run.
 pub fn main(args: &SimArgs) -> i32 {
@@ -24,12 +25,13 @@ pub fn main(args: &SimArgs) -> i32 {
         }
         (Some(path), ..) => scenarios::scenarios(path, args),
         _ if args.corpus.is_some()
-            && args
-                .faults
-                .iter()
-                .any(|it| CUTOVER_KINDS.contains(&it.as_str()) || it == LONG_STEP_KIND) =>
+            && args.faults.iter().any(|it| {
+                CUTOVER_KINDS.contains(&it.as_str()) || it == LONG_STEP_KIND || it == REVERT_KIND
+            }) =>
         {
-            eprintln!("a corpus keeps no cutover or long step; omit --corpus or those faults");
+            eprintln!(
+                "a corpus keeps no cutover, long step or revert; omit --corpus or those faults"
+            );
             2
         }
         (None, ..) => match missing_kind(args) {

@@ -27,6 +27,10 @@ pub fn start_daemon(world: &mut World, at: usize) {
     if host.daemon.is_some() || !host.powered || host.is_away {
         return;
     }
+    if host.forked_id == Some(host.raft_id) {
+        host.has_halted = true;
+        return;
+    }
     ctx.next_incarnation(at);
     let finds_guard_in = FINDS_GUARD_MS[ctx.incarnation(at) as usize % FINDS_GUARD_MS.len()];
     host.guard.found_at = ctx.now + finds_guard_in;

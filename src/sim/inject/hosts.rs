@@ -202,7 +202,7 @@ pub fn remove_data(world: &mut World, at: usize) {
 }
 
 /// Withdraws protection from commits that are no longer on any disk.
-fn protect_only_stored(world: &mut World) {
+pub(super) fn protect_only_stored(world: &mut World) {
     let postgres = world.hosts.iter().map(|host| &host.postgres).filter(|p| !p.removed);
     let copies = postgres.flat_map(|p| p.cluster().into_iter().chain(&p.aside));
     let kept: Vec<_> = copies.map(|cluster| &cluster.wal).collect();

@@ -7,6 +7,7 @@ mod manual_start;
 mod members;
 pub mod operator;
 mod resume;
+pub(crate) mod revert;
 mod rollout;
 pub mod sites;
 

@@ -82,6 +82,13 @@ pub struct Host {
     /// True while the daemon must stay down, because the operator stopped it or the host does not
     /// exist yet.
     pub is_away: bool,
+    /// Whether the daemon has halted, and nothing has reacted to that yet.
+    pub(crate) has_halted: bool,
+    /// The number of WAL records before a revert, or 0. No promise relies on the data until it has
+    /// as many again.
+    pub(crate) reverted_from: usize,
+    /// The Raft ID of a state directory with which the daemon refuses to start.
+    pub(crate) forked_id: Option<u64>,
     /// Events that are deferred until the suspended host resumes.
     pub sleeping: VecDeque<Event>,
     /// Events that are deferred until the daemon or its disk resumes.
@@ -152,6 +159,9 @@ impl Host {
             powered: true,
             frozen: false,
             is_away: false,
+            has_halted: false,
+            reverted_from: 0,
+            forked_id: None,
             sleeping: VecDeque::new(),
             stalled: VecDeque::new(),
             polls: Polls::default(),

@@ -10,6 +10,7 @@ use crate::model::long_steps::Worker;
 use crate::plan::long_steps::Kind;
 use crate::postgres::logical_slots::after_promotion;
 use crate::postgres::recovery::Blocker;
+use surus_pure::cluster::failover::lost_wal::Evidence;
 use surus_pure::cluster::failover::promotion_progress::{PromotionTimeouts, has_led_before};
 use surus_pure::cluster::progress::Step;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
@@ -52,7 +53,7 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
         if fails {
             return Progress::failed("pg_ctl promote failed");
         }
-        if has_led(host, wanted) {
+        if has_led(host, wanted, ctx) {
             return Done(Report::HasLed);
         }
         work.restarts = Some(PromotionRestarts::new(host.local(ctx), timeouts));
@@ -116,10 +117,14 @@ fn unless_guarded(host: &Host, ctx: &Context) -> Option<Progress> {
 }
 
 /// Returns true for a standby that has already been the leader under its current lease.
-fn has_led(host: &Host, reserved: u32) -> bool {
+fn has_led(host: &Host, reserved: u32, ctx: &Context) -> bool {
     let own = host.postgres.cluster().map_or(0, |cluster| cluster.wal.timeline());
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
-    core.is_some_and(|core| has_led_before(core.cluster(), &host.name, reserved, own))
+    let end = host.postgres.cluster().map(|cluster| cluster.wal.lsn()).unwrap_or_default();
+    core.is_some_and(|core| {
+        has_led_before(core.cluster(), &host.name, reserved, own)
+            || Evidence::of(&core.view(host.local(ctx))).has_led(reserved, (own, end))
+    })
 }
 
 /// Makes commits wait from the moment of promotion in strict mode. A standby has the placeholder

@@ -4,7 +4,7 @@ use super::guard;
 use crate::driver::long_step::{prolong, record_progress};
 use crate::driver::{facts, standby_maintenance};
 use crate::engine::context::Context;
-use crate::engine::event::HostEvent;
+use crate::engine::event::{DaemonEvent, HostEvent};
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::{Daemon, Work};
@@ -17,10 +17,12 @@ use crate::postgres::logical_slots::install;
 use crate::postgres::recovery::Blocker;
 use crate::postgres::replication::{needs_more_wal, node_of};
 use crate::postgres::wal::Wal;
+use surus_pure::cluster::failover::lost_wal::Evidence;
 use surus_pure::cluster::progress::{Measure, Progress as StepProgress, Step};
 use surus_pure::cluster::stop::{Interruption, StopLimits, commits_wait, writes_buffers_first};
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::Dynamic;
+use surus_pure::consensus::io::Input;
 use surus_pure::flow::node::State;
 use surus_pure::node::recovery::start_gives_way;
 use surus_pure::node::status;
@@ -157,6 +159,9 @@ fn begin(
     {
         return Progress::failed("the guard is not armed for this epoch");
     }
+    if !standby && let Some(progress) = check_lost_wal(host, ctx) {
+        return progress;
+    }
     if ctx.now < host.port_taken_until {
         return Progress::failed("PostgreSQL did not start: its port is in use by another process");
     }
@@ -176,6 +181,22 @@ fn begin(
     let ready = ctx.rng.between(100, ctx.plan.start_ms_max);
     ctx.on_host(host.at, ready, HostEvent::PgReady { generation });
     Again(ready.min(MEASURE_MS_MAX) + 1)
+}
+
+/// Returns `None` if the stopped primary has all WAL that it is known to have written.
+fn check_lost_wal(host: &Host, ctx: &mut Context) -> Option<Progress> {
+    let (core, wal) = (&host.daemon.as_ref()?.core, &host.postgres.cluster()?.wal);
+    let view = core.view(host.local(ctx));
+    let evidence = Evidence::of(&view);
+    let awaited = evidence.awaited(core.started_at(), view.now);
+    for &id in &awaited {
+        ctx.for_daemon(host.at, 0, DaemonEvent::Input(Box::new(Input::AskMember { id })));
+    }
+    if !awaited.is_empty() {
+        return Some(Again(50));
+    }
+    let checked = evidence.written(wal.timeline())?.check((wal.timeline(), wal.lsn()));
+    checked.err().map(Progress::Failed)
 }
 
 /// Returns the synchronous_standby_names of this node's server while it is a standby.

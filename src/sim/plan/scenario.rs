@@ -9,6 +9,7 @@ use super::Plan;
 use super::cutover::Scheduled;
 use super::environment::Environment;
 use super::long_steps::LongStep;
+use super::revert::Revert;
 use super::schedule::Schedule;
 use crate::check::Violation;
 use crate::engine::world::World;
@@ -33,6 +34,8 @@ struct File {
     long_steps: Vec<LongStep>,
     #[serde(default)]
     environment: Environment,
+    #[serde(default)]
+    revert: Option<Revert>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -104,10 +107,9 @@ impl Scenario {
     pub fn parse(text: &str) -> Result<Scenario, Problem> {
         match Scenario::parse_with_schedule(text)? {
             (scenario, schedule) if schedule.is_empty() => Ok(scenario),
-            _ => Err(
-                "only `surus sim --scenario` can run `cutovers`, `long_steps` and `environment`"
-                    .into(),
-            ),
+            _ => Err("only `surus sim --scenario` can run `cutovers`, `long_steps`, `revert` and \
+                 `environment`"
+                .into()),
         }
     }
 
@@ -122,6 +124,9 @@ impl Scenario {
         }
         if plan.witnesses >= plan.nodes {
             return Err("cluster.witnesses must be less than cluster.nodes".into());
+        }
+        if let Some(mistake) = file.revert.and_then(|it| it.mistake(plan.nodes)) {
+            return Err(mistake.into());
         }
         plan.ppm.resize(plan.nodes, 0);
         for moment in file.story {
@@ -147,7 +152,8 @@ impl Scenario {
         plan.read_config();
         if plan.heal_at == Plan::default().heal_at {
             // The run could otherwise end before the story does.
-            let faults = plan.faults.iter().map(|(at, _)| *at);
+            let faults =
+                plan.faults.iter().map(|(at, _)| *at).chain(file.revert.map(|it| it.at_ms));
             let is_unreachable = |at: &Millis| *at >= plan.heal_at + run::RECOVERY_MS_MAX;
             let late = expects.iter().map(|(at, _)| *at).filter(is_unreachable);
             let late = late.filter(|_| file.long_steps.is_empty());
@@ -158,6 +164,7 @@ impl Scenario {
             cutovers: file.cutovers,
             long_steps: file.long_steps,
             environment: file.environment,
+            revert: file.revert,
         };
         Ok((Scenario { title: file.scenario, source: file.source, plan, expects }, schedule))
     }
@@ -187,6 +194,9 @@ impl Scenario {
         }
         if !schedule.long_steps.is_empty() {
             file["long_steps"] = serde_json::json!(schedule.long_steps);
+        }
+        if let Some(revert) = schedule.revert {
+            file["revert"] = serde_json::json!(revert);
         }
         if schedule.environment != Environment::default() {
             file["environment"] = serde_json::json!(schedule.environment);

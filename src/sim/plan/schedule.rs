@@ -3,12 +3,14 @@ use super::Plan;
 use super::cutover::{self, Scheduled};
 use super::environment::{self, Environment};
 use super::long_steps::{self, LongStep};
+use super::revert::{self, Revert};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Schedule {
     pub cutovers: Vec<Scheduled>,
     pub long_steps: Vec<LongStep>,
     pub environment: Environment,
+    pub revert: Option<Revert>,
 }
 
 impl Schedule {
@@ -18,6 +20,7 @@ impl Schedule {
             cutovers: cutover::generate(plan, kinds),
             long_steps: long_steps::generate(plan, kinds),
             environment: environment::generate(plan),
+            revert: revert::generate(plan, kinds),
         }
     }
 

@@ -61,7 +61,7 @@ impl LogicalSlot {
 }
 
 /// A node's records about logical slots, stored in its state directory.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct SlotRecords {
     /// The slot states that the node last observed.
     pub known: LogicalSlotTracker,

@@ -8,6 +8,7 @@ use crate::check::Violation;
 use crate::check::liveness::recovery;
 use crate::engine::world::World;
 use crate::inject::cutover_schedule::Operator;
+use crate::inject::revert::Reverting;
 use crate::plan::Plan;
 use crate::plan::schedule::Schedule;
 use surus_pure::cluster::Millis;
@@ -99,7 +100,7 @@ pub fn watched(plan: Plan, verbose: bool, watch: Watch) -> Result<Summary, Box<F
     ended(plan, &Schedule::default(), verbose, Some(watch))
 }
 
-/// Like [`run`], with the cutovers, long steps and environment of a `schedule`.
+/// Like [`run`], with the cutovers, long steps, revert and environment of a `schedule`.
 ///
 /// # Errors
 /// Returns the broken promise together with the last events.
@@ -121,8 +122,11 @@ pub(crate) fn history_with_schedule(plan: Plan, schedule: &Schedule) -> Value {
     let mut operator = Operator::new(&schedule.cutovers);
     let mut world = world_of(plan.clone(), schedule);
     world.keep_history();
-    let ended =
-        run_to_completion(&mut world, Some(&mut |world: &mut World, _| operator.act(world)));
+    let ended = run_to_completion(
+        &mut world,
+        schedule,
+        Some(&mut |world: &mut World, _| operator.act(world)),
+    );
     let ending = ended.map_or_else(|broken| broken.to_string(), |_| "every promise held".into());
     let mut about = Map::new();
     about.insert("version".into(), env!("CARGO_PKG_VERSION").into());
@@ -147,7 +151,7 @@ pub(crate) fn ended(
     let mut world = world_of(plan, schedule);
     world.ctx.verbose = verbose;
     let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        run_to_completion(&mut world, watch)
+        run_to_completion(&mut world, schedule, watch)
     }));
     match ended.unwrap_or_else(|panic| Err(assertion(&*panic))) {
         Ok(recovered_in_ms) => Ok(Summary {
@@ -185,8 +189,14 @@ fn is_rolling(world: &World) -> bool {
     restart.is_some_and(|restart| restart.is_active())
 }
 
-fn run_to_completion(world: &mut World, mut watch: Option<Watch>) -> Result<Millis, Violation> {
+fn run_to_completion(
+    world: &mut World,
+    schedule: &Schedule,
+    mut watch: Option<Watch>,
+) -> Result<Millis, Violation> {
+    let mut reverting = schedule.revert.map(Reverting::Planned);
     let mut step = |world: &mut World| {
+        reverting = reverting.take().and_then(|it| it.advance(world));
         let watch_is_done = match &mut watch {
             Some(watch) => {
                 let at = world.ctx.next_at();

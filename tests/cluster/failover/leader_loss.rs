@@ -1,4 +1,5 @@
 //! Tests the crash or hang of individual processes on the leader while its machine stays up.
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
@@ -9,8 +10,8 @@ use crate::harness::writers::Writers;
 use crate::harness::{http, process};
 
 #[test]
-fn killed_postmaster_is_restarted_in_place() {
-    let Some(cluster) = Cluster::start_all(Spec::steady()) else { return };
+fn killed_postmaster_is_restarted_in_place_unless_data_is_reverted() {
+    let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
     let leader = cluster.leader();
     let timeline = cluster.timeline(leader);
     let writers = cluster.writers();
@@ -29,6 +30,21 @@ fn killed_postmaster_is_restarted_in_place() {
     assert_eq!(write_log.overlap_ms(), 0);
     cluster.wait_rows_on_all_nodes(&write_log.acked());
     eprintln!("no acknowledged write for {:?}", write_log.longest_gap());
+
+    let (data, snapshot) = (cluster.nodes[leader].data(), cluster.root().join("snapshot"));
+    let copied = Command::new("cp").arg("-a").args([&data, &snapshot]).status();
+    assert!(copied.is_ok() && snapshot.join("global/pg_control").exists());
+    let writers = cluster.resume_writers(leader);
+    wait_until("writes after the snapshot", 10, || writers.acked().len() > 5);
+    let acked = writers.stop().acked();
+    cluster.wait_rows_on_all_nodes(&acked);
+    cluster.nodes[leader].kill();
+    std::fs::remove_dir_all(&data).expect("the data is removed");
+    std::fs::rename(&snapshot, &data).expect("the snapshot is moved");
+    cluster.start(leader);
+    assert_ne!(cluster.wait_writable(60), leader, "the primary lacks WAL that it wrote");
+    cluster.wait_settled(60);
+    cluster.wait_rows_on_all_nodes(&acked);
 }
 
 #[test]

@@ -138,6 +138,7 @@ impl Server {
         }
         let timeline = control.position().0.max(replayed.map_or(0, |it| it.0));
         let end = last_run(&control, is_backup, observed);
+        let end = self.bound_crashed_run(end, &control, leader).await;
         Ok(LocalWal { timeline, history: self.own_history(timeline)?, end })
     }
 

@@ -6,8 +6,11 @@ use std::time::Duration;
 use crate::os::procfs::blocking;
 use crate::postgres::process::command::{Program, quoted};
 use crate::postgres::{Server, TOOL_TIMEOUT, Wal};
+use surus_pure::cluster::failover::lost_wal::crashed_run;
+use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::position::Segments;
+use surus_pure::postgres::wal::timeline_history::{LastRun, Lineage};
 use surus_pure::postgres::wal::{self, HEAD_BYTES, Segment};
 use surus_pure::problem::{Problem, problem};
 
@@ -80,6 +83,44 @@ impl Server {
         let server = self.clone();
         let last = blocking(move || server.wal().last_segment(u32::MAX)).await??;
         Ok(last.map(|(_, last)| last.bytes()))
+    }
+
+    /// Returns the timeline and the end of the WAL on a stopped standby with this position in its
+    /// control file. That file can still name an earlier timeline after a failover.
+    pub(crate) async fn received_position(
+        &self,
+        timeline: u32,
+        lsn: Lsn,
+    ) -> Result<(u32, Lsn), Problem> {
+        let (server, end) = (self.clone(), self.end_of_received_wal(lsn).await?);
+        let last = blocking(move || server.wal().last_segment(u32::MAX)).await??;
+        let newest = last.map_or(timeline, |(_, last)| last.timeline);
+        let history = self.own_history(newest)?.unwrap_or_default();
+        let follows = history.iter().any(|it| it.timeline == timeline && lsn <= it.at);
+        if newest != timeline && !follows {
+            return Ok((timeline, lsn));
+        }
+        Ok((history.iter().find(|it| end <= it.at).map_or(newest, |it| it.timeline), end))
+    }
+
+    /// Applies [`crashed_run`] to a crashed primary. Any other `run` is returned unchanged, and so is
+    /// one whose WAL cannot be read or continues on a newer timeline.
+    pub(crate) async fn bound_crashed_run(
+        &self,
+        run: LastRun,
+        control: &Control,
+        leader: &Lineage,
+    ) -> LastRun {
+        let (server, (timeline, checkpoint)) = (self.clone(), control.position());
+        if run == LastRun::CrashedPrimary
+            && let Ok(Ok(Some((_, last)))) =
+                blocking(move || server.wal().last_segment(u32::MAX)).await
+            && last.timeline == timeline
+            && let Ok(end) = self.end_of_received_wal(checkpoint).await
+        {
+            return crashed_run((timeline, end.max(last.begin)), leader);
+        }
+        run
     }
 
     /// Returns the end of the last segment in pg_wal, or `None` if none has been written.

@@ -16,7 +16,8 @@ pub enum DataDirectory {
         system_identifier: String,
         /// The timeline of `lsn`.
         timeline: u32,
-        /// The latest checkpoint, or the minimum recovery point if that is later.
+        /// The latest checkpoint, or the minimum recovery point if that is later. While there is no
+        /// primary, a crashed standby reports the end of its WAL.
         lsn: Lsn,
         /// Whether the server last ran outside recovery, and neither a signal file nor a backup
         /// label would start it in recovery.

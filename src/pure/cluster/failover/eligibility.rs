@@ -21,9 +21,11 @@ use crate::postgres::wal::lsn::Lsn;
 mod ineligible;
 mod position;
 mod quorum;
+mod reverted;
 
 pub use ineligible::Ineligible;
 use position::{check_lag, check_timeline, effective_position, reported_position};
+pub(crate) use reverted::lost_wal_rule;
 
 /// A member together with its facts.
 #[derive(Clone, Copy)]
@@ -259,10 +261,14 @@ fn check_synchronous(
         return Err(Ineligible::NotSynchronous { sync_standby: sync.sync_standby.clone() });
     }
     let copy = candidate.fresh.map(|facts| facts.copy);
+    let lag_bytes = reverted::lost_bytes(election, all, name, kept.1);
     match sync.copies.get(name) {
         Some(known) if Some(*known) != copy => {
             let copy = copy.unwrap_or_default();
             Err(Ineligible::OtherCopy { copy, synchronous: *known })
+        }
+        _ if lag_bytes > 0 => {
+            Err(Ineligible::Lags { timeline: kept.0, position: kept.1, lag_bytes })
         }
         _ if sync.quorum > 0 && sync.leader != *name => {
             quorum::holds_everything(election, all, sync, (name, kept)).map(|()| true)

@@ -9,6 +9,7 @@ pub mod health;
 pub mod last_leader;
 pub(crate) mod leader_history;
 pub(crate) mod lease_history;
+pub mod lost_wal;
 pub mod movable_wal;
 pub mod pause;
 pub mod phases;

@@ -75,7 +75,13 @@ impl Ending {
 ///
 /// The first record prevents a downgrade, so it waits for an end that the command alone does not
 /// describe. A switchover, a clean stop and the failover of an unreachable primary need none.
-pub fn with_record(ctx: &Context, seen: &LeaderSeen, command: Command) -> LogEntry {
+pub fn with_record(ctx: &Context, seen: &LeaderSeen, mut command: Command) -> LogEntry {
+    if let Command::Release { reason, shutdown, .. } = &mut command
+        && Cause::of_reason(reason).0 == Cause::StartFailed
+    {
+        // The shutdown checkpoint in reverted data is not the end of what the primary wrote.
+        shutdown.take_if(|it| Some((it.timeline, it.optime)) < seen.observations(ctx).position);
+    }
     let end = lease_history::of_command(ctx.cluster, &command);
     let end = end.map(|end| LeaseEnd { observed: seen.observations(ctx), ..end });
     let has_records = StateAdditions::of(ctx.cluster).lease_end.is_some();

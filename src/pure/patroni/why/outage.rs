@@ -5,7 +5,7 @@ use super::promotion::{Contest, phrase};
 use crate::cluster::RaftId;
 use crate::cluster::facts::outage::Component;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
-use crate::cluster::failover::eligibility::{Candidate, Ineligible};
+use crate::cluster::failover::eligibility::{Candidate, Ineligible, lost_wal_rule};
 use crate::cluster::standby::peer::demotion_command;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::StandbyCluster;
@@ -305,7 +305,10 @@ fn member_reason(snapshot: &Snapshot, contest: &Contest, candidate: &Candidate) 
         },
         Ok(()) if !snapshot.fresh() => format!("cannot be elected without a quorum{behind}"),
         Ok(()) => format!("is eligible{behind}"),
-        Err(why @ Ineligible::Lags { .. }) => phrase(&why),
+        Err(why @ Ineligible::Lags { .. }) => {
+            lost_wal_rule(&snapshot.view.cluster, &candidate.member.name, &why)
+                .unwrap_or_else(|| phrase(&why))
+        }
         Err(why) => format!("{}{behind}", phrase(&why)),
     };
     MemberReason { member: candidate.member.name.clone(), reason, lag_bytes }

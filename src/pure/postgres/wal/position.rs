@@ -97,6 +97,15 @@ impl<S: Segments> Reader<'_, S> {
         Ok(self.read(lsn, offset, &mut length)? && length != [0; 4])
     }
 
+    /// Returns true if a record extends to `lsn` or beyond. That is also false in the unused rest of
+    /// a segment after a switch.
+    pub fn reaches(&self, lsn: Lsn) -> Result<bool, Problem> {
+        let last = Lsn(lsn.0.saturating_sub(1));
+        Ok(self.page(last.0 / PAGE_BYTES)?.is_some_and(|page| {
+            page.continued_end() > Some(last) || page.start_of_record_beyond(last).is_some()
+        }))
+    }
+
     /// Returns the end of the last record that is complete in the WAL before `written`. Returns
     /// `written` itself unless the pages show that it is inside a record.
     pub fn complete_end(&self, written: Lsn) -> Result<Lsn, Problem> {

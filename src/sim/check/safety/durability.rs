@@ -16,7 +16,7 @@ pub fn synchronous_quorum(world: &mut World, names: Vec<(String, Option<u64>)>, 
     }
     let copies = names.iter().filter_map(|(name, copy)| {
         let host = world.hosts.iter().find(|host| host.name == *name)?;
-        let cluster = host.postgres.cluster()?;
+        let cluster = host.postgres.cluster().filter(|it| it.wal.len() >= host.reverted_from)?;
         copy.is_none_or(|copy| copy == cluster.copy).then_some(&cluster.wal)
     });
     let copies: Vec<_> = copies.collect();
@@ -40,7 +40,7 @@ pub fn synchronous_set(world: &mut World, names: Vec<(String, Option<u64>)>) {
     let known = std::mem::replace(&mut world.checks.synchronous, names.clone());
     for (name, copy) in names.iter().filter(|named| !known.contains(named)) {
         let Some(host) = world.hosts.iter().find(|host| host.name == *name) else { continue };
-        let cluster = host.postgres.cluster();
+        let cluster = host.postgres.cluster().filter(|it| it.wal.len() >= host.reverted_from);
         let cluster = cluster.filter(|c| copy.is_none_or(|copy| copy == c.copy));
         let Some(wal) = cluster.map(|cluster| &cluster.wal) else { continue };
         let lacks = |commit: &&Commit| commit.protected && !commit.is_in(wal);

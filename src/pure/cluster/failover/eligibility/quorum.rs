@@ -1,6 +1,7 @@
 //! Eligibility under quorum commit, where the Raft log guarantees that all but `quorum` members of
 //! the synchronous set hold every acknowledged commit.
 use super::position::{effective_position, position_on_leader_history};
+use super::reverted::lost_bytes;
 use super::{Candidate, EffectivePosition, Election, Ineligible};
 use crate::cluster::facts::Facts;
 use crate::cluster::state::Sync;
@@ -33,6 +34,7 @@ pub(super) fn holds_everything(
     let (answered, needed) = (positions.len(), sync.quorum as usize + 1);
     // A running leader sends its remaining WAL before its shutdown completes.
     let leader = position(&sync.leader).filter(|_| !election.leader_runs);
+    let leader = leader.filter(|(_, at)| lost_bytes(election, all, &sync.leader, *at) == 0);
     if leader.is_none() && answered < needed {
         let streams = |name: &&String| {
             reported(name)

@@ -2,6 +2,8 @@
 use super::tests::{Case, assert_eligible, healthy, ineligible_reason};
 use super::*;
 use crate::cluster::facts::sql::{ANY_TIMELINE, SqlFacts};
+use crate::cluster::state::Initialize;
+use crate::postgres::state::PgState;
 use crate::postgres::wal::timeline_history::Switch;
 
 #[test]
@@ -161,4 +163,45 @@ fn without_quorum_any_synchronous_standby_is_eligible() {
     assert_eq!(evaluate(0), Ok((3, Lsn(4_999_999))), "each standby holds every commit");
     let (name, position) = (String::from("c"), Lsn(5_000_000));
     assert_eq!(evaluate(1), Err(Ineligible::BehindAnother { name, position }));
+}
+
+/// Member a led on timeline 3, b and c are its quorum standbys, and c is down. Promise P2.
+#[test]
+fn last_primary_that_lost_wal_proves_nothing() {
+    let are_eligible = |optime, positions: [u64; 2]| {
+        let sync_standby = vec![String::from("b"), String::from("c")];
+        let sync = Some(Sync { leader: "a".into(), sync_standby, quorum: 1, ..Sync::default() });
+        let initialize = Initialize::Done { system_identifier: String::new() };
+        let cluster = ClusterState { sync, initialize, ..ClusterState::default() };
+        let dynamic = Dynamic { synchronous_mode: SynchronousMode::Quorum, ..Dynamic::default() };
+        let last = LastLeader { epoch: 4, on: 3, at: Lsn(optime), left: None };
+        let request = FailoverRequest::default();
+        let election =
+            Election::of_request((&cluster, &dynamic), (&last, &cluster.timelines), &request);
+        let members = ["a", "b"].map(|name| Member { name: name.into(), ..Member::default() });
+        let facts = positions.map(|at| {
+            let sql = SqlFacts {
+                in_recovery: true,
+                timeline: 3,
+                receive_lsn: Lsn(at),
+                ..SqlFacts::default()
+            };
+            Facts {
+                has_postgres: true,
+                state: PgState::Running,
+                sql: Some(sql),
+                ..Facts::default()
+            }
+        });
+        let all = [0, 1].map(|at: usize| Candidate {
+            id: at as u64,
+            member: &members[at],
+            fresh: Some(&facts[at]),
+        });
+        all.map(|candidate| eligible(&election, &all, &candidate).is_ok())
+    };
+    assert_eq!(are_eligible(500, [500, 500]), [true, true]);
+    assert_eq!(are_eligible(900, [500, 500]), [false, false]);
+    assert_eq!(are_eligible(500, [500, 600]), [false, false]);
+    assert_eq!(are_eligible(8192, [500, 500]), [true, true], "the last record is incomplete");
 }

@@ -47,6 +47,17 @@ impl Files {
     }
 }
 
+#[test]
+fn wal_reaches_only_records_that_were_written() {
+    let (mut files, mut end) = (Files::default(), START);
+    for length in [34, 50, 8_056, 24, 9_000, 300_000, 34] {
+        let snapshot = files.clone();
+        end = files.write(1, end, length);
+        let reaches = [&snapshot, &files].map(|files| files.reader(&[]).reaches(end));
+        assert_eq!(reaches, [Ok(false), Ok(true)], "{end}");
+    }
+}
+
 /// The lengths make records end at page boundaries, just before them and several segments later.
 #[test]
 fn position_is_end_of_last_complete_record() {

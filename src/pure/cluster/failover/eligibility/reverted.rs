@@ -1,0 +1,35 @@
+//! Recognizes a last primary that has lost WAL, and so cannot be assumed to have every commit.
+use super::{Candidate, Election, Ineligible};
+use crate::cluster::failover::lost_wal::standby_position;
+use crate::cluster::state::ClusterState;
+use crate::config::SynchronousMode;
+use crate::postgres::wal::PAGE_BYTES;
+use crate::postgres::wal::lsn::Lsn;
+
+/// Returns the number of bytes of its own WAL that the leader of the synchronous set lacks at
+/// `position`. Returns 0 for any other member, and if no other member has PostgreSQL.
+pub(super) fn lost_bytes(election: &Election, all: &[Candidate], name: &str, position: Lsn) -> u64 {
+    let others = || all.iter().filter(|it| it.member.name != name && !it.member.witness);
+    let was_primary = election.cluster.sync.as_ref().is_some_and(|sync| sync.leader == name);
+    let Some(timeline) = election.led_on.filter(|_| was_primary && others().count() > 0) else {
+        return 0;
+    };
+    let received = others().filter_map(|it| standby_position(election.cluster, it.fresh?));
+    let received = received.filter(|(on, _)| *on == timeline).map(|(_, at)| at);
+    // At a page boundary, the last known LSN may be inside a record that was never completed.
+    let reported = Some(election.optime).filter(|at| !at.0.is_multiple_of(PAGE_BYTES));
+    received.chain(reported).max().map_or(0, |written| written.since(position))
+}
+
+/// Describes the refusal `why` if its cause is lost WAL. The released [`Ineligible`] shows that only
+/// as a lag, and the leader of the synchronous set is refused for no other lag.
+pub(crate) fn lost_wal_rule(
+    cluster: &ClusterState,
+    name: &str,
+    why: &Ineligible,
+) -> Option<String> {
+    let has_lost_wal = matches!(why, Ineligible::Lags { .. })
+        && cluster.sync.as_ref().is_some_and(|sync| sync.leader == name)
+        && cluster.dynamic().synchronous_mode != SynchronousMode::Off;
+    has_lost_wal.then(|| String::from("lacks WAL that it wrote as the primary"))
+}
