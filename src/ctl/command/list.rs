@@ -221,6 +221,16 @@ mod tests {
     }
 
     #[test]
+    fn unknown_lag_is_named_in_the_table() {
+        let mut body = body();
+        body["members"][1]["replay_lag"] = "unknown".into();
+        for width in [None, Some(80)] {
+            let table = text_for_width("batman", &typed(&body), Layout::default(), width);
+            assert!(table.contains(" unknown |"), "{table}");
+        }
+    }
+
+    #[test]
     fn healthy_table_fits_80_columns_with_units() {
         let wanted = "\
 + Cluster: batman (771) ---+---------+-----------+----+------------+

@@ -181,8 +181,8 @@ fn slot_loss_warning(body: &Cluster, all: &[Member], candidate: Option<&str>) ->
     let may_lead = |member: &&Member| {
         let is_selected = candidate.is_none_or(|name| name == member.name);
         // A member that is down has no WAL position and reports no slots.
-        let is_running_replica =
-            Lag::bytes(&member.row.lag).is_some() && !select::is_leader(member);
+        let has_position = Lag::bytes(&member.row.lag).is_some() || member.row.timeline.is_some();
+        let is_running_replica = has_position && !select::is_leader(member);
         is_selected && is_running_replica && !member.row.nofailover()
     };
     let unready_slots = |member: &Member| {

@@ -29,7 +29,11 @@ pub fn row(
     let mut row = Row::new();
     let mut put = |key: &str, value: Value| row.insert(key.to_owned(), value);
     let indent = depth.checked_sub(1).map(|above| format!("{}+ ", "  ".repeat(above)));
-    let [receive_lag, replay_lag] = [&member.receive_lag, &member.replay_lag].map(Lag::bytes);
+    // In the formats for programs, a lag is a number or absent.
+    let shown = |lag: &Option<Lag>, unit: fn(u64) -> u64| match lag {
+        Some(Lag::Unknown(_)) if layout.format == Format::Pretty => Value::from("unknown"),
+        _ => Lag::bytes(lag).map(unit).into(),
+    };
     put("Cluster", cluster.into());
     put("Site", json!(member.site));
     put("Member", (indent.unwrap_or_default() + &member.name).into());
@@ -40,11 +44,11 @@ pub fn row(
     put("State", json!(member.state));
     put("TL", json!(member.timeline));
     put("Receive LSN", json!(member.receive_lsn));
-    put("Receive Lag", receive_lag.map(megabytes).into());
-    put("receive_lag", receive_lag.into());
-    put("replay_lag", replay_lag.into());
+    put("Receive Lag", shown(&member.receive_lag, megabytes));
+    put("receive_lag", shown(&member.receive_lag, |bytes| bytes));
+    put("replay_lag", shown(&member.replay_lag, |bytes| bytes));
     put("Replay LSN", json!(member.replay_lsn));
-    put("Replay Lag", replay_lag.map(megabytes).into());
+    put("Replay Lag", shown(&member.replay_lag, megabytes));
     if member.pending_restart {
         put("Pending restart", "*".into());
         put("Pending restart reason", reasons(&member.pending_restart_reason, layout));

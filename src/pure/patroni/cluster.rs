@@ -175,13 +175,10 @@ fn position(
     sql: Option<&SqlFacts>,
     of: fn(&SqlFacts) -> Lsn,
 ) -> (Lag, String) {
-    match sql.filter(|sql| of(sql).0 > 0) {
-        Some(sql) => {
-            let shared = snapshot.shared_position(sql, of(sql));
-            (Lag::Bytes(snapshot.leader_lsn().since(shared)), of(sql).to_string())
-        }
-        None => (Lag::Unknown("unknown".into()), "unknown".into()),
-    }
+    let sql = sql.filter(|sql| of(sql).0 > 0);
+    let lag = sql.and_then(|sql| snapshot.lag(sql, of(sql)));
+    let lsn = sql.map_or_else(|| "unknown".into(), |sql| of(sql).to_string());
+    (lag.map_or_else(|| Lag::Unknown("unknown".into()), Lag::Bytes), lsn)
 }
 
 fn scheduled_switchover(cluster: &ClusterState) -> Option<ScheduledSwitchover> {

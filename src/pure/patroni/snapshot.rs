@@ -5,6 +5,7 @@ use super::format::strip_output;
 use crate::cluster::consistency::Contradiction;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::failover::lease_history;
 use crate::cluster::failover::reception::shared_position;
 use crate::cluster::slots::cascade::upstream_chain;
 use crate::cluster::state::{Member, Purpose};
@@ -174,8 +175,35 @@ impl<'a> Snapshot<'a> {
             Some(sql) if sql.left.is_some_and(|left| cluster.status.timeline <= left.timeline) => {
                 sql.position()
             }
-            sql => cluster.status.optime.max(sql.map(SqlFacts::position).unwrap_or_default()),
+            Some(sql) => cluster.status.optime.max(sql.position()),
+            None => {
+                let known = self.view.facts.values().map(|heard| heard.facts.last_leader);
+                let last = known.max_by_key(|last| (last.epoch, last.on, last.at));
+                let last = last.unwrap_or_default().binding(cluster);
+                last.optime(cluster, &last.timelines(cluster))
+            }
         }
+    }
+
+    /// Returns the lag in bytes of `position`, a position of `standby`. Returns `None` unless the
+    /// leader reports its position, or its lease has ended with a position that bounds the loss.
+    pub(crate) fn lag(&self, standby: &SqlFacts, position: Lsn) -> Option<u64> {
+        let cluster = &self.view.cluster;
+        let is_known = match &cluster.lease {
+            Some(lease) => {
+                self.heard(lease.holder).is_some_and(|it| valid_sql_facts(&it.facts).is_some())
+            }
+            None => {
+                self.fresh()
+                    && lease_history::last(cluster).is_some_and(|end| {
+                        let decided = || lease_history::last_decided(cluster)?.end;
+                        end.clean
+                            || !end.observed.is_outdated
+                                && end.last_position().or_else(decided).is_some()
+                    })
+            }
+        };
+        is_known.then(|| self.leader_lsn().since(self.shared_position(standby, position)))
     }
 
     /// Returns the part of `position`, a position of `standby`, that counts towards its lag.

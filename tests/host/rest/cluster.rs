@@ -69,6 +69,17 @@ fn unreachable_member_is_listed_separately_and_departed_is_omitted() {
 }
 
 #[test]
+fn lag_is_unknown_without_position_of_leader() {
+    let [mut stopping, mut silent, mut absent] = [replica(), replica(), replica()];
+    stopping.view.facts.get_mut(&1).expect("pg0").facts.state = PgState::Stopping;
+    silent.view.facts.remove(&1);
+    absent.view.cluster.lease = None;
+    for row in [member(&stopping, 1), member(&silent, 0), member(&absent, 1)] {
+        assert!(row.ends_with(r#""lag": "unknown", "lsn": "0/4000060"}"#), "{row}");
+    }
+}
+
+#[test]
 fn lag_is_never_negative() {
     let mut node = replica();
     node.sql().replay_lsn.0 = LEADER_LSN.0 - 100;
