@@ -3,16 +3,16 @@
 //! The model has a primary, two replicas and an arbiter. The primary writes and reports, and its
 //! monitoring query may fail. Its lease expires, or it releases the lease after a clean stop or a
 //! crash. All daemons may restart before and after that, from the log or from a snapshot. Any
-//! election may then follow, with one or both replicas, and with the primary absent, starting or
-//! running.
+//! election may then follow, with one or both replicas, and with the primary absent, starting,
+//! unable to start, running, or running but ineligible.
 //!
-//! No wait times out. A primary gives way after a crash only if its daemon knows its position.
+//! No wait times out.
 use std::hash::{Hash, Hasher};
 
 use serde_json::json;
 use stateright::{Checker, HasDiscoveries, Model, Property};
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
-use surus_pure::cluster::facts::{DataDirectory, Facts, Phase};
+use surus_pure::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
 use surus_pure::cluster::failover::cause::Cause;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::command::{Command, Outcome};
@@ -88,7 +88,11 @@ enum Action {
     AnnounceStop,
     Expire,
     ReleaseAfterStop,
-    ReleaseAfterCrash,
+    /// The crashed primary has been started as a standby, and cannot be promoted.
+    ReleaseAsStandby,
+    ReleaseAfterCrash {
+        reads_wal: bool,
+    },
     Restart {
         from_snapshot: bool,
     },
@@ -102,7 +106,10 @@ enum Present {
     Nobody,
     FastReplica,
     StartingPrimary,
+    /// The primary cannot start, and reports the end of its WAL.
+    FailedPrimary,
     RunningPrimary,
+    IneligiblePrimary,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -118,8 +125,6 @@ struct State {
     restarts: u8,
     query_fails: bool,
     is_stopping: bool,
-    /// Whether the daemons have restarted since the primary last reported its position.
-    is_forgotten: bool,
     cluster: ClusterState,
     seen: LeaderSeen,
     ending: Option<Ending>,
@@ -165,6 +170,12 @@ impl State {
             clean,
         };
         Facts { state: PgState::Starting, sql: None, data, ..self.standby(PRIMARY) }
+    }
+
+    fn failed_primary(&self) -> Facts {
+        let mut facts = Facts { state: PgState::StartFailed, ..self.starting_primary() };
+        FactAdditions::of_mut(&mut facts).wal_end = Some((1, lsn(self.commits_of(PRIMARY))));
+        facts
     }
 }
 
@@ -240,7 +251,6 @@ impl ElectionModel {
     fn report(&self, state: &mut State, query_fails: bool, streams: bool) {
         (state.now, state.reports) = (state.now + TTL_MS + 2_000, state.reports + 1);
         (state.old, state.query_fails) = (state.commits_of(PRIMARY), query_fails);
-        state.is_forgotten &= query_fails;
         let (mut primary, mut standby) = (state.primary(), state.standby(FAST));
         if query_fails {
             (primary.sql, primary.sql_failure) = (None, Some(SqlFailure::default()));
@@ -283,6 +293,10 @@ impl ElectionModel {
             Present::Nobody => None,
             Present::FastReplica => Some(state.standby(FAST)),
             Present::StartingPrimary => Some(state.starting_primary()),
+            Present::FailedPrimary => Some(state.failed_primary()),
+            Present::IneligiblePrimary => {
+                Some(Facts { watchdog_failed: true, ..state.standby(PRIMARY) })
+            }
             Present::RunningPrimary => Some(state.standby(PRIMARY)),
         };
         self.arbitrate(state, other.into_iter().chain([state.standby(SLOW)]).collect())
@@ -313,19 +327,17 @@ impl ElectionModel {
     }
 
     fn restart(&self, state: &mut State, from_snapshot: bool) {
-        (state.restarts, state.is_forgotten) = (state.restarts + 1, true);
+        state.restarts += 1;
         state.seen = LeaderSeen::after_creation(self.mutation == Mutation::RestartForgotten);
         state.ending.take_if(|_| from_snapshot);
         state.seen.record_end(state.ending.as_ref().map(|it| it.end.clone()));
     }
 
-    fn has_protected_commits(&self, state: &State, winner: RaftId) -> bool {
+    fn has_protected_commits(&self, state: &State, winner: RaftId, owed: u8) -> bool {
         let commits = state.commits_of(winner);
         match self.variant {
             Variant::Synchronous => commits >= state.commits_of(FAST),
-            Variant::Asynchronous | Variant::Mixed => {
-                commits >= state.owed && commits + 1 >= state.old
-            }
+            Variant::Asynchronous | Variant::Mixed => commits >= owed && commits + 1 >= state.old,
         }
     }
 }
@@ -352,7 +364,6 @@ impl Model for ElectionModel {
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         let (is_held, is_running) = (state.cluster.lease.is_some(), !state.is_stopping);
-        let knows_position = !state.query_fails && !state.is_forgotten;
         let may_report = is_held && is_running && state.reports < REPORTS_MAX;
         let may_restart =
             state.restarts < RESTARTS_MAX && (is_held || self.variant != Variant::Mixed);
@@ -365,8 +376,10 @@ impl Model for ElectionModel {
             (Action::Report { query_fails: true, streams: false }, may_report),
             (Action::AnnounceStop, is_held && is_running && !state.query_fails),
             (Action::Expire, is_held),
+            (Action::ReleaseAsStandby, is_held && is_running),
             (Action::ReleaseAfterStop, is_held && !is_running),
-            (Action::ReleaseAfterCrash, is_held && is_running && knows_position),
+            (Action::ReleaseAfterCrash { reads_wal: false }, is_held && is_running),
+            (Action::ReleaseAfterCrash { reads_wal: true }, is_held && is_running),
             (Action::Restart { from_snapshot: false }, may_restart),
             (Action::Restart { from_snapshot: true }, may_restart && !is_held),
             (Action::RecordNoWinner, !is_held && state.cluster.decisions.len() == 1),
@@ -390,9 +403,14 @@ impl Model for ElectionModel {
                 let is_clean = self.mutation != Mutation::ShutdownNotRecorded;
                 self.release(&mut next, Cause::DaemonStopped, is_clean);
             }
-            Action::ReleaseAfterCrash => {
-                let phase = Phase::Recovering;
-                self.observe(&mut next, &Facts { phase, ..state.starting_primary() });
+            Action::ReleaseAsStandby => {
+                self.observe(&mut next, &state.standby(PRIMARY));
+                self.release(&mut next, Cause::WatchdogUnusable, false);
+            }
+            Action::ReleaseAfterCrash { reads_wal } => {
+                let facts =
+                    if reads_wal { state.failed_primary() } else { state.starting_primary() };
+                self.observe(&mut next, &Facts { phase: Phase::Recovering, ..facts });
                 self.release(&mut next, Cause::DiskFull, false);
             }
             Action::Restart { from_snapshot } => self.restart(&mut next, from_snapshot),
@@ -411,8 +429,12 @@ impl Model for ElectionModel {
             Property::always(SAFE, |model: &ElectionModel, state: &State| {
                 let elections = [Nobody, FastReplica, StartingPrimary, RunningPrimary].into_iter();
                 let mut winners = elections.filter_map(|present| model.winner(state, present));
+                // A primary that cannot lead again is a failure, which permits a bounded loss.
+                let failures = [FailedPrimary, IneligiblePrimary].into_iter();
+                let mut successors = failures.filter_map(|present| model.winner(state, present));
                 state.cluster.lease.is_some()
-                    || winners.all(|winner| model.has_protected_commits(state, winner))
+                    || winners.all(|winner| model.has_protected_commits(state, winner, state.owed))
+                        && successors.all(|winner| model.has_protected_commits(state, winner, 0))
             }),
             Property::always(LIVE, |model: &ElectionModel, state: &State| {
                 state.cluster.lease.is_some() || model.winner(state, RunningPrimary).is_some()

@@ -193,6 +193,23 @@ async fn standby_starts_despite_hung_restore_command() {
     execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }
 
+/// The first start is dropped, as in a restart of the daemon.
+#[actix::test]
+async fn resumed_start_bypasses_hung_restore_command() {
+    let Some(fixture) = Fixture::new() else { return };
+    let more = "  recovery_conf: {restore_command: 'exec sleep 600'}\n";
+    let mut daemon = bootstrapped_node(fixture.dir.path(), more).await;
+    execute_ok(&mut daemon, stop(StopMode::Fast)).await;
+    let server = daemon.0.server().expect("the node has a server");
+    tokio::select! {
+        started = daemon.execute(standby()) => panic!("the start is not blocked: {started:?}"),
+        _ = server.restore_command_hangs(Duration::ZERO) => {}
+    }
+    tokio::time::timeout(LONG, execute_ok(&mut daemon, standby())).await.expect("the start ends");
+    assert_eq!(sql(&server, "SHOW restore_command").await.as_deref(), Some(""));
+    execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
+}
+
 /// `timeout -s KILL` terminates the command this way, which makes PostgreSQL exit. Once the leader
 /// is lost, no standby could otherwise restart and no member could become leader.
 #[actix::test]

@@ -10,7 +10,7 @@ use crate::node::flow_actor::FlowActor;
 use crate::node::ha_loop::{self, guard_report, rejoin_note, second_primaries, status_log};
 use crate::node::health::{
     disk_probe, disk_space, log_probe, login_probe, monitor, peer_monitor, postmaster_probe,
-    remote_monitor, restored_data, tablespace_probe,
+    remote_monitor, restored_data, shutdown_watch, tablespace_probe,
 };
 use crate::node::maintenance::cutover;
 use crate::node::maintenance::{daily_snapshot, log_size};
@@ -46,6 +46,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<log_size::LogSize>(context);
     start::<logical::LogicalSlots>(context);
     start::<login_probe::LoginProbe>(context);
+    start::<monitor::WalEndSearch>(context);
     start::<peer_monitor::PeerMonitor>(context);
     start::<pending_wal::RetainedWal>(context);
     start::<physical::WalRelease>(context);
@@ -54,6 +55,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<rejoin_note::RejoinNote>(context);
     start::<restored_data::SuppliedData>(context);
     start::<second_primaries::SecondPrimaries>(context);
+    start::<shutdown_watch::ShutdownWatch>(context);
     start::<stale_connection::ConnectionCheck>(context);
     start::<stalled_replay::RemovedWalCheck>(context);
     start::<streaming_check::StreamingCheck>(context);

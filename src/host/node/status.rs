@@ -41,6 +41,9 @@ fn fill_additions(facts: &mut Facts, seen: &LocalState) {
     if facts.sql.as_ref().is_some_and(retains_old_wal) {
         FactAdditions::of_mut(facts).wal_space = seen.wal_space;
     }
+    if let Some(end) = seen.server.wal_end {
+        FactAdditions::of_mut(facts).wal_end = Some(end);
+    }
     if let Some(step) = crate::progress::current() {
         FactAdditions::of_mut(facts).step = Some(step);
     }

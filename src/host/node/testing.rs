@@ -29,9 +29,10 @@ use crate::rest::Interface;
 use crate::rest::handle::Handle;
 use crate::storage::journal::Journal;
 use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::state::{HistoryRow, Initialize, Lease, Member, Purpose};
+use surus_pure::cluster::state::{Decision, HistoryRow, Initialize, Lease, Member, Purpose};
 use surus_pure::config::{Dynamic, HostPort, load};
 use surus_pure::flow::node::Node;
 use surus_pure::machine::{Machine, Record};
@@ -166,6 +167,21 @@ impl FakeNode {
             view.cluster.lease = Some(Lease::new(holder, 3, 30_000, Purpose::Lead));
             (view.lease.held, view.lease.epoch) = (holder == 1, 3);
         });
+    }
+
+    /// Makes this node the elected lease holder, with the data of a crashed primary.
+    pub(crate) fn holds_crashed_primary(&self) {
+        self.lease(1);
+        let (winner, reason, at) = (Some("n1".into()), String::new(), String::new());
+        let decision = Decision { epoch: 3, winner, reason, verdicts: Vec::new(), at };
+        self.update_view(|view| view.cluster.decisions.push(decision));
+        self.context.seen.borrow_mut().server.data = DataDirectory::Present {
+            system_identifier: "7".into(),
+            timeline: 1,
+            lsn: Lsn(0x300_0060),
+            was_primary: true,
+            clean: false,
+        };
     }
 
     /// Adds a history row stating that `name` was promoted at `lsn` on timeline `left`.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::node::archive::pending_wal;
 use crate::node::diagnostics::adoption;
-use crate::node::health::monitor;
+use crate::node::health::{monitor, shutdown_watch};
 use crate::node::hooks::callbacks;
 use crate::node::slots::logical;
 use crate::node::source;
@@ -22,7 +22,7 @@ use crate::postgres::postmaster::start::Ready;
 use crate::postgres::recovery::progress::MEASURE_INTERVAL;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::node::recovery::start_gives_way;
-use surus_pure::operation::{Report, StartAs};
+use surus_pure::operation::{Report, StartAs, StopMode};
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::version::{Feature, Version};
@@ -105,20 +105,10 @@ async fn start_or_adopt(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
 async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Report, Problem> {
     let server = context.server()?;
     adoption::warn_before_start(context, &server).await?;
-    if let Some(held) = server.postmaster_handle().await? {
-        // A child forked just before its postmaster exited looks like a postmaster until it exits.
-        let named =
-            server.postmaster().pid_file().ok().flatten().filter(|file| file.pid == held.pid);
-        if named.is_some() || !held.exited_within(CHILD_EXIT_TIMEOUT).await {
-            let server = context.listening_at(named.and_then(|file| file.port))?;
-            ensure_same_cluster(context, &server).await?;
-            let is_primary = matches!(start_as, StartAs::Primary { .. });
-            let ready = if is_primary { Ready::ReadWrite } else { Ready::Accepting };
-            let begun = server.await_ready(&held, ready);
-            until_ready(context, begun, missing_segment(context, &server, &start_as)).await?;
-            context.seen.borrow_mut().versions.applied = None; // its files are unknown
-            return started(context, &server, &start_as).await;
-        }
+    let found = await_running(context, &server, &start_as).await?;
+    if found == Found::Ready {
+        context.seen.borrow_mut().versions.applied = None; // its files are unknown
+        return started(context, &context.server()?, &start_as).await;
     }
     restore_command::reset_restore_override(context);
     let (standby, ready) = match &start_as {
@@ -167,12 +157,61 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
         guard::must_be_armed(context, *epoch)?;
     }
     context.seen.borrow_mut().server.start_is_unreported = standby.is_some();
-    let begun = restore_command::start(context, &server, &files, (standby, ready));
+    let begun = async {
+        match found {
+            Found::Blocked => restore_command::start_without(context, &server, &files, ready)
+                .await
+                .map(|()| false),
+            _ => restore_command::start(context, &server, &files, (standby, ready)).await,
+        }
+    };
     if until_ready(context, begun, missing_segment(context, &server, &start_as)).await? {
         // A change that arrived meanwhile found no server to reload, so housekeeping must apply it.
         context.seen.borrow_mut().versions.applied = version;
     }
     started(context, &server, &start_as).await
+}
+
+/// The outcome of the wait for a server that was already running.
+#[derive(Clone, Copy, PartialEq)]
+enum Found {
+    /// No server was running, or it has shut down.
+    Nothing,
+    Ready,
+    /// The server was stopped, because its restore_command hung.
+    Blocked,
+}
+
+/// Waits for a server that this operation has not started, with the limits of the step that it is in.
+async fn await_running(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    start_as: &StartAs,
+) -> Result<Found, Problem> {
+    if let Some(stopping) = shutdown_watch::stopping_postmaster(context).await? {
+        stopping.exited().await;
+        // This only removes the remaining processes.
+        server.stop(StopMode::Immediate, None).await?;
+    }
+    let Some(held) = server.postmaster_handle().await? else { return Ok(Found::Nothing) };
+    // A child forked just before its postmaster exited looks like a postmaster until it exits.
+    let named = server.postmaster().pid_file().ok().flatten().filter(|file| file.pid == held.pid);
+    if named.is_none() && held.exited_within(CHILD_EXIT_TIMEOUT).await {
+        return Ok(Found::Nothing);
+    }
+    let server = context.listening_at(named.and_then(|file| file.port))?;
+    ensure_same_cluster(context, &server).await?;
+    let is_primary = matches!(start_as, StartAs::Primary { .. });
+    let ready = if is_primary { Ready::ReadWrite } else { Ready::Accepting };
+    let begun = server.await_ready(&held, ready);
+    let begun = until_ready(context, begun, missing_segment(context, &server, start_as));
+    let is_ready = match start_as {
+        StartAs::Standby { source } => {
+            restore_command::await_or_stop(context, &server, source.is_some(), begun).await?
+        }
+        _ => begun.await.map(|()| true)?,
+    };
+    Ok(if is_ready { Found::Ready } else { Found::Blocked })
 }
 
 /// Prepares the first start as a standby on the data of a former primary.

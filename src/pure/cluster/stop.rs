@@ -1,7 +1,7 @@
 //! The rules for a planned stop of PostgreSQL: what precedes it, what counts as its progress, and
 //! when it becomes an immediate shutdown (P9).
 use super::Millis;
-use super::facts::{Facts, Phase};
+use super::facts::{DataDirectory, Facts, Phase};
 use super::state::{ClusterState, FailoverRequest};
 use super::sync::waits_for_absent_standbys;
 use crate::config::{Dynamic, SynchronousMode};
@@ -48,6 +48,14 @@ impl StopLimits {
             None => Ok(()),
         }
     }
+}
+
+/// Returns true if [`StopLimits`] apply to a shutdown that an earlier run of the daemon or another
+/// program has begun. A server that still responds is serving its sessions in a smart shutdown.
+pub fn takes_over_shutdown(cluster: &ClusterState, own: &Facts) -> bool {
+    let is_ours = matches!(&own.data, DataDirectory::Present { system_identifier, .. }
+        if cluster.system_identifier() == Some(system_identifier));
+    is_ours && own.postmaster_alive && own.sql.is_none() && !cluster.is_paused()
 }
 
 /// Returns true if the member should write its dirty buffers before it stops PostgreSQL. The

@@ -13,6 +13,7 @@ use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure, Walsender};
 use surus_pure::cluster::facts::{FactAdditions, Facts, RemoteFacts};
 use surus_pure::cluster::failover::health::report::add_outage;
 use surus_pure::cluster::failover::promotion_progress::has_declined;
+use surus_pure::cluster::failover::wal_end;
 use surus_pure::cluster::slots::logical::wanted;
 use surus_pure::cluster::state::Purpose;
 use surus_pure::node::status;
@@ -57,6 +58,11 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         remote: of_remote(host, remote, ctx).map(Box::new),
         ..Facts::default()
     };
+    if host.daemon.as_ref().is_some_and(|it| wal_end::is_wanted(it.core.cluster(), &facts)) {
+        let readable = postgres.cluster().filter(|_| !host.data_is_stuck(ctx));
+        FactAdditions::of_mut(&mut facts).wal_end =
+            readable.map(|cluster| (cluster.wal.timeline(), lsn_of(postgres.flushed())));
+    }
     if let Some(step) = ctx.long_step(host.at) {
         FactAdditions::of_mut(&mut facts).step = Some(step.report(ctx.now));
     }

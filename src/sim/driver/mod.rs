@@ -7,6 +7,7 @@ pub(crate) mod long_step;
 pub(crate) mod monitor;
 pub(crate) mod pooler;
 pub(crate) mod rest;
+mod shutdown_watch;
 pub(crate) mod situation;
 pub(crate) mod situation_inputs;
 pub(crate) mod slot_maintenance;

@@ -1,7 +1,7 @@
 //! Polls a node's PostgreSQL and publishes the node's facts after each poll.
 //!
 //! Only one regular poll runs at a time. A slow poll reports the state as of its start.
-use super::{consensus, facts};
+use super::{consensus, facts, shutdown_watch};
 use crate::check::liveness::contradictions;
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
@@ -26,6 +26,7 @@ const LATE_MS_MAX: Millis = 50;
 pub fn observe(world: &mut World, at: usize) -> bool {
     // The probe does not wait for a slow poll.
     probe_health(&mut world.hosts[at], &world.ctx);
+    shutdown_watch::watch(&mut world.hosts[at], &mut world.ctx);
     let is_idle = poll(world, at, 0);
     let (host, ctx) = (&world.hosts[at], &mut world.ctx);
     let interval = host.loop_wait_ms(ctx).min(POLL_MS_MAX);

@@ -150,6 +150,8 @@ pub struct Daemon {
     pub(crate) repairs: Repairs,
     pub(crate) connections: Connections,
     pub(crate) shortage: Shortage,
+    /// The generation of a server whose shutdown no operation supervises, and its progress.
+    pub(crate) shutdown: Option<(u64, progress::Progress)>,
     /// The bypass of a hanging restore_command.
     pub(crate) archive_bypass: ArchiveBypass,
     /// The ID of the copy that was found unable to catch up, until it is examined.
@@ -195,6 +197,7 @@ impl Daemon {
             repairs: Repairs::default(),
             shortage: Shortage::default(),
             archive_bypass: ArchiveBypass::default(),
+            shutdown: None,
             stranded_copy: None,
             pooler: Driver::default(),
             pooler_facts: PoolerFacts::default(),

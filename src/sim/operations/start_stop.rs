@@ -53,8 +53,10 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
     if !adopt_if_ours(host, ctx) {
         return Progress::failed("the data directory contains a different cluster");
     }
-    let Some(server) = &mut host.postgres.server else {
+    if work.generation.is_none() {
         work.restore_timeout_ms = restore_timeout_ms(host, start_as);
+    }
+    let Some(server) = &mut host.postgres.server else {
         return begin(host, work, start_as, (standby, upstream), ctx);
     };
     if server.stopping {

@@ -11,4 +11,5 @@ pub mod postmaster_probe;
 pub mod remote_monitor;
 pub mod restored_data;
 pub(crate) mod second_primary;
+pub(crate) mod shutdown_watch;
 pub(crate) mod tablespace_probe;

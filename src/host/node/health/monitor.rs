@@ -29,6 +29,7 @@ use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 use surus_pure::view::View;
 
+pub(crate) use held_wal::WalEndSearch;
 pub use pending_restart::{pending_restart, refresh_pending_restart};
 pub use postmaster::{PostgresDied, watch_data, watch_postmaster};
 pub use shared_monitor::session;
@@ -224,6 +225,9 @@ fn record_poll(context: &NodeContext, number: u64, result: PollResult) {
     seen.server.sql_failure = failure;
     seen.server.sqlstate = sqlstate;
     seen.server.sql = result.ok().filter(|_| alive);
+    if seen.server.sql.is_some() || seen.server.sql_failure.is_some() {
+        seen.server.wal_end = None;
+    }
     if seen.server.sql.is_some() {
         seen.server.failures.record_running(clock::now());
     }

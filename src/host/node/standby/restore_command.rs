@@ -22,6 +22,8 @@ use surus_pure::problem::Problem;
 pub const RECOVERY_MAX: Duration = Duration::MAX;
 /// Interval between checks whether the standby is streaming.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const BLOCKED: &str = "startup is blocked by a restore_command that does not return; restarting \
+    PostgreSQL without it";
 
 /// Starts PostgreSQL with `files` and waits until it is `ready`. `standby` is `None` for a primary;
 /// for a standby it holds the upstream, if there is one. If a standby's restore_command hangs or
@@ -61,25 +63,52 @@ pub async fn start(
             Some(problem)
         }
         child = server.restore_command_hangs(patience) => {
-            tracing::warn!(
-                child,
-                "startup is blocked by a restore_command that does not return; restarting \
-                 PostgreSQL without it"
-            );
+            tracing::warn!(child, "{BLOCKED}");
             None
         }
     };
     server.stop(StopMode::Fast, Some(Duration::from_millis(FAST_STOP_MS_MAX))).await?;
+    start_without(context, server, files, ready).await?;
+    // Only a successful second start points to restore_command as the cause.
+    if let Some(problem) = first_error {
+        tracing::warn!(%problem, "PostgreSQL started only without restore_command");
+    }
+    Ok(false)
+}
+
+/// Starts a standby without its restore_command, which housekeeping restores later.
+pub(crate) async fn start_without(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    files: &ConfFiles,
+    ready: Ready,
+) -> Result<(), Problem> {
     let mut without = files.clone();
     without.postgresql_conf.get_or_insert_default().push_str("restore_command = ''\n");
     // The first start may have copied a foreign history file to pg_wal.
     foreign_history::avoid_at_start(context, server, &mut without, false).await;
     disable_restore_command(context);
     server.start(&without, RECOVERY_MAX, ready).await?;
-    // Only a successful second start points to restore_command as the cause.
-    if let Some(problem) = first_error {
-        tracing::warn!(%problem, "PostgreSQL started only without restore_command");
-    }
+    Ok(())
+}
+
+/// Waits until a standby that was already running is `ready`. If its restore_command hangs, stops
+/// the standby and returns false, so that [`start_without`] can follow.
+pub(crate) async fn await_or_stop(
+    context: &NodeContext,
+    server: &Server,
+    has_upstream: bool,
+    ready: impl Future<Output = Result<(), Problem>>,
+) -> Result<bool, Problem> {
+    let Some(patience) = command_timeout(context, server, has_upstream).await? else {
+        return ready.await.map(|()| true);
+    };
+    let child = tokio::select! {
+        ready = ready => return ready.map(|()| true),
+        child = server.restore_command_hangs(patience) => child,
+    };
+    tracing::warn!(child, "{BLOCKED}");
+    server.stop(StopMode::Fast, Some(Duration::from_millis(FAST_STOP_MS_MAX))).await?;
     Ok(false)
 }
 
@@ -136,6 +165,14 @@ async fn restore_timeout(
     if setting_in(conf, "restore_command").is_some_and(|command| command.is_empty()) {
         return Ok(None);
     }
+    command_timeout(context, server, has_upstream).await
+}
+
+async fn command_timeout(
+    context: &NodeContext,
+    server: &Server,
+    has_upstream: bool,
+) -> Result<Option<Duration>, Problem> {
     let needs_archive = config_files::needs_former_archive(context, server).await?;
     let version = server.version().await?;
     let (config, dynamic, seen) = (context.config(), context.dynamic(), context.seen.borrow());

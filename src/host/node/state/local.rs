@@ -177,6 +177,8 @@ pub struct Observed {
     /// The time until which polls wait for the search for `held_wal`, and a channel that closes
     /// when the search ends.
     pub(crate) wal_search: Option<(tokio::time::Instant, watch::Receiver<()>)>,
+    /// The timeline and the end of the WAL in pg_wal, while the last lease holder's server is down.
+    pub(crate) wal_end: Option<(u32, Lsn)>,
     /// The start time of a server and the size of its WAL segments; `None` if not read yet.
     pub(crate) segment_bytes: Option<(String, u64)>,
     /// The timeline that a standby is replaying; `None` if not determined yet.

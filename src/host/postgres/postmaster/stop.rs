@@ -116,7 +116,8 @@ impl Server {
         }
     }
 
-    async fn shut_down(
+    /// Like [`Server::stop_with`], but only for this postmaster.
+    pub(crate) async fn shut_down(
         &self,
         postmaster: &ProcessHandle,
         mode: StopMode,

@@ -78,6 +78,23 @@ impl Server {
         Ok(self.end_of_wal(begin, last).await?.unwrap_or(begin))
     }
 
+    /// Returns the timeline and the end of the WAL of a server that is not writing. The timeline
+    /// in the control file is outdated shortly after a promotion.
+    pub(crate) async fn stored_position(&self) -> Result<(u32, Lsn), Problem> {
+        let known = self.control_summary().await?.checkpoint;
+        let server = self.clone();
+        let found = blocking(move || server.wal().last_segment(u32::MAX)).await??;
+        let (_, last) = found.ok_or("pg_wal contains no WAL segment")?;
+        let files = (last.timeline, last.bytes());
+        let contiguous = self.read_wal(files, move |wal| wal.contiguous_end(known, last.end));
+        if last.end <= known || contiguous.await? < last.end {
+            return Err(problem!("pg_wal lacks a segment after the checkpoint at {known}"));
+        }
+        let end = self.end_of_received_wal(known).await?;
+        let end = self.read_wal(files, move |wal| wal.complete_end(end));
+        Ok((last.timeline, end.await?))
+    }
+
     /// Returns the size of the segments in pg_wal, or `None` if none has been written.
     pub(crate) async fn segment_bytes(&self) -> Result<Option<u64>, Problem> {
         let server = self.clone();

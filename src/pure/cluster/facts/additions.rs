@@ -5,6 +5,7 @@ use super::contradiction::Contradictions;
 use super::outage::{self, Outage};
 use crate::cluster::progress::StepReport;
 use crate::cluster::slots::retention::Space;
+use crate::postgres::wal::lsn::Lsn;
 
 /// The newer part of a member's report. [`FactAdditions::of`] returns it.
 ///
@@ -26,6 +27,10 @@ pub struct FactAdditions {
     /// The evidence that this member or another standby does not have the primary's data.
     #[serde(skip_serializing_if = "Contradictions::is_empty")]
     pub contradictions: Contradictions,
+    /// The timeline and the end of the WAL in pg_wal, on the last lease holder while its server is
+    /// down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wal_end: Option<(u32, Lsn)>,
     /// The long step that the member is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<StepReport>,

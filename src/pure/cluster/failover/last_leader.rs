@@ -45,15 +45,16 @@ impl LastLeader {
         let kept = |on, at| timelines.shared_position(on, at).map_or(at, |(_, kept)| kept);
         let status = &cluster.status;
         let known = kept(self.on, self.at).max(kept(status.timeline, status.optime));
-        if self.on > 0 {
+        if self.on > 0 && cluster.lease.as_ref().is_some_and(|it| it.epoch == self.epoch) {
             return known;
         }
-        // All daemons have restarted. A release after a failure has no position, but its record and
-        // the next decision do.
+        // This daemon may have restarted or missed reports. A release after a failure has no
+        // position, but its record and the next decision do.
         let stored = StateAdditions::of(cluster).lease_end.as_ref();
         let stored = stored.and_then(|end| end.observed.position.filter(|_| !end.clean));
         let ends = previous::recorded(cluster).filter_map(|it| it.end).chain(stored);
         let ends = ends.filter(|(on, _)| *on >= self.current_timeline(cluster));
+        let ends = ends.filter(|(on, _)| self.on == 0 || *on == self.on);
         ends.map(|(_, at)| at).fold(known, Lsn::max)
     }
 
@@ -99,6 +100,8 @@ mod tests {
         let decision = Decision { epoch: 5, winner: None, reason, verdicts, at };
         let mut cluster = ClusterState { decisions: vec![decision], ..ClusterState::default() };
         assert_eq!(LastLeader::default().optime(&cluster, &cluster.timelines), Lsn(900));
+        let outdated = LastLeader { epoch: 4, on: 2, at: Lsn(100), left: None };
+        assert_eq!(outdated.optime(&cluster, &cluster.timelines), Lsn(900));
         cluster.timelines.record(3, &[Switch { timeline: 2, at: Lsn(500) }]);
         assert_eq!(LastLeader::default().optime(&cluster, &cluster.timelines), Lsn(0));
     }

@@ -21,4 +21,5 @@ pub mod reception;
 pub mod schedule;
 pub mod service;
 pub mod timelines;
+pub mod wal_end;
 pub mod wal_received;

@@ -66,6 +66,13 @@ impl LeaseEnd {
         self.clean || self.cause == Cause::DaemonStopped || self.observed.was_leaving
     }
 
+    /// Returns true if the holder may have WAL beyond its last position that no operator has
+    /// given up.
+    pub(crate) fn may_be_ahead(&self) -> bool {
+        let is_given_up = matches!(self.cause, Cause::DeclaredDown | Cause::Recovery);
+        !self.clean && !is_given_up && !self.cause.is_handover()
+    }
+
     /// Returns true if the holder may return with WAL beyond its last position. A primary that gave
     /// way because of a fault is not expected back.
     pub(crate) fn may_return_ahead(&self) -> bool {
@@ -91,7 +98,7 @@ impl LeaseEnd {
     /// Returns true if an election could decide differently without the observations.
     pub(crate) fn depends_on_observations(&self) -> bool {
         let conclusions = |end: &LeaseEnd| {
-            let is_unbounded = end.observed.is_outdated && end.may_return_ahead();
+            let is_unbounded = end.observed.is_outdated && end.may_be_ahead();
             let of_server = (end.wins_tie(), end.failed_to_recover(), end.observed.was_down);
             (end.last_position(), end.is_planned(), is_unbounded, of_server)
         };

@@ -146,7 +146,7 @@ fn election<'a>(
         cluster: ctx.cluster,
         dynamic: ctx.dynamic,
         timelines,
-        optime: last.optime(ctx.cluster, timelines),
+        optime: seen.optime(ctx.cluster, timelines),
         timeline: newest.max(ctx.cluster.status.timeline),
         led_on,
         wanted,

@@ -13,6 +13,8 @@ pub(super) struct HolderReports {
     epoch: u64,
     /// The time of the holder's first report.
     first_at: Option<Millis>,
+    /// The time of the holder's last report.
+    last_at: Millis,
     /// The serial number of the holder's last report. A new arbiter observes that report again.
     serial: u64,
     /// The time of the last position from the holder, or from a standby that streams from it.
@@ -57,8 +59,8 @@ impl HolderReports {
         if holder.serial != 0 && holder.serial == self.serial {
             return;
         }
-        (self.serial, self.is_leaving) = (holder.serial, holder.leaving);
-        if holder.sql.is_some() {
+        (self.serial, self.is_leaving, self.last_at) = (holder.serial, holder.leaving, ctx.now);
+        if holder.sql.as_ref().is_some_and(|sql| !sql.end_is_unknown) {
             (self.position_at, self.failure_at) = (Some(ctx.now), None);
         } else if holder.is_writable() && !holder.hangs() {
             self.failure_at = Some(ctx.now);
@@ -94,9 +96,17 @@ impl HolderReports {
 
     /// Records that a standby streams from the holder. Returns true if the standby's position
     /// must stand in for the holder's.
-    pub(super) fn observe_stream(&mut self, now: Millis) -> bool {
-        self.position_at = Some(now);
+    pub(super) fn observe_stream(&mut self, ctx: &Context) -> bool {
+        self.position_at = Some(ctx.now);
+        // During a pause, a primary keeps writing without its daemon.
         self.failure_at.is_some()
+            || ctx.now > self.last_at + ctx.ttl_ms() && ctx.cluster.is_paused()
+    }
+
+    /// Returns true if the last position is no older than it is in an ordinary failover.
+    pub(super) fn has_recent_position(&self, ctx: &Context) -> bool {
+        let is_recent = |at| ctx.now <= at + 2 * ctx.ttl_ms();
+        self.epoch == ctx.cluster.epoch && self.position_at.is_some_and(is_recent)
     }
 
     /// Returns what the reports under the last lease show, except for the position.

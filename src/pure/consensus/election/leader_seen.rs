@@ -2,10 +2,12 @@
 use super::holder_reports::HolderReports;
 use crate::cluster::facts::Facts;
 use crate::cluster::failover::last_leader::LastLeader;
-use crate::cluster::failover::{health, lease_history};
+use crate::cluster::failover::timelines::Timelines;
+use crate::cluster::failover::{health, lease_history, wal_end};
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::lease_end::{LeaseEnd, Observations};
 use crate::consensus::context::Context;
+use crate::postgres::wal::lsn::Lsn;
 
 /// The highest position that a leader has reported, and the newest timeline that any member has
 /// been on. Every member tracks these, because the arbiter may fail together with the leader, and
@@ -20,6 +22,17 @@ pub struct LeaderSeen {
     applied_end: Option<LeaseEnd>,
     /// Whether this daemon has been running since the cluster was created.
     saw_creation: bool,
+    wal_end: Option<WalEnd>,
+}
+
+/// The end of the WAL that the holder of one lease has reported after it stopped writing.
+#[derive(Clone, Copy, Debug)]
+struct WalEnd {
+    epoch: u64,
+    position: (u32, Lsn),
+    /// False if the holder's earlier reports bound the loss. The burst of writes just before a
+    /// crash then does not prevent a failover.
+    is_needed: bool,
 }
 
 impl LeaderSeen {
@@ -56,8 +69,20 @@ impl LeaderSeen {
     pub(super) fn observations(&self, ctx: &Context) -> Observations {
         let last = self.last_leader(ctx.cluster);
         let has_written = last.epoch == ctx.cluster.epoch && last.on > 0;
-        let position = has_written.then_some((last.on, last.at));
+        let position = has_written.then_some((last.on, last.at)).max(self.wal_end(ctx.cluster));
         Observations { position, ..self.reports.observations(ctx) }
+    }
+
+    /// Returns the end of the last holder's WAL, if it replaces a missing or outdated position.
+    pub(super) fn wal_end(&self, cluster: &ClusterState) -> Option<(u32, Lsn)> {
+        self.wal_end.filter(|it| it.epoch == cluster.epoch && it.is_needed).map(|it| it.position)
+    }
+
+    /// Returns the position against which the lag of candidates is measured.
+    pub(super) fn optime(&self, cluster: &ClusterState, timelines: &Timelines) -> Lsn {
+        let last = self.last_leader(cluster);
+        let end = self.wal_end(cluster).filter(|(on, _)| *on >= last.current_timeline(cluster));
+        last.optime(cluster, timelines).max(end.map_or(Lsn(0), |(_, at)| at))
     }
 
     /// Returns true if the last leader's position was lost in a restart of all reachable daemons.
@@ -78,8 +103,10 @@ impl LeaderSeen {
         if ctx.cluster.members.contains_key(&facts.raft_id) {
             self.learn(facts.last_leader);
         }
+        self.observe_wal_end(ctx, facts);
         if ctx.lease_is(facts.raft_id, ctx.cluster.epoch) {
             self.reports.observe_holder(ctx, facts);
+            self.wal_end.take_if(|_| facts.is_writable());
         }
         self.observe_standby(ctx, facts);
         let Some(sql) = &facts.sql else { return };
@@ -99,12 +126,32 @@ impl LeaderSeen {
         }
     }
 
-    /// Takes the leader's position from its standbys while the leader's monitoring query fails.
+    fn observe_wal_end(&mut self, ctx: &Context, facts: &Facts) {
+        let end = wal_end::reported(ctx.cluster, facts);
+        let Some(position) = end.filter(|_| !ctx.cluster.only_follows(ctx.dynamic)) else { return };
+        let epoch = ctx.cluster.epoch;
+        // A newly elected standby has not written, so its predecessor's position still applies. A
+        // primary can also run as a standby under its own lease, after a reboot.
+        if ctx.cluster.lease.is_some()
+            && facts.sql.is_some()
+            && (1..epoch).contains(&self.last.epoch)
+        {
+            return;
+        }
+        let is_missing = match self.wal_end.filter(|it| it.epoch == epoch) {
+            Some(known) => known.is_needed,
+            None => !self.reports.has_recent_position(ctx),
+        };
+        let is_needed = is_missing || self.lease_end(ctx).is_some_and(|it| it.observed.is_outdated);
+        self.wal_end = Some(WalEnd { epoch, position, is_needed });
+    }
+
+    /// Takes the leader's position from its standbys while the leader does not report it.
     fn observe_standby(&mut self, ctx: &Context, facts: &Facts) {
         let leads = ctx.cluster.lease.as_ref().is_some_and(|lease| lease.epoch == self.last.epoch);
         let sql = facts.sql.as_ref().filter(|sql| leads && sql.streams_on(self.last.on));
         let Some(sql) = sql.filter(|_| facts.tags.replicatefrom().is_none()) else { return };
-        if self.reports.observe_stream(ctx.now) {
+        if self.reports.observe_stream(ctx) {
             self.last.at = self.last.at.max(sql.position()).max(sql.latest_end_lsn);
         }
     }

@@ -21,8 +21,11 @@ pub(super) enum Shortfall {
     /// The candidate lacks WAL that a primary wrote before a planned stop.
     Known,
     /// No member knows how far this last primary got, so `maximum_lag_on_failover` cannot be
-    /// checked. The primary may also have stopped cleanly without a majority to record it.
+    /// checked.
     Unbounded(RaftId),
+    /// The lag is within that limit, but this last primary is expected back. It may have stopped
+    /// cleanly without a majority to record it.
+    Unrecorded(RaftId),
 }
 
 /// Returns the shortfall of a candidate at `position`, if it has one.
@@ -35,9 +38,13 @@ pub(super) fn of(
         return Some(Shortfall::Known);
     }
     let is_forgotten = last.position.is_none() && seen.has_no_position(ctx.cluster);
-    let is_unbounded = last.may_return_ahead() && (is_forgotten || last.observed.is_outdated);
-    let (id, _) = ctx.cluster.member_named(&last.holder)?;
-    is_unbounded.then_some(Shortfall::Unbounded(id))
+    let is_unreported = last.may_be_ahead() && (is_forgotten || last.observed.is_outdated);
+    let (id, _) = ctx.cluster.member_named(&last.holder).filter(|_| is_unreported)?;
+    let is_recorded = last.observed.position.is_some() && !last.observed.is_outdated;
+    if is_recorded || seen.wal_end(ctx.cluster).is_some() {
+        return last.may_return_ahead().then_some(Shortfall::Unrecorded(id));
+    }
+    Some(Shortfall::Unbounded(id))
 }
 
 /// Returns the position that a primary had reached at a planned stop, unless a newer timeline has

@@ -18,6 +18,8 @@ use crate::postgres::state::PgState;
 
 /// Time that a running daemon gets to inspect its data directory and launch PostgreSQL.
 const LAUNCH_MS: Millis = 5000;
+/// Minimum time that a reachable last primary gets to report the end of its WAL.
+const WAL_SEARCH_MS: Millis = 10_000;
 /// Time without an eligible candidate after which the wait starts again. It exceeds the longest
 /// interval between two decisions.
 const INTERRUPTION_MS: Millis = 15_000;
@@ -62,7 +64,7 @@ impl StartWait {
         let awaited = others.flat_map(|(id, member)| {
             [best.awaits_for_shortfall(*id, member, decision), best.awaits(*id, member)]
         });
-        let awaited = awaited.flatten();
+        let awaited = awaited.chain([best.awaits_position()]).flatten();
         let Some(awaited) = awaited.max_by_key(|it| (it.limit_ms, it.is_proven)) else {
             return false;
         };
@@ -81,7 +83,7 @@ impl StartWait {
         decision.reason = format!(
             "waiting for {cause}, for at most {} s (primary_start_timeout); `surus ctl failover` \
              ends the wait and discards that WAL",
-            ctx.dynamic.primary_start_timeout_ms / 1000
+            ctx.dynamic.primary_start_timeout_ms.max(awaited.limit_ms) / 1000
         );
         for verdict in decision.verdicts.iter_mut().filter(|it| it.outcome == "chosen") {
             verdict.outcome = String::from("eligible");
@@ -120,6 +122,22 @@ impl<'a> Best<'a> {
         Some(Best { ctx, gossip, seen, timelines, position, is_last_primary, lease_end, shortfall })
     }
 
+    /// Awaits a last primary whose position is unknown, even if it cannot lead again. Without that
+    /// position, the candidate may have any lag.
+    fn awaits_position(&self) -> Option<Awaited<'a>> {
+        let (ctx, Some(Shortfall::Unbounded(id))) = (self.ctx, self.shortfall) else { return None };
+        let (name, facts) = (ctx.cluster.name_of(id)?, self.gossip.recent(ctx, id));
+        let is_given_up =
+            ctx.cluster.removing.contains_key(&id) || ctx.cluster.withheld(name).is_some();
+        let search_ms = if self.gossip.is_reachable(ctx, id) { WAL_SEARCH_MS } else { 0 };
+        (self.may_lack_commits() && !is_given_up).then(|| Awaited {
+            name,
+            is_proven: false,
+            is_absent: facts.is_none_or(|facts| facts.state != PgState::Starting),
+            limit_ms: ctx.dynamic.primary_start_timeout_ms.max(search_ms),
+        })
+    }
+
     /// Awaits a member that may make up the candidate's shortfall, until it can be ranked.
     fn awaits_for_shortfall(
         &self,
@@ -130,7 +148,7 @@ impl<'a> Best<'a> {
         let (ctx, name, shortfall) = (self.ctx, member.name.as_str(), self.shortfall?);
         let is_known = shortfall == Shortfall::Known;
         let may_have_it =
-            is_known || shortfall == Shortfall::Unbounded(id) && self.may_lack_commits();
+            is_known || shortfall == Shortfall::Unrecorded(id) && self.may_lack_commits();
         let is_absent = match may_lead(member, self.gossip.recent(ctx, id)) {
             Err(Ineligible::NotHeard | Ineligible::Leaving) if !member.tags.nofailover() => true,
             Ok(facts) if self.may_turn_out_ahead(facts, decision) => false,

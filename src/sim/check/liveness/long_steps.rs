@@ -3,12 +3,10 @@
 //! depend on it (P7).
 use surus_pure::cluster::Millis;
 use surus_pure::flow::node::State;
-use surus_pure::operation::Operation;
 
 use super::recovery::{RECOVERY_MS_MAX, streams};
 use crate::check::safety::patience::operator_limit_ms;
 use crate::engine::world::World;
-use crate::model::daemon::RunningFlow;
 use crate::model::host::Host;
 use crate::model::long_steps::Running;
 use crate::plan::long_steps::Kind;
@@ -32,17 +30,10 @@ fn standstill_ms(world: &World, step: &Running) -> Option<Millis> {
             State::SwitchingOver | State::SteppingDown => Some(120_000),
             _ => Some(10_000),
         },
-        // A restarted daemon awaits a shutdown that it has not begun as a part of the next start.
-        Kind::Shutdown if daemon.all_flows().any(is_starting) => None,
         Kind::Shutdown => operator_limit_ms(world, step).or(Some(45_000)),
         Kind::Promotion => Some(110_000 + daemon.core.dynamic().retry_timeout_ms),
         Kind::Recovery | Kind::Rewind | Kind::BaseBackup | Kind::Restore | Kind::Upgrade => None,
     }
-}
-
-fn is_starting(flow: &RunningFlow) -> bool {
-    let operation = flow.work.as_ref().and_then(|work| work.operation.as_ref());
-    matches!(operation, Some(Operation::StartPostgres { .. }))
 }
 
 /// Returns true if `limit_ms` has passed since `since` and since the step's last interruption.

@@ -2,7 +2,8 @@
 //! what an arbiter has heard.
 //!
 //! Both limits rely on a wait for the last primary. They do not apply once that wait has timed out,
-//! or if that member could not lead again.
+//! or if the operator removes that member. The last commit before a clean stop is protected only if
+//! that member could lead again.
 use crate::driver::facts;
 use crate::engine::world::World;
 use crate::model::client::Commit;
@@ -20,7 +21,8 @@ pub(crate) fn granted(world: &World, state: &ClusterState, lease: &Lease) -> Opt
     let last = world.client.commits.last().filter(|_| lease.purpose == Purpose::Lead)?;
     let primary = &world.hosts[last.node];
     let has_timed_out = world.ctx.now >= end.at + dynamic.primary_start_timeout_ms;
-    if has_timed_out || !could_lead_again(world, state, primary, last) {
+    let member = state.member_named(&primary.name);
+    if has_timed_out || member.is_none_or(|(id, _)| state.removing.contains_key(&id)) {
         return None;
     }
     let is_winner = |host: &&Host| host.raft_id == lease.holder && world.is_of_this_cluster(host);
@@ -33,15 +35,20 @@ pub(crate) fn granted(world: &World, state: &ClusterState, lease: &Lease) -> Opt
             && dynamic.synchronous_mode == SynchronousMode::Off
             && primary.postgres.cluster()?.clean;
     let (name, old) = (&winner.name, &primary.name);
-    if is_next && stopped_cleanly && !last.is_in(wal) {
+    if is_next
+        && stopped_cleanly
+        && !last.is_in(wal)
+        && could_lead_again(world, state, primary, last)
+    {
         return Some(format!(
             "{old} stopped cleanly, but {name} is chosen without its last commit"
         ));
     }
     // An arbiter that was cut off from the primary has outlived a second failure.
     let has_listened = arbiter.leader_heard_at + lease.ttl_ms >= last.at;
+    let has_restarted = arbiter.core.last_leader().epoch == 0;
     let (gone, lag_max) = (old_loss(world, last, wal), world.checks.lag_max);
-    (is_next && (is_forgotten || has_listened) && gone > lag_max).then(|| {
+    (is_next && (has_restarted || has_listened) && gone > lag_max).then(|| {
         format!(
             "{name} lacks {gone} bytes of commits that {old} acknowledged more than ttl before its \
              last one, but only {lag_max} are allowed"

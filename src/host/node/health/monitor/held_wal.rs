@@ -2,6 +2,7 @@
 //!
 //! Until a standby streams, PostgreSQL reports only the replayed part of its WAL. Streaming may
 //! start long after a power failure, or never without a leader, so the rest is searched in pg_wal.
+//! The position of a last primary that is down is found there too.
 //!
 //! Invariant: a standby's facts are not published before the end of its WAL is known, unless they
 //! state that it is unknown.
@@ -13,14 +14,55 @@ use tokio::time::Instant;
 
 use crate::node::NodeContext;
 use crate::node::state::local::HeldWal;
+use crate::node::task::{Schedule, Scope, Task};
 use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::failover::wal_end;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::position::Reported;
-use surus_pure::problem::Problem;
+use surus_pure::problem::{Problem, problem};
 
 /// Maximum time that a poll waits for the end of WAL. An election needs the facts even without it,
 /// and scanning large segments on a slow disk takes time.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Publishes the end of the WAL by the rule in [`wal_end`].
+#[derive(Default)]
+pub(crate) struct WalEndSearch {
+    /// Whether a postmaster was running, and may have written, during the last search.
+    was_alive: bool,
+}
+
+impl Task for WalEndSearch {
+    const SCOPE: Scope = Scope::Always;
+
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(Duration::from_secs(1))
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let is_wanted = || {
+            let has_position = context.seen.borrow().server.sql.is_some();
+            !has_position && wal_end::is_wanted(&context.view().cluster, &context.facts(0))
+        };
+        if !is_wanted() {
+            context.seen.borrow_mut().server.wal_end = None;
+            return Ok(());
+        }
+        let is_alive = context.seen.borrow().server.postmaster_alive;
+        let has_exited = std::mem::replace(&mut self.was_alive, is_alive) && !is_alive;
+        if context.seen.borrow().server.wal_end.is_some() && !has_exited {
+            return Ok(());
+        }
+        let found = context.server()?.stored_position().await;
+        if is_wanted() {
+            context.seen.borrow_mut().server.wal_end = found.as_ref().ok().copied();
+            found
+                .map_err(|it| problem!("could not determine the end of this member's WAL: {it}"))?;
+            context.wake.poll.notify_one();
+        }
+        Ok(())
+    }
+}
 
 /// Adds the standby's unreplayed WAL to `sql`. The search runs once after each start of recovery
 /// and is retried at the next poll if it fails.
@@ -120,6 +162,7 @@ async fn find(context: &NodeContext, replayed: Lsn) -> Result<Lsn, Problem> {
 mod tests {
     use super::*;
     use crate::node::testing::FakeNode;
+    use surus_pure::cluster::facts::FactAdditions;
 
     const COMMIT: &str = "rmgr: Transaction len (rec/tot):     34/    34, tx:        727, \
         lsn: 0/03000060, prev 0/03000028, desc: COMMIT";
@@ -135,6 +178,24 @@ mod tests {
             std::fs::write(node.dir.path().join(name), head).expect("written");
         }
         node
+    }
+
+    /// Promise P2.
+    #[actix::test]
+    async fn stopped_primary_reports_end_of_its_wal() {
+        let node = node();
+        node.install_programs();
+        node.holds_crashed_primary();
+        let search = async || {
+            let is_ok = WalEndSearch::default().run(&node.context).await.is_ok();
+            (is_ok, FactAdditions::of(&node.context.facts(0)).wal_end)
+        };
+        node.install("pg_waldump", "exit 1");
+        assert_eq!(search().await, (false, None));
+        node.install("pg_waldump", &format!("echo '{COMMIT}'; echo '{LAST}' >&2; exit 1"));
+        assert_eq!(search().await, (true, Some((1, Lsn(0x300_0088)))));
+        node.set_sql_facts(SqlFacts::default());
+        assert_eq!(search().await, (true, None), "the server writes again");
     }
 
     /// Returns the receive LSN of a standby that has replayed up to 0/3000060, and whether the end

@@ -4,6 +4,8 @@ use super::checkpoints::checkpoint;
 use super::*;
 use crate::guard::Guard;
 use crate::guard::deadline::lock;
+use crate::node::health::shutdown_watch::ShutdownWatch;
+use crate::node::task::Task;
 use crate::node::testing::FakeNode;
 use crate::operations::promote::restart::restart_with_archive;
 use crate::postgres::Server;
@@ -40,6 +42,29 @@ async fn second_stop_signal_escalates_and_is_reported() {
     let facts = node.context.facts(0);
     let reason = FactAdditions::of(&facts).unclean_stop.as_deref();
     assert_eq!(reason, Some("the daemon received a second stop signal"));
+}
+
+/// Promise P5.
+#[actix::test]
+async fn shutdown_of_earlier_daemon_is_limited_unless_paused() {
+    let node = FakeNode::new("");
+    node.install("pg_controldata", &control_data("in production"));
+    node.holds_crashed_primary();
+    node.configure(&json!({"synchronous_mode": true, "primary_stop_timeout": 1}));
+    let server = node.context.server().expect("the node has a server");
+    let running = slow_to_stop(&server).await;
+    let handle = server.postmaster_handle().await.expect("a scan").expect("a postmaster");
+    node.context.seen.borrow_mut().server.postmaster_alive = true;
+    let is_ended = async |status: &str, is_paused: bool| {
+        let (pid, dir) = (running.pid(), server.data_dir.display());
+        let lock = format!("{pid}\n{dir}\n7\n2\n\n\n\n{status}\n");
+        std::fs::write(server.data_dir.join("postmaster.pid"), lock).expect("written");
+        node.update_view(|view| view.cluster.pause = is_paused.then(Default::default));
+        ShutdownWatch.run(&node.context).await.expect("the server can be inspected");
+        handle.has_exited()
+    };
+    assert!(!is_ended("starting", false).await && !is_ended("stopping", true).await);
+    assert!(is_ended("stopping", false).await);
 }
 
 /// Load balancers rely on the role, and the next leader is chosen by LSN.

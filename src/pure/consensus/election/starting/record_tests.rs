@@ -85,7 +85,7 @@ fn position_of_failed_primary_survives_restart() {
 #[test]
 fn restart_gives_no_second_timeout_to_primary_that_failed_to_recover() {
     let recovering = Facts { phase: Phase::Recovering, ..report(2, PgState::Starting) };
-    let case = led(Case::new("n2", 501, false), "0.7.0", &[recovering]);
+    let case = led(Case::new("n2", 501, false), "0.7.0", &[recovering]).with_wal_end(501);
     let case = restarted_after(case, release(4, Cause::StartFailed, None));
     assert_eq!(compacted(case).wait_s(), Some(0));
 }

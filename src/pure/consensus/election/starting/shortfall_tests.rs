@@ -3,6 +3,7 @@ use serde_json::json;
 
 use super::tests::{Case, report};
 use super::*;
+use crate::cluster::facts::Phase;
 use crate::cluster::facts::sql::{SqlFacts, SqlFailure};
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::last_leader::LastLeader;
@@ -85,7 +86,61 @@ fn ordinary_failover_does_not_wait() {
     assert_eq!(expired(absent().remembering(&primary_at(900)), None).wait_s(), Some(0));
     let last = Some(LastLeader { epoch: 4, on: 3, at: Lsn(900), left: None });
     assert_eq!(expired(absent(), last).wait_s(), Some(0), "all daemons restarted afterwards");
-    assert_eq!(ended(absent(), 2, release(4, Cause::DiskFull, None)).wait_s(), Some(0));
+    let full =
+        || ended(absent().remembering(&primary_at(900)), 2, release(4, Cause::DiskFull, None));
+    assert_eq!(full().wait_s(), Some(0));
+    assert_eq!(full().with_wal_end(8 << 20).wait_s(), Some(0), "a burst preceded the crash");
+}
+
+/// Returns an election after all daemons have restarted and n2 has given up its lease.
+fn failed_after_power_failure(cause: Cause) -> Case {
+    let mut case = Case::new("n2", 100, false);
+    case.n2.state = PgState::StartFailed;
+    let recovering = Facts { phase: Phase::Recovering, ..case.n2.clone() };
+    ended(case.remembering(&recovering), 2, release(4, cause, None))
+}
+
+/// Promise P2.
+#[test]
+fn lag_behind_failed_primary_is_measured_or_awaited() {
+    for cause in [Cause::StartFailed, Cause::DiskFull, Cause::DataUnusable, Cause::WatchdogUnusable]
+    {
+        let case = || failed_after_power_failure(cause);
+        assert_eq!(case().wait_s(), Some(300), "{cause:?}");
+        assert_eq!([900, 8 << 20].map(|end| case().with_wal_end(end).wait_s()), [Some(0), None]);
+        assert_eq!(synchronous(case()).wait_s(), Some(0));
+        assert_eq!(case().configured(json!({"primary_start_timeout": 0})).wait_s(), Some(10));
+    }
+}
+
+/// Promise P2.
+#[test]
+fn position_is_awaited_from_primary_that_cannot_lead() {
+    let changes: [fn(&mut Facts); 3] = [
+        |n2| n2.data = DataDirectory::Empty,
+        |n2| n2.watchdog_failed = true,
+        |n2| n2.tags = (&json!({"nofailover": true})).into(),
+    ];
+    for change in changes {
+        let mut case = expired(Case::new("n2", 100, false), None);
+        change(&mut case.n2);
+        assert_eq!(case.wait_s(), Some(300));
+    }
+}
+
+/// Promise P2.
+#[test]
+fn standbys_give_position_of_paused_primary_without_daemon() {
+    let mut case = absent().remembering(&primary_at(500));
+    let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
+    let mut paused = ClusterState { lease, ..case.example.cluster.clone() };
+    paused.pause = Some(Default::default());
+    let (latest_end_lsn, replication_state) = (Lsn(8 << 20), Some("streaming".into()));
+    let sql = SqlFacts { in_recovery: true, timeline: 3, ..SqlFacts::default() };
+    let sql = Some(SqlFacts { latest_end_lsn, replication_state, ..sql });
+    case.seen
+        .observe(&Example::of(paused).at(60_000), &Facts { sql, ..report(1, PgState::Running) });
+    assert_eq!(expired(case, None).wait_s(), None);
 }
 
 #[test]

@@ -2,8 +2,8 @@ use serde_json::{Value, json};
 
 use super::super::Election;
 use super::*;
-use crate::cluster::facts::Phase;
 use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::facts::{FactAdditions, Phase};
 use crate::cluster::state::{ClusterState, FailoverRequest, Lease, Purpose, Sync};
 use crate::consensus::context::Example;
 use crate::consensus::io::Outbox;
@@ -72,6 +72,13 @@ impl Case {
         self.remembering(&Facts { sql, ..report(id, PgState::Running) })
     }
 
+    /// Lets n2 report the end of the WAL in its data directory.
+    pub fn with_wal_end(mut self, end: u64) -> Case {
+        FactAdditions::of_mut(&mut self.n2).wal_end = Some((3, Lsn(end)));
+        self.seen.observe(&self.example.at(0), &self.n2);
+        self
+    }
+
     pub fn decide(&mut self, now: Millis) -> (Option<RaftId>, Decision) {
         let (ctx, mut gossip, mut out) = (self.example.at(now), Gossip::new(1), Outbox::default());
         let n2 = self.is_n2_connected.then(|| self.n2.clone());
@@ -99,11 +106,15 @@ impl Case {
 fn starting_member_with_more_wal_is_awaited_until_primary_start_timeout() {
     for last_primary in ["n2", "n3"] {
         assert_eq!(Case::new(last_primary, 501, true).wait_s(), Some(300), "{last_primary}");
-        assert_eq!(Case::new(last_primary, 500, true).wait_s(), Some(0), "{last_primary}");
+        assert_eq!(
+            Case::new(last_primary, 500, true).with_wal_end(500).wait_s(),
+            Some(0),
+            "{last_primary}"
+        );
     }
     for timeout in [0, 20] {
         let case = Case::new("n2", 501, true).configured(json!({"primary_start_timeout": timeout}));
-        assert_eq!(case.wait_s(), Some(timeout));
+        assert_eq!(case.with_wal_end(501).wait_s(), Some(timeout));
     }
 }
 
@@ -143,7 +154,7 @@ fn member_that_does_not_launch_postgres_is_awaited_briefly() {
 fn member_that_cannot_win_is_not_awaited() {
     let mut tagged = Case::new("n2", 501, true);
     tagged.n2.tags = (&json!({"nofailover": true})).into();
-    assert_eq!(tagged.wait_s(), Some(0));
+    assert_eq!(tagged.with_wal_end(501).wait_s(), Some(0));
     let mut diverged = Case::new("n3", 900, true);
     diverged.example.cluster.timelines.record(4, &[Switch { timeline: 3, at: Lsn(500) }]);
     assert_eq!(diverged.wait_s(), Some(0));
@@ -153,7 +164,7 @@ fn member_that_cannot_win_is_not_awaited() {
 fn primary_that_failed_to_recover_gets_no_second_timeout() {
     let recovering = Facts { phase: Phase::Recovering, ..report(2, PgState::Starting) };
     let case = || Case::new("n2", 501, false).remembering(&recovering);
-    assert_eq!(case().wait_s(), Some(0));
+    assert_eq!(case().with_wal_end(501).wait_s(), Some(0));
     assert_eq!(case().remembering_primary(2).wait_s(), Some(300), "that recovery succeeded");
 }
 

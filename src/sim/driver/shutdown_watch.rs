@@ -1,0 +1,36 @@
+//! Applies the limits of a fast shutdown to a shutdown that no stop operation supervises.
+use super::long_step::record_progress;
+use crate::engine::context::Context;
+use crate::engine::event::HostEvent;
+use crate::model::host::Host;
+use surus_pure::cluster::progress::{Measure, Progress, Step};
+use surus_pure::cluster::stop::{StopLimits, takes_over_shutdown};
+use surus_pure::operation::Operation;
+
+pub(super) fn watch(host: &mut Host, ctx: &mut Context) {
+    let Some(daemon) = &mut host.daemon else { return };
+    let known = daemon.shutdown.take();
+    let Some(server) = host.postgres.server.as_ref().filter(|it| it.stopping) else { return };
+    let is_supervised = daemon
+        .all_flows()
+        .filter_map(|flow| flow.work.as_ref()?.operation.as_ref())
+        .any(|operation| matches!(operation, Operation::StopPostgres { .. }));
+    let own = daemon.published.as_ref().filter(|_| !is_supervised);
+    if !own.is_some_and(|own| takes_over_shutdown(daemon.core.cluster(), own)) {
+        return;
+    }
+    let (now, generation) = (ctx.now, server.generation);
+    let known = known.filter(|(of, _)| *of == generation);
+    let mut step = known.map_or_else(|| Progress::begin(Step::Shutdown, now), |(_, step)| step);
+    let advances = now >= server.hangs_until && !ctx.stands_still(host.at);
+    step.observe(Measure { work: advances.then_some(now), share: None }, now);
+    let limits = StopLimits::of(daemon.core.dynamic(), host.postgres.runs_as_primary());
+    let total = limits.check_total(step.report(now).elapsed_s * 1000);
+    match total.and_then(|()| step.check(limits.standstill_ms, now)) {
+        Ok(()) => daemon.shutdown = Some((generation, step)),
+        Err(_) => ctx.on_host(host.at, 100, HostEvent::PgStopped { generation, clean: false }),
+    }
+    if advances {
+        record_progress(host, ctx);
+    }
+}
