@@ -216,6 +216,23 @@ mod tests {
         assert!(has_step, "no report has a step");
     }
 
+    #[test]
+    fn fault_reports_of_0_7_0_keep_their_facts() {
+        let sample = std::fs::read_to_string(crate::testing::golden("0.7.0/fault-reports.jsonl"));
+        let sample = sample.expect("the file exists");
+        let names =
+            ["abandoned_switchover", "unclean_stop", "has_outdated_record", "outages", "sqlstate"];
+        assert_eq!(sample.lines().count(), names.len());
+        for (line, name) in sample.lines().zip(names) {
+            let Ok(PeerMessage::Facts(facts)) = check_peer_message(line.as_bytes(), 1) else {
+                panic!("not a valid report: {line}");
+            };
+            let sent: serde_json::Value = line.parse().expect("JSON");
+            let read = serde_json::json!(FactAdditions::of(&facts));
+            assert_eq!(read.get(name), Some(&sent["facts"][name]), "{name}");
+        }
+    }
+
     fn append() -> Message {
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgAppend);
