@@ -105,7 +105,8 @@ fn row(snapshot: &Snapshot, member: &Member, heard: Option<&ReceivedFacts>) -> R
     let (host, port) = member.host_port().map(|at| (at.host, at.port)).unzip();
     let reasons = facts.map(|facts| facts.pending_restart.clone()).unwrap_or_default();
     let tags = facts.map_or(&member.tags, |facts| &facts.tags).shown();
-    let position = |of: fn(&SqlFacts) -> Lsn| (!leads).then(|| position(snapshot, sql, of)).unzip();
+    let position =
+        |of: fn(&SqlFacts) -> Lsn| (!leads).then(|| position(snapshot, facts, sql, of)).unzip();
     let (receive_lag, receive_lsn) = position(|sql| sql.receive_lsn);
     let (replay_lag, replay_lsn) = position(|sql| sql.replay_lsn);
     let (lag, lsn) = position(SqlFacts::position);
@@ -172,11 +173,12 @@ pub fn state(facts: Option<&Facts>, writes: bool) -> String {
 /// Returns the lag in bytes and the LSN of one position. Both may be the text `unknown`.
 fn position(
     snapshot: &Snapshot,
+    facts: Option<&Facts>,
     sql: Option<&SqlFacts>,
     of: fn(&SqlFacts) -> Lsn,
 ) -> (Lag, String) {
     let sql = sql.filter(|sql| of(sql).0 > 0);
-    let lag = sql.and_then(|sql| snapshot.lag(sql, of(sql)));
+    let lag = sql.and_then(|sql| snapshot.lag(facts?, of(sql)));
     let lsn = sql.map_or_else(|| "unknown".into(), |sql| of(sql).to_string());
     (lag.map_or_else(|| Lag::Unknown("unknown".into()), Lag::Bytes), lsn)
 }

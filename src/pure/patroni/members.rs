@@ -50,7 +50,7 @@ fn row(snapshot: &Snapshot, id: RaftId, member: &Member) -> Value {
     let log = if own { Some(view.raft.last_index) } else { peer.and_then(|peer| peer.matched) };
     let sql = heard.and_then(|h| h.facts.sql.as_ref());
     let leads = snapshot.leader() == Some(member.name.as_str());
-    let lag = sql.filter(|_| !leads).and_then(|sql| snapshot.lag(sql, sql.position()));
+    let lag = sql.filter(|_| !leads).and_then(|sql| snapshot.lag(&heard?.facts, sql.position()));
     let heard_s = heard.map(|heard| snapshot.now.saturating_sub(heard.heard_at) / 1000);
     let log_write_us = heard.map(|heard| heard.facts.log_write_us_max).filter(|us| *us > 0);
     json!({

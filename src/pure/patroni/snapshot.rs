@@ -187,8 +187,11 @@ impl<'a> Snapshot<'a> {
 
     /// Returns the lag in bytes of `position`, a position of `standby`. Returns `None` unless the
     /// leader reports its position, or its lease has ended with a position that bounds the loss.
-    pub(crate) fn lag(&self, standby: &SqlFacts, position: Lsn) -> Option<u64> {
+    /// Also returns `None` if the standby's data differs from the leader's.
+    pub(crate) fn lag(&self, standby: &Facts, position: Lsn) -> Option<u64> {
         let cluster = &self.view.cluster;
+        let standby =
+            standby.sql.as_ref().filter(|_| Contradiction::of(standby, cluster).is_none())?;
         let is_known = match &cluster.lease {
             Some(lease) => {
                 self.heard(lease.holder).is_some_and(|it| valid_sql_facts(&it.facts).is_some())

@@ -74,6 +74,8 @@ fn wait_diverged(cluster: &Cluster, k: usize) -> String {
     for path in ["/replica", "/read-only", "/readiness"] {
         assert_eq!(http::get(&node.rest(), path).map(|(code, _)| code), Some(503), "{path}");
     }
+    let list = http::get_json(&node.rest(), "/cluster").unwrap_or_default();
+    assert_eq!(list["members"][k]["lag"], "unknown", "{list}");
     remedy.unwrap_or_default()
 }
 

@@ -61,7 +61,8 @@ fn wal(page: &mut Page, snapshot: &Snapshot) {
         positions.into_iter().map(|(stage, lsn)| (stage, lsn.0.to_string())),
     );
     let leader = snapshot.leader_lsn_received();
-    let is_known = sql.streams_on(sql.timeline) || snapshot.lag(sql, sql.replay_lsn).is_some();
+    let is_known = sql.streams_on(sql.timeline)
+        || snapshot.facts().and_then(|own| snapshot.lag(own, sql.replay_lsn)).is_some();
     if sql.in_recovery && is_known && leader.0 > 0 {
         page.gauge(
             "surus_replay_lag_bytes",
