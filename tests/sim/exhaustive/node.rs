@@ -2,7 +2,9 @@
 //! combination of data directory contents and running server on the host.
 use serde_json::json;
 use surus::pure::cluster::facts::DataDirectory;
-use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Pause, Purpose, Sync};
+use surus::pure::cluster::state::{
+    ClusterState, Decision, Initialize, Lease, Member, Pause, Purpose, Sync,
+};
 use surus::pure::consensus::membership::founding::FoundingRecord;
 use surus::pure::flow::node::Node as NodeFlow;
 use surus::pure::machine::any::JournalEntry;
@@ -178,7 +180,15 @@ fn state(case: Case) -> ClusterState {
         conn_url: format!("postgres://10.0.0.{}:5432/postgres", at + 1),
         ..Member::default()
     };
+    let grant = holder(case).map(|at| Decision {
+        epoch: EPOCH,
+        winner: Some(format!("n{at}")),
+        reason: String::new(),
+        verdicts: Vec::new(),
+        at: String::new(),
+    });
     ClusterState {
+        decisions: grant.into_iter().collect(),
         applied: 40,
         epoch: EPOCH,
         timeline: 3,
@@ -194,7 +204,11 @@ fn state(case: Case) -> ClusterState {
 }
 
 fn config(case: Case) -> serde_json::Value {
-    json!({"ttl": TTL_MS / 1000, "loop_wait": 1, "retry_timeout": 1,
+    // No daemon remembers the holder's position. If its WAL is gone too, the election waits.
+    let lacks_wal =
+        matches!(case.data_state, DataState::Empty | DataState::Incomplete | DataState::Foreign);
+    let wait_s = if lacks_wal && case.lease_holder == LeaseHolder::Mine { 20 } else { 300 };
+    json!({"ttl": TTL_MS / 1000, "loop_wait": 1, "retry_timeout": 1, "primary_start_timeout": wait_s,
            "synchronous_mode": case.synchronous, "pause": case.paused})
 }
 
