@@ -101,4 +101,6 @@ fn slot_of_stalled_member_is_dropped_before_disk_is_full() {
     let notice = format!("gave up the replication slot {}", replica.name);
     let (_, list) = cluster.ctl(leader, &["list"]);
     assert!(primary.log_count(&notice) > 0 && list.contains(&notice), "{list}");
+    // The frozen WAL receiver still has the state `streaming`, and its WAL is gone.
+    cluster.skip_final_check();
 }
