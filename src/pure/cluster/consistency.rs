@@ -2,7 +2,7 @@
 //!
 //! A standby cannot be ahead of the writable primary, or have replayed a timeline past its fork.
 //! Two members' reports are from different times, so a member compares the reports only with a poll
-//! of its own server that began after they had arrived. A primary's position never decreases, so no
+//! of the local server that began after their arrival. A primary's position never decreases, so no
 //! delay of a report or a poll can make a healthy standby appear to be ahead.
 //!
 //! The check deletes nothing, because the primary may be the one with the wrong data.
@@ -128,7 +128,7 @@ impl<'a> Contradiction<'a> {
         Contradiction::among(known, Polled::of(facts)?, cluster.leader())
     }
 
-    /// Returns the contradiction about `member` among those that this member knows of.
+    /// Returns the entry of `known` that applies to `member`, if `member` is a standby.
     pub fn among(
         known: &'a Contradictions,
         member: Polled,

@@ -484,7 +484,7 @@ impl Cluster {
         assert_eq!(same_data::check(&self.nodes, Duration::from_secs(MIN_WAIT_TIMEOUT_S)), Ok(()));
     }
 
-    /// Omits that check at the end. Say in a comment why it cannot pass.
+    /// Disables the final comparison of the data. The caller must give the reason in a comment.
     pub fn skip_final_check(&mut self) {
         self.has_final_check = false;
     }

@@ -6,7 +6,7 @@ use crate::config::SynchronousMode;
 use crate::postgres::wal::PAGE_BYTES;
 use crate::postgres::wal::lsn::Lsn;
 
-/// Returns the number of bytes of its own WAL that the leader of the synchronous set lacks at
+/// Returns the number of WAL bytes that the leader of the synchronous set has written beyond
 /// `position`. Returns 0 for any other member, and if no other member has PostgreSQL.
 pub(super) fn lost_bytes(election: &Election, all: &[Candidate], name: &str, position: Lsn) -> u64 {
     let others = || all.iter().filter(|it| it.member.name != name && !it.member.witness);
