@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::plan::{NODES_MAX, Passwords, Plan, Ports};
 use super::{DemoArgs, binaries, orphans};
 use surus_host::os::account::Account;
+use surus_host::os::disk_space::DiskSpace;
 
 mod files;
 
@@ -158,10 +159,9 @@ fn check_directory(dir: &Path, owner: Option<&Account>) -> Result<()> {
     if let Err(error) = rustix::fs::access(existing_dir, Access::WRITE_OK | Access::EXEC_OK) {
         bail!("could not write to {} ({error}); choose another --dir", existing_dir.display());
     }
-    let space = rustix::fs::statvfs(existing_dir).with_context(|| {
+    let DiskSpace { free, .. } = DiskSpace::of(existing_dir).with_context(|| {
         format!("could not determine the free space in {}", existing_dir.display())
     })?;
-    let free = space.f_bavail * space.f_frsize;
     ensure!(
         free >= FREE_BYTES_MIN,
         "only {} MiB are free in {}, but the demo needs {} MiB; choose another --dir",

@@ -139,13 +139,13 @@ const COMMANDS: Rows = &[
     (
         "ctl",
         "pure host/config host/os/account host/os/fs host/os/procfs host/peer/OwnKeys \
-         host/postgres/Connection \
+         host/os/disk_space host/postgres/Connection \
          host/postgres/client/libpq_defaults host/postgres/client/session \
          host/postgres/datadir/bootstrap_marker host/postgres/provision/initdb host/rest_client \
          host/postgres/provision/custom_method host/recent_logs host/rest/ui/document \
          host/guard/orphans host/os/input_file host/storage/decommission host/storage/offline_dump",
     ),
-    ("demo", "pure host/config/bin_dir host/os/account host/os/private_file"),
+    ("demo", "pure host/config/bin_dir host/os/account host/os/disk_space host/os/private_file"),
     (
         "tools",
         "pure ctl host/config/check_ports host/config/examine host/config/whole \
@@ -286,6 +286,7 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("Machine::start", "pure sim/fuzz", USE_FRAME),
     ("Machine::resume", "pure sim/fuzz", USE_FRAME),
     ("persist", "pure sim/fuzz host/consensus sim/driver/consensus", USE_FRAME),
+    ("statvfs", "host/os/disk_space", "use `DiskSpace::of`"),
     ("says", "pure/problem sim", "only tests and the simulator may match on a message"),
     ("state_additions", "pure/cluster/failover/timelines pure/cluster/state", USE_ACCESSOR),
     ("fact_additions", "pure/config/section/tags pure/cluster/facts", USE_ACCESSOR),

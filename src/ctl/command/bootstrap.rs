@@ -10,6 +10,7 @@ use crate::ctl::render::table::line;
 use surus_host::config::local_member::local_host;
 use surus_host::config::{check_bootstrap, find_bin_dir, load_file};
 use surus_host::os::account::Account;
+use surus_host::os::disk_space::DiskSpace;
 use surus_host::os::fs::Files;
 use surus_host::os::procfs::with_suffix;
 use surus_host::postgres::Connection;
@@ -269,8 +270,7 @@ fn space(postgresql: &Postgresql, bootstrap: &Bootstrap) -> Vec<String> {
 /// Returns the free space in MiB on the file system of `dir`, which does not have to exist yet.
 fn free_mib(dir: &Path) -> Option<u64> {
     let existing = dir.ancestors().find(|dir| dir.exists())?;
-    let fs = rustix::fs::statvfs(existing).ok()?;
-    Some(fs.f_bavail.saturating_mul(fs.f_frsize) / MIB)
+    Some(DiskSpace::of(existing).ok()?.free / MIB)
 }
 
 #[cfg(test)]

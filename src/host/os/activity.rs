@@ -1,10 +1,10 @@
 //! Measures the work of processes that do not report their progress. Source: proc_pid_io(5).
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use rustix::fs::{major, minor, statvfs};
+use rustix::fs::{major, minor};
 
+use super::disk_space::DiskSpace;
 use super::procfs::{field_of, read};
 
 /// The unit of the CPU times in /proc/PID/stat, which is the same on all supported architectures.
@@ -60,12 +60,12 @@ pub fn family(root: i32) -> Vec<i32> {
 /// # Errors
 /// Returns an error if the file system cannot be inspected.
 pub fn disk_work(dir: &Path) -> std::io::Result<u64> {
-    let (space, device) = (statvfs(dir)?, fs::metadata(dir)?.dev());
+    let DiskSpace { device, used, free_inodes, .. } = DiskSpace::of(dir)?;
     let path = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
     let stat = fs::read_to_string(path).unwrap_or_default();
     let completed = |at: usize| stat.split_whitespace().nth(at)?.parse::<u64>().ok();
     let requests = [0, 4].into_iter().filter_map(completed);
-    Ok(requests.chain([space.f_bfree, space.f_ffree]).fold(0, u64::wrapping_add))
+    Ok(requests.chain([used, free_inodes]).fold(0, u64::wrapping_add))
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, OpenOptionsExt,
 use std::path::{Component, Path, PathBuf};
 
 use super::account::Account;
+use super::disk_space::DiskSpace;
 use super::privileges::{Impersonation, is_root_controlled};
 use super::rng::random_id;
 use readers::{Readers, holds_secret, mode_of};
@@ -130,6 +131,11 @@ impl<'a> Files<'a> {
     pub fn exists(self, path: &Path) -> Result<bool, Problem> {
         self.at(path, || path.try_exists())
             .context(format_args!("could not stat {}", path.display()))
+    }
+
+    /// Returns the usage of the file system of `path`.
+    pub(crate) fn disk_space(self, path: &Path) -> io::Result<DiskSpace> {
+        self.at(path, || DiskSpace::of(path))
     }
 
     /// Creates an empty signal file for a running server. The file is not synced, because clients

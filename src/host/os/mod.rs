@@ -4,6 +4,7 @@ pub mod activity;
 pub(crate) mod allocator;
 pub mod clock;
 pub(crate) mod debian;
+pub mod disk_space;
 pub mod environment;
 pub mod fs;
 pub mod input_file;

@@ -1,9 +1,5 @@
 //! Checks for `doctor` that the file systems of this node can create further files.
 use std::collections::BTreeSet;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
-
-use rustix::fs::statvfs;
 
 use crate::os::fs::Files;
 use crate::postgres::Server;
@@ -22,9 +18,9 @@ pub(super) fn findings(config: &Config, server: Option<&Server>) -> Vec<Finding>
     dirs.push(config.raft.data_dir.clone());
     let mut devices = BTreeSet::new();
     let found = dirs.iter().filter_map(|dir| {
-        let read = || Ok((fs::metadata(dir)?.dev(), statvfs(dir.as_path())?));
-        let (device, space) = files.at(dir, read).ok()?;
-        disk::few_inodes(dir, space.f_favail, space.f_files).filter(|_| devices.insert(device))
+        let space = files.disk_space(dir).ok()?;
+        let finding = disk::few_inodes(dir, space.free_inodes, space.inodes);
+        finding.filter(|_| devices.insert(space.device))
     });
     found.collect()
 }

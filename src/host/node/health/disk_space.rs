@@ -1,11 +1,7 @@
 //! Tracks the free space on the disks that this node writes to, and the rate at which it shrinks.
 use std::collections::BTreeMap;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
-
-use rustix::fs::statvfs;
 
 use crate::node::NodeContext;
 use crate::node::state::local::FreeSpaceHistory;
@@ -118,14 +114,9 @@ fn disks(config: &Config, server: Option<&Server>) -> BTreeMap<u64, Disk> {
     let files = Files::of(server.and_then(|server| server.run_as.as_ref()));
     let mut found: BTreeMap<u64, Disk> = BTreeMap::new();
     for (name, dir) in places.chain([(RAFT, config.raft.data_dir.clone())]) {
-        let dir = dir.as_path();
-        let seen = files.at(dir, || Ok((fs::metadata(dir)?.dev(), statvfs(dir)?)));
-        let Ok((device, space)) = seen else { continue };
-        let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
-        let used = space.f_blocks.saturating_sub(space.f_bfree);
-        let disk = found.entry(device).or_default();
-        (disk.free, disk.size) =
-            (bytes(space.f_bavail), bytes(used.saturating_add(space.f_bavail)));
+        let Ok(space) = files.disk_space(&dir) else { continue };
+        let disk = found.entry(space.device).or_default();
+        (disk.free, disk.size) = (space.free, space.used.saturating_add(space.free));
         disk.holds.push(name);
     }
     found

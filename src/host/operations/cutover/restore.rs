@@ -8,6 +8,7 @@ use surus_pure::doctor::preflight::{self as findings, Action};
 use surus_pure::node::cutover_files::Goal;
 use surus_pure::node::cutover_part::Assignment;
 use surus_pure::operation::{Report, StopMode};
+use surus_pure::postgres::restore::disk_space::writable_bytes;
 use surus_pure::problem::{Problem, problem};
 
 use super::directories::arrange;
@@ -74,8 +75,8 @@ pub(crate) async fn while_space_remains(
 ) -> Result<Report, Problem> {
     let server = context.server()?;
     let problem = tokio::select! {
-        problem = server.until_disk_is_full() => problem,
-        result = work => match server.check_restore_space().await {
+        problem = server.until_disk_is_full(writable_bytes) => problem,
+        result = work => match server.check_disks(writable_bytes).await {
             Ok(_) => return result,
             Err(problem) => problem,
         },

@@ -15,6 +15,7 @@ pub(crate) mod permissions;
 pub mod remove;
 pub(crate) mod shared_storage;
 pub mod size;
+mod space_watch;
 pub(crate) mod staging;
 pub(crate) mod symlinks;
 pub(crate) mod tls_files;

@@ -9,6 +9,7 @@ use super::links::Links;
 use super::listing::Listing;
 use super::local::{entries, metadata};
 use super::source::ServerFacts;
+use crate::os::disk_space::DiskSpace;
 use surus_pure::postgres::delta::protocol::Request;
 use surus_pure::postgres::delta::{control_file, files};
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -130,12 +131,10 @@ impl Scan<'_> {
         for (location, bytes) in by_location {
             let dir = location.ancestors().find(|dir| dir.exists()).unwrap_or(location);
             let failure = format!("could not examine {}", dir.display());
-            let device = dir.metadata().context(&failure)?.dev();
-            let space = rustix::fs::statvfs(dir).context(&failure)?;
+            let DiskSpace { device, free, .. } = DiskSpace::of(dir).context(&failure)?;
             let total = by_device.entry(device).or_default();
             *total = total.saturating_add(bytes);
             let growth = total.saturating_sub(self.local_bytes.get(&device).copied().unwrap_or(0));
-            let free = space.f_bavail.saturating_mul(space.f_frsize);
             if growth > free {
                 return Err(problem!(
                     "not enough disk space for {}: the copy needs {} MiB more, but only {} MiB \

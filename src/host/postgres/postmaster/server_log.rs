@@ -126,10 +126,10 @@ impl ServerLog<'_> {
             (self.state_dir.to_owned(), 1 << 20),
         ];
         needs.iter().find_map(|(dir, needed): &(PathBuf, u64)| {
-            let it = self.files().at(dir, || Ok(rustix::fs::statvfs(dir.as_path())?)).ok()?;
-            let state = if it.f_blocks > 0 && it.f_bavail.saturating_mul(it.f_frsize) < *needed {
+            let space = self.files().disk_space(dir).ok()?;
+            let state = if space.lacks(*needed) {
                 "is full"
-            } else if it.f_files > 0 && it.f_favail < INODES_MIN {
+            } else if space.inodes > 0 && space.free_inodes < INODES_MIN {
                 "has run out of inodes"
             } else {
                 return None;

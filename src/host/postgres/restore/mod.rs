@@ -1,4 +1,3 @@
 //! Runs the method of a restore on a member, which keeps its configuration and its layout.
-mod disk_space;
 mod member_files;
 mod method;

@@ -8,8 +8,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::statvfs;
-
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
 use crate::postgres::datadir::remove::remove_durably;
@@ -101,12 +99,12 @@ impl Server {
     /// would crash PostgreSQL. Returns true if the free space is unknown. This call blocks.
     pub fn has_space_for_segment(&self) -> bool {
         let (files, dir) = (self.files(), self.data_dir.join("pg_wal"));
-        let Ok(space) = files.at(&dir, || Ok(statvfs(dir.as_path())?)) else { return true };
+        let Ok(space) = files.disk_space(&dir) else { return true };
         let all = files.entries(&dir).unwrap_or_default();
         let segment = all.iter().find(|path| is_segment(name_of(path)));
         let metadata = segment.and_then(|path| files.at(path, || fs::metadata(path)).ok());
         let bytes = metadata.map_or(SEGMENT_BYTES, |meta| meta.len());
-        space.f_blocks == 0 || space.f_bavail.saturating_mul(space.f_frsize) >= bytes
+        !space.lacks(bytes)
     }
 
     fn remove_old_wal(

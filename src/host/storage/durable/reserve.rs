@@ -9,9 +9,10 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
+use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
+use crate::os::disk_space::DiskSpace;
 use crate::state_files::RESERVE;
 
 const MB: u64 = 1 << 20;
@@ -27,7 +28,7 @@ const BLOCK_BYTES: u64 = 512;
 pub(crate) fn refill(state_dir: &Path) -> io::Result<()> {
     let reserve = open(&state_dir.join(RESERVE), true)?;
     let missing = RESERVE_BYTES.saturating_sub(reserve.metadata()?.len());
-    if missing == 0 || free_bytes(&reserve)? < missing + FREE_BYTES_MIN {
+    if missing == 0 || DiskSpace::of(state_dir)?.free < missing + FREE_BYTES_MIN {
         return Ok(());
     }
     Ok(fallocate(&reserve, FallocateFlags::empty(), 0, RESERVE_BYTES)?)
@@ -36,7 +37,7 @@ pub(crate) fn refill(state_dir: &Path) -> io::Result<()> {
 /// Frees a part of the reserve if the disk is full, so that small files can be created.
 pub(crate) fn make_room(state_dir: &Path) -> io::Result<()> {
     let reserve = open(&state_dir.join(RESERVE), false)?;
-    while free_bytes(&reserve)? < STEP_BYTES && shrink(&reserve)? {}
+    while DiskSpace::of(state_dir)?.free < STEP_BYTES && shrink(&reserve)? {}
     Ok(())
 }
 
@@ -75,11 +76,6 @@ fn shrink(reserve: &File) -> io::Result<bool> {
     let bytes = reserve.metadata()?.len();
     reserve.set_len(bytes.saturating_sub(STEP_BYTES))?;
     Ok(bytes > 0)
-}
-
-fn free_bytes(file: &File) -> io::Result<u64> {
-    let space = fstatvfs(file)?;
-    Ok(space.f_bavail.saturating_mul(space.f_frsize))
 }
 
 fn open(path: &Path, creates: bool) -> io::Result<File> {
