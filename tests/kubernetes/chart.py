@@ -93,7 +93,8 @@ class ChartTest(unittest.TestCase):
             self.assertFalse(spec["automountServiceAccountToken"])
 
     def test_role_names_its_objects(self):
-        rules = render(replicas=2)["Role/main"]["rules"]
+        *rules, revisions = render(replicas=2)["Role/main"]["rules"]
+        self.assertEqual((revisions["resources"], revisions["verbs"]), (["controllerrevisions"], ["get"]))
         self.assertEqual([rule["resourceNames"] for rule in rules], [["main-rw"], ["main-0", "main-1"], ["main"]])
         self.assertEqual([rule["verbs"] for rule in rules], [["get", "patch"], ["get", "patch", "delete"], ["get"]])
 

@@ -32,6 +32,10 @@ rules:
     resources: [statefulsets]
     resourceNames: [{{ $name | quote }}]
     verbs: [get]
+  # A revision records when an update began. Its name contains a hash that the chart cannot compute.
+  - apiGroups: [apps]
+    resources: [controllerrevisions]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

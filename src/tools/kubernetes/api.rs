@@ -40,6 +40,11 @@ impl Object {
         let name = name.to_owned();
         Object { kind: "StatefulSet", group: "apis/apps/v1", resource: "statefulsets", name }
     }
+
+    pub(super) fn controller_revision(name: &str) -> Object {
+        let (resource, name) = ("controllerrevisions", name.to_owned());
+        Object { kind: "ControllerRevision", group: "apis/apps/v1", resource, name }
+    }
 }
 
 impl fmt::Display for Object {
@@ -51,7 +56,7 @@ impl fmt::Display for Object {
 pub(super) struct Api {
     agent: Agent,
     server: String,
-    namespace: String,
+    pub(super) namespace: String,
     token_file: PathBuf,
 }
 

@@ -2,13 +2,14 @@
 use std::thread;
 use std::time::Instant;
 
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::api::{Api, Object};
 use super::health::Member;
 use super::{COMPARE_INTERVAL, log};
-use surus_pure::problem::{Problem, ResultExt};
-use surus_pure::stuck_pods::{Pod, QUORUM_WAIT_MS, is_stuck};
+use surus_pure::problem::{Problem, ResultExt, problem};
+use surus_pure::stuck_pods::{Pod, QUORUM_WAIT_MS, is_stuck, may_delete};
 
 /// The container that runs the daemon.
 const DAEMON_CONTAINER: &str = "postgres";
@@ -54,18 +55,52 @@ impl<'a> StuckPods<'a> {
         let (Some(revision), Some(own)) = (revision, self.find(&Object::pod(self.pod))?) else {
             return Ok(());
         };
+        let mut pods = Vec::new();
         for number in 0..set["spec"]["replicas"].as_u64().unwrap_or_default() {
-            let object = Object::pod(&format!("{name}-{number}"));
-            let Some(other) = self.find(&object)? else { continue };
-            if !is_stuck(describe(&own, revision), waited_ms, describe(&other, revision)) {
-                continue;
-            }
-            let deleted = self.api.delete(&object, &other);
+            let name = format!("{name}-{number}");
+            let Some(found) = self.find(&Object::pod(&name))? else { continue };
+            pods.push((name, describe(&found, revision), found));
+        }
+        let own = describe(&own, revision);
+        let stuck: Vec<_> = pods.iter().filter(|it| is_stuck(own, waited_ms, it.1)).collect();
+        if stuck.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<&str> = stuck.iter().map(|it| it.0.as_str()).collect();
+        let began = self.update_began(revision).map_err(|it| self.advice(&names, &it))?;
+        if !may_delete(pods.iter().map(|it| it.1), began) {
+            let reason = problem!("the earlier values may have worked since the update began");
+            return Err(self.advice(&names, &reason));
+        }
+        for (name, _, found) in stuck {
+            let object = Object::pod(name);
+            let deleted = self.api.delete(&object, found);
             if deleted.context(format_args!("could not delete the outdated {object}"))? {
                 log("INFO", &format!("deleted {object}, which is outdated and does not run"));
             }
         }
         Ok(())
+    }
+
+    /// Returns the time at which `revision` became the latest one. For a rollback, the controller
+    /// gives an existing revision a new number.
+    fn update_began(&self, revision: &str) -> Result<Timestamp, Problem> {
+        let object = Object::controller_revision(revision);
+        let found = self.find(&object)?.unwrap_or_default();
+        let mut writes = found["metadata"]["managedFields"].as_array().into_iter().flatten();
+        let numbered = writes.find(|write| write["fieldsV1"]["f:revision"].is_object());
+        let time = numbered.map_or(&found["metadata"]["creationTimestamp"], |write| &write["time"]);
+        timestamp(time).ok_or_else(|| problem!("could not find the time of {object}"))
+    }
+
+    /// Tells the operator how to proceed with the `stuck` pods, which are kept for `reason`.
+    fn advice(&self, stuck: &[&str], reason: &Problem) -> Problem {
+        let (namespace, stuck) = (&self.api.namespace, stuck.join(" "));
+        problem!(
+            "this member has no quorum, and these outdated pods do not run: {stuck}. They are not \
+             deleted automatically: {reason}. If they need the new values, run `kubectl delete pod \
+             --namespace {namespace} {stuck}`. If the new values are wrong, apply the earlier ones"
+        )
     }
 
     fn find(&self, object: &Object) -> Result<Option<Value>, Problem> {
@@ -76,14 +111,25 @@ impl<'a> StuckPods<'a> {
 /// Returns the state of a pod, given the StatefulSet's latest revision.
 fn describe(pod: &Value, revision: &str) -> Pod {
     let status = &pod["status"];
-    let containers = |field: &str| status[field].as_array().into_iter().flatten();
+    let list = |field: &str| status[field].as_array().into_iter().flatten();
     let is_running = |container: &Value| container["state"]["running"].is_object();
-    let daemon = containers("containerStatuses").find(|it| it["name"] == DAEMON_CONTAINER);
+    let daemon = list("containerStatuses").find(|it| it["name"] == DAEMON_CONTAINER);
+    let ready = list("conditions").find(|condition| condition["type"] == "Ready");
+    let unready_since = match ready {
+        Some(ready) if ready["status"] == "False" => timestamp(&ready["lastTransitionTime"]),
+        None if status["phase"] == "Pending" => timestamp(&pod["metadata"]["creationTimestamp"]),
+        _ => None,
+    };
     Pod {
+        unready_since,
         is_updated: pod["metadata"]["labels"]["controller-revision-hash"] == revision,
         // A pod that no node has accepted has no status of its containers.
         may_be_running: daemon.map_or(status["phase"] != "Pending", is_running)
-            || containers("initContainerStatuses").any(is_running),
+            || list("initContainerStatuses").any(is_running),
         is_terminating: !pod["metadata"]["deletionTimestamp"].is_null(),
     }
+}
+
+fn timestamp(value: &Value) -> Option<Timestamp> {
+    value.as_str()?.parse().ok()
 }

@@ -12,6 +12,7 @@ use super::*;
 const SERVICE: &str = "/api/v1/namespaces/db/services/main-rw";
 const POD: &str = "/api/v1/namespaces/db/pods/main-0";
 const STATEFUL_SET: &str = "/apis/apps/v1/namespaces/db/statefulsets/main";
+const REVISION: &str = "/apis/apps/v1/namespaces/db/controllerrevisions/new";
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
 #[derive(Default)]
@@ -224,8 +225,10 @@ fn pod_has_label_while_member_is_replica() {
 
 #[test]
 fn outdated_pods_that_do_not_run_are_deleted_without_quorum() {
+    let at = |hour: u8| format!("2027-01-01T0{hour}:00:00Z");
+    let unready = json!([{"type": "Ready", "status": "False", "lastTransitionTime": at(3)}]);
     let daemon = |state: &str| {
-        json!({"phase": "Running", "containerStatuses": [
+        json!({"phase": "Running", "conditions": unready, "containerStatuses": [
             {"name": "backup", "state": {"running": {}}}, {"name": "postgres", "state": {state: {}}},
         ]})
     };
@@ -237,24 +240,33 @@ fn outdated_pods_that_do_not_run_are_deleted_without_quorum() {
         (4, "old", daemon("waiting")),
         (5, "old", daemon("running")),
         (6, "old", init),
-        (7, "old", json!({"phase": "Unknown"})),
+        (7, "old", json!({"phase": "Unknown", "conditions": unready})),
         (8, "new", daemon("waiting")),
     ];
     let path = |number: &u8| format!("/api/v1/namespaces/db/pods/main-{number}");
     let wait = Duration::from_millis(surus_pure::stuck_pods::QUORUM_WAIT_MS);
-    for (member, has_quorum, observed, expected) in [
-        (REPLICA, false, 2, vec![3, 4]),
-        (REPLICA, true, 2, vec![]),
-        (None, false, 2, vec![]),
-        (REPLICA, false, 1, vec![]),
+    let created = |hour: u8| json!({"creationTimestamp": at(hour)});
+    let mut reused = created(0);
+    reused["managedFields"] = json!([{"fieldsV1": {"f:revision": {}}, "time": at(4)}]);
+    // `None` means that the sidecar only names the command.
+    for (member, has_quorum, observed, update, expected) in [
+        (REPLICA, false, 2, created(4), Some(vec![3, 4])),
+        (REPLICA, false, 2, reused, Some(vec![3, 4])),
+        (REPLICA, false, 2, created(2), None),
+        (REPLICA, false, 2, json!({}), None),
+        (REPLICA, true, 2, created(4), Some(vec![])),
+        (None, false, 2, created(4), Some(vec![])),
+        (REPLICA, false, 1, created(4), Some(vec![])),
     ] {
         let fixture = Fixture::new(member, None);
         fixture.world().has_quorum = has_quorum;
         let set = json!({"metadata": {"generation": 2}, "spec": {"replicas": 9},
             "status": {"observedGeneration": observed, "updateRevision": "new"}});
         fixture.world().objects.insert(STATEFUL_SET.into(), set);
+        fixture.world().objects.insert(REVISION.into(), json!({"metadata": update}));
         for (number, revision, status) in &pods {
-            let metadata = json!({"labels": {"controller-revision-hash": revision}});
+            let mut metadata = created(1);
+            metadata["labels"] = json!({"controller-revision-hash": revision});
             let pod = json!({"metadata": metadata, "status": status});
             fixture.world().objects.insert(path(number), pod);
         }
@@ -266,7 +278,9 @@ fn outdated_pods_that_do_not_run_are_deleted_without_quorum() {
         let start = Instant::now();
         assert_eq!(task.round(start), Ok(()));
         assert!(deleted().is_empty());
-        assert_eq!(task.round(start + wait), Ok(()));
-        assert_eq!(deleted(), expected, "{member:?}, quorum {has_quorum}, generation {observed}");
+        let command = "`kubectl delete pod --namespace db main-3 main-4`";
+        let advised = task.round(start + wait).err().map(|it| it.to_string().contains(command));
+        assert_eq!(advised, expected.is_none().then_some(true), "{update}");
+        assert_eq!(deleted(), expected.unwrap_or_default(), "{member:?} {has_quorum} {update}");
     }
 }
