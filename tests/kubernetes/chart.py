@@ -128,6 +128,7 @@ class ChartTest(unittest.TestCase):
     def test_existing_secrets_replace_generated_ones(self):
         generated = {name for name in render() if name.startswith("Secret/")}
         self.assertEqual(generated, {"Secret/main-passwords", "Secret/main-app"})
+        self.assertTrue(all(render()[name]["immutable"] for name in generated), "a second apply changes the passwords")
         objects = render(passwords={"existingSecret": "a"}, database={"existingSecret": "b"})
         self.assertFalse(generated & objects.keys())
         volumes = pod(objects)["spec"]["volumes"]

@@ -70,8 +70,25 @@ def restart_during_wrong_update(apply: str) -> None:
     assert get("pod/main-1")["metadata"]["uid"] == before
 
 
+def keep_generated_passwords() -> None:
+    title("Apply generated passwords twice")
+    chart = "generated ./packaging/helm --set image.repository=surus"
+    apply = f"helm template {chart} --show-only templates/secrets.yaml | kubectl apply -f -"
+    secrets = "secret generated-passwords generated-app"
+    run(apply)
+    before = get(secrets)
+    refused(apply, "immutable")
+    assert get(secrets) == before
+    run(f"kubectl delete {secrets}")
+    # Helm renders the chart before it creates the namespace.
+    for options in ("", "--kubeconfig=admin.conf --namespace=new --create-namespace"):
+        rendered = run(f"helm install {chart} --dry-run=server {options}")
+        assert "kind: Secret" in rendered and "immutable" not in rendered
+
+
 def gitops() -> None:
     link_chart()
+    keep_generated_passwords()
     create_passwords("own-passwords", KEYS)
     sync("5MB")
     sync("6MB")

@@ -5,6 +5,11 @@
 
 {{- $secretName := include "surus.passwordsSecret" . }}
 {{- $secret := lookup "v1" "Secret" $namespace $secretName }}
+{{- /*
+Without an API server, each rendering has new passwords, which must not replace those in use. With an API server, the
+lookup of a list has a result even if the namespace does not exist yet.
+*/}}
+{{- $isOffline := not (or $secret (lookup "v1" "Secret" $namespace "")) }}
 {{- $keys := list "raft" "rest" "superuser" "replication" "rewind" }}
 {{- range $keys }}
 {{- if and $secret (not (dig "data" . "" $secret)) }}
@@ -24,6 +29,10 @@ metadata:
     {{- include "surus.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false
+{{- if $isOffline }}
+immutable: true
+{{- end }}
 data:
   {{- range $keys }}
   {{ . }}: {{ dig "data" . (randAlphaNum 32 | b64enc) $secret | quote }}
@@ -56,6 +65,10 @@ metadata:
     {{- include "surus.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false
+{{- if $isOffline }}
+immutable: true
+{{- end }}
 data:
   {{- toYaml $names | nindent 2 }}
   password: {{ b64enc $password | quote }}
