@@ -135,6 +135,7 @@ def create_source(lab, replicas=1):
     )
     for command in ("stanza-create", "--type=full backup", "--type=full backup"):
         primary.run(f"pgbackrest --stanza=main {command}")
+    primary.run(f"pgbackrest --stanza=main --repo1-path={lab}/db/stanza stanza-create")
     primary.sql("CREATE TABLE orders AS SELECT generate_series(1, 1000)")
     primary.run("pgbackrest --stanza=main check")
     return members
@@ -167,6 +168,11 @@ def refuse_used_repositories(lab):
         member = Member(lab, render("staging", {"restoreFrom": f"{lab}/db/main", "options": options}), network)
         wait_until("the clone is refused", lambda log=member.home / "log": "that is not empty" in log.read_text())
         member.stop()
+    member = Member(lab, render("new", {"options": {"repo1-path": f"{lab}/db/stanza"}}), 6)
+    wait_until("a stanza without a backup is refused", lambda: "taken no backup" in (member.home / "log").read_text())
+    shutil.rmtree(lab / "db/stanza")
+    wait_until("the cluster is created after the advised deletion", lambda: member.has("surus_writable"))
+    member.stop()
 
 
 def clone_on_host(lab):

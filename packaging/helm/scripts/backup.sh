@@ -69,17 +69,21 @@ describe_repositories() {
     fi
 }
 
-# Fails unless the repository has no backup, or the server $1 was restored from one.
+# Fails if the repository belongs to another cluster than the server $1. pgBackRest would refuse its WAL and backups.
 check_repository() {
     local info id
     describe_repositories || return
     id=$(psql --no-psqlrc --no-align --tuples-only --command 'SELECT system_identifier FROM pg_control_system()' \
         "$1") || return
-    if [[ $info == *'"label":'* && $info != *"\"system-id\":$id"* ]]; then
+    [[ $info == *'"system-id":'* && $info != *"\"system-id\":$id"* ]] || return 0
+    if [[ $info == *'"label":'* ]]; then
         echo "the repository has a backup of an earlier cluster; set backup.restore to true to restore it if that" \
             "cluster is gone, or set backup.options.repo1-path to another path to create an empty cluster" >&2
-        return 1
+    else
+        echo "the repository belongs to another cluster, which has taken no backup; set backup.options.repo1-path to" \
+            "another path, or delete that path in the repository if the other cluster is gone" >&2
     fi
+    return 1
 }
 
 # A clone has the system identifier of its source, so pgBackRest would let it write to any repository of the source or
