@@ -35,7 +35,7 @@ database:
 
 passwords:
   # A Secret with the keys raft, rest, superuser, replication and rewind. Without it, the chart creates the Secret
-  # NAME-passwords.
+  # NAME-passwords. Another Secret must have the same passwords; the manual shows how to change them.
   existingSecret: ""
 
 tls:
@@ -55,7 +55,8 @@ config:
       - host replication replicator all scram-sha-256
       - host all all all scram-sha-256
 
-# Rules that precede those of config.postgresql.pg_hba.
+# Rules that precede those of config.postgresql.pg_hba. The roles replicator and rewinder log in with passwords, so
+# a rule with another method, such as cert, must not match them.
 pgHba: []
 
 # Keys that are merged into each member's configuration file, such as `log` or `bootstrap.initdb`.
@@ -129,6 +130,8 @@ env: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# Further containers of the members' pods, such as postgres_exporter.
+# Further containers of the members' pods, such as postgres_exporter. Each must exit on SIGTERM, or else it keeps a
+# stopped member's pod for the grace period of 24 hours. The first process of a container ignores that signal unless it
+# has a handler, so start a program such as tail with `[bash, -c, "trap exit TERM; tail -F FILE & wait"]`.
 extraContainers: []
 initContainers: []
