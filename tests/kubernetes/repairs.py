@@ -1,10 +1,12 @@
 """Breaks a release with wrong values or lost volumes, and repairs it with Helm."""
 
+import json
 import time
 
 from bad_input import UPGRADE
+from environment import LAB
 from lab import wait_until
-from release import Release, block, follow, get, log, run, secret, title
+from release import Release, attempt, block, follow, get, log, run, secret, title
 
 INSTALL = "helm install main ./packaging/helm -f values.yaml"
 INSTALL_WITH_WRONG_TAG = f"""
@@ -36,6 +38,26 @@ def member_without_node(release: Release) -> None:
         follow("helm rollback main")
         run("kubectl wait --for=delete pod/main-3 --timeout=2m && kubectl delete pvc data-main-3")
         assert not writer.errors, writer.errors
+
+
+def create_staging_clone(release: Release) -> None:
+    """The clone archives a new timeline and expires backups. A later restore of the release shows any damage."""
+    title("Create and remove a staging clone")
+    listing = "kubectl exec main-0 -c postgres -- pgbackrest repo-ls --recurse backup"
+    before = run(listing)
+    options = {"repo1-path": "/staging", "repo1-retention-full-type": "count", "repo1-retention-full": 1}
+    backup = {"restoreFrom": release.values["backup"]["options"]["repo1-path"], "options": options}
+    (LAB / "staging.yaml").write_text(json.dumps({"replicas": 1, "backup": backup}))
+    follow(block("Clone a release"))
+    in_clone = "kubectl exec staging-0 -c postgres --"
+    run(f"{in_clone} psql app -c 'DROP TABLE writes'")
+    info = f"{in_clone} pgbackrest info"
+    wait_until("the clone has a backup", lambda: time.sleep(3) or "full backup" in attempt(info).stdout, 300)
+    run(f"{in_clone} pgbackrest --stanza=main check")
+    run(block("Uninstall").replace("main", "staging"))
+    assert run(listing) == before
+    with release.step("Write after the clone"):
+        pass
 
 
 def lose_all_volumes(release: Release) -> None:

@@ -183,6 +183,7 @@ def earlier_release():
     maintenance.upgrade_with_tls(release)
     maintenance.renew_certificate(release)
     maintenance.check_backup_metric(release)
+    repairs.create_staging_clone(release)
     repairs.lose_all_volumes(release)
     check_doctor()
     release.uninstall()
