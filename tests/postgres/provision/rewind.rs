@@ -151,6 +151,11 @@ async fn commits_missing_on_new_leader_are_counted() {
     let leader = one.lineage(&remote(&two, "replicator")).await.expect("lineage");
     let left =
         divergence_point(1, None, &leader, false).expect("the new leader branched off timeline 1");
+    // The order of a directory is arbitrary, so many files make one of them the first.
+    for number in 0..250 {
+        let path = one.data_dir.join(format!("pg_wal/0000000100000001{number:08X}"));
+        std::fs::File::create(path).and_then(|file| file.set_len(16 << 20)).expect("preallocated");
+    }
     let (end, commits) = one.wal_from(1, left.at).await.expect("the WAL is in pg_wal");
     // Each row has a separate WAL record. Autovacuum may also commit.
     assert!((2..500).contains(&commits) && end > left.at, "{commits} up to {end}");

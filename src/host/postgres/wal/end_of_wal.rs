@@ -38,7 +38,11 @@ impl Server {
             return Ok((begin, 0));
         }
         let segment_bytes = last.map_or(wal::DEFAULT_SEGMENT_BYTES, |(_, last)| last.bytes());
-        let program = self.waldump(timeline, begin).timeout(SEGMENT_READ_TIMEOUT);
+        let mut program = self.waldump(timeline, begin).timeout(SEGMENT_READ_TIMEOUT);
+        // Without file names, pg_waldump may take the segment size from a preallocated file.
+        if let Some((_, last)) = last.filter(|(_, it)| it.timeline == timeline && begin < it.end) {
+            program = program.args(last.files_from(begin));
+        }
         scan_records(program, (timeline, begin), segment_bytes).await
     }
 
