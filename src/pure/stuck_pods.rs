@@ -44,8 +44,12 @@ pub fn may_delete(pods: impl IntoIterator<Item = Pod>, update_began: Timestamp) 
 mod tests {
     use super::*;
 
-    const STOPPED: Pod =
-        Pod { is_updated: false, may_be_running: false, is_terminating: false, unready_since: None };
+    const STOPPED: Pod = Pod {
+        is_updated: false,
+        may_be_running: false,
+        is_terminating: false,
+        unready_since: None,
+    };
 
     #[test]
     fn only_outdated_pod_that_does_not_run_is_stuck() {

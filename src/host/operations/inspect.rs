@@ -114,10 +114,16 @@ async fn add_received_wal(context: &NodeContext, server: &Server, data: &mut Dat
     let has_primary = context.reports(&context.view()).all().any(Facts::is_writable);
     if let DataDirectory::Present { timeline, lsn, was_primary: false, clean: false, .. } = data
         && !has_primary
-        && let Ok(Ok(end)) =
-            tokio::time::timeout(WAL_SEARCH_MAX, server.received_position(*timeline, *lsn)).await
     {
-        (*timeline, *lsn) = end.max((*timeline, *lsn));
+        let search = server.received_position(*timeline, *lsn);
+        let found = tokio::time::timeout(WAL_SEARCH_MAX, search).await;
+        match found.unwrap_or_else(|_| Err(Problem::from("the search timed out"))) {
+            Ok(end) => (*timeline, *lsn) = end.max((*timeline, *lsn)),
+            Err(problem) => tracing::warn!(
+                "could not find the end of the received WAL, so this member reports the position \
+                 in the control file until PostgreSQL has started: {problem}"
+            ),
+        }
     }
 }
 
