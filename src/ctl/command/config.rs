@@ -126,6 +126,9 @@ fn check_distinct(task: &EditConfig) -> Outcome {
 }
 
 fn mapping(text: &str) -> Outcome<Value> {
+    if let Some((_, warning)) = surus_pure::config::repair_indentation("YAML", text) {
+        eprintln!("warning: {warning}");
+    }
     match yaml_value(text)? {
         value @ Value::Object(_) => Ok(value),
         _ => Err("The configuration must be a mapping of keys".into()),

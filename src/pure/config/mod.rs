@@ -33,7 +33,7 @@ pub use parse::load::{
     NodeReading, Reading, find_place, load, named_password_files, read_for_client, read_node,
     read_parts, whole,
 };
-pub use parse::yaml::value as yaml_value;
+pub use parse::yaml::{repair_indentation, value as yaml_value};
 pub use section::bootstrap::{Bootstrap, CreateMethod, CustomMethod};
 pub use section::by_role::RoleSettings;
 pub use section::daemon::{REST_PORT, overlap};

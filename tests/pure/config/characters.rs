@@ -7,8 +7,8 @@ use super::*;
 #[test]
 fn misleading_character_is_an_error_that_names_it_and_its_line() {
     for (lines, line, character) in [
-        ("bootstrap:\n\u{a0}\u{a0}method: restore\n", 6, "U+00A0"),
-        ("bootstrap:\n\u{a0}initdb:\n\u{a0}- data-checksums\n", 6, "U+00A0"),
+        ("bootstrap:\n\u{3000}method: restore\n", 6, "U+3000"),
+        ("bootstrap:\n\u{a0}post_init: |\n\u{a0}\u{a0}a: b\n", 7, "U+00A0"),
         ("log:\n  level:\u{a0}INFO\n  type: json\n", 6, "U+00A0"),
         ("log:\n  level:\u{a0}INFO\n", 6, "U+00A0"),
         ("tags:\n  nofailover\u{200b}: true\n", 6, "U+200B"),
@@ -70,5 +70,39 @@ fn encodings_and_line_ends_do_not_change_the_meaning() {
     ];
     for bytes in files {
         assert_eq!(yaml_value(&decode(&bytes)), expected);
+    }
+}
+
+#[test]
+fn no_break_spaces_in_indentation_are_spaces() {
+    for lines in [
+        "bootstrap:\n~initdb:\n~- data-checksums\n~\n~# comment\n~- locale: C\n",
+        "tags:\n~ a:\n ~b: 'é'#comment\n~~c: [\n~~~x,\n~~~2\n~~]\n",
+        "tags:\n~a: &x {k: v}\n~b: *x\n~c:\n~~<<: *x\n~~d: ''\n~e: 1\n",
+        "tags:\n~a: |\n   text\n~b: |\n~c: 1\n",
+    ] {
+        let text = |space: &str| format!("{WITNESS}{}", lines.replace('~', space));
+        for space in ["\u{a0}", "\u{202f}"] {
+            assert_eq!(yaml_value(&text(space)), yaml_value(&text(" ")), "{lines:?}");
+            let warnings = read(&text(space)).expect(lines).warnings;
+            let found: Vec<_> = warnings.iter().filter(|it| it.contains("no-break")).collect();
+            assert!(found.len() == 1 && found[0].starts_with("surus.yml:6: "), "{warnings:?}");
+        }
+    }
+}
+
+#[test]
+fn no_break_spaces_in_values_are_unchanged() {
+    for (written, expected) in [
+        ("|\n   a\n   ~b: c\n   ~- d", "a\n~b: c\n~- d\n"),
+        (">-\n   ~a", "~a"),
+        ("|-\n   a\n   ~", "a\n~"),
+        ("'a\n   ~b: c'", "a ~b: c"),
+        ("a\n   ~- b", "a ~- b"),
+        ("\n   ~12", "~12"),
+    ] {
+        let text = format!("a:\n~password: {written}\n~b: 1\n").replace('~', "\u{a0}");
+        let expected = serde_json::json!({"password": expected.replace('~', "\u{a0}"), "b": 1});
+        assert_eq!(yaml_value(&text).expect(written)["a"], expected);
     }
 }

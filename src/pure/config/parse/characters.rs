@@ -1,6 +1,5 @@
 //! Finds invisible and typographic characters, which web pages and word processors put in place of
-//! ASCII ones. YAML reads them as ordinary text, so a line that is indented with no-break spaces is
-//! a key of the top level.
+//! ASCII ones. YAML reads them as ordinary text, so they become part of a key or a value.
 use serde_json::Value;
 
 use super::diagnostics::{Fault, Place, Report};

@@ -4,6 +4,7 @@
 //! expected, and the last of two duplicate keys wins.
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::Deserialize;
@@ -32,17 +33,12 @@ fn parse_with(
     report_duplicate: fn(&Report, Fault),
 ) -> Result<Node, Fault> {
     let mut text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
-    let mut repairs = 0..UNSEPARATED_COMMENTS_MAX;
-    let raw = loop {
-        let error = match parse_raw(&text) {
-            Ok(raw) => break raw,
-            Err(error) => error,
-        };
-        match yaml_errors::unseparated_comment(&error, &text).zip(repairs.next()) {
-            Some((at, _)) => text.insert(at, ' '),
-            None => return Err(yaml_errors::fault(source, &text, &error)),
-        }
-    };
+    if let Some((repaired, warning)) = repair_indentation(source, &text) {
+        text = repaired;
+        report.warn(warning);
+    }
+    let raw = parse_repairing_comments(&mut text);
+    let raw = raw.map_err(|error| yaml_errors::fault(source, &text, &error))?;
     // If every colon is followed by a no-break space, the whole text is a single string.
     if matches!(raw.value, Raw::Scalar(_))
         && text.contains([':', '\u{ff1a}'])
@@ -53,6 +49,69 @@ fn parse_with(
         return Err(Fault::new(&place, "", format!("this line {}", found.message())));
     }
     Ok(TreeBuilder { source, text: &text, report, report_duplicate }.node(raw, ""))
+}
+
+/// Replaces the no-break spaces that indent keys, list items and comments. Returns the new text and
+/// a warning, or `None` if nothing was replaced.
+///
+/// Only the parser can tell which lines belong to a value. It therefore reads a trial text in which
+/// every line is indented with ordinary spaces.
+pub fn repair_indentation(source: &str, text: &str) -> Option<(String, Fault)> {
+    let mut trial: String = text.split_inclusive('\n').map(with_plain_indentation).collect();
+    if trial == text {
+        return None;
+    }
+    let raw = parse_repairing_comments(&mut trial).ok()?;
+    let mut values = BTreeMap::new();
+    collect_values(&raw, &trial, &mut values);
+    let (mut repaired, mut first, mut offset) = (String::new(), None, 0);
+    let lines = text.split_inclusive('\n').zip(trial.split_inclusive('\n'));
+    for (index, (line, tried)) in lines.enumerate() {
+        offset += tried.len();
+        let content = offset - tried.trim_start_matches(' ').len();
+        let is_value = values.range(..=content).next_back().is_some_and(|(_, end)| content < *end);
+        let used = if is_value { line.to_owned() } else { with_plain_indentation(line) };
+        first = first.or((used != line).then_some(index + 1));
+        repaired.push_str(&used);
+    }
+    let message = "the indentation contains no-break spaces, first on this line; Surus reads them as \
+                   ordinary spaces, but other programs do not, so replace them";
+    Some((repaired, Fault::new(&Place::new(&Arc::from(source), Some(first?)), "", message)))
+}
+
+fn with_plain_indentation(line: &str) -> String {
+    let content = line.trim_start_matches([' ', '\u{a0}', '\u{2007}', '\u{202f}']);
+    " ".repeat(line[..line.len() - content.len()].chars().count()) + content
+}
+
+/// Maps the first byte of each scalar value to its end. The preceding white space counts as part of
+/// the value, except in a flow sequence.
+fn collect_values(raw: &Spanned<Raw>, text: &str, values: &mut BTreeMap<usize, usize>) {
+    match &raw.value {
+        Raw::List(items) => items.iter().for_each(|item| collect_values(item, text, values)),
+        Raw::Map(pairs) => pairs.iter().for_each(|(_, it)| collect_values(it, text, values)),
+        Raw::Scalar(Value::Null) => {}
+        Raw::Scalar(_) | Raw::Infinite => {
+            let Some(Range { start, end }) = bytes_of(&raw.referenced) else { return };
+            let before = text.get(..start).unwrap_or_default().trim_ascii_end();
+            values.insert(if before.ends_with(['[', ',']) { start + 1 } else { before.len() }, end);
+        }
+    }
+}
+
+/// Parses `text`, into which it inserts a space before each comment that lacks one.
+fn parse_repairing_comments(text: &mut String) -> Result<Spanned<Raw>, Box<serde_saphyr::Error>> {
+    let mut repairs = 0..UNSEPARATED_COMMENTS_MAX;
+    loop {
+        let error = match parse_raw(text) {
+            Ok(raw) => return Ok(raw),
+            Err(error) => error,
+        };
+        match yaml_errors::unseparated_comment(&error, text).zip(repairs.next()) {
+            Some((at, _)) => text.insert(at, ' '),
+            None => return Err(error),
+        }
+    }
 }
 
 fn parse_raw(text: &str) -> Result<Spanned<Raw>, Box<serde_saphyr::Error>> {
@@ -208,10 +267,14 @@ impl TreeBuilder<'_> {
 
     /// Returns the source text of a scalar.
     fn spelling(&self, at: &Location) -> Option<&str> {
-        let start = usize::try_from(at.span().byte_offset()?).ok()?;
-        let length = usize::try_from(at.span().byte_len()?).ok()?;
-        self.text.get(start..start.checked_add(length)?)
+        self.text.get(bytes_of(at)?)
     }
+}
+
+fn bytes_of(at: &Location) -> Option<Range<usize>> {
+    let start = usize::try_from(at.span().byte_offset()?).ok()?;
+    let length = usize::try_from(at.span().byte_len()?).ok()?;
+    Some(start..start.checked_add(length)?)
 }
 
 fn line_of(at: &Location) -> Option<usize> {
