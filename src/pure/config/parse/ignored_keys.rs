@@ -12,6 +12,8 @@ const UNUSED_KEYS: &[(&str, &str, &str)] = &[
         "thread_pool_size request_queue_size",
         "connections are limited per client address",
     ),
+    ("restapi", "handshake_timeout request_timeout", "the REST API has fixed time limits"),
+    ("postgresql", "pg_hosts", "pg_hosts.conf is not generated, so maintain that file yourself"),
     (
         "raft",
         "min_timeout max_timeout connection_timeout append_entries_period connection_retry_time \
