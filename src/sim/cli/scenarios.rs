@@ -10,6 +10,7 @@ use crate::plan::scenario::Scenario;
 use crate::plan::schedule::Schedule;
 use crate::runner::coverage::CoveredStep;
 use crate::runner::run::Summary;
+use surus_pure::config::repair_indentation;
 use surus_pure::input::{decode, first_invisible};
 use surus_pure::problem::{Problem, problem};
 
@@ -47,13 +48,23 @@ pub fn load_plans(path: &Path) -> Result<Vec<Plan>, Problem> {
 
 fn read(file: &Path) -> Result<(Scenario, Schedule), Problem> {
     let bytes = read_limited(file, TEXT_BYTES_MAX).map_err(|error| problem!("{error}"));
-    let scenario = bytes.and_then(|bytes| parse(&decode(&bytes)?));
+    let scenario = bytes.and_then(|bytes| parse(&file.display().to_string(), &decode(&bytes)?));
     scenario.map_err(|error| problem!("{}: {error}", file.display()))
 }
 
-/// Parses a scenario. An error also names the first invisible character, which may be its cause.
-fn parse(text: &str) -> Result<(Scenario, Schedule), Problem> {
-    Scenario::parse_with_schedule(text).map_err(|error| {
+/// Parses the scenario in the file `name` and prints its warnings. An error also names the first
+/// invisible character, which may be its cause.
+fn parse(name: &str, text: &str) -> Result<(Scenario, Schedule), Problem> {
+    let (repaired, warning) = repair_indentation(name, text).unzip();
+    if let Some(warning) = warning {
+        eprintln!("warning: {warning}");
+    }
+    let (text, mut warnings) = (repaired.as_deref().unwrap_or(text), Vec::new());
+    let parsed = Scenario::parse_with_warnings(text, &mut warnings);
+    for warning in warnings {
+        eprintln!("warning: {name}: {warning}");
+    }
+    parsed.map_err(|error| {
         let mut lines = text.lines().zip(1_usize..);
         match lines.find_map(|(line, number)| Some((first_invisible(line)?, number))) {
             Some((character, number)) => problem!("{error}; line {number} contains {character}"),

@@ -17,6 +17,7 @@ use crate::fault::Fault;
 use crate::inject::cutover_schedule::Operator;
 use crate::runner::run::{self, Failure, Summary, Watch};
 use surus_pure::cluster::Millis;
+use surus_pure::config::Dynamic;
 use surus_pure::problem::{Problem, problem};
 
 #[derive(Debug, Deserialize)]
@@ -36,6 +37,18 @@ struct File {
     environment: Environment,
     #[serde(default)]
     revert: Option<Revert>,
+}
+
+/// Shows whether a file sets `heal_at`, which [`Plan`] cannot distinguish from the default.
+#[derive(Deserialize)]
+struct Written {
+    #[serde(default)]
+    cluster: WrittenCluster,
+}
+
+#[derive(Default, Deserialize)]
+struct WrittenCluster {
+    heal_at: Option<Millis>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -114,7 +127,16 @@ impl Scenario {
     }
 
     pub(crate) fn parse_with_schedule(text: &str) -> Result<(Scenario, Schedule), Problem> {
+        Scenario::parse_with_warnings(text, &mut Vec::new())
+    }
+
+    /// Also adds a message to `warnings` for each part of the file that does not apply as written.
+    pub(crate) fn parse_with_warnings(
+        text: &str,
+        warnings: &mut Vec<String>,
+    ) -> Result<(Scenario, Schedule), Problem> {
         let file: File = serde_saphyr::from_str(text).map_err(|error| first_line(&error))?;
+        let written: Written = serde_saphyr::from_str(text).map_err(|error| first_line(&error))?;
         let (mut plan, mut expects) = (file.cluster, Vec::new());
         if plan.nodes == 0 || plan.nodes > NODES_MAX {
             return Err(problem!(
@@ -150,23 +172,44 @@ impl Scenario {
         }
         expects.sort_by_key(|(at, _)| *at);
         plan.read_config();
-        if plan.heal_at == Plan::default().heal_at {
-            // The run could otherwise end before the story does.
-            let faults =
-                plan.faults.iter().map(|(at, _)| *at).chain(file.revert.map(|it| it.at_ms));
-            let is_unreachable = |at: &Millis| *at >= plan.heal_at + run::RECOVERY_MS_MAX;
-            let late = expects.iter().map(|(at, _)| *at).filter(is_unreachable);
-            let late = late.filter(|_| file.long_steps.is_empty());
-            plan.heal_at =
-                faults.chain(late).map(|at| at.saturating_add(1)).fold(plan.heal_at, Millis::max);
-        }
+        warnings.extend(Dynamic::from_value(Some(&plan.config)).warnings);
         let schedule = Schedule {
             cutovers: file.cutovers,
             long_steps: file.long_steps,
             environment: file.environment,
             revert: file.revert,
         };
-        Ok((Scenario { title: file.scenario, source: file.source, plan, expects }, schedule))
+        let mut scenario = Scenario { title: file.scenario, source: file.source, plan, expects };
+        warnings.extend(scenario.set_heal_at(&schedule, written.cluster.heal_at.is_some()));
+        Ok((scenario, schedule))
+    }
+
+    /// Postpones the default `heal_at` until the faults have ended. If the file sets the key,
+    /// returns a warning for a fault that it cuts short before an expectation.
+    fn set_heal_at(&mut self, schedule: &Schedule, is_written: bool) -> Option<String> {
+        let plan = &mut self.plan;
+        let checked_until = self.expects.last().map_or(0, |(at, _)| at.saturating_add(1));
+        let period = |(at, fault): &(Millis, Fault)| (*at, end_of(fault, *at, checked_until));
+        let revert = schedule.revert.map(|it| (it.at_ms, it.at_ms.saturating_add(it.ms)));
+        let periods: Vec<(Millis, Millis)> = plan.faults.iter().map(period).chain(revert).collect();
+        if plan.heal_at == Plan::default().heal_at {
+            // The run could otherwise end before the story does.
+            let is_late = checked_until > plan.heal_at + run::RECOVERY_MS_MAX;
+            let late = (is_late && schedule.long_steps.is_empty()).then_some(checked_until);
+            let starts = periods.iter().map(|(at, _)| at.saturating_add(1));
+            plan.heal_at = starts.chain(late).fold(plan.heal_at, Millis::max);
+        }
+        if !is_written {
+            let limit = plan.heal_at.max(checked_until).saturating_add(AFTER_STORY_MS_MAX);
+            let ends = periods.iter().map(|(_, end)| limit.min(*end));
+            plan.heal_at = ends.fold(plan.heal_at, Millis::max);
+        }
+        let heal_at = plan.heal_at;
+        let (at, _) = periods.iter().find(|(_, end)| checked_until.min(*end) > heal_at)?;
+        Some(format!(
+            "cluster.heal_at ends all faults at {heal_at} ms, which cuts the fault at {at} ms short \
+             before an expectation; remove the key unless that is intended"
+        ))
     }
 
     pub fn text(&self) -> String {
@@ -237,6 +280,24 @@ impl Scenario {
 
 /// The largest cluster that can be simulated.
 const NODES_MAX: usize = 9;
+/// How long a fault can outlast the story by default. A file may use a huge duration for "forever".
+const AFTER_STORY_MS_MAX: Millis = 3_600_000;
+
+/// Returns the end of a fault that begins at `at`. A lasting fault without a duration must remain
+/// until the last expectation, which precedes `checked_until`.
+fn end_of(fault: &Fault, at: Millis, checked_until: Millis) -> Millis {
+    if let Fault::Tag { .. }
+    | Fault::Journal { .. }
+    | Fault::FailOperations { .. }
+    | Fault::HangOperations { .. } = fault
+    {
+        return at.max(checked_until);
+    }
+    let value = serde_json::to_value(fault).unwrap_or_default();
+    let fields = &value[fault.kind()];
+    let duration = ["ms", "back_ms", "in_ms"].into_iter().find_map(|key| fields[key].as_u64());
+    at.saturating_add(duration.unwrap_or(0))
+}
 
 /// Returns the error without its source excerpt, such as `line 3 column 23: unknown variant …`.
 pub fn first_line(error: &serde_saphyr::Error) -> String {
@@ -354,6 +415,41 @@ mod tests {
         let text = format!("{VALID}  - {{at_ms: 90000, fault: switchover}}\n");
         let scenario = Scenario::parse(&text).expect("the scenario parses");
         assert_eq!(scenario.run(false).expect("every promise holds").promotions, 3);
+    }
+
+    fn heal_at_and_warnings(cluster: &str, fault: &str) -> (u64, String) {
+        let text = format!(
+            "scenario: x\ncluster: {{{cluster}}}\nstory:\n- {{at_ms: 51000, fault: {{{fault}}}}}\n\
+             - {{at_ms: 90000, expect: {{lost: 0}}}}\n"
+        );
+        let mut warnings = Vec::new();
+        let (scenario, _) = Scenario::parse_with_warnings(&text, &mut warnings).expect(&text);
+        (scenario.plan.heal_at, warnings.join("\n"))
+    }
+
+    #[test]
+    fn default_heal_at_cuts_no_fault_short() {
+        for (fault, expected) in [
+            ("isolate: {target: leader, ms: 1000}", 60_000),
+            ("isolate: {target: leader, ms: 120000}", 171_000),
+            ("kill_daemon: {target: n1, back_ms: 20000}", 71_000),
+            ("fail_operations: {target: n1, count: 99}", 90_001),
+            ("pause: {ms: 999999999999}", 3_690_001),
+        ] {
+            assert_eq!(heal_at_and_warnings("", fault), (expected, String::new()), "{fault}");
+        }
+    }
+
+    #[test]
+    fn settings_that_do_not_apply_as_written_cause_warnings() {
+        for (cluster, heal_at, expected) in [
+            ("heal_at: 60000", 60_000, "cuts the fault at 51000 ms short"),
+            ("config: {syncronous_mode: true}", 71_000, "did you mean `synchronous_mode`"),
+            ("config: {synchronous_mode: quorom}", 71_000, "must be on, off or quorum"),
+        ] {
+            let found = heal_at_and_warnings(cluster, "pause: {ms: 20000}");
+            assert!(found.0 == heal_at && found.1.contains(expected), "{cluster}: {found:?}");
+        }
     }
 
     #[test]
