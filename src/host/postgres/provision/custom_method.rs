@@ -2,6 +2,7 @@
 use std::path::Path;
 
 use surus_pure::config::ReplicaMethod;
+use surus_pure::config::value::method_options::passed_options;
 
 /// Cluster arguments that every method receives, unless it sets `no_params`.
 #[derive(Clone, Debug)]
@@ -14,9 +15,6 @@ pub struct MethodCall<'a> {
     pub connstring: &'a str,
 }
 
-/// Keys that Surus itself interprets. They are not passed to a method that sets `no_params`.
-const INTERNAL_KEYS: [&str; 3] = ["no_params", "no_leader", "keep_data"];
-
 /// Returns the method's `command`, or its name if no command is configured.
 pub fn command(method: &ReplicaMethod) -> &str {
     if method.command.is_empty() { &method.name } else { &method.command }
@@ -25,14 +23,7 @@ pub fn command(method: &ReplicaMethod) -> &str {
 /// Returns `--key=value` for every key in file order, followed by the four cluster arguments. A key
 /// named like a cluster argument keeps its position, but its value is overridden.
 pub fn arguments(method: &ReplicaMethod, call: &MethodCall<'_>) -> Vec<String> {
-    let mut pairs: Vec<(String, String)> = method
-        .extra
-        .iter()
-        .filter(|(key, _)| {
-            key != "command" && !(method.no_params && INTERNAL_KEYS.contains(&key.as_str()))
-        })
-        .cloned()
-        .collect();
+    let mut pairs = passed_options(method);
     if !method.no_params {
         let cluster = [
             ("scope", call.scope.to_owned()),
@@ -62,6 +53,8 @@ mod tests {
             no_params,
             extra: vec![
                 pair("keep_data", "True"),
+                pair("no_master", "1"),
+                pair("keep_existing_recovery_conf", "False"),
                 pair("datadir", "/mine"),
                 pair("stanza", "demo"),
                 pair("no_params", flag),
@@ -79,6 +72,7 @@ mod tests {
     fn cluster_arguments_override_configured_keys_in_place() {
         let expected = [
             "--keep_data=True",
+            "--no_master=1",
             "--datadir=/data",
             "--stanza=demo",
             "--no_params=False",

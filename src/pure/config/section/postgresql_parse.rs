@@ -8,6 +8,7 @@ use super::account_security;
 use super::by_role;
 use super::daemon::{listen, reachable};
 use super::delta;
+use crate::config::value::method_options::{KEEP_RECOVERY_CONF, NO_LEADER};
 use crate::config::parse::reader::Section;
 use crate::config::parse::tree::{Kind, Node};
 use crate::config::value::scalar::python_text;
@@ -273,15 +274,16 @@ fn method(section: &Section, name: String) -> ReplicaMethod {
         return ReplicaMethod { name, ..ReplicaMethod::default() };
     }
     let own = section.child(&name);
-    let is_passed_to_command =
-        |key: &str| !["command", "keep_existing_recovery_conf"].contains(&key);
-    let extra = own.entries().iter().filter(|(key, _)| is_passed_to_command(key));
+    let keeps = own.truthy(KEEP_RECOVERY_CONF);
+    // The field cannot distinguish a false value from an omitted key, so `extra` keeps that value.
+    let is_in_field = |key: &str| key == "command" || keeps && key == KEEP_RECOVERY_CONF;
+    let extra = own.entries().iter().filter(|(key, _)| !is_in_field(key));
     ReplicaMethod {
         command: command(&own, "command").unwrap_or_else(|| name.clone()),
         keep_data: own.truthy("keep_data"),
         no_params: own.truthy("no_params"),
-        no_leader: own.truthy("no_leader") || own.truthy("no_master"),
-        keep_existing_recovery_conf: own.truthy("keep_existing_recovery_conf"),
+        no_leader: NO_LEADER.iter().any(|key| own.truthy(key)),
+        keep_existing_recovery_conf: keeps,
         extra: extra.map(|(key, node)| (key.clone(), python_text(&node.value()))).collect(),
         name,
     }

@@ -2,6 +2,7 @@
 use serde_json::{Map, Value};
 
 use crate::cluster::cutover::Restore;
+use crate::config::value::method_options::passed_options;
 use crate::config::parse::reader::Section;
 use crate::config::value::shell_words::quote;
 use crate::config::{
@@ -113,12 +114,9 @@ fn find(config: &Config, own: &Postgresql, name: Option<&str>) -> Result<CustomM
 /// Returns a bootstrap method that passes the arguments that the replica method receives without
 /// a source.
 fn as_bootstrap(method: &ReplicaMethod) -> CustomMethod {
-    let is_internal = |key: &str| ["no_params", "no_leader", "keep_data"].contains(&key);
-    let mut extra = method.extra.clone();
-    match method.no_params {
-        true => extra.retain(|(key, _)| !is_internal(key)),
-        false => extra
-            .extend([("role", "replica"), ("connstring", "")].map(|(k, v)| (k.into(), v.into()))),
+    let mut extra = passed_options(method);
+    if !method.no_params {
+        extra.extend([("role", "replica"), ("connstring", "")].map(|(k, v)| (k.into(), v.into())));
     }
     let command = if method.command.is_empty() { &method.name } else { &method.command };
     let (name, command) = (method.name.clone(), command.clone());

@@ -6,3 +6,4 @@ pub mod password_file;
 pub mod scalar;
 pub(crate) mod shell_words;
 pub mod tool_options;
+pub mod method_options;
