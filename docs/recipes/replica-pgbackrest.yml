@@ -15,7 +15,6 @@ postgresql:
   parameters:
     archive_mode: "on"
     archive_command: pgbackrest --config=/etc/pgbackrest.conf --stanza=main archive-push %p
-  # The restore_command that pgBackRest writes is kept only if the method has `keep_existing_recovery_conf: true`.
-  # A restore_command that is set here takes precedence.
+  # Without this key, only the members that pgBackRest has built read the archive.
   recovery_conf:
     restore_command: pgbackrest --config=/etc/pgbackrest.conf --stanza=main archive-get %f "%p"

@@ -330,7 +330,8 @@ fn recovery(
         },
     );
     if !parameters.contains_key(RESTORE_COMMAND)
-        && let Some(kept) = context.server()?.saved_restore_command()?
+        && context.configured_restore_command().is_none()
+        && let Some(kept) = context.server()?.fallback_restore_command(dynamic.standby_cluster.is_some())?
     {
         parameters.insert(RESTORE_COMMAND.into(), kept);
     }

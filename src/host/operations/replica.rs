@@ -16,6 +16,7 @@ use crate::postgres::Server;
 use crate::postgres::provision::basebackup::Remote;
 use crate::postgres::provision::custom_method;
 use crate::postgres::provision::tablespaces::tablespaces_of;
+use surus_pure::config::value::method_options::declines_restore_command;
 use surus_pure::config::{HostPort, ReplicaMethod};
 use surus_pure::flow::replica_build::BASEBACKUP;
 use surus_pure::operation::{BUILT_IN_DELTA, Report, Source, WipePermission};
@@ -204,8 +205,8 @@ pub async fn copy_cluster(
     Ok(Report::Done)
 }
 
-/// Keeps the restore_command that the method wrote, if the method's section allows it. Otherwise
-/// the command is discarded, with a warning if no other command is configured.
+/// Keeps the restore_command that the method wrote, because the upstream may have removed the WAL
+/// of the backup. By default, it is kept only if no other command is configured.
 async fn retain_restore_command(
     context: &NodeContext,
     server: &Server,
@@ -214,17 +215,27 @@ async fn retain_restore_command(
     let left = server.restore_command_of_tool().await?;
     let dynamic = context.dynamic();
     let section = dynamic.standby_cluster.as_ref();
-    let named = context.settings().recovery_conf.contains_key("restore_command")
+    let is_configured = context.configured_restore_command().is_some()
         || section.is_some_and(|section| section.restore_command.is_some());
-    if left.is_some() && !named && !method.keep_existing_recovery_conf {
+    if method.keep_existing_recovery_conf {
+        return server.save_restore_command(left).await;
+    }
+    server.save_restore_command(None).await?;
+    let Some(command) = left.filter(|_| !is_configured) else { return Ok(()) };
+    if declines_restore_command(method) {
         tracing::warn!(
             method = method.name,
             "discarding the restore_command that the replica method wrote; set \
-             postgresql.recovery_conf.restore_command, or keep_existing_recovery_conf: true in \
+             postgresql.recovery_conf.restore_command, or remove keep_existing_recovery_conf from \
              the method's section"
         );
+        return Ok(());
     }
-    server.save_restore_command(left.filter(|_| method.keep_existing_recovery_conf)).await
+    tracing::info!(method = method.name, "keeping the restore_command of the replica method");
+    match section {
+        Some(_) => server.save_remote_restore_command(command).await,
+        None => server.save_restore_command(Some(command)).await,
+    }
 }
 
 /// Verifies the copied data and assigns it a new copy ID. If the cluster does not exist yet, a

@@ -148,14 +148,24 @@ async fn method_listed_only_in_standby_cluster_is_found() {
 }
 
 #[actix::test]
-async fn custom_method_restore_command_is_kept_if_configured() {
+async fn custom_method_restore_command_is_kept_unless_declined_or_replaced() {
     let script = "for a; do case $a in --datadir=*) dir=${a#*=};; esac; done\n\
             echo \"restore_command = 'get %f'\" > $dir/postgresql.auto.conf\n\
             echo 15 > $dir/PG_VERSION";
-    for keeps in [true, false] {
-        let tool = format!("{{command: DIR/bin/tool, keep_existing_recovery_conf: {keeps}}}");
+    let configured = json!({"postgresql": {"parameters": {"restore_command": "other"}}});
+    let standby = json!({"standby_cluster": {"host": "a", "create_replica_methods": ["tool"]}});
+    // The last column tells whether the command applies in a primary and in a standby cluster.
+    for (key, dynamic, expected) in [
+        ("", json!({}), [true, true]),
+        ("", configured, [false, false]),
+        ("", standby.clone(), [false, true]),
+        (", keep_existing_recovery_conf: true", standby, [true, true]),
+        (", keep_existing_recovery_conf: false", json!({}), [false, false]),
+    ] {
+        let tool = format!("{{command: DIR/bin/tool{key}}}");
         let more = format!("  create_replica_methods: [tool]\n  tool: {tool}\n");
         let node = FakeNode::new(&more);
+        node.configure(&dynamic);
         let check = check_method(&node.context, "tool", None).await;
         assert!(
             check.expect_err("the command is missing").says("does not exist or is not executable")
@@ -166,8 +176,8 @@ async fn custom_method_restore_command_is_kept_if_configured() {
         let copied = copy_cluster(&node.context, "tool", None, false).await;
         assert_eq!(copied, Ok(Report::Done));
         assert_eq!(server.unfinished(), Ok(Some(COPIED.into())));
-        let kept = keeps.then(|| String::from("get %f"));
-        assert_eq!(server.saved_restore_command(), Ok(kept));
+        let kept = [false, true].map(|follows| server.fallback_restore_command(follows));
+        assert_eq!(kept, expected.map(|it| Ok(it.then(|| String::from("get %f")))), "{key} {dynamic}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Saves the restore_command that a replica method's tool wrote, if the method is so configured.
+//! Saves the restore_command that a replica method's tool wrote.
 //!
 //! The command is not left in postgresql.auto.conf, where it would permanently override the
 //! generated files. It is stored in the state directory and added to the standby configuration
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use crate::os::procfs::blocking;
 use crate::postgres::{DataDir, Server};
-use crate::state_files::RESTORE_COMMAND;
+use crate::state_files::{REMOTE_RESTORE_COMMAND, RESTORE_COMMAND};
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
@@ -29,11 +29,33 @@ impl Server {
     /// Saves the command for the lifetime of this copy. `None` removes an earlier copy's command.
     pub async fn save_restore_command(&self, command: Option<String>) -> Result<(), Problem> {
         let (server, path) = (self.clone(), self.data().restore_command_path());
-        blocking(move || match command {
-            Some(command) => server.files().write_if_changed(&path, &command).map(|_| ()),
-            None => server.files().remove_durably(&path),
+        blocking(move || {
+            server.files().remove_durably(&server.data().remote_restore_command_path())?;
+            match command {
+                Some(command) => server.files().write_if_changed(&path, &command).map(|_| ()),
+                None => server.files().remove_durably(&path),
+            }
         })
         .await?
+    }
+
+    /// Saves a command that applies only in a standby cluster. After a promotion, the other site's
+    /// archive can receive different WAL under the names that this cluster uses.
+    pub(crate) async fn save_remote_restore_command(&self, command: String) -> Result<(), Problem> {
+        let (server, path) = (self.clone(), self.data().remote_restore_command_path());
+        blocking(move || server.files().write_if_changed(&path, &command).map(|_| ())).await?
+    }
+
+    /// Like [`Server::saved_restore_command`], but includes the command for the other site's archive
+    /// while the cluster `follows_remote`.
+    pub(crate) fn fallback_restore_command(
+        &self,
+        follows_remote: bool,
+    ) -> Result<Option<String>, Problem> {
+        match self.saved_restore_command()? {
+            None if follows_remote => self.files().read(&self.data().remote_restore_command_path()),
+            saved => Ok(saved),
+        }
     }
 
     /// Returns the saved command. Blocks while reading a small file.
@@ -49,6 +71,10 @@ impl Server {
 impl DataDir<'_> {
     fn restore_command_path(&self) -> PathBuf {
         self.state_dir.join(RESTORE_COMMAND)
+    }
+
+    fn remote_restore_command_path(&self) -> PathBuf {
+        self.state_dir.join(REMOTE_RESTORE_COMMAND)
     }
 }
 

@@ -189,8 +189,8 @@ pub struct ReplicaMethod {
     pub no_leader: bool,
     /// Whether to keep the restore_command that the method's tool writes.
     pub keep_existing_recovery_conf: bool,
-    /// All keys except `command` and `keep_existing_recovery_conf`, in file order, formatted as
-    /// Patroni formats them.
+    /// All keys except `command` and a true `keep_existing_recovery_conf`, in file order, formatted
+    /// as Patroni formats them.
     pub extra: Vec<(String, String)>,
 }
 
