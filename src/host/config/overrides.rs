@@ -11,7 +11,7 @@ use surus_pure::config::{
 use surus_pure::postgres::guc::entries::ROLES;
 use surus_pure::postgres::guc::inherited::{DATA_DIRECTORY, Setting};
 use surus_pure::postgres::guc::overrides::{Override, overrides};
-use surus_pure::postgres::guc::recovery::{Upstream, is_recovery, standby_parameters};
+use surus_pure::postgres::guc::recovery::{Upstream, is_recovery, remedy, standby_parameters};
 use surus_pure::postgres::guc::settings::{self, Parameters};
 use surus_pure::postgres::state::Role;
 use surus_pure::problem::Problem;
@@ -51,7 +51,8 @@ pub(super) fn find(
             });
         }
     }
-    warnings.extend(files.iter().filter_map(|line| removed_line(line, &dynamic)));
+    let is_lost = |line: &&Setting| used.iter().all(|it| it.get(&line.name) != Some(&line.value));
+    warnings.extend(files.iter().filter(is_lost).filter_map(|line| removed_line(line, &dynamic)));
     warnings.extend(unused_rules(config, own, &settings).map(|(key, why)| locate(&key, why)));
     let mut unique = Vec::new();
     for warning in warnings {
@@ -90,8 +91,10 @@ async fn values_in_role(
     settings::raise(&mut used, server.minimum_limits(version)?);
     used.insert(DATA_DIRECTORY.into(), server.data_dir.display().to_string());
     if standby {
+        let standby_cluster = dynamic.standby_cluster.as_ref();
         let upstream = Upstream {
-            standby_cluster: dynamic.standby_cluster.as_ref(),
+            standby_cluster,
+            primary_slot_name: standby_cluster.and_then(|it| it.primary_slot_name.as_deref()),
             leads_standby_cluster: role == Role::StandbyLeader,
             ..Upstream::default()
         };
@@ -121,7 +124,7 @@ fn removed_line(line: &Setting, dynamic: &Dynamic) -> Option<Fault> {
         "synchronous_standby_names" if dynamic.synchronous_mode != SynchronousMode::Off => {
             "synchronous_mode manages it"
         }
-        name if is_recovery(name) => "set it in postgresql.recovery_conf if standbys need it",
+        name if is_recovery(name) => remedy(name),
         _ => return None,
     };
     Some(Fault {

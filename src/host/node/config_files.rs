@@ -331,7 +331,8 @@ fn recovery(
     );
     if !parameters.contains_key(RESTORE_COMMAND)
         && context.configured_restore_command().is_none()
-        && let Some(kept) = context.server()?.fallback_restore_command(dynamic.standby_cluster.is_some())?
+        && let Some(kept) =
+            context.server()?.fallback_restore_command(dynamic.standby_cluster.is_some())?
     {
         parameters.insert(RESTORE_COMMAND.into(), kept);
     }

@@ -6,6 +6,7 @@
 //! synchronous replication.
 mod cache;
 pub mod history;
+mod recovery;
 mod standby;
 mod unmanaged;
 
@@ -85,7 +86,7 @@ pub struct Plan {
     pub follows_remote: bool,
     /// The value of synchronous_standby_names in the server's files.
     pub standby_names: String,
-    /// Messages for the operator. They name keys but no values, which may be secret.
+    /// Messages for the operator. They contain no value that may be secret.
     pub notes: Vec<String>,
 }
 
@@ -106,6 +107,9 @@ impl Plan {
         let remote = Dynamic::from_value(Some(&plan.config)).standby_cluster;
         plan.follows_remote = remote.as_ref().is_some_and(|it| standby::follows(found, it));
         plan.may_lead = !found.is_standby || plan.follows_remote || remote.is_some() && !found.runs;
+        if found.is_standby && plan.obstacle.is_none() {
+            recovery::keep_settings(&mut plan, config, own, found);
+        }
         if found.is_restored {
             return plan;
         }

@@ -5,7 +5,7 @@ use crate::config::{Config, StandbyCluster};
 use crate::postgres::conninfo::parse_conninfo;
 
 /// Returns a value of the server's primary_conninfo, unless it is missing or empty.
-fn upstream(found: &Found, key: &str) -> Option<String> {
+pub(super) fn upstream(found: &Found, key: &str) -> Option<String> {
     let pairs = parse_conninfo(found.setting("primary_conninfo")?).ok()?;
     let (_, value) = pairs.into_iter().rfind(|(name, _)| name == key)?;
     Some(value).filter(|value| !value.is_empty())

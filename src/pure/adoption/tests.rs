@@ -131,3 +131,66 @@ fn unmanaged_server_keeps_owned_parameters_and_reports_the_rest() {
     assert!(plan.notes[1].ends_with(": wal_level, work_mem, pg_hba.conf"), "{:?}", plan.notes);
     assert!(plan.notes[2].contains("synchronous_mode"));
 }
+
+const CONNINFO: (&str, &str) = ("primary_conninfo", "host=site-a port=5433 user=b sslmode=prefer");
+const SLOT: (&str, &str) = ("primary_slot_name", "old");
+
+/// Returns an unmanaged standby with these lines in postgresql.auto.conf.
+fn standby_with(settings: &[(&str, &str)]) -> Found {
+    let mut found = Found { is_standby: true, ..server("", None, settings) };
+    for (index, setting) in found.settings.iter_mut().enumerate() {
+        (setting.is_auto, setting.line) = (true, index + 1);
+    }
+    found
+}
+
+#[test]
+fn each_recovery_setting_is_kept_or_reported() {
+    let kept = ["restore_command", "archive_cleanup_command", "recovery_min_apply_delay"];
+    let lost = [
+        "recovery_end_command",
+        "promote_trigger_file",
+        "recovery_target_time",
+        "recovery_target_timeline",
+    ];
+    for name in kept.into_iter().chain(lost) {
+        let found = standby_with(&[CONNINFO, (name, "hush")]);
+        for (dcs, keeps) in [(REMOTE, kept.contains(&name)), ("{}", false)] {
+            let Plan { config, notes, .. } = plan(dcs, &found);
+            assert_eq!(config[STANDBY][name] == "hush", keeps, "{name}");
+            assert!(notes[0].contains(name) && !notes[0].contains("hush"), "{notes:?}");
+        }
+    }
+    let found = standby_with(&[(CONNINFO.0, "host=site-a port=5433 user=c sslmode=verify-full")]);
+    assert!(plan(REMOTE, &found).notes[0].ends_with(": user, sslmode"));
+}
+
+#[test]
+fn configured_or_refused_command_is_not_taken_from_the_server() {
+    let found = standby_with(&[CONNINFO, ("restore_command", "old")]);
+    let replaced = plan(&REMOTE.replace("5433", "5433, restore_command: new"), &found);
+    assert_eq!(replaced.config[STANDBY]["restore_command"], "new");
+    assert!(replaced.notes[0].contains("replaces the server's restore_command"));
+    let file = format!("security: {{remote_commands: refuse}}\nbootstrap: {{dcs: {REMOTE}}}\n");
+    assert!(plan_with(&file, &found).notes[0].contains("restore_command is not kept"));
+}
+
+#[test]
+fn slot_of_standby_leader_is_kept_or_named() {
+    let outcome = |dcs: &str, found: &Found| {
+        let Plan { config, notes, .. } = plan(dcs, found);
+        (config[STANDBY][SLOT.0].clone(), notes.iter().any(|note| note.contains("\"old\"")))
+    };
+    let found = standby_with(&[CONNINFO, SLOT]);
+    assert_eq!(outcome(REMOTE, &found), (json!("old"), false));
+    let other = REMOTE.replace("5433", "5433, primary_slot_name: new");
+    assert_eq!(outcome(&other, &found), (json!("new"), true));
+    let no_slots = REMOTE.replace("}}", "}, postgresql: {use_slots: false}}");
+    assert_eq!(outcome(&no_slots, &found), (Value::Null, true));
+    assert_eq!(outcome(REMOTE, &Found { is_restored: true, ..found }), (json!("old"), false));
+    let inherited = Found { is_restored: true, ..standby_with(&[SLOT, CONNINFO]) };
+    assert_eq!(outcome(REMOTE, &inherited), (Value::Null, false));
+    // A member of the other site still uses the slot that a snapshot of its disk names.
+    let member = server(PATRONI, None, &[CONNINFO, SLOT, ("cluster_name", "site-a")]);
+    assert_eq!(outcome(REMOTE, &Found { is_standby: true, ..member }).0, Value::Null);
+}

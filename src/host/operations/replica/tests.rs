@@ -177,7 +177,11 @@ async fn custom_method_restore_command_is_kept_unless_declined_or_replaced() {
         assert_eq!(copied, Ok(Report::Done));
         assert_eq!(server.unfinished(), Ok(Some(COPIED.into())));
         let kept = [false, true].map(|follows| server.fallback_restore_command(follows));
-        assert_eq!(kept, expected.map(|it| Ok(it.then(|| String::from("get %f")))), "{key} {dynamic}");
+        assert_eq!(
+            kept,
+            expected.map(|it| Ok(it.then(|| String::from("get %f")))),
+            "{key} {dynamic}"
+        );
     }
 }
 

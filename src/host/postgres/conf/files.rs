@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::os::fs::Files;
 use crate::postgres::{Conf, DataDir, Server};
-use surus_pure::postgres::guc::recovery::{NAMES, setting_in, without, without_recovery};
+use surus_pure::postgres::guc::recovery::{NAMES, remedy, setting_in, without, without_recovery};
 use surus_pure::postgres::guc::settings::quoted;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -100,7 +100,7 @@ impl Server {
         self.conf().write_backup_copies()?;
         self.data().write_signal(files.signal)?;
         if !files.keep_auto_conf {
-            self.conf().scrub_auto_conf(files.owns_sync_names)?;
+            self.conf().scrub_auto_conf(conf.as_deref().unwrap_or(""), files.owns_sync_names)?;
         }
         Ok(changed)
     }
@@ -210,17 +210,16 @@ impl Conf<'_> {
         Ok(())
     }
 
-    fn scrub_auto_conf(&self, owns_sync_names: bool) -> Result<(), Problem> {
+    fn scrub_auto_conf(&self, generated: &str, owns_sync_names: bool) -> Result<(), Problem> {
         let path = self.data_dir.join("postgresql.auto.conf");
         let Some(text) = self.files().read(&path)? else { return Ok(()) };
         let mut wanted = without_recovery(&text);
-        let is_set = |name: &&str| setting_in(&text, name).is_some_and(|value| !value.is_empty());
-        let removed = NAMES.into_iter().filter(is_set).collect::<Vec<_>>().join(", ");
-        if !removed.is_empty() {
-            tracing::warn!(
-                "removing {removed} from postgresql.auto.conf, because Surus manages the recovery \
-                 settings; put those that standbys need in postgresql.recovery_conf"
-            );
+        for name in NAMES {
+            let Some(value) = setting_in(&text, name).filter(|it| !it.is_empty()) else { continue };
+            if setting_in(generated, name).as_ref() != Some(&value) {
+                let slot = (name == "primary_slot_name").then_some(value.as_str());
+                tracing::warn!(slot, "removing {name} from postgresql.auto.conf; {}", remedy(name));
+            }
         }
         if owns_sync_names {
             let remaining = without(&wanted, |name| name.eq_ignore_ascii_case(SYNC_NAMES));

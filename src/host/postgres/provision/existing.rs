@@ -1,8 +1,10 @@
 //! Reads and preserves the files of a server that existed before its cluster.
 use std::path::Path;
 
+use crate::postgres::datadir::inspect::new_data::NewData;
 use crate::postgres::{DataDir, Server};
 use surus_pure::adoption::{CACHE, Found};
+use surus_pure::postgres::format::backup_label;
 use surus_pure::problem::Problem;
 
 impl Server {
@@ -20,7 +22,11 @@ impl Server {
         // A primary has a backup_label during an exclusive backup (before PostgreSQL 15).
         let is_serving = runs && !files.exists(&self.data_dir.join("recovery.signal"))?;
         if self.data().unfinished()?.is_some() || !is_serving && self.data().new_data()?.is_some() {
-            return Ok(Found { runs, is_standby, is_restored: true, ..Found::default() });
+            let mut found = Found { runs, is_standby, is_restored: true, ..Found::default() };
+            if self.data().is_new_standby_of_primary()? {
+                found.settings = self.settings_in_files(custom_conf)?;
+            }
+            return Ok(found);
         }
         Ok(Found {
             cache: files.read(&self.data_dir.join(CACHE))?,
@@ -35,6 +41,16 @@ impl Server {
 }
 
 impl DataDir<'_> {
+    /// Returns true for a backup of a primary that the operator has set up as a standby. The backup
+    /// of a standby can instead name the slot that its origin still uses.
+    fn is_new_standby_of_primary(&self) -> Result<bool, Problem> {
+        if self.new_data()? != Some(NewData::Restored { is_standby: true }) {
+            return Ok(false);
+        }
+        let text = self.files().read(&self.data_dir.join("backup_label"))?.unwrap_or_default();
+        Ok(backup_label::parse(&text).is_ok_and(|label| label.from.as_deref() != Some("standby")))
+    }
+
     /// Copies patroni.dynamic.json to another name, because Surus overwrites it. Unless it
     /// `is_used`, it is also removed, so that a later attempt does not adopt it. This call blocks.
     ///

@@ -8,9 +8,9 @@ use super::account_security;
 use super::by_role;
 use super::daemon::{listen, reachable};
 use super::delta;
-use crate::config::value::method_options::{KEEP_RECOVERY_CONF, NO_LEADER};
 use crate::config::parse::reader::Section;
 use crate::config::parse::tree::{Kind, Node};
+use crate::config::value::method_options::{KEEP_RECOVERY_CONF, NO_LEADER};
 use crate::config::value::scalar::python_text;
 use crate::config::value::tool_options::{BASEBACKUP_FORBIDDEN, REWIND_FORBIDDEN, copy_options};
 use crate::config::{

@@ -2,8 +2,8 @@
 use serde_json::{Map, Value};
 
 use crate::cluster::cutover::Restore;
-use crate::config::value::method_options::passed_options;
 use crate::config::parse::reader::Section;
+use crate::config::value::method_options::passed_options;
 use crate::config::value::shell_words::quote;
 use crate::config::{
     Config, CreateMethod, CustomMethod, NodeConfig, PostgresSettings, Postgresql, ReplicaMethod,

@@ -8,7 +8,8 @@ pub(crate) const KEEP_RECOVERY_CONF: &str = "keep_existing_recovery_conf";
 
 /// Returns the keys and values that the method's command receives, in file order.
 pub fn passed_options(method: &ReplicaMethod) -> Vec<(String, String)> {
-    let is_switch = |key: &str| ["no_params", "keep_data"].contains(&key) || NO_LEADER.contains(&key);
+    let is_switch =
+        |key: &str| ["no_params", "keep_data"].contains(&key) || NO_LEADER.contains(&key);
     let is_internal = |key: &str| {
         ["command", KEEP_RECOVERY_CONF].contains(&key) || method.no_params && is_switch(key)
     };

@@ -127,6 +127,22 @@ pub fn without_effect(name: &str) -> Option<&'static str> {
     }
 }
 
+/// Returns what takes the place of a recovery setting that Surus removes from the server's files.
+pub fn remedy(name: &str) -> &'static str {
+    match name {
+        "primary_conninfo" => "Surus generates it from postgresql.authentication.replication",
+        "primary_slot_name" => {
+            "a standby leader uses standby_cluster.primary_slot_name, and an unused slot must be \
+             dropped on the upstream server"
+        }
+        _ if name.starts_with("recovery_target") => {
+            "a standby replays all WAL of the latest timeline"
+        }
+        _ if is_parameter(name) => "set it in postgresql.recovery_conf if standbys need it",
+        _ => "only Surus may promote a standby",
+    }
+}
+
 /// Returns the name of a recovery target in these settings, which a standby would ignore.
 pub fn ignored_target(settings: &PostgresSettings) -> Option<&str> {
     let all = settings.recovery_conf.iter().chain(&settings.parameters);
