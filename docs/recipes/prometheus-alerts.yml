@@ -82,6 +82,13 @@ groups:
           summary: PostgreSQL is not running on {{ $labels.name }}.
           action: Run `surus doctor`, which shows PostgreSQL's error.
 
+      - alert: SurusPostgresCrashed
+        expr: increase(surus_postgres_crashes_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: PostgreSQL on {{ $labels.name }} crashed in the last 10 minutes, which ended all sessions.
+          action: Run `surus ctl events`. After signal 9, check `dmesg` for the OOM killer.
+
       - alert: SurusReplicaNotStreaming
         # A replica that accepts no connections has no streaming metric. Exclude members with the
         # tag `nostream` by name.

@@ -46,6 +46,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<log_size::LogSize>(context);
     start::<logical::LogicalSlots>(context);
     start::<login_probe::LoginProbe>(context);
+    start::<monitor::crash::CrashCheck>(context);
     start::<monitor::WalEndSearch>(context);
     start::<peer_monitor::PeerMonitor>(context);
     start::<pending_wal::RetainedWal>(context);

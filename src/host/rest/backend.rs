@@ -19,7 +19,7 @@ const PROPOSALS_MAX: usize = 64;
 /// An entry to propose, and the channel for its outcome.
 pub(crate) type Proposal = (LogEntry, oneshot::Sender<Result<Outcome, Problem>>);
 
-/// What the node reports about its files, for the metrics and for `doctor`.
+/// What the node reports about its files and its server, for the metrics and for `doctor`.
 #[derive(Clone, Default)]
 pub(crate) struct FileStatus {
     /// The setting that names each certificate file, and its last valid second (Unix time). The
@@ -33,6 +33,8 @@ pub(crate) struct FileStatus {
     pub(crate) has_foreign_timeline: bool,
     /// The Unix time of the last backup, if a backup job has recorded it.
     pub(crate) last_backup_at: Option<i64>,
+    /// The number of crashes of PostgreSQL since the daemon started.
+    pub(crate) crashes: u64,
     /// The errors of the last reload.
     pub(crate) reload_problems: Vec<String>,
 }

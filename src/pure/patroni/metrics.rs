@@ -49,6 +49,14 @@ pub fn last_reload(snapshot: &Snapshot, is_successful: bool) -> String {
     page.text
 }
 
+/// Returns the series about the crashes that the daemon has counted.
+pub fn crashes(snapshot: &Snapshot, count: u64) -> String {
+    let mut page = Page::new(snapshot);
+    let help = "Number of crashes of the postmaster or of a child process that ended all sessions.";
+    page.counter("surus_postgres_crashes_total", help, count);
+    page.text
+}
+
 struct Page {
     labels: String,
     text: String,

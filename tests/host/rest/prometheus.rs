@@ -47,7 +47,8 @@ fn page() -> String {
     let spaces = [DirectorySpace { name: "data", free: 1, size: 2 }];
     let storage = storage::text(&node.snapshot(), &spaces, false)
         + &storage::foreign_timeline(&node.snapshot(), false);
-    let backup = storage::last_backup(&node.snapshot(), Some(1));
+    let backup = storage::last_backup(&node.snapshot(), Some(1))
+ + &surus_pure::patroni::metrics::crashes(&node.snapshot(), 0);
     metrics::text(&node.snapshot()) + &passwords + &reload + &storage + &backup + &guard
 }
 

@@ -6,8 +6,7 @@ use surus_pure::doctor::failures::{
     cannot_stream, crashed, retrying, slots_not_created, start_failed,
 };
 
-/// Returns the findings. `has_restarted` is true if the postmaster has just restarted its children.
-pub(super) fn findings(context: &NodeContext, has_restarted: bool) -> Vec<Finding> {
+pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
     let seen = context.seen.borrow();
     let failures = &seen.server.failures;
     // A replica build replaces the data that failed, and reports its own errors.
@@ -15,14 +14,12 @@ pub(super) fn findings(context: &NodeContext, has_restarted: bool) -> Vec<Findin
         return failures.build_stalled.iter().cloned().collect();
     }
     let start = failures.start.as_deref();
-    let restart = "a server process crashed, and PostgreSQL ended all sessions";
-    let crash = failures.crash.as_deref().or(has_restarted.then_some(restart));
     let error = seen.shown.failure.as_str();
     let other = Some(error).filter(|error| !error.is_empty() && Some(*error) != start);
     let found = [
         // A failure of another operation, such as a rewind, is the more recent obstacle.
         start.filter(|_| other.is_none()).map(|error| start_failed(&context.config(), error)),
-        crash.map(crashed),
+        failures.crash.as_deref().map(crashed),
         other.map(retrying),
         failures.streaming.as_deref().map(cannot_stream),
         failures.wal_removed.clone(),

@@ -133,7 +133,7 @@ fn assemble(context: &NodeContext, inspection: Inspection) -> HostFacts {
     let found = &mut seen.prerequisites;
     // Outside a service, a directory in memory belongs to a trial.
     found.retain(|finding| service.is_some() || finding.id != "directory_in_memory");
-    found.extend(super::failures::findings(context, from_server.has_restarted));
+    found.extend(super::failures::findings(context));
     found.extend([inspection.findings, from_server.findings].concat());
     found.extend((!inspection.is_complete).then(host_unseen));
     let is_stop_only = context.guarding.process.borrow().iter().any(|it| cannot_suspend(it));

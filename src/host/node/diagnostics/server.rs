@@ -36,13 +36,6 @@ const TRUST_RULES: &str = "SELECT pg_catalog.string_agg(pg_catalog.concat_ws(' '
         address, '(line ' || line_number || ')'), '; ')
     FROM pg_catalog.pg_hba_file_rules WHERE auth_method = 'trust'";
 
-/// Returns a row if the postmaster has restarted its children after a crash within the last minute.
-/// Since version 15, the checkpointer otherwise starts together with the postmaster.
-const RECENT_RESTART: &str = "SELECT pid::text FROM pg_catalog.pg_stat_activity
-    WHERE backend_type = 'checkpointer' AND backend_start > pg_catalog.now() - interval '1 min'
-    AND backend_start > pg_catalog.pg_postmaster_start_time() + interval '10 s'
-    AND pg_catalog.current_setting('server_version_num')::int >= 150000";
-
 /// The query results; empty while PostgreSQL is not running.
 #[derive(Default)]
 pub struct ServerFacts {
@@ -55,8 +48,6 @@ pub struct ServerFacts {
     pub overridden: Vec<String>,
     /// The `trust` rules, which are empty if there are none, or the error of their query.
     pub trust_rules: Option<Result<String, String>>,
-    /// True if a child of the postmaster is known to have crashed in the last minute.
-    pub has_restarted: bool,
     /// Invalid rules, ignored settings, and the checks that could not be run.
     pub findings: Vec<Finding>,
 }
@@ -86,13 +77,11 @@ impl ServerFacts {
             })
         };
         let refused_wal = value("WAL archiving", REFUSED_WAL).await;
-        let has_restarted = value("for a recent crash", RECENT_RESTART).await.is_some();
         let other_collations = match Version(version).has(Feature::DATABASE_COLLATION_VERSION) {
             true => value("the collation versions", OTHER_COLLATIONS).await,
             false => None,
         };
         (self.refused_wal, self.other_collations) = (refused_wal, other_collations);
-        self.has_restarted = has_restarted;
         match hba_rules::invalid_at_next_start(&session, &context.settings()).await {
             Ok(rules) if rules.is_empty() => {}
             Ok(rules) => {

@@ -1,4 +1,5 @@
 //! Reports the guard's suspensions and stops of PostgreSQL in the log, the metrics and the history.
+//! The events of crashes share the queue that waits for a majority.
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use tokio::time::timeout;
 
 use crate::guard::suspension::{take_episodes, totals, wall_time};
 use crate::node::NodeContext;
+use crate::node::health::monitor::crash;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::operations::propose::propose;
 use surus_pure::cluster::state::command::Command;
@@ -46,6 +48,7 @@ impl Task for GuardReport {
         if let Some(episode) = current.filter(|it| before.is_none_or(|old| old.began != it.began)) {
             tracing::warn!("the guard {}", episode.current_text());
         }
+        self.pending.extend(crash::take_event(context));
         let view = context.view();
         // A proposal that seemed to fail may have been committed.
         self.pending.retain(|command| !has_event(&view.cluster, command));

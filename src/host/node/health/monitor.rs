@@ -1,4 +1,5 @@
 //! Polls PostgreSQL and publishes the facts.
+pub(crate) mod crash;
 mod held_wal;
 mod pending_restart;
 mod postmaster;
@@ -103,7 +104,7 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
         if result.is_ok() || !context.guarding.has_suspended_since(started) {
             let responded = context.seen.borrow().server.sql.is_some();
             if responded && matches!(result, Err((None, _))) {
-                actix::spawn(postmaster::report_internal_restart(context.clone()));
+                actix::spawn(crash::report_internal_restart(context.clone()));
             }
             record_poll(context, number, result);
             check_consistency(context, &earlier);

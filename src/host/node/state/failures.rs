@@ -1,5 +1,6 @@
 //! Remembers why PostgreSQL last crashed, failed to start or failed to stream, for `doctor`.
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::doctor::Finding;
 
 /// How long PostgreSQL must run after a crash before the crash is forgotten, in ms. A server in a
@@ -11,7 +12,7 @@ pub(crate) const CRASH_MEMORY_MS: Millis = 60_000;
 pub(crate) struct Failures {
     /// The error of the last start, until PostgreSQL responds again.
     pub start: Option<String>,
-    /// The message of the last unexpected exit of the postmaster.
+    /// The message of the last crash of the postmaster or of one of its children.
     pub crash: Option<String>,
     /// The reason why this replica is not streaming, if Surus has found it.
     pub streaming: Option<String>,
@@ -29,11 +30,22 @@ pub(crate) struct Failures {
     pub logical_slots: Option<String>,
     /// The time (CLOCK_BOOTTIME, ms) of the first successful poll since the last crash.
     running_since: Option<Millis>,
+    /// The event of a crash, until it is queued for the Raft log.
+    pub crash_event: Option<Command>,
+    /// The time (CLOCK_BOOTTIME, ms) of the last crash.
+    crashed_at: Option<Millis>,
 }
 
 impl Failures {
     pub fn record_crash(&mut self, message: String) {
         (self.crash, self.running_since) = (Some(message), None);
+    }
+
+    /// Keeps only the first event of a crash loop, which would otherwise displace all other events.
+    pub fn record_crash_event(&mut self, event: Command, now: Millis) {
+        if self.crashed_at.replace(now).is_none_or(|last| now >= last + CRASH_MEMORY_MS) {
+            self.crash_event = Some(event);
+        }
     }
 
     /// Records a successful poll of PostgreSQL.
@@ -59,5 +71,15 @@ mod tests {
             failures.record_running(now);
             assert_eq!(failures.crash.is_some(), is_remembered, "at {now}");
         }
+    }
+
+    #[test]
+    fn crash_loop_has_one_event() {
+        let mut failures = Failures::default();
+        let has_event = [0, 50_000, 100_000, 160_000].map(|now| {
+            failures.record_crash_event(Command::NoteEvent { event: Default::default() }, now);
+            failures.crash_event.take().is_some()
+        });
+        assert_eq!(has_event, [true, false, false, true]);
     }
 }

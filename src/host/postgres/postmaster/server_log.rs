@@ -2,7 +2,7 @@
 //!
 //! The file is on the same disk as the Raft log and must not fill it. PostgreSQL writes to it for
 //! as long as it runs, which may be years.
-mod cause;
+pub(crate) mod cause;
 mod lines;
 pub(crate) mod records;
 mod relay;
@@ -101,12 +101,22 @@ impl ServerLog<'_> {
     /// Returns why a server that had been running has exited, formatted as the suffix of a message.
     /// The server log is read from byte `start`. This call blocks.
     pub(crate) fn reason_since(&self, start: u64) -> String {
-        // The logging collector has all output of a running server.
-        let (log, lines) = match self.collector_output() {
+        let (log, lines) = self.running_lines(start, true);
+        self.explanation(cause::of_crash(&lines), &log)
+    }
+
+    /// Like [`Self::reason_since`], for a postmaster that has restarted its children.
+    pub(crate) fn reason_of_restart(&self) -> String {
+        let (log, lines) = self.running_lines(0, false);
+        self.explanation(cause::of_restart(&lines), &log)
+    }
+
+    /// Returns the log of a running server, all of whose output the logging collector receives.
+    fn running_lines(&self, start: u64, needs_start: bool) -> (PathBuf, Vec<String>) {
+        match self.collector_output(needs_start) {
             Some((log, output)) => (log, public_lines(&output)),
             None => (self.log_path(), self.own_lines(start)),
-        };
-        self.explanation(cause::of_crash(&lines), &log)
+        }
     }
 
     /// Formats PostgreSQL's message, any full disk and the log's path as the suffix of a message.
@@ -142,7 +152,7 @@ impl ServerLog<'_> {
     fn lines_since(&self, start: u64) -> (PathBuf, Vec<String>) {
         let lines = self.own_lines(start);
         if last_fatal(&lines).is_none()
-            && let Some((log, output)) = self.collector_output()
+            && let Some((log, output)) = self.collector_output(true)
         {
             return (log, public_lines(&output));
         }
@@ -159,8 +169,8 @@ impl ServerLog<'_> {
     }
 
     /// Returns the logging collector's file and its output since the last start as plain text, or
-    /// `None` if there is none or it does not include that start.
-    fn collector_output(&self) -> Option<(PathBuf, String)> {
+    /// `None` if there is none. With `needs_start`, a CSV or JSON file must include that start.
+    fn collector_output(&self, needs_start: bool) -> Option<(PathBuf, String)> {
         let names = self.files().read(&self.data_dir.join(CURRENT_LOGFILES)).ok()??;
         let named = |form: &'static str| {
             let name = names.lines().find_map(|line| line.strip_prefix(form)?.strip_prefix(' '));
@@ -175,6 +185,8 @@ impl ServerLog<'_> {
         let line = |at: usize| text[..at].rfind('\n').map_or(0, |end| end + 1);
         let start = text.rfind(FIRST_LINE).map(line);
         let output = match form {
+            "csvlog" if !needs_start => records::dated_from_csv(&text),
+            "jsonlog" if !needs_start => records::dated_from_json(&text),
             // Parsing must begin at a record boundary, or later records could not be separated.
             "csvlog" => records::from_csv(&text[start?..]),
             "jsonlog" => records::from_json(&text[start?..]),

@@ -163,6 +163,7 @@ pub(crate) fn metrics(backend: &Backend) -> Reply {
             + &metrics::storage::text(snapshot, &files.spaces, files.is_archive_failing)
             + &metrics::storage::foreign_timeline(snapshot, files.has_foreign_timeline)
             + &metrics::storage::last_backup(snapshot, files.last_backup_at)
+            + &metrics::crashes(snapshot, files.crashes)
             + &metrics::guard::text(snapshot, &suspension::totals())
     }))
 }

@@ -23,6 +23,11 @@ pub fn note_restore(member: &str, method: &str, target: &str, at: String) -> Com
     note(member, format!("{RESTORED} by method {method:.100}, for recovery to {target:.200}"), at)
 }
 
+/// Returns the command that records a crash. `what` is the predicate of the sentence.
+pub fn note_crash(member: &str, what: &str, at: String) -> Command {
+    note(member, format!("PostgreSQL on {member} {what:.400}"), at)
+}
+
 /// Returns true if the event log contains the event that `command` records.
 pub fn has_event(cluster: &ClusterState, command: &Command) -> bool {
     let Command::NoteEvent { event } = command else { return false };

@@ -6,7 +6,7 @@ use actix::{Message, Recipient};
 use tokio::sync::Mutex;
 
 use crate::node::NodeContext;
-use crate::os::procfs::{blocking, blocking_serialized};
+use crate::os::procfs::blocking_serialized;
 use surus_pure::postgres::state::PgState;
 
 /// Retry interval after a failed search for the postmaster.
@@ -93,54 +93,11 @@ fn died(context: &Rc<NodeContext>, node: &Recipient<PostgresDied>) {
     // The guard's report names the cause of its own stop.
     let is_fenced = context.guarding.process.borrow().iter().any(|it| it.is_stopping_server());
     if !expected && !is_fenced {
-        report_crash(context);
+        super::crash::report_exit(context);
     }
     node.do_send(PostgresDied);
     context.wake.cycle.notify_one();
     context.wake.poll.notify_one();
-}
-
-/// Records an unexpected exit at once, and logs it after PostgreSQL's log has been read. The flows
-/// do not wait for this, because the disk may hang.
-fn report_crash(context: &Rc<NodeContext>) {
-    const EXITED: &str = "PostgreSQL exited unexpectedly";
-    let Ok(server) = context.server() else { return };
-    // A start that has just failed has reported the exit itself.
-    if context.seen.borrow().server.failures.start.is_some() {
-        return;
-    }
-    // During a pause, an operator may stop the server.
-    let is_crash = !context.view().cluster.is_paused();
-    if is_crash {
-        context.seen.borrow_mut().server.failures.record_crash(EXITED.into());
-    }
-    let context = context.clone();
-    actix::spawn(async move {
-        let reason = blocking(move || server.log().reason_since(0)).await.unwrap_or_default();
-        let message = format!("{EXITED}{reason}");
-        tracing::warn!("{message}");
-        if is_crash {
-            context.seen.borrow_mut().server.failures.record_crash(message);
-        }
-    });
-}
-
-/// Reports a crash after which the postmaster restarts its children itself. Call it when a server
-/// has stopped responding.
-pub(super) async fn report_internal_restart(context: Rc<NodeContext>) {
-    // Wait first, because an exit of the postmaster or a stop by Surus is reported elsewhere.
-    tokio::time::sleep(RETRY_INTERVAL).await;
-    let is_starting = || {
-        let seen = context.seen.borrow();
-        seen.server.postmaster_alive && seen.server.sql.is_none() && seen.phase().serves()
-    };
-    let Some(server) = context.server().ok().filter(|_| is_starting()) else { return };
-    let reason = blocking(move || server.log().reason_since(0)).await.unwrap_or_default();
-    if is_starting() && !context.view().cluster.is_paused() {
-        let message = format!("PostgreSQL has stopped accepting connections{reason}");
-        tracing::warn!("{message}");
-        context.seen.borrow_mut().server.failures.record_crash(message);
-    }
 }
 
 /// Checks that the running server's data directory is still in place. A server keeps running for a

@@ -8,6 +8,10 @@ use super::lines::{fatal_message, is_panic, text_of};
 const MESSAGE_CHARS_MAX: usize = 240;
 /// Part of the message with which a primary or standby begins to accept connections.
 const READY: &str = "database system is ready to accept";
+/// The postmaster's reaction to the crash of a child.
+const TERMINATING: &str = "terminating any other active server processes";
+/// Follows the PID in the postmaster's report of a killed child.
+const KILLED: &str = ") was terminated by signal ";
 /// Fatal messages that only summarize an error in an earlier message.
 const SUMMARIES: [&str; 4] = [
     "could not create any TCP/IP sockets",
@@ -23,6 +27,25 @@ pub(super) fn of_crash(lines: &[String]) -> Option<String> {
     let lines = &lines[ready.unwrap_or(0)..];
     let fatal = fatal_to_server(lines).and_then(|at| fatal_message(&lines[at]));
     fatal.or_else(|| lines.iter().find_map(|line| termination(line))).map(shortened)
+}
+
+/// Returns the message about the last crash from which a running server has recovered.
+pub(super) fn of_restart(lines: &[String]) -> Option<String> {
+    let is_end = |line: &String| line.ends_with(TERMINATING) || line.contains(super::FIRST_LINE);
+    let end = lines.iter().rposition(is_end).filter(|end| lines[*end].ends_with(TERMINATING))?;
+    let exit = || text_of(lines[..end].last()?, "LOG").filter(|text| is_child_exit(text));
+    of_crash(&lines[..end]).or_else(|| exit().map(shortened))
+}
+
+/// Returns true for the postmaster's report that a child of any kind has failed or was killed.
+pub(crate) fn is_child_exit(text: &str) -> bool {
+    let Some((process, rest)) = text.split_once(" (PID ") else { return false };
+    let name = process.strip_prefix("background worker \"").and_then(|it| it.strip_suffix('"'));
+    let ending = rest.trim_start_matches(|c: char| c.is_ascii_digit());
+    // A background worker exits with code 1 in every shutdown.
+    let is_routine = name.is_some() && ending == ") exited with exit code 1";
+    !name.unwrap_or(process).contains([':', '"', '\''])
+        && (ending.starts_with(KILLED) || ending.starts_with(") exited with ") && !is_routine)
 }
 
 /// Returns the fatal message of a failed start with its detail, or `None` if there is none.
@@ -65,9 +88,7 @@ fn fatal_to_server(lines: &[String]) -> Option<usize> {
 /// Returns the postmaster's report of a killed child or of a shutdown request.
 fn termination(line: &str) -> Option<&str> {
     let text = text_of(line, "LOG")?;
-    let is_killed = text.split_once(") was terminated by signal ").is_some_and(|(process, _)| {
-        process.contains(" (PID ") && !process.contains([':', '"', '\''])
-    });
+    let is_killed = text.contains(KILLED) && is_child_exit(text);
     let is_request = ["smart", "fast", "immediate"]
         .iter()
         .any(|mode| text == format!("received {mode} shutdown request"));
@@ -125,5 +146,20 @@ mod tests {
         let unlabelled = [String::from("postgres: could not access directory")];
         assert_eq!(of_start(&unlabelled), None);
         assert_eq!(context_of_start(&unlabelled), Some(unlabelled[0].as_str()));
+    }
+
+    #[test]
+    fn recovered_crash_is_explained_by_the_last_failed_child() {
+        let crash = |cause: &str| format!("LOG:  {cause}\nLOG:  {TERMINATING}\nLOG:  {READY}\n");
+        let earlier = crash("server process (PID 7) was terminated by signal 11");
+        for cause in [
+            "background worker \"parallel worker\" (PID 8) was terminated by signal 9: Killed",
+            "io worker (PID 8) exited with exit code 2",
+        ] {
+            let log = format!("{earlier}{}", crash(cause));
+            assert_eq!(of_restart(&lines(&log)).as_deref(), Some(cause));
+        }
+        let restarted = format!("{earlier}LOG:  starting PostgreSQL, compiled by gcc");
+        assert_eq!(of_restart(&lines(&restarted)), None);
     }
 }
