@@ -44,6 +44,14 @@ groups:
           summary: Cluster {{ $labels.scope }} has lost the majority of its voters.
           action: Start the missing members. `surus doctor` names them.
 
+      - alert: SurusCommitsBlocked
+        expr: max by (scope) (surus_commits_blocked) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: All commits in {{ $labels.scope }} wait, because strict synchronous mode has no standby.
+          action: Run `surus doctor`. Start a standby, or turn off `synchronous_mode_strict`.
+
       - alert: SurusSecondPrimary
         expr: max by (scope) (surus_parallel_primaries) > 0
         labels: {severity: critical}

@@ -219,7 +219,9 @@ fn unprotected_commits_are_reported() {
     let mut without_standby = leader().synchronous(SynchronousMode::On, &[]);
     let text = "commits are stored on only one machine: there is no synchronous standby";
     assert_eq!(reported(&without_standby), (is(text), is("1")));
+    assert_eq!(metric(&without_standby, "surus_commits_blocked"), is("0"));
     without_standby.dynamic.synchronous_mode_strict = true;
+    assert_eq!(metric(&without_standby, "surus_commits_blocked"), is("1"));
     let text = "commits are blocked: there is no synchronous standby";
     assert_eq!(reported(&without_standby), (is(text), is("0")));
 }

@@ -53,12 +53,7 @@ pub(super) fn own(page: &mut Page, snapshot: &Snapshot, files: &[(&'static str, 
         "1 while resuming from a pause is waiting for the leader.",
         waits,
     );
-    let strict = snapshot.dynamic.synchronous_mode_strict;
-    page.flag(
-        "surus_commits_unprotected",
-        "1 if synchronous mode is on but commits do not wait for any standby.",
-        snapshot.without_synchronous().is_some() && !strict,
-    );
+    commits(page, snapshot);
     page.flag("surus_guard_armed", "1 if a guard is armed for PostgreSQL.", guard.armed);
     page.counter(
         "surus_guard_fenced_total",
@@ -69,6 +64,15 @@ pub(super) fn own(page: &mut Page, snapshot: &Snapshot, files: &[(&'static str, 
     let open = watchdog.fed_at.is_some();
     page.flag("surus_watchdog_open", "1 if the kernel watchdog is active on this node.", open);
     certificates::ends(page, snapshot, files);
+}
+
+fn commits(page: &mut Page, snapshot: &Snapshot) {
+    let lacks_standby = snapshot.without_synchronous().is_some();
+    let strict = snapshot.dynamic.synchronous_mode_strict;
+    let help = "1 if synchronous mode is on but commits do not wait for any standby.";
+    page.flag("surus_commits_unprotected", help, lacks_standby && !strict);
+    let help = "1 if commits wait because strict synchronous mode has no synchronous standby.";
+    page.flag("surus_commits_blocked", help, lacks_standby && strict);
 }
 
 fn site_losses(page: &mut Page, snapshot: &Snapshot) {
