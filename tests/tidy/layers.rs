@@ -104,6 +104,7 @@ const HOST: Rows = &[
 
 const POSTGRES: Rows = &[
     ("parts", "process/pidfd"),
+    ("conf/files", "process/written_files"),
     ("datadir", "client conf process"),
     ("recovery", "client conf process"),
     ("postmaster", "client conf process datadir"),

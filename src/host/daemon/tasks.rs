@@ -9,7 +9,7 @@ use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
 use crate::node::ha_loop::{self, guard_report, rejoin_note, second_primaries, status_log};
 use crate::node::health::{
-    disk_probe, disk_space, log_probe, login_probe, monitor, peer_monitor, postmaster_probe,
+    disk_probe, disk_space, edited_files, log_probe, login_probe, monitor, peer_monitor, postmaster_probe,
     remote_monitor, restored_data, shutdown_watch, tablespace_probe,
 };
 use crate::node::maintenance::cutover;
@@ -37,6 +37,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<cutover::follow_up::FollowUp>(context);
     start::<disk_probe::DiskProbe>(context);
     start::<disk_space::FreeSpace>(context);
+    start::<edited_files::EditedFiles>(context);
     start::<foreign_history::TimelineCheck>(context);
     start::<guard_report::GuardReport>(context);
     start::<held_replay::HeldReplayCheck>(context);

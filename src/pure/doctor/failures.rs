@@ -59,3 +59,15 @@ pub fn slots_not_created(error: &str) -> Finding {
                   must cover `slots` and the other members, and leave one slot free";
     warning("slot_not_created", format!("replication slots are missing: {error}"), remedy)
 }
+
+/// Returns the finding for a configuration file that differs from what Surus has written.
+pub fn edited_file(path: &std::path::Path) -> Finding {
+    let text = format!(
+        "{} was changed outside Surus, and is overwritten at the next reload or start",
+        path.display()
+    );
+    let remedy = "run `surus ctl reload` to restore the file. To keep the change, make it with \
+                  `surus ctl edit-config`. If another program such as Patroni wrote the file, \
+                  disable that program";
+    warning("edited_file", text, remedy)
+}

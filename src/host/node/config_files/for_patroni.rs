@@ -22,6 +22,7 @@ pub(crate) async fn leave_conninfo_for_patroni(context: &NodeContext) -> Result<
         let own = setting_in(&text, "primary_conninfo").unwrap_or_default();
         let Some(theirs) = as_written_by_patroni(&own, version) else { return Ok(false) };
         writer.held.record_conf_generation(writer.held.next_conf_generation());
+        writer.held.written.lock().clear();
         let text = text.replace(&quoted(&own), &quoted(&theirs));
         writer.files().write_if_changed(&writer.conf().conf_file(), &text)
     };

@@ -19,7 +19,7 @@ use crate::node::diagnostics::certificate_files::{self, SERVER_CERTIFICATE};
 use crate::node::diagnostics::{
     database, inodes, memory, next_start, other_managers, server, systemd_unit,
 };
-use crate::node::health::disk_space;
+use crate::node::health::{disk_space, edited_files};
 use crate::node::provision::preflight;
 use crate::os::clock;
 use crate::os::procfs::blocking;
@@ -104,6 +104,7 @@ async fn inspect(context: &NodeContext, found: &RefCell<Inspection>) {
         }),
         preflight::findings(context).map(add),
         next_start::findings(context).map(add),
+        edited_files::findings(context, is_running).map(add),
         database::findings(context, running).map(add),
         other_clusters(context).map(add),
     );

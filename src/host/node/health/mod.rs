@@ -3,6 +3,7 @@ mod activity;
 mod detector;
 pub mod disk_probe;
 pub mod disk_space;
+pub(crate) mod edited_files;
 pub(crate) mod log_probe;
 pub(crate) mod login_probe;
 pub mod monitor;

@@ -4,6 +4,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use crate::os::fs::Files;
+use crate::postgres::process::written_files::Written;
 use crate::postgres::{Conf, DataDir, Server};
 use surus_pure::postgres::guc::recovery::{NAMES, remedy, setting_in, without, without_recovery};
 use surus_pure::postgres::guc::settings::quoted;
@@ -88,12 +89,16 @@ impl Server {
             )?;
         }
         let conf = files.postgresql_conf.as_ref().map(|text| self.conf().with_data_directory(text));
+        let mut written = self.held.written.lock();
+        written.clear();
         if let Some(text) = &conf {
             changed |= self.files().write_if_changed(&self.conf().conf_file(), text)?;
+            written.push(Written::new(self.conf().conf_file(), text));
         }
         for (name, text) in [("pg_hba.conf", &files.pg_hba), ("pg_ident.conf", &files.pg_ident)] {
             if let Some(text) = text {
                 changed |= self.files().write_through_symlink(&dir.join(name), text)?;
+                written.push(Written::new(dir.join(name), text));
             }
         }
         self.conf().fill_missing(&files.hba_where_missing)?;

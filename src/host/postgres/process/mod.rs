@@ -4,3 +4,4 @@ pub mod callback;
 pub(crate) mod checkpointer;
 pub mod command;
 pub mod pidfd;
+pub(crate) mod written_files;

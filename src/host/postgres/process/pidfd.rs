@@ -18,6 +18,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 
 use super::backends::{DirId, is_alive, is_server};
+use super::written_files::WrittenFiles;
 use crate::os::private_file;
 use crate::os::procfs::{blocking, identity, is_gone, parent};
 use crate::state_files::POSTMASTER;
@@ -120,6 +121,7 @@ pub struct PostmasterTracker {
     lock: Arc<OnceLock<File>>,
     /// Generation numbers of the configuration files: the latest allocated and the latest written.
     files: Arc<(AtomicU64, AtomicU64)>,
+    pub(crate) written: WrittenFiles,
     /// Whether this run of the daemon has marked the data directory as unfinished.
     marked: Arc<AtomicBool>,
 }

@@ -204,7 +204,10 @@ impl Server {
         files.signal = crate::postgres::conf::files::Signal::Keep;
         let write = move || match server.held.has_newer_conf(files.number) {
             true => Ok(false),
-            false => server.write_conf_files(&files),
+            false => {
+                server.held.written.check(server.files()).ok();
+                server.write_conf_files(&files)
+            }
         };
         let changed = self.held.changing(write).await??;
         self.reload().await.map(|()| changed)

@@ -6,6 +6,7 @@ use actix::{Message, Recipient};
 use tokio::sync::Mutex;
 
 use crate::node::NodeContext;
+use crate::node::health::edited_files;
 use crate::os::procfs::blocking_serialized;
 use surus_pure::postgres::state::PgState;
 
@@ -42,6 +43,8 @@ pub async fn watch_postmaster(context: Rc<NodeContext>, node: Recipient<Postgres
                     && !held.exited_within(RETRY_INTERVAL).await
                 {}
                 held.exited().await;
+                // The next start overwrites the files.
+                actix::spawn(edited_files::findings(&context, true));
                 let is_stopping = context.pg_state() == PgState::Stopping;
                 died(&context, &node);
                 // The stop operation is scanning the processes, and a second scan would slow it.

@@ -280,3 +280,19 @@ fn older_generation_is_obsolete_once_newer_is_written() {
     server.write_conf_files(&ConfFiles { number: later, ..ConfFiles::default() }).expect("written");
     assert!(server.held.has_newer_conf(earlier) && !server.held.has_newer_conf(later));
 }
+
+#[test]
+fn only_managed_files_are_reported_as_edited() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let server = server_in(dir.path());
+    let hba = server.config_dir().join("pg_hba.conf");
+    let edited = || server.held.written.check(server.files()).expect("readable");
+    for (pg_hba, expected) in [(Some("rule".to_owned()), vec![hba.clone()]), (None, vec![])] {
+        server.write_conf_files(&ConfFiles { pg_hba, ..ConfFiles::default() }).expect("written");
+        assert!(edited().is_empty());
+        fs::write(&hba, "other").expect("written");
+        assert_eq!(edited(), expected);
+        fs::remove_file(&hba).expect("removed");
+        assert_eq!(edited(), expected);
+    }
+}
