@@ -26,6 +26,7 @@ use crate::operations::guard;
 pub(super) fn start_for_member(context: &Rc<NodeContext>) {
     start::<certificate_expiry::CertificateExpiry>(context);
     start::<daily_snapshot::DailySnapshot>(context);
+    start::<disk_space::FreeSpace>(context);
     // This loop waits for events instead of a schedule.
     actix::spawn(status_log::log_changes(context.clone()));
 }
@@ -36,7 +37,6 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<cutover::CutoverDuties>(context);
     start::<cutover::follow_up::FollowUp>(context);
     start::<disk_probe::DiskProbe>(context);
-    start::<disk_space::FreeSpace>(context);
     start::<edited_files::EditedFiles>(context);
     start::<foreign_history::TimelineCheck>(context);
     start::<guard_report::GuardReport>(context);

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use super::{Disk, Finding, critical, warning};
 use crate::cluster::facts::{FactAdditions, Facts};
 use crate::config::Config;
+use crate::patroni::snapshot::Snapshot;
 
 /// The names in [`Disk::holds`].
 pub const DATA: &str = "its data";
@@ -84,6 +85,20 @@ pub(super) fn last_reported(facts: &Facts) -> Option<Finding> {
     let notice = facts.remarks.iter().find(|remark| remark.starts_with(FULL_TAG))?;
     let text = format!("{notice}, according to the member's last report");
     Some(critical("disk_space", text, format!("{REMEDY}; then start the member's daemon")))
+}
+
+/// Returns the findings about the disks of the witnesses, which `surus doctor` does not query.
+pub(super) fn of_witnesses(snapshot: &Snapshot) -> Vec<Finding> {
+    let witnesses = snapshot.view.cluster.members.iter().filter(|(_, member)| member.witness);
+    let found = witnesses.filter_map(|(id, member)| {
+        let facts = &snapshot.view.facts.get(id).filter(|_| *id != snapshot.view.own_id)?.facts;
+        let finding = match snapshot.is_responsive(*id) {
+            true => full(facts.remarks.iter().find(|it| it.starts_with(FULL_TAG))?.clone()),
+            false => last_reported(facts)?,
+        };
+        Some(finding.of(&member.name))
+    });
+    found.collect()
 }
 
 /// Adds to the last report of a daemon that it exits because it could not use its Raft disk.

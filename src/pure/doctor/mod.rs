@@ -133,6 +133,7 @@ pub(crate) fn cluster_findings(snapshot: &Snapshot) -> Vec<Finding> {
     found.extend(logical_slots::findings(snapshot));
     found.extend(logical_slots::left_behind(snapshot));
     found.extend(sites::findings(snapshot));
+    found.extend(disk::of_witnesses(snapshot));
     found.extend(pooler::findings(snapshot));
     found.into_iter().map(|finding| cluster::cutover::adjust(snapshot, finding)).collect()
 }

@@ -255,6 +255,27 @@ fn full_disk_is_named_first_through_crash_and_failover() {
 }
 
 #[test]
+fn full_disk_of_witness_is_reported_and_parameter_can_be_changed() {
+    let Some(mut cluster) = Cluster::plan(Spec { nodes: 2, ..Spec::steady() }) else { return };
+    cluster.make_witness(1);
+    let mount = |k: usize| SmallDisk::mount(&cluster, &cluster.nodes[k].state());
+    let disks = unshare_mounts().and_then(|()| (0..2).map(mount).collect::<Result<Vec<_>, _>>());
+    let Some(disks) = require("loop-devices", disks) else { return };
+    (0..2).for_each(|k| cluster.start(k));
+    cluster.wait_settled(120);
+    disks[1].fill();
+    let witness = Some(cluster.nodes[1].name.clone());
+    wait_until("the finding", 30, || {
+        doctor(&cluster, 0).iter().any(|one| one.id == "disk_space" && one.member == witness)
+    });
+    disks[0].fill();
+    let change = json!({"postgresql": {"parameters": {"work_mem": "7MB"}}}).to_string();
+    let (code, text) = http::patch(&cluster.nodes[0].rest(), "/config", &change).expect("a reply");
+    assert_eq!(code, 200, "{text}");
+    wait_until("the value", 30, || cluster.nodes[0].sql("SHOW work_mem").as_deref() == Some("7MB"));
+}
+
+#[test]
 fn full_raft_disk_stops_daemon_only_when_reserve_is_used_up() {
     let Some((mut cluster, disks)) = on_small_disks(|cluster, k| cluster.nodes[k].state()) else {
         return;

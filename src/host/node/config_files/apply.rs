@@ -4,7 +4,7 @@ use std::rc::Rc;
 use super::refused::warn_about_rejected_rule;
 use super::{files, files_in_role};
 use crate::node::NodeContext;
-use crate::node::health::monitor;
+use crate::node::health::{disk_space, monitor};
 use crate::node::hooks::callbacks;
 use crate::node::source;
 use crate::postgres::Server;
@@ -61,6 +61,7 @@ pub(crate) async fn try_apply_configuration(
     requested: bool,
 ) -> Result<bool, Problem> {
     let server = context.server()?;
+    disk_space::make_room_for_settings(context).await;
     if let Err(problem) = renew_passwords(context, &server).await {
         tracing::warn!(
             "could not update the passfile: {problem}; it may still contain old passwords"

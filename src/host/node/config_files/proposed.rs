@@ -3,6 +3,7 @@ use serde_json::Value;
 
 use super::prerequisites::check_requirements;
 use crate::node::NodeContext;
+use crate::node::health::disk_space::make_room_for_settings;
 use crate::postgres::Server;
 use crate::postgres::conf::validate::{Refusal, Scope, Subject, Verdict};
 use surus_pure::cluster::state::config_patch::merge;
@@ -25,6 +26,7 @@ pub async fn check_settings(context: &NodeContext, change: &Value) -> Result<(),
     let Some(server) = context.server().ok().filter(|_| effect != Effect::None) else {
         return Ok(());
     };
+    make_room_for_settings(context).await;
     let stored = context.view().cluster.config.clone().unwrap_or_default();
     let mut changes_tls = false;
     let sections = change["postgresql"].as_object().into_iter().flatten();
@@ -48,10 +50,14 @@ pub async fn check_settings(context: &NodeContext, change: &Value) -> Result<(),
             Err(problem!("{}: {}; nothing was changed", refusal.entry.key(), refusal.explanation()))
         }
         Err(_) if effect == Effect::OnlyRemoves => Ok(()),
-        Err(problem) => Err(problem!(
-            "this node could not check the change with PostgreSQL ({problem}); try again, or send \
-             it to another member; nothing was changed"
-        )),
+        Err(problem) => {
+            let is_full = context.seen.borrow().remarks.full_disk.is_some();
+            let remedy = if is_full { "free some disk space first" } else { "try again" };
+            Err(problem!(
+                "this node could not check the change with PostgreSQL ({problem}); {remedy}, or \
+                 send it to another member; nothing was changed"
+            ))
+        }
     }
 }
 

@@ -51,6 +51,13 @@ impl Task for FreeSpace {
     }
 }
 
+/// Frees space for the files of a configuration change if the disk of `raft.data_dir` is full.
+pub(crate) async fn make_room_for_settings(context: &NodeContext) {
+    let state_dir = context.config().raft.data_dir.clone();
+    // The write that lacks the space reports the error.
+    blocking(move || reserve::lend(&state_dir)).await.ok();
+}
+
 /// Publishes or withdraws the notice, and returns the interval until the next check.
 async fn publish_full_disks(context: &NodeContext) -> Duration {
     let (config, server) = (context.config(), context.server().ok());

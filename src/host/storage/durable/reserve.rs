@@ -41,6 +41,16 @@ pub(crate) fn make_room(state_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Like [`make_room`], for work that can repeat. Half of the reserve remains for the databases,
+/// because whatever has filled the disk may take the freed space each time.
+pub(crate) fn lend(state_dir: &Path) -> io::Result<()> {
+    let reserve = open(&state_dir.join(RESERVE), false)?;
+    while DiskSpace::of(state_dir)?.free < STEP_BYTES && reserve.metadata()?.len() > RESERVE_BYTES / 2 {
+        shrink(&reserve)?;
+    }
+    Ok(())
+}
+
 /// The blocks that one database has allocated in advance.
 pub(super) struct Headroom {
     /// sled's file.
