@@ -233,6 +233,11 @@ impl Consensus {
         if is_of_a_peer && !self.complaints.is_due(&event.to_string(), Instant::now()) {
             return;
         }
+        if let ConsensusEvent::Applied { index, .. } = event
+            && consensus::has_missed(&self.core, *index)
+        {
+            return tracing::debug!("while this node was absent: {event}");
+        }
         let before = self.view.borrow().clone();
         let batch = event_log::Batch { before: &before, after: self.core.cluster() };
         let (level, text) = batch.describe(event);

@@ -2,6 +2,8 @@
 //!
 //! Invariant: entries are applied in order and exactly once, and an entry that this version does
 //! not understand is never applied.
+pub(super) mod missed;
+
 use std::collections::BTreeMap;
 
 use raft::eraftpb::{ConfChangeType, Entry};
@@ -33,6 +35,7 @@ pub struct AppliedState {
     /// Entries up to this index were committed in an earlier daemon run. Replaying them emits no
     /// events.
     replayed_to: u64,
+    pub(super) missed: missed::Missed,
     /// The term of each of this node's proposals whose outcome is awaited, by ticket.
     proposed: BTreeMap<u64, u64>,
     /// The last end of a lease among the applied entries. It is not part of a snapshot.
@@ -59,6 +62,7 @@ impl Default for AppliedState {
             additions: DynamicAdditions::of(None),
             dynamic_version: None,
             replayed_to: 0,
+ missed: missed::Missed::default(),
             proposed: BTreeMap::new(),
             ending: None,
         }
@@ -176,7 +180,7 @@ impl AppliedState {
         }
         self.emit_outcome(out, entry.index, logged, &outcome);
         let latest = self.cluster.losses.last().filter(|latest| Some(*latest) != loss.as_ref());
-        if let Some(loss) = latest.filter(|_| entry.index > self.replayed_to) {
+        if let Some(loss) = latest.filter(|_| self.is_news(entry.index)) {
             out.emit_event(ConsensusEvent::LossKnown { loss: loss.clone() });
         }
         self.refresh_dynamic();
@@ -187,6 +191,10 @@ impl AppliedState {
             out.push(Output::Receipt { ticket, outcome: Ok(outcome) });
         }
         Ok(Consequence { creation_failed, created, grant_refused })
+    }
+
+    fn is_news(&self, index: u64) -> bool {
+        index > self.replayed_to && !self.missed.contains(index)
     }
 
     fn emit_outcome(&self, out: &mut Outbox, index: u64, entry: LogEntry, outcome: &Outcome) {
@@ -220,7 +228,7 @@ impl AppliedState {
             Unknown::new(format!("the membership change in entry {}", entry.index), error)
         })?;
         let Some((change, context)) = group.apply_membership(entry) else { return Ok(false) };
-        let is_new = entry.index > self.replayed_to;
+        let is_new = self.is_news(entry.index);
         let mut is_own_learner = false;
         for single in change.get_changes() {
             let id = single.node_id;
@@ -229,7 +237,9 @@ impl AppliedState {
                     let name = self.cluster.name_of(id).unwrap_or("a node").to_string();
                     self.applier.forget(&mut self.cluster, id);
                     gossip.forget(id);
-                    out.emit_event(ConsensusEvent::MemberRemoved { name, id });
+                    if is_new {
+out.emit_event(ConsensusEvent::MemberRemoved { name, id });
+}
                 }
                 ConfChangeType::AddNode => self.emit_vote_change(out, id, true, is_new),
                 ConfChangeType::AddLearnerNode => {

@@ -37,6 +37,11 @@ pub fn has_forked_log(core: &Consensus) -> bool {
     core.has_forked_log
 }
 
+/// Returns true if the entry at `index` was committed while this node was absent.
+pub fn has_missed(core: &Consensus, index: u64) -> bool {
+    core.agreed.missed.contains(index)
+}
+
 impl Consensus {
     /// Handles one input. The resulting outputs are returned in order by [`Step::persist`].
     pub fn handle(&mut self, now: Millis, input: Input) -> Step {
@@ -227,7 +232,9 @@ impl Consensus {
         {
             arbiter.membership.reach.record_response(ctx.now, from);
         }
-        if let Err(rejection) = self.raft.step(ctx.now, from, message) {
+        let now = ctx.now;
+        self.agreed.missed.observe(now, &message);
+        if let Err(rejection) = self.raft.step(now, from, message) {
             self.out.emit_event_once(ConsensusEvent::MessageRejected { rejection });
         }
     }

@@ -88,6 +88,8 @@ fn dead_primary_rejoins_with_pg_rewind() {
         "the old primary diverged and was rewound"
     );
     assert_eq!(moved_aside_count(&cluster, loss.old), 0, "nothing was moved aside");
+    let announces = |k: usize| cluster.nodes[k].log_count("starting failover") > 0;
+    assert!(announces(loss.new) && !announces(loss.old), "a past failover is not news");
     let incident = Incident::dump(&cluster, loss.old);
     let [old, new] = [loss.old, loss.new].map(|k| &cluster.nodes[k].name);
     let (failover, lost) = (format!("failover from {old} to {new}"), format!("of {old}'s commits"));

@@ -131,3 +131,20 @@ fn report_of_later_lease_ends_suspension() {
     assert_ne!(order_after_report(1), stop);
     assert_eq!(order_after_report(2), stop);
 }
+
+#[test]
+fn only_entries_from_an_absence_count_as_missed() {
+    let (mut net, holder) = Net::with_ttl(3, 30);
+    let absent = (0..3).find(|i| *i != holder && net.cores[*i].view(net.now).raft.role != "leader");
+    let absent = absent.expect("a follower");
+    for (ms, expected) in [(4_000, vec![absent]), (0, vec![])] {
+        let index = net.cores[holder].cluster().applied + 1;
+        let command = Command::PatchConfig { patch: serde_json::json!({ "comment": ms }) };
+        net.queue.push_back((holder, Input::Propose { ticket: 0, command }));
+        net.stall(Stall::Outage, &[absent], ms);
+        net.run(2_000);
+        assert!(net.cores.iter().all(|core| core.cluster().applied >= index));
+        let missed = (0..3).filter(|i| surus_pure::consensus::has_missed(&net.cores[*i], index));
+        assert_eq!(Vec::from_iter(missed), expected);
+    }
+}
