@@ -127,6 +127,8 @@ async fn files_in_role(
     }
     rendered.warnings.iter().for_each(|it| context.warn_once(&format!("configuration: {it}")));
     let mut used = rendered.parameters.clone();
+    // A standby's raised limit is temporary, and is reported as a pending restart.
+    used.extend(rendered.raised.iter().map(|(name, given, _)| (name.clone(), given.clone())));
     let mut defaults = take_defaults(&settings, &mut rendered.parameters);
     raise_limits_for_data_dir(context, server, version, &mut rendered.parameters).await?;
     defaults.extend(origin_limit(server, version, &rendered.parameters).await?);
