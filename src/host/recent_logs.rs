@@ -1,6 +1,7 @@
 //! Reads the ends of the daemon's log and of PostgreSQL's log for a dump, whether or not they run.
 //!
 //! The time and the memory that this needs do not depend on the size of the logs.
+mod collector;
 mod server_messages;
 
 use std::fs::{File, OpenOptions};
@@ -27,6 +28,8 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The number of bytes at the end of each file that are searched.
 const BYTES_MAX: u64 = 8 << 20;
+/// Limits the number of the collector's files that are read.
+const FILES_MAX: usize = 100;
 /// The time after which a disk is considered hung.
 const READ_TIMEOUT: Duration = Duration::from_secs(8);
 /// The places of PostgreSQL's parameters in a dump.
@@ -83,7 +86,7 @@ fn daemon_lines(path: &Path) -> Result<Vec<LogLine>, Problem> {
     Ok(lines)
 }
 
-/// Returns the messages in the server log and in the logging collector's current file, and a note
+/// Returns the messages in the server log and in the logging collector's newest files, and a note
 /// for each file that was not read completely.
 fn server_lines(
     own: &Path,
@@ -95,6 +98,7 @@ fn server_lines(
     let (mut lines, mut gaps) = (Vec::new(), Vec::new());
     let mut read = |path: &Path, form: &str, file: io::Result<File>| match tail(file) {
         Ok((text, is_whole)) => {
+            let bytes = if is_whole { text.len() as u64 } else { BYTES_MAX };
             let text = match form {
                 "csvlog" => records::dated_from_csv(&text),
                 "jsonlog" => records::dated_from_json(&text),
@@ -105,8 +109,12 @@ fn server_lines(
                 let (size, path) = (BYTES_MAX >> 20, path.display());
                 gaps.push(format!("only the last {size} MiB of {path} were searched"));
             }
+            bytes
         }
-        Err(error) => gaps.push(format!("could not read {}: {error}", path.display())),
+        Err(error) => {
+            gaps.push(format!("could not read {}: {error}", path.display()));
+            0
+        }
     };
     for path in [with_suffix(own, ".1"), own.to_owned()] {
         read(&path, "stderr", files.at(&path, || open(&path, libc::O_NOFOLLOW)));
@@ -116,7 +124,20 @@ fn server_lines(
             let current = names.as_deref().and_then(|names| names.lines().next()?.split_once(' '));
             if let Some((form, name)) = current {
                 let path = data_dir.join(name);
-                read(&path, form, files.as_postgres_user(|| open(&path, 0)));
+                let earlier = files.as_postgres_user(|| collector::earlier_files(data_dir, &path));
+                let mut paths = [&path].into_iter().chain(earlier.iter().flatten());
+                let mut bytes = 0;
+                for path in paths.by_ref().take(FILES_MAX) {
+                    bytes += read(path, form, files.as_postgres_user(|| open(path, 0)));
+                    if bytes >= BYTES_MAX {
+                        break;
+                    }
+                }
+                let rest = paths.next().map(|it| it.display().to_string());
+                gaps.extend(rest.map(|it| format!("{it} and older files were not searched")));
+                if let Err(error) = &earlier {
+                    gaps.push(format!("could not list the logs next to {name}: {error}"));
+                }
             }
         }
         Err(problem) => gaps.push(problem.into()),

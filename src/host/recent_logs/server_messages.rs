@@ -1,12 +1,13 @@
 //! Selects the messages in PostgreSQL's log that are about the server itself.
 //!
 //! Other messages can contain statements and row values. A message is therefore selected only if
-//! its English beginning is listed here, or if it is a PANIC.
+//! its English beginning is listed here, or if it reports a PANIC or the failure of a process.
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
 use crate::log::redact::redact;
+use crate::postgres::postmaster::server_log::cause::is_child_exit;
 use surus_pure::dump::recent::LogLine;
 
 const LEVELS: [&str; 7] = ["LOG", "WARNING", "ERROR", "FATAL", "PANIC", "DETAIL", "HINT"];
@@ -15,8 +16,6 @@ const TEXT_CHARS_MAX: usize = 500;
 /// The beginnings of the messages, separated by `|`.
 const MESSAGES: &str = "starting PostgreSQL|database system |received smart|received fast|\
     received immediate|shutting down|aborting |abnormal database system|issuing SIG|\
-    server process (|client backend (|startup process (|checkpointer process (|archiver process (|\
-    WAL writer process (|WAL receiver process (|background writer process (|autovacuum worker (|\
     terminating any other active|all server processes terminated|entering standby mode|\
     starting archive recovery|starting point-in-time|starting backup recovery|redo starts|\
     redo done|redo is not required|consistent recovery state|last completed transaction|\
@@ -49,9 +48,14 @@ const DETAILS: &str = "End of WAL reached|Latest checkpoint is at|This server's 
 pub(super) fn select(log: &str, zones: &[TimeZone]) -> Vec<LogLine> {
     let [messages, details] = [MESSAGES, DETAILS].map(|it| Vec::from_iter(it.split('|')));
     let (mut lines, mut follows_selected) = (Vec::new(), false);
+    let mut last_output = None;
     // The continuation lines of a statement start with a tab.
     for line in log.lines().filter(|line| !line.starts_with('\t')) {
-        let Some((prefix, text)) = line.split_once(":  ") else { continue };
+        let Some((prefix, text)) = line.split_once(":  ") else {
+            last_output = Some(line);
+            continue;
+        };
+        let output = last_output.take();
         let text = without_sqlstate(text);
         let is_in = |list: &[&str]| list.iter().any(|beginning| text.starts_with(beginning));
         let level = LEVELS.into_iter().find(|level| prefix.ends_with(level));
@@ -59,6 +63,7 @@ pub(super) fn select(log: &str, zones: &[TimeZone]) -> Vec<LogLine> {
             None => false,
             Some("PANIC") => true,
             Some("DETAIL" | "HINT") => follows_selected && is_in(&details),
+            Some("LOG") if is_child_exit(text) => true,
             Some(_) => is_in(&messages),
         };
         follows_selected = is_selected;
@@ -66,7 +71,9 @@ pub(super) fn select(log: &str, zones: &[TimeZone]) -> Vec<LogLine> {
         let Some(text) = redact(text) else { continue };
         let at =
             time(prefix, zones).map(|at| at.strftime("%Y-%m-%dT%H:%M:%S.%6f+00:00").to_string());
-        let text = text.chars().take(TEXT_CHARS_MAX).collect();
+        let mut text: String = text.chars().take(TEXT_CHARS_MAX).collect();
+        let error = output.filter(|_| text.starts_with("archive command ")).and_then(system_error);
+        text.extend(error.map(|error| format!(" ({error})")));
         lines.push(LogLine {
             at: at.unwrap_or_default(),
             level: level.into(),
@@ -75,6 +82,14 @@ pub(super) fn select(log: &str, zones: &[TimeZone]) -> Vec<LogLine> {
         });
     }
     lines
+}
+
+/// Returns the OS error that ends a line of a command's output. The rest of the line can be secret.
+fn system_error(line: &str) -> Option<&str> {
+    let (_, end) = line.rsplit_once(": ")?;
+    let beginning = format!("{end} (os error ");
+    let mut errors = (1..=libc::EHWPOISON).map(std::io::Error::from_raw_os_error);
+    errors.any(|error| error.to_string().starts_with(&beginning)).then_some(end)
 }
 
 /// Removes the code that `log_error_verbosity = verbose` puts before a message.
@@ -158,5 +173,17 @@ mod tests {
         let expected = select(&format!("{at} LOG:  redo done"), &[]);
         assert_eq!(select(&records::dated_from_csv(&csv), &[]), expected);
         assert_eq!(select(&records::dated_from_json(&json.to_string()), &[]), expected);
+    }
+
+    #[test]
+    fn failures_of_workers_and_of_the_archive_have_their_cause() {
+        let killed = "background worker \"parallel worker\" (PID 8) was terminated by signal 9";
+        let failed = "archive command failed with exit code 1";
+        let log = format!(
+            "LOG:  {killed}\nLOG:  statement: SELECT alice (PID 8) was terminated by signal 9\n\
+             LOG:  background worker \"launcher\" (PID 9) exited with exit code 1\n\
+             cp: alice: Permission denied\nLOG:  {failed}\nkey: alice\nLOG:  {failed}\n"
+        );
+        assert_eq!(texts(&log), [killed, format!("{failed} (Permission denied)").as_str(), failed]);
     }
 }

@@ -3,6 +3,7 @@ pub(crate) mod doctor;
 pub(crate) mod pause;
 pub(crate) mod pooler;
 pub(crate) mod repeated_requests;
+mod reports;
 pub(crate) mod rolling;
 pub(crate) mod rolling_restart;
 pub(crate) mod scripts;
