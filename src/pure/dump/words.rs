@@ -4,6 +4,7 @@
 //! small number, a time, an address, a WAL position or a path of such parts. A secret that has one
 //! of these forms is recognized only by its context, or because the configuration contains it.
 use std::collections::BTreeSet;
+use std::net::Ipv6Addr;
 use std::sync::LazyLock;
 
 use regex_lite::Regex;
@@ -29,6 +30,7 @@ static FORMATS: LazyLock<Regex> = LazyLock::new(|| {
         r"[0-9A-F]{1,8}/[0-9A-F]{1,8}",
         r"0000[0-9A-F]{4}(\.history|000[0-9A-F]{13}(\.partial)?)",
         r"\d{4}-\d\d-\d\d(T[\d:.+Z-]{2,22})?",
+        r"postgresql-\d{4}-\d\d-\d\d(_\d{6})?\.(log|csv|json)",
         r"\d\d:\d\d:\d\d[\d:.+-]{0,14}",
     ];
     Regex::new(&format!("^({})$", formats.join("|"))).expect("the tests cover this constant")
@@ -46,7 +48,13 @@ pub(super) struct Vocabulary {
 impl Vocabulary {
     /// Filters a text that Surus or PostgreSQL has composed.
     pub(super) fn message(&self, text: &str) -> String {
-        replace_words(text, is_separator, |_, word| self.word(word, false, false))
+        replace_words(text, is_separator, |before, word| {
+            let is_id = word.chars().all(|c| c.is_ascii_hexdigit());
+            if is_id && before.ends_with("(request ") {
+                return word.to_owned();
+            }
+            self.word(word, false, false)
+        })
     }
 
     /// Filters a program's output, whose lines are separated by ` | `. It may also repeat the
@@ -89,7 +97,9 @@ impl Vocabulary {
         if self.known.contains(part) || self.known.contains(name) {
             return part.to_owned();
         }
-        if is_output && self.private.contains(part) || part.contains("://") {
+        // A hidden command line can contain the date of a recovery target.
+        let is_date = || part.contains('-') && part.parse::<jiff::civil::Date>().is_ok();
+        if is_output && self.private.contains(part) && !is_date() || part.contains("://") {
             return HIDDEN.to_owned();
         }
         if is_format(part) || is_format(name) || !is_value && is_ordinary(name) {
@@ -98,7 +108,18 @@ impl Vocabulary {
         if !part.contains('/') || is_value && !part.starts_with('/') {
             return HIDDEN.to_owned();
         }
-        part.split('/').map(|it| self.part(it, false, is_output)).collect::<Vec<_>>().join("/")
+        let ends = part.match_indices('/').map(|(at, _)| at + 1);
+        let known = ends.take_while(|end| self.shows_directory(&part[..*end])).last();
+        let (directory, rest) = part.split_at(known.unwrap_or(0));
+        let rest = Vec::from_iter(rest.split('/').map(|it| self.part(it, false, is_output)));
+        format!("{directory}{}", rest.join("/"))
+    }
+
+    /// Returns true if the dump shows `directory`, which ends with a slash, or a path below it.
+    fn shows_directory(&self, directory: &str) -> bool {
+        let next = self.known.range(directory.to_owned()..).next();
+        next.is_some_and(|path| path.starts_with(directory))
+            || self.known.contains(directory.trim_end_matches('/'))
     }
 }
 
@@ -109,7 +130,7 @@ pub(super) fn has_harmless_form(word: &str) -> bool {
 
 fn is_format(word: &str) -> bool {
     word.chars().count() <= SHORT_CHARS_MAX
-        || word.contains(|c: char| c.is_ascii_digit()) && FORMATS.is_match(word)
+        || word.contains(|c: char| c.is_ascii_digit()) && (FORMATS.is_match(word) || word.parse::<Ipv6Addr>().is_ok())
 }
 
 /// Returns true for ordinary words, which may be joined as in `pg_hba.conf` or `--dry-run`.
@@ -190,5 +211,15 @@ mod tests {
             assert_eq!(vocabulary().output(text), shown);
             assert_eq!(vocabulary().output(&shown), shown);
         }
+    }
+
+    #[test]
+    fn own_paths_dates_addresses_and_request_ids_are_shown() {
+        let known = ["/srv/pg15a/main".to_owned()].into();
+        let vocabulary = Vocabulary { known, private: ["2026-01-31".to_owned()].into() };
+        let text = "/srv/pg15a/main/log/postgresql-2026-01-31_070500.log 2026-01-31 ::ffff:10.0.0.3";
+        assert_eq!(vocabulary.output(text), text);
+        assert_eq!(vocabulary.output("/srv/pg15a/AKIA5X7Q"), "/srv/pg15a/<secret>");
+        assert_eq!(vocabulary.message("(request 9f2c41d7) 9f2c41d7"), "(request 9f2c41d7) <secret>");
     }
 }
