@@ -21,7 +21,7 @@ impl Group {
     pub(super) fn of(command: &Command) -> Group {
         match command.get_name() {
             "wale-restore" | "barman" => Group::Hook,
-            "chart" | "replay" | "sim" | "generate" => Group::Developer,
+            "chart" | "sim" | "generate" => Group::Developer,
             _ => Group::Operator,
         }
     }

@@ -42,7 +42,8 @@ fn seed_is_run_recorded_and_replayed() {
     let result = surus(dir.path(), &["replay", "h.json"]);
     assert_eq!(result.code, 0, "{}{}", result.out, result.err);
     assert!(result.out.contains("node: deciding → "), "{}", result.out);
-    assert!(result.out.contains("    guards: "), "{}", result.out);
+    let explained = surus(dir.path(), &["replay", "h.json", "--flow", "node"]).out;
+    assert!(explained.contains("    guards: ") && !result.out.contains("guards: "), "{explained}");
     assert!(result.out.ends_with(
         "the current code makes the same decision in every transition that can be replayed\n"
     ));

@@ -8,8 +8,8 @@ use clap::Args;
 use crate::ctl::input::{read_answer, read_json};
 use crate::ctl::render::table::line;
 use crate::ctl::render::terminal::printable;
-use surus_pure::dump::dumps_in;
 use surus_pure::dump::timeline::{Entry, Timeline};
+use surus_pure::dump::{dumps_in, problems};
 use surus_pure::flow::any as flows;
 use surus_pure::input::RECORDING_BYTES_MAX;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -23,7 +23,7 @@ pub struct ReplayArgs {
     /// simulation run
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Wait for Enter after each transition
+    /// Explain each transition, and wait for Enter after it
     #[arg(long)]
     step: bool,
     /// Stop after this transition number
@@ -35,7 +35,7 @@ pub struct ReplayArgs {
     /// Show only this node's transitions and log lines, and the cluster's events
     #[arg(long)]
     node: Option<String>,
-    /// Show only this flow's transitions, and the cluster's events
+    /// Show only this flow's transitions with their explanations, and the cluster's events
     #[arg(long)]
     flow: Option<String>,
 }
@@ -105,12 +105,15 @@ fn show(timeline: &Timeline, args: &ReplayArgs) -> io::Result<i32> {
     let (mut out, history) = (Printable(io::stdout().lock()), &timeline.history);
     let mut mismatches = 0;
     let count = history.transitions.len().min(args.until.unwrap_or(usize::MAX));
-    for entry in timeline.entries() {
+    let mut entries = timeline.entries();
+    entries.retain(|entry| {
+        let is_of_node = args.node.as_ref().is_none_or(|node| entry.members.contains(node));
+        entry.transition.is_some() || entry.members.is_empty() || is_of_node && args.flow.is_none()
+    });
+    writeln!(out, "{}Timeline", problems::text(&entries))?;
+    for entry in entries {
         let Some(index) = entry.transition else {
-            let is_of_node = args.node.as_ref().is_none_or(|node| entry.members.contains(node));
-            if entry.members.is_empty() || is_of_node && args.flow.is_none() {
-                writeln!(out, "-- {entry}")?;
-            }
+            writeln!(out, "-- {entry}")?;
             continue;
         };
         if index >= count {
@@ -121,9 +124,12 @@ fn show(timeline: &Timeline, args: &ReplayArgs) -> io::Result<i32> {
             read_answer();
         }
         let replayed = history.replay(index);
-        mismatches += i32::from(matches!(replayed.outcome, Outcome::Otherwise(_)));
+        let differs = matches!(replayed.outcome, Outcome::Otherwise(_));
+        mismatches += i32::from(differs);
         writeln!(out, "#{} {entry}", index + 1)?;
-        write_replay(&mut out, &history.transitions[index], &replayed)?;
+        if differs || args.step || args.flow.is_some() {
+            write_replay(&mut out, &history.transitions[index], &replayed)?;
+        }
     }
     for gap in timeline.gaps() {
         writeln!(out, "incomplete: {gap}")?;

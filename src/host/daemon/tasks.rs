@@ -9,8 +9,8 @@ use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
 use crate::node::ha_loop::{self, guard_report, rejoin_note, second_primaries, status_log};
 use crate::node::health::{
-    disk_probe, disk_space, edited_files, log_probe, login_probe, monitor, peer_monitor, postmaster_probe,
-    remote_monitor, restored_data, shutdown_watch, tablespace_probe,
+    disk_probe, disk_space, edited_files, log_probe, login_probe, monitor, peer_monitor,
+    postmaster_probe, remote_monitor, restored_data, shutdown_watch, tablespace_probe,
 };
 use crate::node::maintenance::cutover;
 use crate::node::maintenance::{daily_snapshot, log_size};

@@ -62,7 +62,7 @@ impl Default for AppliedState {
             additions: DynamicAdditions::of(None),
             dynamic_version: None,
             replayed_to: 0,
- missed: missed::Missed::default(),
+            missed: missed::Missed::default(),
             proposed: BTreeMap::new(),
             ending: None,
         }
@@ -238,8 +238,8 @@ impl AppliedState {
                     self.applier.forget(&mut self.cluster, id);
                     gossip.forget(id);
                     if is_new {
-out.emit_event(ConsensusEvent::MemberRemoved { name, id });
-}
+                        out.emit_event(ConsensusEvent::MemberRemoved { name, id });
+                    }
                 }
                 ConfChangeType::AddNode => self.emit_vote_change(out, id, true, is_new),
                 ConfChangeType::AddLearnerNode => {

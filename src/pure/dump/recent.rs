@@ -22,6 +22,10 @@ const CYCLE_LINES_MAX: usize = 4;
 /// The longest interval between repetitions. The daemon logs a lasting failure once a minute.
 const REPEAT_INTERVAL_S: i64 = 120;
 
+/// The fatal messages of a standby in every restart or switchover.
+const ROUTINE: [&str; 2] =
+    ["terminating walreceiver process due to", "could not send end-of-streaming"];
+
 /// The journal records of each flow, oldest first.
 pub type Records = BTreeMap<String, Vec<Value>>;
 
@@ -38,6 +42,25 @@ pub struct LogLine {
     pub repeated: Option<(u64, String)>,
 }
 
+/// The importance of a line that reports a problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    Warning,
+    Error,
+}
+
+impl LogLine {
+    pub(super) fn severity(&self) -> Option<Severity> {
+        match self.level.as_str() {
+            "FATAL" if ROUTINE.iter().any(|it| self.text.starts_with(it)) => None,
+            "WARNING" => Some(Severity::Warning),
+            "ERROR" | "CRITICAL" | "FATAL" | "PANIC" => Some(Severity::Error),
+            _ => None,
+        }
+    }
+}
+
 /// The field `logs` of a dump.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -46,6 +69,13 @@ pub struct Logs {
     pub postgresql: Vec<LogLine>,
     /// What could not be read, and why.
     pub gaps: Vec<String>,
+    /// The severity of the lines that were omitted in favor of an event, by the event's key.
+    pub events: BTreeMap<String, Severity>,
+}
+
+/// Identifies a row of `GET /events` without its text, of which a dump may hide a part.
+pub(super) fn event_key(row: &Value) -> String {
+    ["kind", "at"].map(|key| row[key].as_str().unwrap_or_default()).join(" ")
 }
 
 /// Redacts the records, and reduces all but the newest to their states, cause and time.
@@ -99,7 +129,11 @@ pub fn add_logs(dump: &mut Value, mut logs: Logs) {
     for event in events::of_cluster(&cluster) {
         let what = event["what"].as_str().unwrap_or_default();
         // The log says `the guard`, where the event says `the guard of NAME`.
-        texts.extend([what.to_owned(), what.replacen(&of_node, " ", 1)]);
+        let forms = [what.to_owned(), what.replacen(&of_node, " ", 1)];
+        let same = logs.surus.iter().filter(|line| forms.contains(&line.text));
+        let severity = same.filter_map(LogLine::severity).max();
+        logs.events.extend(severity.map(|it| (event_key(&event), it)));
+        texts.extend(forms);
         requests.extend(event["request"].as_str().map(|id| format!("{id})")));
     }
     logs.surus.retain(|line| {

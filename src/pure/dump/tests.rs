@@ -44,7 +44,10 @@ fn timeline_has_each_fact_once_and_in_order() {
         [line(4, "the guard suspended PostgreSQL"), line(5, "POST /reload: 202 (request 7a)")];
     add_logs(&mut n1, Logs { surus: [&own[..], &shared[..]].concat(), ..Logs::default() });
     let postgresql = [4, 7, 8].map(|second| line(second, "redo done")).to_vec();
-    add_logs(&mut n2, Logs { surus: shared.to_vec(), postgresql, gaps: vec!["a gap".into()] });
+    add_logs(
+        &mut n2,
+        Logs { surus: shared.to_vec(), postgresql, gaps: vec!["a gap".into()], ..Logs::default() },
+    );
     let mut timeline = Timeline::default();
     for file in [&json!({"dumps": [n2, n1]}), &n1] {
         timeline.add(file).expect("the file is valid");
@@ -55,7 +58,11 @@ fn timeline_has_each_fact_once_and_in_order() {
         ["n1 node", " arbiter decision", " event", "n2 postgresql", " request", "n1,n2 surus"];
     assert_eq!(Vec::from_iter(shown), [&expected[..], &["n2 postgresql"][..]].concat());
     assert_eq!(entries[6].details, [format!("and 1 more until {}", at(8))]);
-    assert_eq!(timeline.gaps(), ["n2: a gap"]);
+    let gaps = timeline.gaps();
+    assert!(
+        gaps.len() == 2 && gaps[0] == "n2: a gap" && gaps[1].contains("on each host"),
+        "{gaps:?}"
+    );
     let printed = text(&json!({"dumps": [n1, n2]}));
     assert!(entries.iter().all(|it| printed.matches(&it.to_string()).count() == 1), "{printed}");
 }
@@ -68,7 +75,7 @@ fn huge_journal_and_logs_are_bounded() {
     let surus = (0..3000).map(|second| line(second, &second.to_string())).collect();
     let retries = (1..3000).map(|second| line(second, ["refused", "waiting"][second % 2]));
     let postgresql = [line(0, "the cause")].into_iter().chain(retries).collect();
-    add_logs(&mut dump, Logs { surus, postgresql, gaps: Vec::new() });
+    add_logs(&mut dump, Logs { surus, postgresql, ..Logs::default() });
     assert!(dump.to_string().len() < 3 << 20);
     let rows = &dump["machines"][0]["transitions"];
     assert!(rows[0]["to"] == "b" && rows[0]["record"]["knowledge"].is_null());
@@ -99,4 +106,31 @@ fn published_dump_has_no_copy_of_a_private_value() {
     assert!(published.contains("code 1: <secret> and <secret> have expired on db-07x"));
     hide_private(&mut dump);
     assert_eq!(dump.to_string(), published, "the daemon and the command both hide");
+}
+
+#[test]
+fn text_starts_with_each_distinct_problem() {
+    let logged =
+        |level: &str, second, text: &str| LogLine { level: level.into(), ..line(second, text) };
+    let mut surus =
+        vec![line(1, "started"), logged("WARNING", 4, "the guard suspended PostgreSQL")];
+    surus.extend((10..23).map(|it| logged("ERROR", it, &format!("attempt {it} failed: no key"))));
+    let printed = |surus: Vec<LogLine>| {
+        let mut dump = dump("n1", "POST /reload");
+        add_logs(&mut dump, Logs { surus, ..Logs::default() });
+        text(&dump).split_once("\n\n").expect("a paragraph").0.to_owned()
+    };
+    let event = format!("{} event: the guard of n1 suspended PostgreSQL", at(3));
+    let error = format!("{} n1 surus: ERROR: attempt 10 failed: no key (13 times)", at(10));
+    assert_eq!(printed(surus.clone()), format!("Errors and warnings\n  {event}\n  {error}"));
+    surus.extend((30..60).map(|it| logged("WARNING", it, &format!("n{it} is slow"))));
+    let long = printed(surus);
+    assert!(long.contains(&error) && long.ends_with("has 21 more."), "{long}");
+}
+
+#[test]
+fn damaged_logs_are_reported() {
+    let mut dump = dump("n1", "POST /reload");
+    dump["logs"] = json!({"surus": [{"text": null}]});
+    assert!(text(&dump).contains("incomplete: n1: could not read the logs: invalid type"));
 }

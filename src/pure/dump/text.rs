@@ -1,4 +1,4 @@
-//! Formats the dump as text: the state of each node, and then the timeline.
+//! Formats the dump as text: the distinct errors, the state of each node, and then the timeline.
 //!
 //! The formatter reads the JSON rather than the Rust values, so that a saved dump is still
 //! formatted the same way years later.
@@ -14,12 +14,19 @@ const LINE_CHARS_MAX: usize = 100;
 
 /// Returns a dump, or the output of `surus dump --all`, as text. Messages are not wrapped.
 pub fn text(dump: &Value) -> String {
-    let mut out = String::new();
+    let mut timeline = Timeline::default();
+    let problem = timeline.add(dump).err().map(|problem| problem.to_string());
+    let entries = timeline.entries();
+    let mut out = super::problems::text(&entries);
     for dump in super::dumps_in(dump) {
         state(&mut out, dump);
         out.push('\n');
     }
-    timeline(&mut out, dump);
+    out.push_str("Timeline\n");
+    entries.iter().for_each(|entry| write_line(&mut out, format_args!("  {entry}")));
+    for gap in problem.into_iter().chain(timeline.gaps()) {
+        write_line(&mut out, format_args!("  incomplete: {gap}"));
+    }
     out
 }
 
@@ -233,16 +240,6 @@ fn lease(out: &mut String, dump: &Value) {
             format_value(&guard["fenced_count"])
         ),
     );
-}
-
-fn timeline(out: &mut String, file: &Value) {
-    write_line(out, format_args!("Timeline"));
-    let mut timeline = Timeline::default();
-    if let Err(problem) = timeline.add(file) {
-        write_line(out, format_args!("  incomplete: {problem}"));
-    }
-    timeline.entries().iter().for_each(|entry| write_line(out, format_args!("  {entry}")));
-    timeline.gaps().iter().for_each(|gap| write_line(out, format_args!("  incomplete: {gap}")));
 }
 
 fn section(out: &mut String, title: &str, value: &Value) {

@@ -8,7 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::recent::{LogLine, Logs};
+use super::recent::{LogLine, Logs, Severity, event_key};
 use crate::cluster::state::{ClusterState, Decision};
 use crate::patroni::events;
 use crate::problem::Problem;
@@ -21,6 +21,8 @@ const SERVER: &str = "postgresql";
 const SAME_ENTRY_MS: i64 = 2000;
 const NO_LOGS: &str = "the dump has no logs and may lack earlier transitions, because an older \
                        version wrote it or the request had no login";
+const NO_MEMBERS: &str = "the other nodes are unknown, because this node is not in a cluster yet; \
+                          run `surus dump` on each host";
 
 /// One thing that happened.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -34,8 +36,11 @@ pub struct Entry {
     pub text: String,
     pub details: Vec<String>,
     /// The index in [`Timeline::history`], if the entry is a transition.
-    #[serde(skip)]
     pub transition: Option<usize>,
+    pub severity: Option<Severity>,
+    /// The number of later occurrences that have no entry.
+    #[serde(skip)]
+    pub repetitions: u64,
 }
 
 /// Formats the entry as one line, followed by an indented line for each detail.
@@ -57,6 +62,8 @@ pub struct Timeline {
     clusters: Vec<ClusterState>,
     /// Each line with its member and its log.
     lines: Vec<(String, &'static str, LogLine)>,
+    /// The severity with which the members have logged each event.
+    severities: BTreeMap<String, Severity>,
     /// What each dumped member's history lacks.
     gaps: BTreeMap<String, BTreeSet<String>>,
     /// The reason why `surus dump --all` got no dump, by member.
@@ -80,10 +87,14 @@ impl Timeline {
                 Ok(cluster) => self.clusters.push(cluster),
                 Err(error) => _ = gaps.insert(format!("could not read the events: {error}")),
             }
-            let Ok(logs) = Logs::deserialize(&dump["logs"]) else {
-                gaps.insert(NO_LOGS.into());
-                continue;
-            };
+            let logs = Logs::deserialize(&dump["logs"]).unwrap_or_else(|error| {
+                gaps.insert(match dump["logs"].is_null() {
+                    true => NO_LOGS.into(),
+                    false => format!("could not read the logs: {error}"),
+                });
+                Logs::default()
+            });
+            self.severities.extend(logs.events);
             gaps.extend(logs.gaps);
             for (log, lines) in [(DAEMON, logs.surus), (SERVER, logs.postgresql)] {
                 self.lines.extend(lines.into_iter().map(|line| (node.to_owned(), log, line)));
@@ -114,7 +125,8 @@ impl Timeline {
         let of_members = self.gaps.iter();
         let of_members =
             of_members.flat_map(|(name, gaps)| gaps.iter().map(move |it| format!("{name}: {it}")));
-        absent.chain(of_members).collect()
+        let is_unformed = self.clusters.first().is_some_and(|it| it.members.is_empty());
+        absent.chain(of_members).chain(is_unformed.then(|| NO_MEMBERS.into())).collect()
     }
 
     /// Returns the events of the latest state, and those that only an earlier state still has.
@@ -122,7 +134,8 @@ impl Timeline {
         let (mut seen, mut entries) = (BTreeSet::new(), Vec::new());
         for (index, cluster) in self.clusters.iter().enumerate() {
             for row in events::of_cluster(cluster) {
-                let entry = event(cluster, &row);
+                let severity = self.severities.get(&event_key(&row)).copied();
+                let entry = Entry { severity, ..event(cluster, &row) };
                 // A later state has dated the event, or has counted the loss.
                 let is_outdated = index > 0 && (entry.at.is_empty() || entry.source == "loss");
                 if !is_outdated && seen.insert((entry.at.clone(), entry.text.clone())) {
@@ -154,11 +167,16 @@ impl Timeline {
                     same.members.push(member.clone());
                     same.members.sort();
                 }
-                _ => {
-                    let (at, source) = (line.at.clone(), String::from(*log));
-                    let members = vec![member.clone()];
-                    entries.push(Entry { at, members, source, text, details, transition: None });
-                }
+                _ => entries.push(Entry {
+                    at: line.at.clone(),
+                    members: vec![member.clone()],
+                    source: String::from(*log),
+                    text,
+                    details,
+                    transition: None,
+                    severity: line.severity(),
+                    repetitions: line.repeated.as_ref().map_or(0, |(count, _)| *count),
+                }),
             }
         }
         entries
@@ -174,6 +192,7 @@ fn transition((index, it): (usize, &Transition)) -> Entry {
         text: format!("{from} → {}", it.text("to")),
         details: vec![format!("because {}", it.text("cause"))],
         transition: Some(index),
+        ..Entry::default()
     }
 }
 

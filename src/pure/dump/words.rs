@@ -130,7 +130,8 @@ pub(super) fn has_harmless_form(word: &str) -> bool {
 
 fn is_format(word: &str) -> bool {
     word.chars().count() <= SHORT_CHARS_MAX
-        || word.contains(|c: char| c.is_ascii_digit()) && (FORMATS.is_match(word) || word.parse::<Ipv6Addr>().is_ok())
+        || word.contains(|c: char| c.is_ascii_digit())
+            && (FORMATS.is_match(word) || word.parse::<Ipv6Addr>().is_ok())
 }
 
 /// Returns true for ordinary words, which may be joined as in `pg_hba.conf` or `--dry-run`.
@@ -217,9 +218,13 @@ mod tests {
     fn own_paths_dates_addresses_and_request_ids_are_shown() {
         let known = ["/srv/pg15a/main".to_owned()].into();
         let vocabulary = Vocabulary { known, private: ["2026-01-31".to_owned()].into() };
-        let text = "/srv/pg15a/main/log/postgresql-2026-01-31_070500.log 2026-01-31 ::ffff:10.0.0.3";
+        let text =
+            "/srv/pg15a/main/log/postgresql-2026-01-31_070500.log 2026-01-31 ::ffff:10.0.0.3";
         assert_eq!(vocabulary.output(text), text);
         assert_eq!(vocabulary.output("/srv/pg15a/AKIA5X7Q"), "/srv/pg15a/<secret>");
-        assert_eq!(vocabulary.message("(request 9f2c41d7) 9f2c41d7"), "(request 9f2c41d7) <secret>");
+        assert_eq!(
+            vocabulary.message("(request 9f2c41d7) 9f2c41d7"),
+            "(request 9f2c41d7) <secret>"
+        );
     }
 }

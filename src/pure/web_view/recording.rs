@@ -10,6 +10,7 @@ use super::member::MemberData;
 use super::{Data, Reports, published};
 use crate::config::{self, Dynamic};
 use crate::doctor::{self, Finding, Severity};
+use crate::dump::problems::Problems;
 use crate::dump::publish::hide_private;
 use crate::dump::timeline::Timeline;
 use crate::dump::{SCHEMA, dumps_in};
@@ -117,7 +118,9 @@ impl Recording {
         }));
         data.notices.extend(self.notices.iter().cloned());
         let mut page = published(&data);
-        page["entries"] = json!(self.timeline.entries());
+        let entries = self.timeline.entries();
+        page["problems"] = json!(Problems::of(&entries));
+        page["entries"] = json!(entries);
         page["gaps"] = json!(self.timeline.gaps());
         Ok(page)
     }

@@ -24,6 +24,7 @@ impl Incident {
         let text = cluster.surus(&["dump", "--all", "-c"], k).1;
         let text = text.split_once("\nTimeline\n").expect("a timeline").1.to_owned();
         let replay = run(Command::new(Node::program()).arg("replay").arg(&file));
+        let replay = replay.split_once("Timeline\n").expect("a timeline").1.to_owned();
         run(Command::new(Node::program()).arg("view").arg(&file).arg("-o").arg(&page));
         let html = fs::read_to_string(page).expect("read the page");
         let data = html.split_once("id=\"data\">").and_then(|it| it.1.split_once("</script>"));

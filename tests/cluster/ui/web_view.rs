@@ -123,7 +123,12 @@ fn open_dump(browser: &Browser, cluster: &Cluster, primary: usize) {
     assert!(!html.contains("geheim") && !html.contains(MARKUP));
     browser.open(&format!("file://{}", page.display()));
     browser.wait_for("body[data-source=dump] .lane .phase");
-    browser.wait_for("#entries [data-of=cluster]");
+    browser.wait_for("#entries [data-of=cluster][data-severity=warning]");
+    browser.wait_for("#entries.without-flows [data-severity][aria-current]");
+    browser.click("#problem-list li:last-child a");
+    browser.wait_for("#entries [data-severity] ~ [data-severity][aria-current]");
+    browser.click("#show-transitions");
+    browser.wait_for("#entries:not(.without-flows) [data-of=flow]");
     expect_state(browser, &cluster.nodes[primary].name, "node", "leading");
 }
 

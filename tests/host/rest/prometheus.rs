@@ -48,7 +48,7 @@ fn page() -> String {
     let storage = storage::text(&node.snapshot(), &spaces, false)
         + &storage::foreign_timeline(&node.snapshot(), false);
     let backup = storage::last_backup(&node.snapshot(), Some(1))
- + &surus_pure::patroni::metrics::crashes(&node.snapshot(), 0);
+        + &surus_pure::patroni::metrics::crashes(&node.snapshot(), 0);
     metrics::text(&node.snapshot()) + &passwords + &reload + &storage + &backup + &guard
 }
 

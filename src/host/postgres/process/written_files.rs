@@ -32,7 +32,7 @@ impl WrittenFiles {
     }
 
     /// Returns the files that were changed or removed, and logs each changed file once. This call
-    /// blocks. It must not follow a rewind or a restore, which replace the files of a stopped server.
+    /// blocks. It must not follow a rewind or a restore, which also replace the files.
     pub(crate) fn check(&self, files: Files<'_>) -> Result<Vec<PathBuf>, Problem> {
         let mut edited = Vec::new();
         for file in self.lock().iter_mut() {

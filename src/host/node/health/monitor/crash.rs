@@ -1,7 +1,7 @@
 //! Reports crashes of PostgreSQL in the log, the events, the metrics and the findings of `doctor`.
 //!
-//! If a child crashes, the postmaster restarts all of its children, often between two polls. Nothing
-//! else replaces the checkpointer of a running postmaster, so a new checkpointer proves a crash.
+//! If a child crashes, the postmaster restarts all of its children, often between two polls.
+//! Nothing else replaces the checkpointer of a running postmaster, so a new one proves a crash.
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;

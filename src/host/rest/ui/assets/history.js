@@ -80,7 +80,8 @@ export function renderStatecharts(data, silenceMs) {
   const step = position == null ? undefined : steps[position];
   const known = members.filter((member) => member.flows.length > 0);
   if (!step && !members.some((member) => member.name === chosenName)) {
-    const preferred = known.find(isLeader) ?? known.find((member) => member.responsive);
+    const building = known.find((member) => member.build);
+    const preferred = building ?? known.find(isLeader) ?? known.find((member) => member.responsive);
     chosenName = (preferred ?? known[0] ?? members[0])?.name;
   }
   const chosen = members.find((member) => member.name === chosenName);

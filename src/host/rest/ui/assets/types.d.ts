@@ -20,6 +20,7 @@ interface Data {
   timeline: Timeline | null;
   /** Only the page of a dump has these two. */
   entries?: Entry[];
+  problems?: Problems;
   gaps?: string[];
 }
 
@@ -30,6 +31,14 @@ interface Entry {
   source: string;
   text: string;
   details: string[];
+  transition: number | null;
+  severity: "warning" | "error" | null;
+}
+
+/** The distinct errors and warnings. `first` is an index into the entries. */
+interface Problems {
+  listed: { first: number; count: number }[];
+  omitted: number;
 }
 
 /** What remains if all members of a site are lost. */
