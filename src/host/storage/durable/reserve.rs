@@ -45,7 +45,9 @@ pub(crate) fn make_room(state_dir: &Path) -> io::Result<()> {
 /// because whatever has filled the disk may take the freed space each time.
 pub(crate) fn lend(state_dir: &Path) -> io::Result<()> {
     let reserve = open(&state_dir.join(RESERVE), false)?;
-    while DiskSpace::of(state_dir)?.free < STEP_BYTES && reserve.metadata()?.len() > RESERVE_BYTES / 2 {
+    while DiskSpace::of(state_dir)?.free < STEP_BYTES
+        && reserve.metadata()?.len() > RESERVE_BYTES / 2
+    {
         shrink(&reserve)?;
     }
     Ok(())
