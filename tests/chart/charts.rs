@@ -448,6 +448,7 @@ fn cause_is_explained_by_leading_name() {
 const FLOW_ALIASES: &[(&str, &str)] = &[
     ("recovery", "restart"),
     ("release", "demote"),
+    ("failover", "demote"),
     ("stop", "demote"),
     ("demotion", "demote"),
     ("shutdown", "demote"),

@@ -50,7 +50,7 @@ const PURE: Rows = &[
     ("node/assess", "cluster operation postgres"),
     ("node/cutover_role", "flow cluster"),
     ("node/release_cause", "flow cluster"),
-    ("node/requests", "flow"),
+    ("node/requests", "flow cluster"),
     ("node/running_flows", "flow machine operation"),
     ("node/status", "flow postgres cluster"),
     ("node/tenure", "flow"),
@@ -310,8 +310,8 @@ fn restricted_names_stay_in_their_modules() {
 /// Spawned work outlives a change of role unless it runs in `task::during`.
 #[test]
 fn only_listed_modules_spawn_work() {
-    let allowed = "api/requests ha_loop ha_loop/rollout health/monitor health/monitor/held_wal \
-                   health/monitor/postmaster standby/restore_command";
+    let allowed = "api/requests ha_loop ha_loop/preparation ha_loop/rollout health/monitor \
+                   health/monitor/held_wal health/monitor/postmaster standby/restore_command";
     let spawns =
         |it: &Source| ["actix::spawn", "tokio::spawn"].iter().any(|n| it.names.contains(*n));
     let modules = modules();

@@ -1,6 +1,7 @@
 //! The HA loop. Computes the situation on every change and at least once per `loop_wait`, and sends
 //! it to the `node` flow. Also runs housekeeping once per `loop_wait`.
 pub(crate) mod guard_report;
+mod preparation;
 pub(crate) mod rejoin_note;
 mod rollout;
 pub(crate) mod second_primaries;
@@ -87,6 +88,7 @@ fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>)
     guard::start_guard_early(context);
     let mut current = situation(context);
     rollout::attend(context, &mut current);
+    preparation::attend(context, &mut current);
     node.do_send(SituationChanged(Arc::new(current)));
 }
 

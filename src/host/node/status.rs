@@ -44,6 +44,7 @@ fn fill_additions(facts: &mut Facts, seen: &LocalState) {
     if let Some(end) = seen.server.wal_end {
         FactAdditions::of_mut(facts).wal_end = Some(end);
     }
+    seen.preparation.describe(facts, clock::now());
     if let Some(step) = crate::progress::current() {
         FactAdditions::of_mut(facts).step = Some(step);
     }
@@ -249,7 +250,7 @@ impl NodeContext {
                 .borrow()
                 .cutover()
                 .map(|_| Cutover::ID)
-                .or(seen.phase().task())
+                .or(seen.preparation.phase().unwrap_or(seen.phase()).task())
                 .map(String::from),
             rest_certificate_ends_at: self.rest.certificate_expires_at(),
         };

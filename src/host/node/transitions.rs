@@ -189,7 +189,6 @@ fn on_switchover_transition(context: &NodeContext, from: &str, to: &str, cause: 
     let obstacle = std::mem::take(&mut context.seen.borrow_mut().remarks.switchover_obstacle);
     let reason = match (from, to) {
         (Checkpointing, Clearing) => "the checkpoint stopped making progress",
-        (Checkpointing, Abandoned) => "its request was deleted or replaced",
         (AwaitingCandidate, Clearing) => &obstacle,
         (Stopping | StoppingAtOnce, Clearing) => "PostgreSQL did not shut down cleanly",
         (AwaitingAny, Clearing) => "no replica received all WAL",

@@ -30,6 +30,7 @@ use surus_pure::problem::{Problem, problem};
 
 pub use shutdown::checkpoints::checkpoint;
 pub(super) use shutdown::checkpoints::write_buffers;
+pub(crate) use shutdown::checkpoints::write_checkpoints;
 pub use shutdown::{ship_wal, stop};
 
 /// Time within which `pg_ctl stop` polls at least once more: slightly more than twice its interval.

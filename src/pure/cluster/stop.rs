@@ -1,9 +1,9 @@
 //! The rules for a planned stop of PostgreSQL: what precedes it, what counts as its progress, and
 //! when it becomes an immediate shutdown (P9).
 use super::Millis;
-use super::facts::{DataDirectory, Facts, Phase};
-use super::state::{ClusterState, FailoverRequest};
-use super::sync::waits_for_absent_standbys;
+use super::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use super::progress::Step;
+use super::state::ClusterState;
 use crate::config::{Dynamic, SynchronousMode};
 use crate::postgres::state::PgState;
 use crate::problem::{Problem, problem};
@@ -62,37 +62,17 @@ pub fn takes_over_shutdown(cluster: &ClusterState, own: &Facts) -> bool {
 /// checkpoint is skipped if the server is out of service. A cutover runs a separate checkpoint.
 pub fn writes_buffers_first(own: &Facts) -> bool {
     let is_planned = own.leaving || own.phase == Phase::Restarting;
-    is_planned && own.state == PgState::Running && !own.hangs()
+    is_planned && is_in_service(own)
 }
 
-/// Returns true if commits wait for a missing standby. A leader does not replace that standby while
-/// it prepares a stop, so its checkpoint would prolong the outage.
-pub fn commits_wait(own: Option<&Facts>) -> bool {
-    let sql = own.and_then(|own| own.sql.as_ref());
-    sql.is_some_and(|sql| !sql.in_recovery && waits_for_absent_standbys(sql))
+/// Returns true if the member reports the checkpoint that precedes a planned stop.
+pub(crate) fn is_writing_checkpoint(facts: &Facts) -> bool {
+    FactAdditions::of(facts).step.is_some_and(|it| it.step == Step::Checkpoint)
 }
 
-/// Why a switchover no longer waits for its checkpoint.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Interruption {
-    /// The operator has deleted or replaced the request.
-    Withdrawn,
-    /// The leader does not replace its synchronous standbys until the switchover has ended.
-    CommitsWait,
-}
-
-impl Interruption {
-    /// `request` is the request that was in the replicated state when the checkpoint began.
-    pub fn of(
-        request: Option<&FailoverRequest>,
-        cluster: &ClusterState,
-        own: Option<&Facts>,
-    ) -> Option<Interruption> {
-        if request.is_some() && request != cluster.failover.as_ref() {
-            return Some(Interruption::Withdrawn);
-        }
-        commits_wait(own).then_some(Interruption::CommitsWait)
-    }
+/// Returns true if the server can serve its clients during a checkpoint.
+pub fn is_in_service(own: &Facts) -> bool {
+    own.state == PgState::Running && !own.hangs()
 }
 
 /// The purpose of a fast shutdown.
@@ -177,7 +157,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::facts::sql::SqlFacts;
 
     /// Promise P9.
     #[test]
@@ -205,18 +184,6 @@ mod tests {
         assert!(!writes_buffers_first(&Facts { phase: Phase::Demoting, ..running }));
         assert!(!writes_buffers_first(&Facts { disk_hangs: true, ..leaving.clone() }));
         assert!(!writes_buffers_first(&Facts { state: PgState::Starting, ..leaving }));
-    }
-
-    #[test]
-    fn switchover_checkpoint_ends_with_request_or_with_commits() {
-        let request = FailoverRequest { candidate: Some("b".into()), ..Default::default() };
-        let pending = ClusterState { failover: Some(request.clone()), ..Default::default() };
-        let sql = SqlFacts { synchronous_standby_names: "b".into(), ..Default::default() };
-        let blocked = Facts { sql: Some(sql), ..Facts::default() };
-        let of = |cluster: &ClusterState, own| Interruption::of(Some(&request), cluster, own);
-        assert_eq!(of(&pending, None), None);
-        assert_eq!(of(&ClusterState::default(), None), Some(Interruption::Withdrawn));
-        assert_eq!(of(&pending, Some(&blocked)), Some(Interruption::CommitsWait));
     }
 
     #[test]

@@ -132,6 +132,15 @@ impl Node {
 
     fn allows_added(&self, guard: AddedGuard, input: &Input<Self>) -> bool {
         match guard {
+            AddedGuard::FailoverEndsWait => {
+                situation(input).is_some_and(guards::failover_ends_wait)
+            }
+            AddedGuard::FailoverReplacesHandOver => {
+                situation(input).is_some_and(|it| guards::failover_replaces_hand_over(self, it))
+            }
+            AddedGuard::ExitedBeforeHandOver => situation(input).is_some_and(|it| {
+                !it.local.postmaster_alive && evaluate_guard(self, Guard::HandOverIsDue, it)
+            }),
             AddedGuard::IsStandby => self.is_standby(),
             AddedGuard::SourceIsOutdated => {
                 situation(input).is_some_and(|it| guards::source_is_outdated(self, it))
@@ -141,6 +150,7 @@ impl Node {
 
     fn added_work(&self, activity: AddedActivity) -> WorkUnit {
         match activity {
+            AddedActivity::RunFailoverFlow => WorkUnit::Operation(activities::failover(self)),
             AddedActivity::AwaitLeader => {
                 WorkUnit::AwaitLeader(self.upstream.clone().unwrap_or_default())
             }

@@ -130,7 +130,7 @@ impl Switchover {
 
     fn allows_added(&self, guard: AddedGuard, input: &Input<Self>) -> bool {
         match guard {
-            AddedGuard::IsWithdrawn => matches!(input, Input::Done { report: Report::Done, .. }),
+            AddedGuard::HasStalled => matches!(input, Input::Done { report: Report::Done, .. }),
         }
     }
 
@@ -206,13 +206,12 @@ mod tests {
         assert_eq!(machine.knowledge().candidate.as_deref(), Some("c"));
     }
 
-    /// The request that has replaced it must remain.
     #[test]
-    fn withdrawn_request_ends_switchover_without_clearing() {
+    fn stalled_checkpoint_ends_switchover() {
         let mut machine = at("checkpointing");
         let visit = machine.visit();
         machine.handle(Input::Done { visit, report: Report::Done });
-        assert_eq!(machine.state(), State::Abandoned);
+        assert_eq!(machine.state(), State::Clearing);
     }
 
     /// Spec: POO-2, POO-3.

@@ -1,4 +1,6 @@
 //! Clears an operator's requests once the node flow has accepted them or they no longer apply.
+pub mod preparation;
+
 use super::situation::OperatorRequests;
 use crate::flow::node::State;
 use crate::problem::{Problem, error_in, problem};
@@ -18,9 +20,17 @@ pub fn clear_after_transition(requests: &mut OperatorRequests, from: State, to: 
         }
         _ => {}
     }
+    requests.restart &= !supersedes_restart(from, to);
     if from != to && !copies(to) {
         requests.cancel_build = false;
     }
+}
+
+/// Returns true if this transition cancels a restart that still waits for its checkpoint. The
+/// restart was requested for another role, and would interrupt the clients of a new primary.
+fn supersedes_restart(from: State, to: State) -> bool {
+    use State::*;
+    from != to && matches!(to, Promoting | Demoting | ReleasingLease | SwitchingOver | ShuttingDown)
 }
 
 /// Returns true if a replica build may be running in this state. In any other state a cancel
@@ -36,6 +46,9 @@ pub fn restart_outcome(from: State, to: State, cause: &str) -> Option<Result<(),
         (State::Restarting, State::Inspecting) => Some(Ok(())),
         (State::Restarting, _) => {
             Some(Err(problem!("restart failed: {}", error_in(cause).unwrap_or(cause))))
+        }
+        _ if supersedes_restart(from, to) => {
+            Some(Err("restart cancelled: this member is stopping or changing its role".into()))
         }
         _ => None,
     }
@@ -59,7 +72,8 @@ mod tests {
             (requests.restart, requests.reinitialize, requests.cancel_build)
         };
         assert_eq!(after(State::Leading, State::Restarting), (false, true, false));
-        for leads in [State::Promoting, State::Recovering, State::Leading, State::StandbyLeading] {
+        assert_eq!(after(State::Following, State::Promoting), (false, false, false));
+        for leads in [State::Recovering, State::Leading, State::StandbyLeading] {
             assert_eq!(after(State::Comparing, leads), (true, false, false), "{leads:?}");
         }
         assert_eq!(after(State::Following, State::Rebuilding), (true, false, true));

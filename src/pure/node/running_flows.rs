@@ -1,6 +1,7 @@
 //! Keeps the current state and data of each running flow as typed values, so that no component has
 //! to parse them from the output shown to operators.
 use crate::flow::cutover::{self, Cutover};
+use crate::flow::demote::Demote;
 use crate::flow::node;
 use crate::flow::node::Node;
 use crate::flow::replica_build::{self, ReplicaBuild};
@@ -23,6 +24,7 @@ pub struct Flows {
     build: Known<ReplicaBuild>,
     standby_leader: Known<StandbyLeader>,
     restart: Known<Restart>,
+    demote: Known<Demote>,
     cutover: Known<Cutover>,
 }
 
@@ -38,6 +40,7 @@ impl Flows {
         update_if_matching(&mut self.build, machine);
         update_if_matching(&mut self.standby_leader, machine);
         update_if_matching(&mut self.restart, machine);
+        update_if_matching(&mut self.demote, machine);
         update_if_matching(&mut self.cutover, machine);
     }
 
@@ -48,6 +51,7 @@ impl Flows {
             ReplicaBuild::ID => self.build = None,
             StandbyLeader::ID => self.standby_leader = None,
             Restart::ID => self.restart = None,
+            Demote::ID => self.demote = None,
             Cutover::ID => self.cutover = None,
             _ => {}
         }
@@ -131,6 +135,12 @@ impl Flows {
             _ => None,
         }
     }
+}
+
+/// Returns true while the leader stops immediately for the candidate of a failover request.
+pub fn is_failing_over(flows: &Flows) -> bool {
+    let release = flows.demote.as_ref().and_then(|(_, demote)| demote.release.as_ref());
+    release.is_some_and(|it| it.hand_over_to.is_some())
 }
 
 fn update_if_matching<F: Flow>(known: &mut Known<F>, machine: &dyn AnyMachine) {

@@ -123,6 +123,13 @@ pub struct LocalServer {
     pub armed: Option<u64>,
 }
 
+impl LocalServer {
+    /// Returns true if clients may be writing. A server that refuses only Surus's login counts.
+    pub(crate) fn may_serve_writes(&self) -> bool {
+        self.postmaster_alive && self.in_recovery.map_or(self.accepts_connections, |it| !it)
+    }
+}
+
 /// The state of the synchronous set and the next step toward the desired set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -16,7 +16,8 @@ pub enum WorkUnit {
     /// A step of this node's part in a restore or major upgrade.
     Cutover(CutoverWork, Box<Assignment>),
     /// Writes checkpoints or a restartpoint while PostgreSQL serves clients, so that the following
-    /// shutdown is short. Does nothing if the stop is urgent. A failed checkpoint is not an error.
+    /// shutdown is short. Does nothing if they have run in the background, or if the stop is
+    /// urgent. A failed checkpoint is not an error.
     WriteBuffers,
     /// Done when a stopped member can be compared with the source, which is at once unless the
     /// source is the leader. It has no effect and never fails.

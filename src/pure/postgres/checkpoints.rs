@@ -4,6 +4,7 @@
 //! previous checkpoint started. A long checkpoint leaves many dirty pages behind; a further
 //! checkpoint is shorter and leaves fewer. Source: the pre-copy rounds of live migration, Clark et
 //! al., NSDI 2005.
+use super::version::Version;
 
 /// Not used. Releases up to 0.6.0 repeated checkpoints for at most this many ms.
 pub const REPEAT_MS_MAX: u64 = 60_000;
@@ -22,9 +23,39 @@ pub fn is_worth_another(took: &[u64]) -> bool {
     last >= LONG_MS && has_shrunk
 }
 
+/// Returns true if the last checkpoint has shortened the work of the shutdown by a quarter.
+///
+/// `pages` has the number of pages that the checkpoint wrote, and the number that clients changed
+/// meanwhile. If they are unknown, only another checkpoint would show the answer. A stop of the
+/// daemon does not try that, because the host may allow it little time.
+pub fn has_shortened_work(pages: Option<(u64, u64)>, daemon_stops: bool) -> bool {
+    pages.map_or(!daemon_stops, |(written, changed)| changed <= written / 4 * 3)
+}
+
+/// Returns the statement that leaves the fewest dirty buffers. Before PostgreSQL 19, only the
+/// shutdown checkpoint writes those of unlogged tables.
+pub fn statement(version: Version) -> &'static str {
+    if version.major() >= 19 { "CHECKPOINT (FLUSH_UNLOGGED)" } else { "CHECKPOINT" }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn checkpoint_is_not_repeated_if_same_pages_are_dirty_again() {
+        for daemon_stops in [false, true] {
+            assert!(has_shortened_work(Some((1_000, 750)), daemon_stops));
+            assert!(!has_shortened_work(Some((1_000, 751)), daemon_stops));
+        }
+        assert!(has_shortened_work(None, false) && !has_shortened_work(None, true));
+    }
+
+    #[test]
+    fn unlogged_tables_are_flushed_from_version_19() {
+        let found = [0, 180_004, 190_000].map(|number| statement(Version(number)));
+        assert_eq!(found, ["CHECKPOINT", "CHECKPOINT", "CHECKPOINT (FLUSH_UNLOGGED)"]);
+    }
 
     #[test]
     fn checkpoints_repeat_while_long_and_shrinking() {

@@ -77,6 +77,8 @@ pub struct Checks {
     pub met: BTreeSet<CoveragePoint>,
     /// Failovers to a named member requested while no lease was held, as (previous epoch, name).
     pub failovers: BTreeSet<(u64, String)>,
+    /// Failovers to a named member requested while a lease was held, as (epoch, name).
+    pub(crate) requested_failovers: BTreeSet<(u64, String)>,
     /// The bytes of WAL that the last chosen leader may lack, as configured at its grant.
     pub lag_max: u64,
     /// Commits that were lost in asynchronous failovers.

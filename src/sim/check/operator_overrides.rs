@@ -1,10 +1,10 @@
 //! Tracks the operator requests that may override the limits on data loss (P2).
 //!
 //! The requests are found among the entries that a node applies. Only a failover to a named member,
-//! recorded while no lease was held, may grant the lease to a member that lags too much. A
-//! switchover never may: either its candidate has received all WAL, or the ordinary selection
-//! applies. The lag limit is also tracked entry by entry, because it may change just before or
-//! after a grant.
+//! recorded while no lease was held or ending the wait for its holder, may grant the lease to a
+//! member that lags too much. A switchover never may: either its candidate has received all WAL, or
+//! the ordinary selection applies. The lag limit is also tracked entry by entry, because it may
+//! change just before or after a grant.
 use crate::engine::world::World;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::Consensus;
@@ -29,6 +29,12 @@ pub fn record(world: &mut World, mut lease_state: LeaseState, outputs: &[Output]
         _ => None,
     });
     for command in applied {
+        if let Command::Release { epoch, hand_over_to: Some(to), carried_out: false, .. } = command
+            && world.checks.requested_failovers.contains(&(*epoch, to.clone()))
+            && world.checks.failovers.insert((*epoch, to.clone()))
+        {
+            unprotect_missing_commits(world, to);
+        }
         match command {
             Command::Grant { epoch, .. } => {
                 (lease_state.0, lease_state.1) = (*epoch, true);
@@ -50,6 +56,10 @@ pub fn record(world: &mut World, mut lease_state: LeaseState, outputs: &[Output]
                 let Some(to) = &request.candidate else { continue };
                 world.checks.failovers.insert((lease_state.0, to.clone()));
                 unprotect_missing_commits(world, to);
+            }
+            Command::SetFailover { request } if request.leader.is_none() => {
+                let named = request.candidate.clone().map(|to| (lease_state.0, to));
+                world.checks.requested_failovers.extend(named);
             }
             _ => {}
         }

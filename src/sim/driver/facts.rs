@@ -63,6 +63,9 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         FactAdditions::of_mut(&mut facts).wal_end =
             readable.map(|cluster| (cluster.wal.timeline(), lsn_of(postgres.flushed())));
     }
+    if let Some(daemon) = &host.daemon {
+        daemon.preparation.describe(&mut facts, host.local(ctx));
+    }
     if let Some(step) = ctx.long_step(host.at) {
         FactAdditions::of_mut(&mut facts).step = Some(step.report(ctx.now));
     }

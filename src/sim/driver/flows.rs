@@ -3,7 +3,7 @@
 use std::io;
 
 use super::situation_inputs::IdleSituation;
-use super::{pooler, situation};
+use super::{pooler, preparation, situation};
 use crate::check::Checks;
 use crate::check::liveness::{flow_termination, no_spurious_stop, recovery};
 use crate::check::safety::{no_needless_harm, pause, write_ahead};
@@ -120,6 +120,7 @@ impl FlowDriver<'_> {
         let mut situation = situation::of(self.host, daemon, self.ctx, &basis);
         let is_new = rest.is_none_or(|rest| rest.situation != situation);
         let is_postponed = situation::confirm_removal(self.host, self.ctx, &basis, &mut situation);
+        let is_postponed = preparation::attend(self.host, self.ctx, &mut situation) || is_postponed;
         if self.notify_cutover(&situation) || is_new {
             self.occurred(Occurrence::Situation(&situation));
             self.notify_rollout(&situation);

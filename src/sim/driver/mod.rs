@@ -6,6 +6,7 @@ pub mod flows;
 pub(crate) mod long_step;
 pub(crate) mod monitor;
 pub(crate) mod pooler;
+pub(crate) mod preparation;
 pub(crate) mod rest;
 mod shutdown_watch;
 pub(crate) mod situation;

@@ -26,6 +26,7 @@ use surus_pure::node::catch_up::Stall;
 use surus_pure::node::cutover_role::acts_as;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
 use surus_pure::node::repair::Repairs;
+use surus_pure::node::requests::preparation::StopPreparation;
 use surus_pure::node::situation::OperatorRequests;
 use surus_pure::node::slots::release::Shortage;
 use surus_pure::node::stale_connection::Connections;
@@ -55,8 +56,6 @@ pub struct Work {
     pub generation: Option<u64>,
     /// The progress of a fast shutdown, until it escalates.
     pub(crate) shutdown: Option<progress::Progress>,
-    /// The request for a switchover at the beginning of its checkpoint.
-    pub(crate) request: Option<surus_pure::cluster::state::FailoverRequest>,
     /// The state of a wait for the candidate of a switchover.
     pub(crate) candidate_wait: CandidateWait,
     /// The timeout in ms for one run of restore_command during a start, if there is one.
@@ -148,6 +147,9 @@ pub struct Daemon {
     #[deprecated(note = "unused")]
     pub restarts: Restarts,
     pub(crate) repairs: Repairs,
+    pub(crate) preparation: StopPreparation,
+    /// The background checkpoint. The visit of its work is the number of its run.
+    pub(crate) checkpoint: Option<(Work, progress::Progress)>,
     pub(crate) connections: Connections,
     pub(crate) shortage: Shortage,
     /// The generation of a server whose shutdown no operation supervises, and its progress.
@@ -195,6 +197,8 @@ impl Daemon {
             #[allow(deprecated)]
             restarts: Restarts::default(),
             repairs: Repairs::default(),
+            preparation: StopPreparation::default(),
+            checkpoint: None,
             shortage: Shortage::default(),
             archive_bypass: ArchiveBypass::default(),
             shutdown: None,

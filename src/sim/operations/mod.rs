@@ -20,6 +20,7 @@ mod start_stop;
 mod sync;
 
 use super::check::safety::switchover;
+use super::driver::preparation;
 use super::engine::context::Context;
 use super::engine::event::DaemonEvent;
 use super::engine::world::World;
@@ -40,6 +41,9 @@ const EXECUTE_MS_MAX: u64 = 600_000;
 /// Polls an operation once and delivers the result to its flow if it has finished.
 pub fn proceed(world: &mut World, at: usize, serial: u64, token: u64) {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
+    if serial == preparation::SERIAL {
+        return preparation::proceed(host, token, ctx);
+    }
     let work = host.flow(serial).and_then(|flow| flow.work.clone());
     let Some(mut work) = work.filter(|work| work.token == token) else { return };
     let progress = if hangs(host, &mut work, ctx) {

@@ -19,12 +19,12 @@ use crate::postgres::replication::{needs_more_wal, node_of};
 use crate::postgres::wal::Wal;
 use surus_pure::cluster::failover::lost_wal::Evidence;
 use surus_pure::cluster::progress::{Measure, Progress as StepProgress, Step};
-use surus_pure::cluster::stop::{Interruption, StopLimits, commits_wait, writes_buffers_first};
+use surus_pure::cluster::stop::{StopLimits, writes_buffers_first};
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::Dynamic;
 use surus_pure::consensus::io::Input;
-use surus_pure::flow::node::State;
 use surus_pure::node::recovery::start_gives_way;
+use surus_pure::node::requests::preparation::Outcome;
 use surus_pure::node::status;
 use surus_pure::operation::{Report, StartAs, StopMode};
 
@@ -271,22 +271,16 @@ fn must_escalate(work: &mut Work, limits: StopLimits, advances: bool, now: u64) 
 }
 
 pub fn checkpoint(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Progress {
-    let is_switchover = host.state() == Some(State::SwitchingOver);
-    let daemon = host.daemon.as_ref().filter(|it| is_switchover && it.flows.len() > 1);
-    if let Some(core) = daemon.map(|daemon| &daemon.core) {
-        if work.polls == 1 {
-            work.request = core.cluster().failover.clone();
-        }
-        let own = core.reports(host.local(ctx)).get(host.raft_id);
-        match Interruption::of(work.request.as_ref(), core.cluster(), own) {
-            Some(Interruption::Withdrawn) => return Done(Report::Done),
-            Some(Interruption::CommitsWait) if work.polls > 2 => {
-                return Progress::failed("commits wait for a missing standby");
-            }
-            _ => {}
-        }
+    match background_outcome(host) {
+        Some(Outcome::Written) => Done(position(&host.postgres)),
+        Some(Outcome::Stalled) => Done(Report::Done),
+        Some(Outcome::Failed) => Progress::failed("the checkpoint before the stop failed"),
+        None => write(host, work, ctx),
     }
-    write(host, work, ctx)
+}
+
+fn background_outcome(host: &Host) -> Option<Outcome> {
+    host.daemon.as_ref()?.preparation.outcome()
 }
 
 pub(super) fn write_buffers(world: &mut World, at: usize, work: &Work) -> Progress {
@@ -294,8 +288,7 @@ pub(super) fn write_buffers(world: &mut World, at: usize, work: &Work) -> Progre
     if work.polls == 1 && !writes_buffers_first(&facts::of(host, None, &world.remote, &world.ctx)) {
         return Done(Report::Done);
     }
-    let (daemon, now) = (host.daemon.as_ref(), host.local(&world.ctx));
-    if commits_wait(daemon.and_then(|it| it.core.reports(now).get(host.raft_id))) {
+    if background_outcome(host).is_some() {
         return Done(Report::Done);
     }
     match write(host, work, &mut world.ctx) {

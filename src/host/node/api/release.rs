@@ -11,7 +11,7 @@ const DISK_CHECK_MAX: Duration = Duration::from_millis(500);
 
 /// Returns `command`, with the cause as its reason if it releases the lease after a failure.
 pub(crate) async fn with_cause(context: &NodeContext, mut command: Command) -> Command {
-    if let Command::Release { reason, .. } = &mut command {
+    if let Command::Release { reason, hand_over_to: None, .. } = &mut command {
         let flows = context.flows.borrow().clone();
         let is_disk_full = release_cause::depends_on_disk(&flows) && is_disk_full(context).await;
         let (own, failure) = (context.facts(0), context.seen.borrow().shown.failure.clone());

@@ -37,6 +37,7 @@ use surus_pure::doctor::Trend;
 use surus_pure::flow::node::State;
 use surus_pure::node::archive_bypass::ArchiveBypass;
 use surus_pure::node::repair::Repairs;
+use surus_pure::node::requests::preparation::StopPreparation;
 use surus_pure::node::status;
 use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
 use surus_pure::postgres::guc::settings::Parameters;
@@ -78,6 +79,7 @@ pub struct LocalState {
     /// The file system of pg_wal at the last check.
     pub(crate) wal_space: Option<Space>,
     pub(crate) stop_signals: StopSignals,
+    pub(crate) preparation: StopPreparation,
     /// The dropped slots that must not be created again before a checkpoint has removed their WAL.
     pub(crate) released_slots: Vec<String>,
     /// Timeout of the requested restart in ms; `None` for the default.

@@ -16,6 +16,7 @@ use surus_pure::cluster::failover::wal_received;
 use surus_pure::cluster::stop::{Occasion, StopLimits, Transfers, describe_unclean};
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::flow::node::State;
+use surus_pure::node::running_flows::is_failing_over;
 use surus_pure::operation::{Report, StopMode};
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::state::{PgState, Role};
@@ -77,6 +78,8 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     if !stopped.clean {
         if mode == StopMode::Fast && stopped.by != StoppedBy::Nothing {
             policy.report_unclean_stop(escalation, stopped.timeline != 0);
+        } else if stopped.by != StoppedBy::Nothing && is_failing_over(&context.flows.borrow()) {
+            policy.report_unclean_stop(Some("a failover request ended the wait".into()), true);
         }
         let end = if hands_over {
             server.end_of_received_wal(stopped.checkpoint).await.ok()

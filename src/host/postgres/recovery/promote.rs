@@ -237,9 +237,14 @@ impl Server {
 
     /// Runs a checkpoint without a timeout. An archive_cleanup_command that blocks it is killed.
     pub async fn checkpoint(&self) -> Result<(), Problem> {
+        self.checkpoint_with("CHECKPOINT").await
+    }
+
+    /// Like [`Server::checkpoint`], for a statement with options.
+    pub(crate) async fn checkpoint_with(&self, statement: &str) -> Result<(), Problem> {
         let session = Session::open_without_timeout(&self.connection, "Surus checkpoint").await?;
         tokio::select! {
-            done = session.run("CHECKPOINT") => done,
+            done = session.run(statement) => done,
             never = self.kill_slow_cleanups() => match never {},
         }
     }

@@ -32,7 +32,7 @@ pub enum Cause {
     DaemonStopped,
     Switchover,
     ScheduledSwitchover,
-    /// The operator requested a failover while the primary was running.
+    /// The operator requested a failover while the primary held the lease.
     Failover,
     /// The operator declared the primary down during a pause.
     DeclaredDown,

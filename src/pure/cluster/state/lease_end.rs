@@ -70,7 +70,9 @@ impl LeaseEnd {
     /// given up.
     pub(crate) fn may_be_ahead(&self) -> bool {
         let is_given_up = matches!(self.cause, Cause::DeclaredDown | Cause::Recovery);
-        !self.clean && !is_given_up && !self.cause.is_handover()
+        // A failover gives up that WAL only for its candidate, which the election never delays.
+        let is_switchover = self.cause.is_handover() && self.cause != Cause::Failover;
+        !self.clean && !is_given_up && !is_switchover
     }
 
     /// Returns true if the holder may return with WAL beyond its last position. A primary that gave

@@ -6,6 +6,7 @@ use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::backlog::{ReplayCost, SMALL_BYTES};
 use crate::cluster::failover::eligibility::is_promotable;
+use crate::cluster::stop::is_writing_checkpoint;
 use crate::config::Dynamic;
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
@@ -62,8 +63,10 @@ pub(super) fn able(
     able.into_iter().map(|(never_leads, _, name)| (!never_leads, name)).collect()
 }
 
+/// A standby stays in the set during the restartpoint before its restart, so that it can be promoted.
 fn will_stop(facts: &Facts) -> bool {
-    facts.leaving || matches!(facts.phase, Phase::Restarting | Phase::Rebuilding)
+    let restarts = facts.phase == Phase::Restarting && !is_writing_checkpoint(facts);
+    facts.leaving || restarts || facts.phase == Phase::Rebuilding
 }
 
 /// Returns true if the standby's replay is held back and has a large backlog, which a failover

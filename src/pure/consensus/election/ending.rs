@@ -77,7 +77,7 @@ impl Ending {
 /// describe. A switchover, a clean stop and the failover of an unreachable primary need none.
 pub fn with_record(ctx: &Context, seen: &LeaderSeen, mut command: Command) -> LogEntry {
     if let Command::Release { reason, shutdown, .. } = &mut command
-        && Cause::of_reason(reason).0 == Cause::StartFailed
+        && matches!(Cause::of_reason(reason).0, Cause::StartFailed | Cause::Failover)
     {
         // The shutdown checkpoint in reverted data is not the end of what the primary wrote.
         shutdown.take_if(|it| Some((it.timeline, it.optime)) < seen.observations(ctx).position);

@@ -84,6 +84,14 @@ fn demotion(node: &Node, mode: StopMode, reason: &str) -> Operation {
     Operation::Run(FlowInput::Demote { mode, release: Some(release) })
 }
 
+/// Returns the demotion that releases the lease to the candidate of a failover request.
+pub(super) fn failover(node: &Node) -> Operation {
+    let hand_over_to = node.hand_over.as_ref().and_then(|(_, candidate)| candidate.clone());
+    let reason = Cause::Failover.release_reason("");
+    let release = Some(Release { epoch: node.epoch, reason, hand_over_to });
+    Operation::Run(FlowInput::Demote { mode: StopMode::Immediate, release })
+}
+
 fn restart(node: &Node) -> FlowInput {
     let start_as = if node.writes {
         StartAs::Primary { epoch: node.epoch }

@@ -88,6 +88,21 @@ pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
     }
 }
 
+/// Returns true if the operator has named an eligible successor in a failover request, and this
+/// leader accepts no writes (P10). A switchover must lose nothing, so it waits for the primary.
+pub(super) fn failover_ends_wait(s: &Situation) -> bool {
+    let request = s.hand_over.as_ref().filter(|it| it.candidate.is_some()).map(|it| &it.request);
+    request.is_some_and(|it| it.leader.is_none() && it.candidate.is_some())
+        && s.standby.is_primary_cluster()
+        && !s.local.may_serve_writes()
+}
+
+/// Like [`failover_ends_wait`], but a request does not end the clean shutdown that it has caused.
+pub(super) fn failover_replaces_hand_over(node: &Node, s: &Situation) -> bool {
+    let running = node.hand_over.as_ref().map(|(request, _)| request);
+    failover_ends_wait(s) && s.hand_over.as_ref().map(|it| &it.request) != running
+}
+
 fn lease_is_lost(node: &Node, s: &Situation) -> bool {
     match &s.lease {
         LeaseStatus::Mine { epoch, .. } => *epoch != node.epoch,

@@ -1,4 +1,5 @@
 //! Tests the transitions of the node flow.
+mod failover;
 mod pause;
 
 use super::*;

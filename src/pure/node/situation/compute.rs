@@ -1,7 +1,7 @@
 //! Computes the situation from its sources.
 use jiff::Timestamp;
 
-use super::rollout::rollout_status;
+use super::rollout::{needs_primary, rollout_status};
 use super::standby::standby_status;
 use super::upstream::{clone_offers, timeline_behind_since, timeline_diverged_from, upstream};
 use super::{
@@ -46,13 +46,15 @@ pub fn compute(s: Sources, is_suspended: bool) -> Situation {
     };
     let sync_step = sync_step(&s, &lease, own);
     let rollout = rollout_status(&s, &lease);
+    let local = local_server(&s, own, guarded.is_some());
+    let may_proceed = |it: &HandOver| local.may_serve_writes() || !needs_primary(&s, &it.request);
     Situation {
-        hand_over: hand_over(&s, &lease),
+        hand_over: hand_over(&s, &lease).filter(may_proceed),
         timeline_behind_since: timeline_behind_since(&s, &lease),
         timeline_diverged_from: timeline_diverged_from(&s, &lease),
         clone_offers: clone_offers(&s, &lease, &upstream),
         cluster: known_cluster(&s, &lease),
-        local: local_server(&s, own, guarded.is_some()),
+        local,
         policy: Policy {
             rejoin: rules(&s),
             pre_promote: s.settings.pre_promote.is_some(),

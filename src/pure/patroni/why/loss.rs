@@ -1,6 +1,7 @@
 //! Determines what a change of primary lost. Without evidence, the loss is unknown and never zero.
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::{Found, Loss};
 use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::{ClusterState, Decision};
@@ -57,6 +58,7 @@ pub(crate) fn of(cluster: &ClusterState, index: usize, old: &Previous) -> DataLo
     let found = known.and_then(|loss| loss.found.as_ref());
     let counted = found.filter(|found| found.member == *name).map(|found| found.commits);
     let is_synchronous = decision.previous().is_some_and(|it| it.synchronous);
+    let is_switchover = old.cause.is_handover() && old.cause != Cause::Failover;
     let none = |evidence: String| (Certainty::None, format!("nothing: {evidence}"));
     let (status, description) = match (counted, left) {
         (Some(0), _) => none(format!("the WAL of {name} has no commit that {new} lacks")),
@@ -73,8 +75,10 @@ pub(crate) fn of(cluster: &ClusterState, index: usize, old: &Previous) -> DataLo
             (Certainty::Counted, text)
         }
         _ if bytes.is_none() && name == new => none(format!("{new} continues with its own WAL")),
-        _ if bytes.is_none() && old.clean && (lacked.is_some() || old.cause.is_handover()) => {
-            none(format!("{name} shut down cleanly, and {new} had all its WAL"))
+        _ if bytes.is_none() && old.clean && (lacked.is_some() || is_switchover) => {
+            // A handover also records the end of the WAL after an immediate shutdown.
+            let stopped = if old.cause.is_handover() { "stopped" } else { "shut down cleanly" };
+            none(format!("{name} {stopped}, and {new} had all its WAL"))
         }
         _ => (Certainty::Unknown, unknown(old, new, left, (bytes, found))),
     };

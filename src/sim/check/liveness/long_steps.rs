@@ -26,6 +26,8 @@ fn standstill_ms(world: &World, step: &Running) -> Option<Millis> {
     let daemon = host.daemon.as_ref()?;
     match step.kind {
         Kind::Checkpoint if daemon.flows.first()?.frame.cutover().is_some() => Some(600_000),
+        Kind::Checkpoint if daemon.core.cluster().failover.is_some() => Some(120_000),
+        Kind::Checkpoint if daemon.core.dynamic().standby_cluster.is_some() => Some(120_000),
         Kind::Checkpoint => match host.state()? {
             State::SwitchingOver | State::SteppingDown => Some(120_000),
             _ => Some(10_000),

@@ -31,7 +31,9 @@ fn is_abandoned(step: &Running, host: &Host) -> bool {
         }),
         Worker::Operation(token) => {
             let flows = host.daemon.iter().flat_map(|daemon| &daemon.flows);
-            flows.filter_map(|flow| flow.work.as_ref()).all(|work| work.token != token)
+            let background = host.daemon.iter().filter_map(|it| Some(&it.checkpoint.as_ref()?.0));
+            let mut running = flows.filter_map(|flow| flow.work.as_ref()).chain(background);
+            running.all(|work| work.token != token)
         }
     }
 }
@@ -74,7 +76,9 @@ pub(crate) fn ended_needlessly(world: &mut World) -> Option<String> {
 }
 
 fn first_watch(world: &World, step: &Running) -> Watch {
-    let serves_stop = world.hosts[step.node].state() == Some(State::ShuttingDown);
+    let serves_stop = world.hosts[step.node].state() == Some(State::ShuttingDown)
+        || step.kind == Kind::Checkpoint
+            && world.hosts[step.node].daemon.as_ref().is_some_and(|it| it.requests.stop);
     Watch { lease: world.checks.lease, serves_stop, orders: orders(world), ..Watch::default() }
 }
 
@@ -94,6 +98,7 @@ fn observe(world: &World, step: &Running, watch: &mut Watch) {
     }
     let is_justified = is_hindered
         || is_withdrawn
+        || step.kind == Kind::Checkpoint && precedes_no_stop(world, host)
         || before.1 != watch.orders.1
         || is_requested(host, step, watch)
         || has_exceeded_limit(world, step)
@@ -102,6 +107,17 @@ fn observe(world: &World, step: &Running, watch: &mut Watch) {
     if is_justified {
         watch.justified_at = Some(now);
     }
+}
+
+/// Returns true if the stop for which a checkpoint began is no longer due: a change of the
+/// configuration or another server's failure has withdrawn it, or the standby must rejoin instead.
+fn precedes_no_stop(world: &World, host: &Host) -> bool {
+    let Some(daemon) = &host.daemon else { return false };
+    let (cluster, requests) = (daemon.core.cluster(), &daemon.requests);
+    let stops = requests.stop && !cluster.is_paused();
+    let is_requested = stops || requests.restart || cluster.failover.is_some();
+    !is_requested && daemon.flows.len() == 1 && cluster.cutover().is_none_or(|it| !it.is_active())
+        || host.state() == Some(State::Rejoining) && cannot_follow(world, host)
 }
 
 /// Returns true while a fault can make the step fail or keeps the daemon from measuring it.

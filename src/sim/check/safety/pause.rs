@@ -77,7 +77,9 @@ fn check_no_unrequested_change(checks: &mut Checks, host: &Host, operation: &Ope
     let carries_out =
         |state: State| REQUESTED_STATES.contains(&state) || state == State::SwitchingOver;
     let is_over = paused(host) != Some(idle_in) || is_past_in_the_log(checks, idle_in);
-    if is_over || host.state().is_some_and(carries_out) {
+    let root = host.daemon.as_ref().and_then(|daemon| daemon.flows.first());
+    let fails_over = root.is_some_and(|it| it.frame.machine().state() == "failing_over");
+    if is_over || fails_over || host.state().is_some_and(carries_out) {
         checks.rested.remove(&host.raft_id);
         return;
     }

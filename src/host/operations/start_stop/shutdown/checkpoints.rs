@@ -1,6 +1,7 @@
 //! Writes the dirty buffers while clients are served, so that the following shutdown is short.
 //!
-//! The operations measure their progress. The timeout of their flow's state ends a standstill.
+//! The HA loop normally writes them in the background before a flow begins. Otherwise the flow's
+//! operation writes them, and the timeout of its state ends a standstill.
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
@@ -11,80 +12,58 @@ use crate::postgres::Server;
 use crate::postgres::process::checkpointer::{is_checkpointer, sample};
 use crate::progress::RunningStep;
 use surus_pure::cluster::progress::{Measure, Step};
-use surus_pure::cluster::stop::{Interruption, commits_wait, writes_buffers_first};
-use surus_pure::flow::node::State;
+use surus_pure::cluster::stop::writes_buffers_first;
+use surus_pure::node::requests::preparation::Outcome;
 use surus_pure::operation::Report;
-use surus_pure::postgres::checkpoints::is_worth_another;
+use surus_pure::postgres::checkpoints::{has_shortened_work, is_worth_another, statement};
+use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Counts changed pages. The first change of a page after the start of a checkpoint logs its image.
+const PAGE_IMAGES: &str = "SELECT wal_fpi FROM pg_catalog.pg_stat_wal \
+    WHERE pg_catalog.current_setting('full_page_writes')::bool \
+    AND NOT pg_catalog.pg_is_in_recovery()";
 
-/// Writes checkpoints while that shortens the shutdown. Reports the location of the last one, or
-/// no location if the request for a switchover was withdrawn.
+/// Writes checkpoints while that shortens the shutdown, unless they have run in the background.
+/// Reports the location of the last one, or no location if the background checkpoint has stalled.
 ///
 /// # Errors
 /// Returns an error if PostgreSQL is not running, its control file cannot be read, or the stop has
 /// become urgent.
 pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
-    let server = context.server()?;
-    let is_switchover = context.flows.borrow().cutover().is_none()
-        && context.seen.borrow().node_state == Some(State::SwitchingOver);
-    let request = context.view().cluster.failover.clone();
-    let interruption = || {
-        let view = context.view();
-        let own = context.reports(&view).get(context.id);
-        Interruption::of(request.as_ref(), &view.cluster, own).filter(|_| is_switchover)
-    };
-    let interrupted = async {
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            if let Some(interruption) = interruption() {
-                return interruption;
-            }
-        }
-    };
-    let interruption = tokio::select! {
-        written = write(context, &server) => {
-            written.map(|()| interruption().filter(|it| *it == Interruption::Withdrawn))?
-        }
-        interruption = interrupted => Some(interruption),
-    };
-    match interruption {
-        Some(Interruption::Withdrawn) => return Ok(Report::Done),
-        Some(Interruption::CommitsWait) => {
-            return Err("commits wait for a missing standby; not waiting for the checkpoint".into());
-        }
-        None => {}
+    match background_outcome(context) {
+        Some(Outcome::Written) => {}
+        Some(Outcome::Stalled) => return Ok(Report::Done),
+        Some(Outcome::Failed) => return Err("the checkpoint before the stop failed".into()),
+        None => write_checkpoints(context, &RunningStep::begin(Step::Checkpoint)).await?,
     }
     recovery_target::mark_end_of_history(context).await?;
-    let control = server.control().await?;
+    let control = context.server()?.control().await?;
     Ok(Report::At { timeline: control.timeline, lsn: control.checkpoint })
 }
 
 /// Executes [`WorkUnit::WriteBuffers`](surus_pure::operation::WorkUnit::WriteBuffers).
 pub(crate) async fn write_buffers(context: &NodeContext) -> Result<Report, Problem> {
-    if !writes_buffers_first(&context.facts(0)) {
-        return Ok(Report::Done);
-    }
-    let server = context.server()?;
-    let blocks_commits = async {
-        while !commits_wait(context.reports(&context.view()).get(context.id)) {
-            tokio::time::sleep(POLL_INTERVAL).await;
+    if background_outcome(context).is_none() && writes_buffers_first(&context.facts(0)) {
+        let step = RunningStep::begin(Step::Checkpoint);
+        if let Err(problem) = write_checkpoints(context, &step).await {
+            tracing::info!("stopping PostgreSQL without a preceding checkpoint: {problem}");
         }
-        Problem::new("commits wait for a missing standby")
-    };
-    let written = tokio::select! {
-        written = write(context, &server) => written,
-        problem = blocks_commits => Err(problem),
-    };
-    if let Err(problem) = written {
-        tracing::info!("stopping PostgreSQL without a preceding checkpoint: {problem}");
     }
     Ok(Report::Done)
 }
 
-async fn write(context: &NodeContext, server: &Server) -> Result<(), Problem> {
-    let step = RunningStep::begin(Step::Checkpoint);
+fn background_outcome(context: &NodeContext) -> Option<Outcome> {
+    context.seen.borrow().preparation.outcome()
+}
+
+/// Writes checkpoints while that shortens the shutdown, and records their progress in `step`.
+pub(crate) async fn write_checkpoints(
+    context: &NodeContext,
+    step: &RunningStep,
+) -> Result<(), Problem> {
+    let server = context.server()?;
     let hurried = async {
         loop {
             if let Err(problem) = super::check_signals(context) {
@@ -94,17 +73,28 @@ async fn write(context: &NodeContext, server: &Server) -> Result<(), Problem> {
         }
     };
     tokio::select! {
-        written = repeat_checkpoint(server) => written,
+        written = repeat_checkpoint(context, &server) => written,
         problem = hurried => Err(problem),
-        never = measure(server, &step) => match never {},
+        never = measure(&server, step) => match never {},
     }
 }
 
-async fn repeat_checkpoint(server: &Server) -> Result<(), Problem> {
-    let mut took_ms = Vec::new();
+async fn repeat_checkpoint(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+    let version = context.seen.borrow().server.sql.as_ref().map(|sql| Version(sql.server_version));
+    let version = version.unwrap_or_default();
+    let (mut took_ms, mut before) = (Vec::new(), None::<(u64, u64)>);
     while is_worth_another(&took_ms) {
+        let now = count_pages(server, version).await;
+        let pages = now
+            .zip(before)
+            .and_then(|(now, before)| now.0.checked_sub(before.0).zip(now.1.checked_sub(before.1)));
+        let daemon_stops = context.asked.requests.borrow().stop;
+        if !took_ms.is_empty() && !has_shortened_work(pages.filter(|it| it.0 > 0), daemon_stops) {
+            break;
+        }
+        before = now;
         let begun = Instant::now();
-        match server.checkpoint().await {
+        match server.checkpoint_with(statement(version)).await {
             Ok(()) => took_ms.push(begun.elapsed().as_millis() as u64),
             Err(problem) if took_ms.is_empty() => return Err(problem),
             Err(problem) => {
@@ -115,6 +105,19 @@ async fn repeat_checkpoint(server: &Server) -> Result<(), Problem> {
     }
     tracing::debug!(?took_ms, "wrote the checkpoints that shorten the shutdown");
     Ok(())
+}
+
+/// Returns the totals of the pages that the checkpointer has written and that clients have changed,
+/// or `None` if one is unknown. PostgreSQL 14 added `pg_stat_wal`.
+async fn count_pages(server: &Server, version: Version) -> Option<(u64, u64)> {
+    if version.major() < 14 {
+        return None;
+    }
+    let session = server.session("Surus checkpoint").await.ok()?;
+    let changed = session.value(PAGE_IMAGES).await.ok()??.parse().ok()?;
+    let server = server.clone();
+    let found = blocking(move || find_checkpointer(&server).and_then(sample)).await.ok()??;
+    Some((found.written_pages, changed))
 }
 
 /// Records the work of the checkpointer in `step`, until the future is dropped.

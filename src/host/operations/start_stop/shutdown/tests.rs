@@ -202,8 +202,9 @@ async fn restart_is_refused_if_guard_expires_during_stop() {
 }
 
 /// Returns the number of checkpoints requested from a server that takes `ms` milliseconds for each.
-async fn checkpoints_of(ms: u64) -> usize {
+async fn checkpoints_of(ms: u64, daemon_stops: bool) -> usize {
     let node = FakeNode::new("");
+    node.context.asked.requests.borrow_mut().stop = daemon_stops;
     node.install_programs();
     let (query_sender, queries) = std::sync::mpsc::channel();
     let login = server_with_row(move |query| {
@@ -221,11 +222,12 @@ async fn checkpoints_of(ms: u64) -> usize {
 /// Otherwise the leader would flush for minutes during shutdown, while no member accepts writes.
 #[actix::test]
 async fn checkpoint_is_written_before_it_is_reported() {
-    assert!(checkpoints_of(0).await > 0);
+    assert!(checkpoints_of(0, false).await > 0);
 }
 
 /// Otherwise the changes made during the checkpoint would be flushed while clients are waiting.
 #[actix::test]
 async fn long_checkpoint_is_repeated() {
-    assert!(checkpoints_of(250).await > 1);
+    assert!(checkpoints_of(250, false).await > 1);
+    assert_eq!(checkpoints_of(250, true).await, 1, "a stop needs evidence of less work");
 }

@@ -1,10 +1,12 @@
 //! Determines the outcome of an accepted request for the client that waits for it.
 use super::{Accepted, Action, candidates, poolers};
 use crate::cluster::facts::{FactAdditions, Phase};
+use crate::cluster::failover::cause::Cause;
 use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::stop::describe_unclean;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
+use crate::patroni::why::loss::{self, Certainty};
 use crate::view::View;
 
 /// Returns how long the client waits for the outcome while no long step runs, in seconds.
@@ -31,7 +33,7 @@ pub fn outcome(
     let former = additions_of(view, leader_before);
     let unclean = former.and_then(|it| it.unclean_stop.as_deref()).map(describe_unclean);
     let unclean = unclean.map(|text| format!("; on the former leader, {text}"));
-    let note: String = note.into_iter().chain(unclean).collect();
+    let note: String = note.into_iter().chain(unclean).chain(loss_note(view)).collect();
     let abandoned =
         former.filter(|_| undrained.is_none()).and_then(|it| it.abandoned_switchover.clone());
     let cancellation = || candidates::cancellation(view, &accepted.request);
@@ -44,6 +46,9 @@ pub fn outcome(
             }
             _ => Answer::new(200, format!("Successfully {verb} over to \"{now}\"{note}")),
         }),
+        Some(_) if settled && cluster.failover.is_some() => {
+            Some(Answer::new(503, format!("{noun} failed: another request has replaced it")))
+        }
         Some(_) if settled => Some(
             match declined(view, wanted)
                 .or(abandoned)
@@ -56,6 +61,15 @@ pub fn outcome(
         ),
         _ => None,
     }
+}
+
+/// Returns a warning if the last change was a failover that may have lost commits.
+fn loss_note(view: &View) -> Option<String> {
+    let decisions = &view.cluster.decisions;
+    let old = decisions.last()?.previous().filter(|it| it.cause == Cause::Failover)?;
+    let lost = loss::of(&view.cluster, decisions.len() - 1, &old);
+    let may_lack = lost.status != Certainty::None && (!old.clean || lost.bytes.is_some());
+    may_lack.then(|| format!("; commits of {} may be lost, see `surus ctl why`", old.name))
 }
 
 fn additions_of<'a>(view: &'a View, member: Option<&str>) -> Option<&'a FactAdditions> {
@@ -129,6 +143,18 @@ mod tests {
         let request = FailoverRequest::default();
         let accepted = Accepted { action: Action::Switchover, request, replaces: None };
         outcome(&view, &accepted, Some("a"), true).map(|answer| answer.text)
+    }
+
+    #[test]
+    fn replaced_request_is_reported_as_replaced() {
+        let mut view = View::default();
+        view.cluster.members.insert(1, Member { name: "a".into(), ..Member::default() });
+        view.cluster.lease = Some(Lease::new(1, 1, 2_000, Purpose::Lead));
+        view.cluster.failover = Some(FailoverRequest::default());
+        let request = FailoverRequest { leader: Some("a".into()), ..FailoverRequest::default() };
+        let accepted = Accepted { action: Action::Switchover, request, replaces: None };
+        let text = outcome(&view, &accepted, Some("a"), true).map(|answer| answer.text);
+        assert_eq!(text.as_deref(), Some("Switchover failed: another request has replaced it"));
     }
 
     #[test]

@@ -1,0 +1,78 @@
+use super::*;
+use crate::cluster::state::{FailoverRequest, Sync};
+use crate::cluster::sync::SyncStep;
+
+fn serving(change: impl FnOnce(&mut Situation)) -> Situation {
+    let mut situation = Situation::default();
+    situation.local.postmaster_alive = true;
+    situation.sync.step = Some(SyncStep::Apply("c".into()));
+    change(&mut situation);
+    situation
+}
+
+fn switchover(candidate: Option<&str>) -> Situation {
+    let request = FailoverRequest { leader: Some("a".into()), ..FailoverRequest::default() };
+    serving(|s| s.hand_over = Some(HandOver { request, candidate: candidate.map(String::from) }))
+}
+
+/// Returns the run that begins, and the situation that the flows receive.
+fn review(it: &mut StopPreparation, state: State, s: &Situation) -> (Option<u64>, Situation) {
+    let mut s = s.clone();
+    (it.review(&mut s, (Some(state), &ClusterState::default()), || true, 0), s)
+}
+
+/// Promise P10.
+#[test]
+fn only_request_waits_for_checkpoint() {
+    for asked in [
+        serving(|s| s.requests.restart = true),
+        serving(|s| s.requests.stop = true),
+        serving(|s| s.standby.remote = Some(Default::default())),
+        switchover(Some("b")),
+    ] {
+        let it = &mut StopPreparation::default();
+        assert_eq!(review(it, State::Leading, &asked), (Some(1), serving(|_| {})));
+        assert_eq!(review(it, State::AdjustingSync, &asked), (None, serving(|_| {})));
+        it.end(1, Outcome::Written);
+        assert_eq!(review(it, State::Leading, &asked), (None, asked.clone()));
+        review(it, State::ShuttingDown, &serving(|_| {}));
+        assert_eq!(it.outcome(), Some(Outcome::Written));
+        review(it, State::Deciding, &asked);
+        assert_eq!(it.outcome(), None, "the next stop needs another checkpoint");
+    }
+}
+
+#[test]
+fn outcome_of_withdrawn_run_is_dropped() {
+    let (it, asked) = (&mut StopPreparation::default(), switchover(Some("b")));
+    review(it, State::Leading, &asked);
+    review(it, State::Leading, &serving(|_| {}));
+    assert_eq!(review(it, State::Leading, &asked).0, Some(2));
+    it.end(1, Outcome::Written);
+    assert_eq!([1, 2].map(|number| it.standstill_ms(number)), [None, Some(120_000)]);
+}
+
+#[test]
+fn request_that_stops_no_serving_server_is_not_withheld() {
+    for (state, asked) in [
+        (State::Leading, serving(|s| (s.requests.stop, s.policy.paused) = (true, true))),
+        (State::Recovering, serving(|s| s.requests.stop = true)),
+        (State::Leading, switchover(None)),
+        (State::StandbyLeading, switchover(Some("b"))),
+    ] {
+        assert_eq!(review(&mut StopPreparation::default(), state, &asked), (None, asked.clone()));
+    }
+}
+
+#[test]
+fn candidate_is_kept_unless_it_has_left_synchronous_set() {
+    for (standby, kept) in [("b", Some("b")), ("c", None)] {
+        let it = &mut StopPreparation::default();
+        review(it, State::Leading, &switchover(Some("b")));
+        it.end(1, Outcome::Written);
+        let sync = Some(Sync { sync_standby: vec![standby.into()], ..Sync::default() });
+        let (cluster, mut s) = (ClusterState { sync, ..ClusterState::default() }, switchover(None));
+        it.review(&mut s, (Some(State::Leading), &cluster), || true, 0);
+        assert_eq!(s, switchover(kept));
+    }
+}
