@@ -38,6 +38,49 @@ fn switchover_without_caught_up_standby_loses_no_commit() {
     });
 }
 
+/// A frozen checkpointer prolongs first the checkpoint and then the shutdown. Promise P10.
+#[test]
+fn long_stop_blocks_neither_standby_replacement_nor_failover() {
+    let file = json!({"bootstrap": {"dcs": {"synchronous_mode": true}}});
+    let Some(mut cluster) = Cluster::start_all(Spec { file, ..Spec::steady() }) else { return };
+    let leader = cluster.wait_settled(60);
+    cluster.make_table();
+    let synchronous = |cluster: &Cluster| {
+        let query = "SELECT application_name FROM pg_stat_replication WHERE sync_state = 'sync'";
+        let name = cluster.nodes[leader].sql(query)?;
+        cluster.nodes.iter().position(|node| node.name == name)
+    };
+    let shows = |cluster: &Cluster, text| cluster.ctl(leader, &["list"]).1.contains(text);
+    wait_until("a synchronous standby", 30, || shows(&cluster, "Sync Standby"));
+    let first = synchronous(&cluster).expect("a standby is synchronous");
+    let second = 3 - leader - first;
+    process::signal(process_of(&cluster, leader, "checkpointer"), Signal::STOP);
+    std::thread::scope(|scope| {
+        let request = scope.spawn(|| cluster.request_switchover(leader, None));
+        wait_until("the checkpoint", 30, || shows(&cluster, "checkpoint"));
+        cluster.nodes[first].signal(Signal::TERM);
+        wait_until("the replacement", 30, || synchronous(&cluster) == Some(second));
+        assert!(cluster.nodes[leader].sql("INSERT INTO acked VALUES (7, 1) RETURNING 1").is_some());
+        cluster.ctl(leader, &["flush", "e2e", "switchover", "--force"]);
+        let (_, text) = request.join().expect("the request ends");
+        assert!(text.contains("its request was deleted"), "{text}");
+    });
+    cluster.nodes[first].wait_exit(30);
+    cluster.start(first);
+    cluster.wait_settled(60);
+
+    cluster.nodes[leader].signal(Signal::TERM);
+    wait_until("the shutdown", 30, || shows(&cluster, "stopping"));
+    let name = cluster.nodes[second].name.clone();
+    let (_, text) = cluster.ctl(second, &["failover", "e2e", "--candidate", &name, "--force"]);
+    assert!(text.contains("Successfully failed over"), "{text}");
+    assert_eq!(cluster.nodes[leader].wait_exit(30), Some(1), "the shutdown was not clean");
+    assert!(cluster.nodes[leader].log_text().contains("a failover request ended the wait"));
+    cluster.start(leader);
+    assert_eq!(cluster.wait_settled(60), second);
+    cluster.wait_rows_on_all_nodes(&[7].into());
+}
+
 /// One standby has paused replay, and a query blocks replay on the other one.
 #[test]
 fn switchover_to_blocked_standby_leaves_primary_running() {

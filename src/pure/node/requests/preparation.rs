@@ -73,8 +73,8 @@ impl StopPreparation {
             _ => is_primary,
         };
         let known = self.run.take();
-        if let Some(accepted) = known.as_ref().and_then(|run| run.hand_over.as_ref()) {
-            keep_candidate(s, accepted, cluster);
+        if let Some(run) = &known {
+            keep_candidate(s, run, cluster);
         }
         let purpose = purpose(s, is_primary).filter(|_| serves && s.local.postmaster_alive)?;
         let is_new = known.is_none();
@@ -156,10 +156,12 @@ fn purpose(s: &Situation, is_primary: bool) -> Option<Purpose> {
 
 /// Keeps an accepted switchover although its schedule has become overdue or its candidate is briefly
 /// unavailable. The `switchover` flow checks the candidate again, but not the synchronous set.
-fn keep_candidate(s: &mut Situation, accepted: &HandOver, cluster: &ClusterState) {
+fn keep_candidate(s: &mut Situation, run: &Run, cluster: &ClusterState) {
+    let Some(accepted) = &run.hand_over else { return };
     let is_lost = |it: &&mut HandOver| it.request == accepted.request && it.candidate.is_none();
     if let Some(current) = s.hand_over.as_mut().filter(is_lost) {
-        let sync = cluster.sync.as_ref().filter(|_| accepted.request.leader.is_some());
+        let must_be_synchronous = run.outcome.is_some() && accepted.request.leader.is_some();
+        let sync = cluster.sync.as_ref().filter(|_| must_be_synchronous);
         let is_allowed = |name: &String| sync.is_none_or(|sync| sync.sync_standby.contains(name));
         current.candidate = accepted.candidate.clone().filter(is_allowed);
     }
