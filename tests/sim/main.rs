@@ -1,5 +1,6 @@
 //! Simulator tests: random seeds, scenarios, exhaustive state coverage, linearizability and the
 //! fuzz targets.
+mod advice;
 mod checks;
 mod clusters;
 #[path = "../common/contract.rs"]

@@ -70,7 +70,6 @@ const PURE: Rows = &[
     ("adoption", "postgres cluster config patroni node/outdated_state"),
     ("dump", "postgres cluster config view patroni replay"),
     ("doctor", "postgres cluster config view patroni watchdog"),
-    ("doctor/wal", "config operation/Source"),
     ("replay", "flow machine config/redact"),
     ("web_view", "chart machine flow cluster config view patroni dump doctor replay"),
 ];

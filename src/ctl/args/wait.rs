@@ -1,5 +1,6 @@
 //! Arguments of `wait`.
 use clap::Args;
+use surus_pure::patroni::format::units;
 
 use super::Format;
 use crate::ctl::command::wait::condition::Condition;
@@ -23,11 +24,17 @@ pub struct Wait {
     /// synchronous_mode_strict keeps a standby.
     #[arg(required = true, value_name = "CONDITION")]
     pub conditions: Vec<Condition>,
-    /// Give up after this many seconds; 0 checks once; default: after 60 s in which no long step
-    /// makes progress
-    #[arg(long, value_name = "SECONDS")]
+    /// Give up after this time, in seconds or with a unit; 0 checks once; default: after 60 s in
+    /// which no long step makes progress
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     pub timeout: Option<u64>,
     /// Output format
     #[arg(short, long, value_enum, default_value_t)]
     pub format: Format,
+}
+
+fn seconds(text: &str) -> Result<u64, &'static str> {
+    let ms = units::milliseconds(text).and_then(|ms| u64::try_from(ms).ok());
+    let seconds = text.parse().ok().or(ms.map(|ms| ms.div_ceil(1000)));
+    seconds.ok_or("expected a duration such as 60 or 2min")
 }

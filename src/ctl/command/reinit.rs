@@ -18,6 +18,7 @@ use crate::ctl::{Outcome, Stop, prompt};
 use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::cluster::progress::StepReport;
 use surus_pure::doctor::preflight::Report;
+use surus_pure::patroni::why::diagnosis::build_error;
 use surus_pure::problem::Problem;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -184,7 +185,7 @@ fn stage(build: &Value, before: Option<&Value>, has_started: bool) -> Stage {
         return Stage::Failed("it was cancelled".to_owned());
     }
     let progress = progress_in(build).unwrap_or_default();
-    if let Some(problem) = progress::wait_reason(&progress).filter(|_| has_transitioned) {
+    if let Some(problem) = build_error(&progress).filter(|_| has_transitioned) {
         let retry_s = progress.next_attempt_s.unwrap_or_default();
         return Stage::Failed(format!(
             "{problem}; the member retries in {retry_s} s and keeps retrying until `reinit --cancel`"

@@ -1,6 +1,8 @@
 //! `why`: explains the last change of primary, or whether a member could be promoted now.
 pub(super) mod text;
 
+use std::collections::BTreeMap;
+
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -10,6 +12,7 @@ use crate::ctl::input::read_json;
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop};
 use surus_pure::input::RECORDING_BYTES_MAX;
+use surus_pure::patroni::bodies::diagnosis::Diagnosis;
 use surus_pure::patroni::bodies::status::Status;
 use surus_pure::patroni::why::Explanation;
 use surus_pure::patroni::why::milestones::GuardAction;
@@ -25,6 +28,9 @@ struct Body {
     standby_cluster: bool,
     #[serde(default)]
     guard: Vec<GuardAction>,
+    #[serde(default)]
+    out_of_service: BTreeMap<String, Diagnosis>,
+    no_synchronous: Option<String>,
 }
 
 pub fn why(client: &Client, task: &Why) -> Outcome {
@@ -44,15 +50,19 @@ pub(crate) fn from_dumps(task: &Why) -> Outcome {
     print(body, task)
 }
 
-fn print(Body { explanation, standby_cluster, guard }: Body, task: &Why) -> Outcome {
+fn print(body: Body, task: &Why) -> Outcome {
+    let Body { explanation, standby_cluster, guard, out_of_service, no_synchronous } = body;
     let is_json = task.format.is_json();
     let Some(name) = &task.member else {
         line(&if is_json {
             let mut body = json!(explanation);
             body["guard"] = json!(guard);
+            body["out_of_service"] = json!(out_of_service);
+            body["no_synchronous"] = json!(no_synchronous);
             body.to_string()
         } else {
-            text::cluster(&explanation, standby_cluster) + &text::guard(&guard)
+            text::cluster(&explanation, standby_cluster, &out_of_service, &no_synchronous)
+                + &text::guard(&guard)
         });
         return Ok(());
     };
@@ -63,7 +73,8 @@ fn print(Body { explanation, standby_cluster, guard }: Body, task: &Why) -> Outc
             format!("{name} is not a member of cluster {scope}; its members are {names}").into()
         );
     };
-    line(&if is_json { json!(member).to_string() } else { text::member(&explanation, member) });
+    let text = text::member(&explanation, member, out_of_service.get(name));
+    line(&if is_json { json!(member).to_string() } else { text });
     if member.promotable { Ok(()) } else { Err(Stop::Code(1)) }
 }
 

@@ -1,12 +1,12 @@
 //! Formats the footer of the member table: scheduled changes, running operations and warnings.
-use super::progress::{source, wait_reason};
+use super::progress::source;
 use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::cluster::progress::StepReport;
 use surus_pure::patroni::bodies::cluster::{
-    Cluster, FailedBootstrap, LeaderChange, MemberDetails, Remote, Rollout, Row,
-    ScheduledSwitchover,
+    Cluster, FailedBootstrap, LeaderChange, MemberDetails, Remote, Rollout, ScheduledSwitchover,
 };
 use surus_pure::patroni::bodies::cutover::Progress;
+use surus_pure::patroni::bodies::diagnosis::{Cause, Diagnosis};
 use surus_pure::patroni::format::strip_output::OUTPUT_MARKERS;
 
 /// Returns the lines to print below the member table.
@@ -42,13 +42,15 @@ pub fn footers(body: &Cluster) -> Vec<String> {
         lines.push(format!(" Votes: {}", surus.votes.sentence));
     }
     lines.extend(surus.no_synchronous.iter().map(|text| format!(" Synchronous mode: {text}")));
-    if let Some(FailedBootstrap { node, reason, attempts, at }) = &surus.initialize_failure {
+    let mut diagnoses = surus.members.values().filter_map(|it| it.diagnosis.as_ref());
+    let is_superseded = diagnoses.any(|it| it.cause == Cause::Initializing);
+    let failure = surus.initialize_failure.as_ref().filter(|_| !is_superseded);
+    if let Some(FailedBootstrap { node, reason, attempts, at }) = failure {
         lines.push(format!(" Bootstrap failed on {node} (attempt {attempts}, {at}): {reason}"));
     }
     if let Some(obstacle) = &surus.joining {
         lines.push(format!(" {node} has not joined a cluster yet; waiting for {obstacle}"));
     }
-    lines.extend(down_members(body));
     lines.extend(surus.standby.iter().flat_map(remote));
     lines.extend(surus.members.iter().flat_map(|(name, member)| member_lines(name, member)));
     if let Some(failure) = &surus.initialize_failure {
@@ -67,10 +69,13 @@ fn shorten_repetitions(lines: &mut [String], error: &str) {
 }
 
 fn member_lines(name: &str, member: &MemberDetails) -> Vec<String> {
-    let mut lines = Vec::new();
-    lines.extend(member.recovery.iter().map(|text| format!(" Restoring {name}: {text}")));
-    let failure = member.sql_failure.iter();
-    lines.extend(failure.map(|text| format!(" {name}: Surus could not query PostgreSQL: {text}")));
+    let step = member.step.filter(StepReport::is_long);
+    let mut lines = Vec::from_iter(member.build.as_ref().and_then(|it| build_line(name, it, step)));
+    let diagnosis = member.diagnosis.as_ref().filter(|it| it.needs_operator || lines.is_empty());
+    lines.extend(diagnosis.into_iter().flat_map(|it| diagnosis_lines(name, it)));
+    if lines.is_empty() {
+        lines.extend(step.map(|step| format!(" {name}: {}", step.text())));
+    }
     if member.watchdog_failed {
         lines.push(format!(
             " {name} cannot become the leader: its watchdog is required but unusable"
@@ -81,11 +86,19 @@ fn member_lines(name: &str, member: &MemberDetails) -> Vec<String> {
     }
     let waits = |slot| format!(" {name}: slot {slot} does not exist yet (requires a restart)");
     lines.extend(member.slots_need_restart.iter().flatten().map(waits));
-    lines.extend(member.remarks.iter().map(|text| format!(" {name}: {text}")));
-    let step = member.step.filter(StepReport::is_long);
-    let build = member.build.as_ref().and_then(|build| build_line(name, build, step));
-    lines.extend(build.or_else(|| Some(format!(" {name}: {}", step?.text()))));
+    let remarks =
+        member.remarks.iter().filter(|text| diagnosis.is_none_or(|it| it.text() != **text));
+    lines.extend(remarks.map(|text| format!(" {name}: {text}")));
     lines
+}
+
+fn diagnosis_lines(name: &str, found: &Diagnosis) -> Vec<String> {
+    let mut text = format!(" {name}: {}", found.text());
+    if omits_command_output(&text) {
+        text.push_str(&format!(" (see the log of {name} for the command's output)"));
+    }
+    let has_action = found.needs_operator || found.cause == Cause::PrimaryDown;
+    [text].into_iter().chain(has_action.then(|| format!("   To do: {}", found.remedy))).collect()
 }
 
 /// Formats a running leader change, for example ` Leader change: pg1 stops PostgreSQL (started 3.2
@@ -148,20 +161,7 @@ fn remote(remote: &Remote) -> impl Iterator<Item = String> {
     problems.chain(promotion).chain(token)
 }
 
-/// Returns a status line for each member whose PostgreSQL is down or starting. Starting members are
-/// included because a server that fails repeatedly is in that state most of the time.
-fn down_members(body: &Cluster) -> impl Iterator<Item = String> {
-    let is_down = |Row { state, .. }: &&Row| {
-        matches!(state.as_str(), "stopped" | "crashed" | "starting") || state.ends_with("failed")
-    };
-    body.members.iter().filter(is_down).filter_map(|Row { name, .. }| {
-        let status = body.surus.members.get(name)?.sentence.as_ref()?;
-        (!status.is_empty()).then(|| format!(" {name}: {status}"))
-    })
-}
-
-/// Formats a replica build, for example ` Building pg2: basebackup from pg0, copying, 45 %`. After
-/// a failure, the reason is appended.
+/// Formats a replica build, for example ` Building pg2: basebackup from pg0, copying, 45 %`.
 fn build_line(name: &str, build: &BuildProgress, step: Option<StepReport>) -> Option<String> {
     let method = Some(&build.method).filter(|method| !method.is_empty())?;
     let mut text = format!(" Building {name}: {method}");
@@ -172,12 +172,6 @@ fn build_line(name: &str, build: &BuildProgress, step: Option<StepReport>) -> Op
     let done = build.bytes_done.min(build.bytes_total).saturating_mul(100);
     text.extend(done.checked_div(build.bytes_total).map(|percent| format!(", {percent} %")));
     text.extend(step.map(|step| format!(", {}", step.text_in_build())));
-    if let Some(why) = wait_reason(build).filter(|why| !why.is_empty()) {
-        text.push_str(&format!("; {why}"));
-        if omits_command_output(why) {
-            text.push_str(&format!(" (see the log of {name} for the command's output)"));
-        }
-    }
     Some(text)
 }
 
@@ -261,30 +255,24 @@ mod tests {
         assert_eq!(status, [" Synchronous mode: commits wait"]);
     }
 
-    /// The base backup is complete in this phase, and the operator has to fix a different problem.
+    fn failed_copy(error: &str) -> serde_json::Value {
+        json!({"cause": "copy_fails", "severity": "warning", "description": "failed",
+            "error": error, "needs_operator": true, "remedy": "fix it"})
+    }
+
     #[test]
-    fn build_waiting_to_start_shows_reason() {
-        let build = |phase: &str| {
-            json!({"method": "basebackup", "phase": phase, "bytes_done": 9, "bytes_total": 9,
-                "problem": "its port is in use"})
-        };
-        let status = |phase| build_line("pg2", &typed(&build(phase)), None).expect("a build line");
-        let text = " Building pg2: basebackup, waiting to start, 100 %; its port is in use";
-        assert_eq!(status("waiting to start"), text);
-        assert_eq!(status("starting"), " Building pg2: basebackup, starting, 100 %");
+    fn footer_shows_diagnosis_below_build() {
+        let build = json!({"method": "m", "phase": "waiting to start"});
+        let members = json!({"n2": {"build": build, "diagnosis": failed_copy("no port")}});
+        let wanted =
+            [" Building n2: m, waiting to start", " n2: failed: no port", "   To do: fix it"];
+        assert_eq!(footers(&typed(&json!({"surus": {"members": members}}))), wanted);
     }
 
     /// Without the command's output, a wrong password is indistinguishable from any other failure.
     #[test]
     fn omitted_command_output_refers_to_member_log() {
-        let status = |problem: &str| {
-            build_line(
-                "pg2",
-                &typed(&json!({"method": "m", "phase": "backing off", "problem": problem})),
-                None,
-            )
-            .expect("a build line")
-        };
+        let status = |error: &str| diagnosis_lines("pg2", &typed(&failed_copy(error))).remove(0);
         for truncated in ["psql ended with exit code 2", "psql did not end within 1.5s"] {
             let wanted = format!("{truncated} (see the log of pg2 for the command's output)");
             assert!(status(truncated).ends_with(&wanted), "{}", status(truncated));
@@ -299,19 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn footer_explains_down_member_and_joining_node() {
-        let why = "waiting_to_retry; there is no leader; failed recover: No space left on device";
-        let members =
-            json!([{"name": "n1", "state": "running"}, {"name": "n2", "state": "stopped"}]);
-        let surus = json!({"node": "n1", "members": {"n1": {"sentence": "no action"}, "n2": {"sentence": why}}});
-        let status = footers(&typed(&json!({"members": members, "surus": surus})));
-        assert_eq!(status, [format!(" n2: {why}")]);
-        let starts = json!([{"name": "n2", "state": "starting"}]);
-        assert_eq!(
-            footers(&typed(&json!({"members": starts, "surus": surus}))),
-            status,
-            "a member that keeps restarting is reported too"
-        );
+    fn footer_explains_leader_change_and_joining_node() {
         let outside = json!({"surus": {"node": "pg-1", "joining": "distinct node names"}});
         let step = json!({"phase": "pg-1 stops PostgreSQL", "since": "3.2 s ago"});
         let text = " Leader change: pg-1 stops PostgreSQL (started 3.2 s ago)";

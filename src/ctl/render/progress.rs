@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::flow::replica_build::BASEBACKUP;
+use surus_pure::patroni::why::diagnosis::build_error;
 
 /// Formats the progress, followed by the last failure if the build is waiting because of it.
 pub fn line(build: &BuildProgress) -> String {
-    match wait_reason(build).filter(|reason| !reason.is_empty()) {
+    match build_error(build) {
         Some(reason) => format!("{}, {reason}", summary(build)),
         None => summary(build),
     }
@@ -26,12 +27,6 @@ pub fn summary(build: &BuildProgress) -> String {
         parts.push(format!("retrying in {seconds} s"));
     }
     parts.join(", ")
-}
-
-/// Returns the last failure if the build is waiting because of it.
-pub fn wait_reason(build: &BuildProgress) -> Option<&str> {
-    let waits = matches!(build.phase.as_str(), "backing off" | "waiting to start");
-    Some(build.problem.as_str()).filter(|_| waits)
 }
 
 /// Formats the method, source and phase, for example `basebackup from n1: copying`. If there are

@@ -14,6 +14,7 @@ use crate::os::clock;
 use bootstrap_facts::BootstrapFacts;
 use surus_pure::chart::Name;
 use surus_pure::cluster::consistency;
+use surus_pure::cluster::facts::failure::{Failure, FailureKind};
 use surus_pure::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
 use surus_pure::cluster::failover::health::report::add_outage;
 use surus_pure::cluster::failover::last_leader::LastLeader;
@@ -51,8 +52,35 @@ fn fill_additions(facts: &mut Facts, seen: &LocalState) {
     if let Some(sqlstate) = seen.server.sqlstate.as_ref().filter(|_| facts.sql_failure.is_some()) {
         FactAdditions::of_mut(facts).sqlstate = Some(sqlstate.clone());
     }
+    if seen.server.failures.confirmations.have_stopped {
+        FactAdditions::of_mut(facts).lacks_confirmation = true;
+    }
     seen.server.outages.values().for_each(|outage| add_outage(facts, outage.clone()));
     seen.remarks.add_events(facts, clock::now());
+}
+
+/// Adds the error that applies now to a finished report. `cluster` is the system identifier.
+fn add_failure(facts: &mut Facts, seen: &mut LocalState, cluster: Option<&str>) {
+    let (failures, attempt) = (&mut seen.server.failures, &seen.shown.failure);
+    failures.is_superseded |= FactAdditions::of(facts).step.is_some_and(|it| it.is_progressing());
+    let stalled = failures.build_stalled.as_ref().map(|it| it.sentence.clone());
+    let (kind, error) = match (&failures.start, &failures.wal_removed) {
+        _ if seen.node_state == Some(State::Blocked) => {
+            (FailureKind::Blocked, Some(why_blocked(&facts.data, cluster)))
+        }
+        // A replica build replaces the data that failed, and reports its own errors.
+        _ if stalled.is_some() || facts.build.is_some() => (FailureKind::BuildStalled, stalled),
+        (None, Some(removed)) => (FailureKind::WalRemoved, Some(removed.sentence.clone())),
+        (None, None) if attempt.is_empty() => (FailureKind::Streaming, failures.streaming.clone()),
+        _ if failures.is_superseded => (FailureKind::Superseded, Some(String::new())),
+        (Some(start), _) if attempt.is_empty() || attempt == start => {
+            (FailureKind::Start, Some(start.clone()))
+        }
+        _ => (FailureKind::Other, Some(attempt.clone())),
+    };
+    if let Some(error) = error {
+        FactAdditions::of_mut(facts).failure = Some(Failure { kind, error });
+    }
 }
 
 impl NodeContext {
@@ -130,6 +158,7 @@ impl NodeContext {
             version: env!("CARGO_PKG_VERSION").to_string(),
         };
         fill_additions(&mut facts, &seen);
+        add_failure(&mut facts, &mut seen, self.view().cluster.system_identifier());
         consistency::add_to_report(&seen.server.contradictions, &self.view().cluster, &mut facts);
         facts
     }

@@ -30,6 +30,9 @@ const RELEASED: &str = "released the lease because this node has no usable data"
 /// Handles the side effects of a transition of `flow`, which is already in the journal. `cause` is
 /// the error that caused the transition, or empty if there was none.
 pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &str) {
+    if !cause.is_empty() && [Node::ID, Cutover::ID].contains(&flow) {
+        context.seen.borrow_mut().server.failures.is_superseded = false;
+    }
     if flow == Node::ID {
         return on_node_transition(context, from, to, cause);
     }

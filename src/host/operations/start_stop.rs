@@ -56,6 +56,7 @@ pub async fn start(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Repor
         let mut seen = context.seen.borrow_mut();
         seen.shown.rest = PgState::StartFailed;
         seen.server.failures.start = Some(problem.to_string());
+        seen.server.failures.is_superseded = false;
     })
 }
 

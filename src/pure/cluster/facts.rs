@@ -3,6 +3,7 @@
 mod additions;
 pub mod contradiction;
 mod data_directory;
+pub mod failure;
 pub mod outage;
 pub mod poll_sequence;
 pub(super) mod pooler;

@@ -5,6 +5,7 @@
 //! for it, so that it first loses its eligibility to lead. A new member is added to the set *after*
 //! PostgreSQL has started to wait for it.
 mod candidates;
+pub mod confirmation;
 mod former_leader;
 pub mod inherited;
 mod quorum;

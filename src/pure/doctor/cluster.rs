@@ -7,10 +7,13 @@ use super::{Finding, Severity, critical, warning};
 use crate::cluster::RaftId;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::state::FailoverRequest;
+use crate::config::Tags;
 use crate::patroni::admin::switchover::verdicts;
+use crate::patroni::bodies::diagnosis::{Cause, Diagnosis};
 use crate::patroni::members;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::patroni::why::change;
+use crate::patroni::why::diagnosis::{build_error, diagnose};
 use crate::patroni::why::outage::{self, OutageKind};
 
 const RULES: [fn(&Snapshot) -> Option<Finding>; 15] = [
@@ -45,13 +48,16 @@ fn no_primary(snapshot: &Snapshot) -> Option<Finding> {
     if !snapshot.unlocked() {
         return None;
     }
-    let found = outage::current(snapshot, false).unwrap_or_else(|| outage::no_quorum(snapshot));
+    let found = outage::current(snapshot, true).unwrap_or_else(|| outage::no_quorum(snapshot));
     let reasons = Some(found.reasons()).filter(|reasons| !reasons.is_empty());
     let reasons = reasons.map(|reasons| format!(": {reasons}")).unwrap_or_default();
+    let error = found.error.map(|error| format!(": {error}")).unwrap_or_default();
     let (text, remedy) = (found.description, found.remedy);
     Some(match found.kind {
-        OutageKind::Initializing => warning("initializing", text + &reasons, remedy),
-        OutageKind::InitializationFailed => critical("no_cluster", text + &reasons, remedy),
+        OutageKind::Initializing => warning("initializing", text + &reasons + &error, remedy),
+        OutageKind::InitializationFailed => {
+            critical("no_cluster", text + &reasons + &error, remedy)
+        }
         OutageKind::NoQuorum => critical("no_quorum", text, remedy),
         OutageKind::NotServing | OutageKind::NoLease => {
             let cause = found.cause.map(|cause| format!("{cause}; ")).unwrap_or_default();
@@ -77,7 +83,7 @@ fn failover(snapshot: &Snapshot) -> Option<Finding> {
 fn is_first_start(snapshot: &Snapshot) -> bool {
     let cluster = &snapshot.view.cluster;
     let is_building = |facts: &Facts| {
-        let has_failed = facts.build.as_ref().is_some_and(|build| !build.problem.is_empty());
+        let has_failed = facts.build.as_deref().and_then(build_error).is_some();
         let is_new = valid_sql_facts(facts).is_some() && facts.phase_ms < SETTLE_MS;
         let is_empty = matches!(facts.data, DataDirectory::Empty | DataDirectory::Unknown);
         let is_settling =
@@ -170,22 +176,46 @@ fn successor(snapshot: &Snapshot) -> Option<Finding> {
     };
     let reasons: Vec<String> = reasons.map(describe).collect();
     let text = format!("no member could take over from {leader}: {}", reasons.join("; "));
-    Some(critical("no_successor", text, "fix one of these causes; `surus ctl list` shows the lag"))
+    let Some((found, is_new)) = missing_replica(snapshot, |tags| !tags.nofailover()) else {
+        let remedy = "fix one of these causes; `surus ctl list` shows the lag";
+        return Some(critical("no_successor", text, remedy));
+    };
+    let severity = if is_new { Severity::Warning } else { Severity::Critical };
+    Some(Finding::new(severity, "no_successor", text, found.remedy))
+}
+
+/// Diagnoses a replica with suitable tags that is out of service, and returns whether it only has
+/// to be built. The remedy of a consequence is that of this cause.
+fn missing_replica(snapshot: &Snapshot, suits: fn(&Tags) -> bool) -> Option<(Diagnosis, bool)> {
+    let cluster = &snapshot.view.cluster;
+    let found = cluster.members.iter().filter_map(|(id, member)| {
+        let name = member.name.as_str();
+        let is_replica = cluster.leader() != Some(name) && suits(&member.tags);
+        let is_parked = cluster.cutover().is_some_and(|it| it.parks(name));
+        let mut found = diagnose(snapshot, *id).filter(|_| is_replica && !is_parked)?;
+        let is_empty = snapshot.heard(*id).is_some_and(|it| it.facts.data == DataDirectory::Empty);
+        let is_new = !found.needs_operator && (is_empty || found.cause == Cause::Building);
+        found.remedy = format!("see the finding about {name}: {}", found.remedy);
+        Some((found, is_new))
+    });
+    found.min_by_key(|(_, is_new)| !is_new)
 }
 
 fn synchronous(snapshot: &Snapshot) -> Option<Finding> {
     let text = snapshot.without_synchronous()?;
     // After an adoption, PostgreSQL waits for a standby before the set is published.
-    let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
-    let mut senders = leader
-        .and_then(|it| valid_sql_facts(&it.facts))
-        .into_iter()
-        .flat_map(|sql| &sql.replication);
+    let sql = snapshot.leader_facts().and_then(valid_sql_facts);
+    let mut senders = sql.into_iter().flat_map(|sql| &sql.replication);
     if senders.any(|it| ["sync", "quorum"].contains(&&*it.sync_state)) && is_first_start(snapshot) {
         return None;
     }
-    let remedy = "start a replica, or run `surus ctl list` to see why no replica is streaming";
-    Some(match snapshot.dynamic.synchronous_mode_strict && !is_first_start(snapshot) {
+    let remedy = missing_replica(snapshot, |tags| !tags.nosync()).map(|(found, _)| found.remedy);
+    let mut remedy = remedy.unwrap_or("start or repair a replica without the tag nosync".into());
+    if snapshot.commits_are_blocked() {
+        remedy += "; to commit without a standby, run `surus ctl edit-config -s \
+                   synchronous_mode_strict=false`";
+    }
+    Some(match snapshot.commits_are_blocked() && !is_first_start(snapshot) {
         true => critical("no_synchronous", text, remedy),
         false => warning("no_synchronous", text, remedy),
     })
@@ -194,8 +224,7 @@ fn synchronous(snapshot: &Snapshot) -> Option<Finding> {
 /// Reports a foreign server that streams under a member's name. This is usually the leader of a
 /// standby cluster whose members have the same names.
 fn duplicate_names(snapshot: &Snapshot) -> Option<Finding> {
-    let leader = snapshot.heard(snapshot.id_of(snapshot.leader()?)?)?;
-    let sql = valid_sql_facts(&leader.facts)?;
+    let sql = valid_sql_facts(snapshot.leader_facts()?)?;
     let members = snapshot.members().into_iter().map(|(_, member, _)| member.name.as_str());
     let shared: Vec<&str> = members.filter(|name| sql.has_duplicate_standby_name(name)).collect();
     let text = format!(

@@ -1,20 +1,12 @@
 //! Findings that give the cause of a member's failure. Only that member's node knows the cause.
-use super::{Finding, warning};
+use super::{Finding, diagnosed, warning};
+use crate::cluster::facts::failure::FailureKind;
 use crate::config::Config;
+use crate::patroni::why::diagnosis::of_error;
 
 /// Returns the finding for the `error` of the last attempt to start PostgreSQL.
-pub fn start_failed(config: &Config, error: &str) -> Finding {
-    let own = config.postgresql.as_ref();
-    let auto_conf = own.map(|own| own.data_dir.clone()).unwrap_or_default();
-    let remedy = format!(
-        "fix this error; the start is retried automatically. Correct a parameter with `surus ctl \
-         edit-config`, or in {} if ALTER SYSTEM set it. If a replica's data is damaged, run `surus \
-         ctl reinit {} {}`; for the only copy, see disaster-recovery.md",
-        auto_conf.join("postgresql.auto.conf").display(),
-        config.scope,
-        config.name
-    );
-    warning("start_failed", error, remedy)
+pub fn start_failed(_config: &Config, error: &str) -> Finding {
+    diagnosed(of_error(FailureKind::Start, error))
 }
 
 /// Returns the finding for a recent crash of the postmaster or of one of its children.
@@ -26,15 +18,12 @@ pub fn crashed(message: &str) -> Finding {
 
 /// Returns the finding for the `error` of any other operation, such as a rewind.
 pub fn retrying(error: &str) -> Finding {
-    let text = format!("the member cannot return to service: {error}");
-    warning("retrying", text, "fix this error; the operation is retried automatically")
+    diagnosed(of_error(FailureKind::Other, error))
 }
 
 /// Returns the finding for a replica that is known not to stream because of `problem`.
 pub fn cannot_stream(problem: &str) -> Finding {
-    let remedy = "fix this error; if the login is rejected, check \
-                  postgresql.authentication.replication on this member and pg_hba on its source";
-    warning("cannot_stream", problem, remedy)
+    diagnosed(of_error(FailureKind::Streaming, problem))
 }
 
 /// Returns the finding for the `databases` in which PostgreSQL has counted checksum failures.

@@ -1,16 +1,13 @@
 //! Findings about individual members, derived from the facts that they report.
-use super::{Finding, critical, disk, service, warning};
-use crate::cluster::facts::outage::{Component, Symptom};
+use super::{Finding, critical, diagnosed, disk, warning};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
-use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
-use crate::cluster::failover::health::{self, report};
+use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
-use crate::cluster::state::Member;
 use crate::patroni::format::units;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
+use crate::patroni::why::diagnosis::diagnose;
 use crate::postgres::guc::settings::CONTROL_BOUNDS;
 use crate::postgres::slot::slot_name;
-use crate::postgres::state::PgState;
 
 /// The amount of WAL that an inactive slot may retain before it is reported (1 GB).
 const RETAINED_WAL_MAX: u64 = 1 << 30;
@@ -24,50 +21,21 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         let is_reachable = snapshot.is_connected(id) || snapshot.is_relayed(id);
         let member_findings = match snapshot.heard(id).filter(|_| is_reachable) {
             // The finding about the cutover explains why this server is out of service.
-            Some(_) if record.is_some_and(|it| it.parks(&member.name)) => Vec::new(),
+            Some(_) if record.is_some_and(|it| it.parks(&member.name)) => continue,
             Some(heard) => of_facts(snapshot, &heard.facts),
             None => {
                 let last = snapshot.view.facts.get(&id);
-                let full_disk = last.and_then(|last| disk::last_reported(&last.facts));
-                full_disk.into_iter().chain([unresponsive(snapshot, member)]).collect()
+                Vec::from_iter(last.and_then(|last| disk::last_reported(&last.facts)))
             }
         };
-        found.extend(member_findings.into_iter().map(|finding| finding.of(&member.name)));
+        let all = member_findings.into_iter().chain(diagnose(snapshot, id).map(diagnosed));
+        found.extend(all.map(|finding| finding.of(&member.name)));
     }
     found
 }
 
-/// Reports an unresponsive member. Removal is suggested only if the required majority exists.
-fn unresponsive(snapshot: &Snapshot, member: &Member) -> Finding {
-    let name = &member.name;
-    let remedy = match snapshot.fresh() {
-        true => {
-            format!(
-                "check the host and start the member's daemon; if it is permanently lost, add a \
-                 member and run `surus ctl members replace {name} --with NEW`"
-            )
-        }
-        false => String::from("check the host and start the member's daemon"),
-    };
-    let text = match member.left {
-        true => "the member's daemon has been stopped",
-        false => "the member is not responding",
-    };
-    warning("silent", text, remedy)
-}
-
 fn of_facts(snapshot: &Snapshot, facts: &Facts) -> Vec<Finding> {
-    let mut found: Vec<Finding> = [
-        data(snapshot, facts),
-        watchdog(facts),
-        hung_disk(facts),
-        postmaster(facts),
-        sql_failure(facts),
-    ]
-    .into_iter()
-    .chain([service::finding(snapshot, facts), restart(snapshot, facts)])
-    .flatten()
-    .collect();
+    let mut found = Vec::from_iter(watchdog(facts).into_iter().chain(restart(snapshot, facts)));
     if let Some(sql) = valid_sql_facts(facts) {
         found.extend(replay(sql));
         let space = FactAdditions::of(facts).wal_space;
@@ -77,15 +45,6 @@ fn of_facts(snapshot: &Snapshot, facts: &Facts) -> Vec<Finding> {
     found
 }
 
-fn data(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
-    let DataDirectory::Broken { problem } = &facts.data else { return None };
-    let (scope, name) = (&snapshot.config.scope, &facts.name);
-    let remedy = format!(
-        "fix the problem, or run `surus ctl reinit {scope} {name}` to take a new base backup"
-    );
-    Some(critical("broken_data", format!("the data directory is unusable: {problem}"), remedy))
-}
-
 fn watchdog(facts: &Facts) -> Option<Finding> {
     let text = "the member cannot become leader because its watchdog is required but unusable";
     let remedy = "load the kernel module (`modprobe softdog`) and allow PostgreSQL's OS user to open the \
@@ -93,39 +52,13 @@ fn watchdog(facts: &Facts) -> Option<Finding> {
     facts.watchdog_failed.then(|| critical("watchdog", text, remedy))
 }
 
-fn hung_disk(facts: &Facts) -> Option<Finding> {
-    let text = report::outage(facts, Component::Storage).map(|it| it.to_string());
-    let text = text.unwrap_or_else(|| Symptom::DiskFails.text().into());
-    let remedy = "free some space if the disk is full (`df`), but not in pg_wal; otherwise check the \
-         storage (`dmesg`)";
-    facts.has_outage(Component::Storage).then(|| critical("disk_hangs", text, remedy))
-}
-
-fn postmaster(facts: &Facts) -> Option<Finding> {
-    // Version 0.5.0 reports a failing login in `sql_failure`.
-    let text = match (report::outage(facts, Component::Server), &facts.sql_failure) {
-        (Some(outage), _) => outage.to_string(),
-        (None, Some(failure)) => format!("new clients get no session: {}", failure.text),
-        (None, None) => Symptom::PostmasterHangs.text().into(),
-    };
-    let remedy = "fix the error, or find out what PostgreSQL is waiting for; a primary is replaced if \
-         another member can take over, unless its predecessor has just had the same fault";
-    facts.has_outage(Component::Server).then(|| critical("postmaster_hangs", text, remedy))
-}
-
-fn sql_failure(facts: &Facts) -> Option<Finding> {
-    // A new cluster has no roles yet, and a server that shuts down ends Surus's session.
-    let is_expected = facts.phase == Phase::Initialising || facts.state != PgState::Running;
-    let is_explained = is_expected || facts.has_outage(Component::Server);
-    let failure = facts.sql_failure.as_ref().filter(|_| !is_explained)?;
-    let text = format!("Surus could not query PostgreSQL: {}", failure.text);
-    Some(critical("no_answer", text, health::advice(failure.denied, report::sqlstate(facts))))
-}
-
 fn restart(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
     let names: Vec<&str> = facts.pending_restart.keys().map(String::as_str).collect();
     let text = format!("these settings require a restart: {}", names.join(", "));
     let mut remedy = format!("run `surus ctl restart {} {}`", snapshot.config.scope, facts.name);
+    if facts.is_writable() && snapshot.members().len() > 1 && !snapshot.view.cluster.is_paused() {
+        remedy = "run `surus ctl restart --rolling --pending`".into();
+    }
     if let Some(first) = prerequisite_of_restart(snapshot, facts) {
         remedy = format!("{first}; then {remedy}");
     }
@@ -139,12 +72,12 @@ fn prerequisite_of_restart(snapshot: &Snapshot, facts: &Facts) -> Option<String>
         let value = |key: &str| facts.pending_restart.get(name)?[key].as_str()?.parse::<u64>().ok();
         value("new_value").zip(value("old_value")).is_some_and(|(new, old)| new < old)
     };
-    let leader = &snapshot.heard(snapshot.id_of(snapshot.leader()?)?)?.facts;
+    let leader = snapshot.leader_facts()?;
     let name =
         CONTROL_BOUNDS.into_iter().find(|name| lowers(facts, name) && lowers(leader, name))?;
     let reason = format!("because a standby cannot have a lower {name} than its primary");
     match snapshot.in_standby_cluster() {
-        true => Some(format!("lower the value on the remote primary first, {reason}")),
+        true => Some(format!("raise the value here, or lower it on the remote primary, {reason}")),
         false if leader.name == facts.name => None,
         false => Some(format!("restart {} first, {reason}", leader.name)),
     }

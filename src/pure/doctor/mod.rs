@@ -25,7 +25,6 @@ mod pooler;
 pub mod preflight;
 pub mod prerequisites;
 mod remote;
-mod service;
 #[cfg(test)]
 mod service_tests;
 mod sites;
@@ -41,19 +40,11 @@ pub use self::memory::Memory;
 pub use self::merge::{merged, query_failed};
 pub use self::order::arrange;
 pub use self::trend::Trend;
+pub use super::patroni::bodies::diagnosis::Severity;
+use super::patroni::bodies::diagnosis::{Cause, Diagnosis};
 use super::patroni::format::strip_output;
 use super::patroni::snapshot::Snapshot;
-
-/// The severity of a finding, ordered from most to least urgent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Severity {
-    /// There is no leader, or one more failure would leave the cluster without one.
-    Critical,
-    /// The cluster is less resilient than it was configured to be.
-    Warning,
-    Info,
-}
+use super::patroni::why::diagnosis::source_runs;
 
 /// One detected risk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -77,6 +68,12 @@ impl Finding {
     fn of(self, member: &str) -> Finding {
         Finding { member: Some(member.into()), ..self }
     }
+}
+
+fn diagnosed(found: Diagnosis) -> Finding {
+    let id =
+        json!(if found.cause == Cause::Initializing { Cause::NotRunning } else { found.cause });
+    Finding::new(found.severity, id.as_str().unwrap_or_default(), found.text(), found.remedy)
 }
 
 fn critical(id: &str, sentence: impl Into<String>, remedy: impl Into<String>) -> Finding {
@@ -110,11 +107,8 @@ pub fn findings(
         found.extend(local::secrets(snapshot.config));
         host_findings.extend(host::exposed(host_facts));
     }
-    // The reason for not streaming may be out of date, or may be that the leader is down.
-    let own = Some(&snapshot.config.name);
-    let mut own_findings = found.iter().filter(|one| one.member.as_ref() == own);
-    let lacks_wal = own_findings.any(|one| service::NOT_STREAMING.contains(&one.id.as_str()));
-    host_findings.retain(|one| lacks_wal || one.id != "cannot_stream");
+    let has_source = snapshot.facts().is_some_and(|own| source_runs(snapshot, own));
+    host_findings.retain(|one| has_source || one.id != "cannot_reconnect");
     let own = host_findings.into_iter().map(|finding| finding.of(&snapshot.config.name));
     found.extend(own.map(|finding| cluster::cutover::adjust(snapshot, finding)));
     if !trusted {
@@ -126,8 +120,7 @@ pub fn findings(
 
 /// Returns the risks that follow from the view of the cluster alone, in no particular order.
 pub(crate) fn cluster_findings(snapshot: &Snapshot) -> Vec<Finding> {
-    let of_cluster = cluster::findings(snapshot).into_iter();
-    let mut found: Vec<_> = of_cluster.map(|one| service::soften(snapshot, one)).collect();
+    let mut found = cluster::findings(snapshot);
     found.extend(member::findings(snapshot));
     found.extend(remote::findings(snapshot));
     found.extend(logical_slots::findings(snapshot));

@@ -17,10 +17,11 @@ const CAUSES: [&str; 12] = [
     "crashed",
 ];
 /// The findings that explain why a check of the same member could not be run.
-const PREVENT_CHECKS: [&str; 11] = [
+const PREVENT_CHECKS: [&str; 12] = [
     "building",
     "copy_fails",
     "crashed",
+    "disk_hangs",
     "no_answer",
     "not_running",
     "postmaster_hangs",
@@ -30,6 +31,9 @@ const PREVENT_CHECKS: [&str; 11] = [
     "suspended",
     "unusable_programs",
 ];
+/// The other reasons for which a member is out of service.
+const OUT_OF_SERVICE: [&str; 6] =
+    ["broken_data", "build_stalled", "cannot_stream", "leader_stopped", "silent", "wal_removed"];
 /// The findings that explain a failed start better than its general remedy does.
 const PREVENT_START: [&str; 2] = ["unusable_programs", "port_taken_at_boot"];
 /// A finding, and the findings about the same member that it replaces.
@@ -59,7 +63,10 @@ const REPLACES: [(&str, &[&str]); 19] = [
 pub fn arrange(all: &[Finding]) -> Vec<Finding> {
     let mut found: Vec<Finding> = all.iter().filter_map(|one| in_context(one, all)).collect();
     let rank = |one: &Finding| {
-        (one.severity, CAUSES.iter().position(|id| *id == one.id).unwrap_or(CAUSES.len()))
+        let is_cause = PREVENT_CHECKS.iter().chain(&OUT_OF_SERVICE).any(|id| *id == one.id);
+        let place = CAUSES.iter().position(|id| *id == one.id).unwrap_or(CAUSES.len());
+        // The commits that a failover lost must be saved before the old primary is started.
+        (one.severity, place, one.id != "failover", !is_cause)
     };
     found.sort_by(|a, b| (rank(a), a).cmp(&(rank(b), b)));
     found

@@ -1,8 +1,10 @@
 //! Tests the findings about members that are out of service, and their order.
 use super::tests::{Fixture, NOW, fixture, found, ids};
 use super::*;
+use crate::cluster::facts::failure::{Failure, FailureKind};
 use crate::cluster::facts::{BuildProgress, DataDirectory, FactAdditions, Phase};
 use crate::cluster::progress::{Step, StepReport};
+use crate::cluster::state::{Initialize, Purpose};
 use crate::postgres::state::PgState;
 
 fn worst(made: &Fixture) -> Option<Severity> {
@@ -60,10 +62,87 @@ fn replica_build_is_a_warning_until_it_fails() {
         facts.data = DataDirectory::Empty;
     }
     assert_eq!(worst(&made), Some(Severity::Warning));
-    let failed = BuildProgress { problem: "no route".into(), ..BuildProgress::default() };
+    let failed = BuildProgress {
+        problem: "no route".into(),
+        next_attempt_s: Some(5),
+        ..BuildProgress::default()
+    };
     (2..=3).for_each(|id| made.facts(id).build = Some(Box::new(failed.clone())));
     assert_eq!(ids(&made), ["no_successor", "copy_fails", "copy_fails"]);
     assert_eq!(worst(&made), Some(Severity::Critical));
+    let next_method = BuildProgress { next_attempt_s: None, ..failed };
+    (2..=3).for_each(|id| made.facts(id).build = Some(Box::new(next_method.clone())));
+    assert_eq!(ids(&made), ["building", "building", "no_successor"]);
+    let shown = format!("{:?}", found(&made));
+    assert!(!shown.contains("no route") && !shown.contains("reinit"), "{shown}");
+}
+
+fn fail(made: &mut Fixture, id: u64, kind: FailureKind) {
+    FactAdditions::of_mut(made.facts(id)).failure = Some(Failure { kind, error: "error".into() });
+}
+
+fn progress(made: &mut Fixture, id: u64, step: Step) {
+    let report = StepReport { step, elapsed_s: 90, idle_s: 0, share: None, remaining_s: None };
+    FactAdditions::of_mut(made.facts(id)).step = Some(report);
+}
+
+#[test]
+fn reinit_is_advised_only_for_idle_member_whose_wal_the_primary_has() {
+    let is_advised = |change: fn(&mut Fixture)| {
+        let mut made = fixture();
+        made.sql(3).replication_state = None;
+        fail(&mut made, 3, FailureKind::WalRemoved);
+        change(&mut made);
+        assert_eq!(ids(&made), ["wal_removed"]);
+        found(&made)[0].remedy.contains("reinit")
+    };
+    assert!(is_advised(|_| ()));
+    assert!(!is_advised(|made| progress(made, 3, Step::Recovery)));
+    assert!(!is_advised(|made| made.sql(3).receive_lsn.0 += 1));
+    assert!(!is_advised(|made| made.sql(3).end_is_unknown = true));
+}
+
+/// Promise P10. The logins of the replicas fail meanwhile.
+#[test]
+fn long_shutdown_of_leader_is_the_only_finding_and_names_the_way_out() {
+    let mut made = fixture();
+    made.view.cluster.lease.as_mut().expect("a lease").holder = 2;
+    *made.sql(1) = made.sql(3).clone();
+    (made.facts(2).state, made.sql(3).replication_state) = (PgState::Stopping, None);
+    progress(&mut made, 2, Step::Shutdown);
+    fail(&mut made, 3, FailureKind::Streaming);
+    made.host.prerequisites = vec![next_start::cannot_reconnect("n2", "shutting down")];
+    let [one] = &found(&made)[..] else { panic!("{:?}", found(&made)) };
+    assert!(one.severity == Severity::Critical && one.sentence.contains("shut down"), "{one:?}");
+    assert!(one.remedy.contains("`surus ctl failover --candidate n"), "{one:?}");
+}
+
+#[test]
+fn blocked_restore_replaces_error_of_earlier_attempt() {
+    let mut made = fixture();
+    let cluster = &mut made.view.cluster;
+    cluster.initialize = Initialize::Absent;
+    cluster.lease.as_mut().expect("a lease").purpose = Purpose::Initialise;
+    cluster.initialize_failure.get_or_insert_default().reason = "not mounted".into();
+    made.facts(1).phase = Phase::Initialising;
+    assert!(found(&made)[0].sentence.ends_with("not mounted"));
+    made.facts(1).recovery.get_or_insert_default().hint = "no library".into();
+    assert!(found(&made)[0].sentence.ends_with("no library"));
+    assert!(!format!("{:?}", found(&made)).contains("not mounted"));
+}
+
+#[test]
+fn cluster_without_any_data_names_the_way_to_start_over() {
+    let mut made = fixture();
+    made.view.cluster.lease = None;
+    for id in 1..=3 {
+        let facts = made.facts(id);
+        (facts.state, facts.sql, facts.data) = (PgState::Stopped, None, DataDirectory::Empty);
+    }
+    assert!(found(&made)[0].remedy.contains("`surus ctl remove`"));
+    assert_eq!(found(&made)[1].severity, Severity::Info);
+    made.view.facts.remove(&3);
+    assert_eq!(found(&made)[0].remedy, "start n3");
 }
 
 #[test]

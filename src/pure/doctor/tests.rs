@@ -211,7 +211,7 @@ fn replicas_are_not_reported_while_leader_is_stopped() {
     made.sql(3).replication_state = None;
     assert_eq!(ids(&made), ["no_wal"]);
     let remedy = found(&made).remove(0).remedy;
-    assert!(remedy.ends_with("`surus ctl reinit s n3 --keep-data`"), "{remedy}");
+    assert!(!remedy.contains("reinit"), "{remedy}");
     made.facts(1).state = PgState::Stopped;
     assert!(!ids(&made).contains(&String::from("no_wal")));
 }

@@ -1,35 +1,22 @@
 //! Findings about missing WAL and timeline history files. Only the affected node can detect them.
-use super::{Finding, warning};
+use super::{Finding, diagnosed, warning};
+use crate::cluster::facts::failure::FailureKind;
 use crate::config::Config;
-use crate::operation::Source;
+use crate::patroni::why::diagnosis::of_error;
 
 /// Returns the finding for a replica that needs a `segment` that `upstream` has removed.
-pub fn wal_removed(config: &Config, upstream: &str, segment: &str) -> Finding {
+pub fn wal_removed(_config: &Config, upstream: &str, segment: &str) -> Finding {
     let text = format!(
         "the member cannot catch up: {upstream} has removed WAL segment {segment}, and no \
          restore_command provides it"
     );
-    let is_remote = Source { member: upstream.into(), ..Source::default() }.is_remote();
-    let remedy = format!(
-        "make the segment available to restore_command, or run `{}` to copy the changed data",
-        refresh_command(&config.scope, &config.name, is_remote)
-    );
-    warning("wal_removed", text, remedy)
-}
-
-/// Returns the command that replaces the data of a member that lacks WAL. A delta copy needs a
-/// superuser login, which the remote of a standby cluster may not admit.
-pub(super) fn refresh_command(scope: &str, member: &str, is_from_remote: bool) -> String {
-    let option = if is_from_remote { "" } else { " --keep-data" };
-    format!("surus ctl reinit {scope} {member}{option}")
+    diagnosed(of_error(FailureKind::WalRemoved, &text))
 }
 
 /// Returns the finding for a new replica that receives no WAL for a reason other than its data.
 pub fn build_stalled(upstream: &str, reason: &str) -> Finding {
     let text = format!("the new replica is not receiving WAL from {upstream}: {reason}");
-    let remedy = "fix this error; the copied data is kept. If the login is rejected, check \
-                  postgresql.authentication.replication on this member and pg_hba on its source";
-    warning("build_stalled", text, remedy)
+    diagnosed(of_error(FailureKind::BuildStalled, &text))
 }
 
 /// Returns the finding for history `files` that the archive rejected with `error`.

@@ -9,6 +9,7 @@ use super::bodies::cluster::{
 };
 use super::format::units::ago;
 use super::snapshot::{SUSPENDED, Snapshot, valid_sql_facts};
+use super::why::diagnosis::diagnose;
 use super::why::outage;
 use super::{members, sites, standby};
 use crate::cluster::RaftId;
@@ -268,6 +269,7 @@ fn details(snapshot: &Snapshot, id: RaftId, member: &Member) -> MemberDetails {
         vote: snapshot.view.raft.voters.contains(&id),
         witness: member.witness,
         left: member.left,
+        diagnosis: diagnose(snapshot, id),
         ..MemberDetails::default()
     };
     let Some(heard) = snapshot.view.facts.get(&id) else { return recorded };

@@ -120,6 +120,10 @@ pub(super) fn count_votes(snapshot: &Snapshot) -> Votes {
     Votes { voters: voters.len(), majority, can_lose, dead, sentence }
 }
 
+/// A member cannot tell lost voters from a majority behind a partition, so no command is advised.
+pub(super) const IF_VOTERS_ARE_LOST: &str = "the unreachable voters may still be a majority, so \
+    follow disaster-recovery.md only if their hosts are permanently lost";
+
 fn name_of(view: &View, id: RaftId) -> String {
     view.cluster.name_of(id).map_or_else(|| format!("{id:016x}"), str::to_owned)
 }
@@ -138,8 +142,7 @@ fn tolerance_message(
     let mut text = match alive.len().checked_sub(majority) {
         None => format!(
             "{head}: only {} of them reachable from this node, and nothing can be committed \
-             without a majority; start the other voters (or run `surus recover` if they are \
-             permanently lost)",
+             without a majority; start the other voters",
             alive.len()
         ),
         Some(0) if voters == 2 => {
@@ -227,8 +230,8 @@ pub fn may_be_removed(
     }
     if !snapshot.fresh() {
         let text = "no quorum: a majority of the voters is unreachable, so nothing can be changed; start \
-             the other voters (or run `surus recover` if they are permanently lost)";
-        return Err(Answer::new(503, text));
+             the other voters";
+        return Err(Answer::new(503, format!("{text}; {IF_VOTERS_ARE_LOST}")));
     }
     Ok(id)
 }

@@ -4,11 +4,12 @@ use serde_json::{Map, Value};
 use super::format::strip_output;
 use crate::cluster::consistency::Contradiction;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::facts::{FactAdditions, Facts, Phase};
 use crate::cluster::failover::lease_history;
 use crate::cluster::failover::reception::shared_position;
 use crate::cluster::slots::cascade::upstream_chain;
 use crate::cluster::state::{Member, Purpose};
+use crate::cluster::sync::waits_for_absent_standbys;
 use crate::cluster::{Millis, RaftId};
 use crate::config::{Config, Dynamic, SynchronousMode};
 use crate::postgres::state::{PgState, Role};
@@ -160,6 +161,12 @@ impl<'a> Snapshot<'a> {
         self.view.cluster.leader().filter(|_| self.fresh())
     }
 
+    /// Returns the report of that leader, if it is responsive.
+    pub(crate) fn leader_facts(&self) -> Option<&'a Facts> {
+        let id = self.id_of(self.leader()?).filter(|id| self.is_responsive(*id))?;
+        self.heard(id).map(|heard| &*heard.facts)
+    }
+
     /// Returns true if there is no leader, or no leader is known for certain.
     pub fn unlocked(&self) -> bool {
         self.leader().is_none()
@@ -268,13 +275,24 @@ impl<'a> Snapshot<'a> {
             self.dynamic.synchronous_mode == SynchronousMode::Off || self.in_standby_cluster();
         let sync = self.view.cluster.sync.as_ref();
         let named = sync.is_some_and(|sync| !sync.sync_standby.is_empty());
-        if off || named || self.leader().is_none() {
+        // Strict mode keeps the last standby in the set after it is lost.
+        let primary = self.leader_facts().filter(|facts| facts.is_writable());
+        let is_lost = primary.filter(|_| self.dynamic.synchronous_mode_strict).is_some_and(|it| {
+            FactAdditions::of(it).lacks_confirmation
+                || it.sql.as_ref().is_some_and(waits_for_absent_standbys)
+        });
+        if off || named && !is_lost || self.leader().is_none() {
             return None;
         }
         Some(match self.dynamic.synchronous_mode_strict {
             true => "commits are blocked: there is no synchronous standby",
             false => "commits are stored on only one machine: there is no synchronous standby",
         })
+    }
+
+    /// Returns true if commits wait, because strict synchronous mode has no standby.
+    pub(crate) fn commits_are_blocked(&self) -> bool {
+        self.dynamic.synchronous_mode_strict && self.without_synchronous().is_some()
     }
 
     /// Returns this node's synchronous role for its status body.

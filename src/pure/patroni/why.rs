@@ -2,6 +2,7 @@
 //! and whether each member could be promoted. `surus ctl why` prints them.
 pub(crate) mod change;
 mod cutover;
+pub mod diagnosis;
 pub(crate) mod loss;
 pub mod milestones;
 pub(crate) mod origin;
@@ -10,12 +11,16 @@ mod promotion;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 pub use self::change::{Candidate, Change, Phase, Requester};
 pub use self::loss::{Certainty, DataLoss};
 pub use self::outage::{MemberReason, Outage, OutageKind};
 pub use self::promotion::{Check, DryRun, Promotion, dry_run};
+use super::bodies::diagnosis::Diagnosis;
+use super::format::strip_output::without_output;
 use super::snapshot::Snapshot;
 
 /// The body of `GET /why`.
@@ -51,4 +56,16 @@ pub fn explain(snapshot: &Snapshot, trusted: bool) -> Explanation {
             .map(|it| cutover::explain(&snapshot.view.cluster, it)),
         members: promotion::all(snapshot),
     }
+}
+
+/// Returns the diagnosis of each member that is out of service, by name.
+pub fn out_of_service(snapshot: &Snapshot, trusted: bool) -> BTreeMap<String, Diagnosis> {
+    let found = snapshot.view.cluster.members.iter().filter_map(|(id, member)| {
+        let mut found = diagnosis::diagnose(snapshot, *id)?;
+        if !trusted {
+            (found.description, found.error) = (without_output(&found.description).into(), None);
+        }
+        Some((member.name.clone(), found))
+    });
+    found.collect()
 }

@@ -11,6 +11,7 @@ use crate::cluster::facts::{BuildProgress, FactAdditions, Facts};
 use crate::flow::any::NODE;
 use crate::flow::replica_build::BASEBACKUP;
 use crate::patroni::snapshot::{Snapshot, SyncDuty, valid_sql_facts};
+use crate::patroni::why::diagnosis::diagnose;
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct MemberData {
@@ -106,7 +107,8 @@ impl MemberData {
         let Some(heard) = view.facts.get(&id) else { return };
         let age_ms = snapshot.now.saturating_sub(heard.heard_at);
         self.age_ms = Some(if id == view.own_id { 0 } else { age_ms });
-        self.sentence.clone_from(&heard.facts.sentence);
+        let diagnosis = diagnose(snapshot, id).filter(|_| is_responsive);
+        self.sentence = diagnosis.map_or_else(|| heard.facts.sentence.clone(), |it| it.text());
         if is_responsive {
             self.add_current_facts(snapshot, &heard.facts);
         }

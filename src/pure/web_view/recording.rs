@@ -145,6 +145,10 @@ pub fn recorded_why(recording: &Recording) -> Result<Value, Problem> {
             keep_stored(&mut explanation, cluster.leader());
         }
         let mut body = json!(explanation);
+        if !dump.report.is_journal {
+            body["out_of_service"] = json!(why::out_of_service(snapshot, true));
+            body["no_synchronous"] = json!(snapshot.without_synchronous());
+        }
         body["standby_cluster"] = snapshot.in_standby_cluster().into();
         body["guard"] = json!(guard_actions(cluster, &dump.report.node, None));
         body

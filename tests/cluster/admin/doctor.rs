@@ -23,7 +23,7 @@ const UNRELATED: [&str; 6] = [
 ];
 
 /// Returns the warnings and critical findings, or `None` if no member responds.
-fn try_doctor(cluster: &Cluster, k: usize) -> Option<Vec<Finding>> {
+pub(super) fn try_doctor(cluster: &Cluster, k: usize) -> Option<Vec<Finding>> {
     let (code, output) = cluster.ctl(k, &["doctor", "-f", "json"]);
     if code == 3 {
         return None;

@@ -1,4 +1,5 @@
 //! Tests of routine operation: pause, restarts, shutdown and rolling changes.
+pub(crate) mod advice;
 pub(crate) mod doctor;
 pub(crate) mod pause;
 pub(crate) mod pooler;

@@ -182,7 +182,10 @@ fn why_explains_missing_primary_lost_quorum_and_recovery() {
     cluster.nodes[2].kill();
     cluster.nodes[0].kill();
     wait_until("the loss of the quorum", 60, || explanation(&cluster, 1)["quorum"] == false);
-    assert_contains(&screen(&cluster, 1, &["why"]).1, &["cannot reach n1, n3", "surus recover"]);
+    assert_contains(
+        &screen(&cluster, 1, &["why"]).1,
+        &["cannot reach n1, n3", "disaster-recovery"],
+    );
 
     cluster.nodes[1].kill_daemon();
     set_tags(&cluster, false);

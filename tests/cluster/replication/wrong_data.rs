@@ -178,7 +178,11 @@ fn replica_ahead_of_primary_keeps_its_data_and_can_take_over() {
 
     follow(&cluster, replica, &wait_diverged(&cluster, replica), "--force");
     assert_eq!(cluster.leader(), replica);
-    follow(&cluster, replica, &wait_diverged(&cluster, primary), "--force");
+    assert!(wait_diverged(&cluster, primary).contains("move its data directory"));
+    let node = &mut cluster.nodes[primary];
+    node.stop(60);
+    std::fs::rename(node.data(), node.dir.join("kept")).expect("the data is moved");
+    cluster.start(primary);
     cluster.wait_rows_on_all_nodes(&rows);
     wait_until("the former primary to serve reads", 60, || {
         http::get(&cluster.nodes[primary].rest(), "/replica").is_some_and(|(code, _)| code == 200)

@@ -114,7 +114,7 @@ fn two_nodes_with_lost_state_do_not_form_second_cluster() {
         let founded = net.cores[0].founding_record().cluster_id.is_some();
         assert_eq!(founded, fresh, "copy {copy}");
         let waits = net.cores[0].view(net.now).joining.unwrap_or_default();
-        assert!(fresh || waits.contains("`surus recover`"), "{waits}");
+        assert!(fresh || waits.contains("disaster-recovery.md"), "{waits}");
         let blocked =
             |event: &ConsensusEvent| matches!(event, ConsensusEvent::FoundingBlocked { .. });
         assert!(fresh || net.events.iter().any(|(_, event)| blocked(event)));

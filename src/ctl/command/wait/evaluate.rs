@@ -168,6 +168,14 @@ impl Observation {
         self.members().filter(|(_, member)| !member.witness).map(|(name, _)| name)
     }
 
+    /// Appends the member's diagnosis, if it has one, to what a check has `seen`.
+    fn explain(&self, name: &str, seen: String) -> String {
+        match self.member(name).ok().and_then(|member| member.diagnosis.as_ref()) {
+            Some(found) => format!("{seen}: {}; to do: {}", found.text(), found.remedy),
+            None => seen,
+        }
+    }
+
     fn is_strict(&self) -> bool {
         readiness::is_strict(&self.dynamic)
     }
@@ -178,25 +186,30 @@ impl Observation {
         let status = status.as_ref().map_err(|error| format!("could not check {name}: {error}"))?;
         match status.body.state.as_str() {
             "running" => Ok(status),
-            state => Err(format!("PostgreSQL on {name} is in the state \"{state}\"")),
+            state => {
+                Err(self.explain(name, format!("PostgreSQL on {name} is in the state \"{state}\"")))
+            }
         }
     }
 
     /// Returns the name and status of the leader, if it passes its own health check.
     fn running_leader(&self) -> Result<(&str, &Status), String> {
         let surus = &self.cluster.surus;
-        if let Some(phase) = surus.switchover.as_ref().map(|it| &it.phase) {
-            return Err(format!("a leader change is in progress: {phase}"));
-        }
         let row = self.cluster.members.iter().find(|row| row.is_leader());
+        if let Some(phase) = surus.switchover.as_ref().map(|it| &it.phase) {
+            let text = format!("a leader change is in progress: {phase}");
+            return Err(self.explain(row.map_or("", |row| row.name.as_str()), text));
+        }
         let Some(name) = row.map(|row| row.name.as_str()) else {
             let reason = surus.no_leader.as_ref().map(|reason| format!(": {reason}"));
-            return Err(format!("there is no leader{}", reason.unwrap_or_default()));
+            let remedy = surus.no_leader_remedy.as_ref().map(|it| format!("; to do: {it}"));
+            let details: String = reason.into_iter().chain(remedy).collect();
+            return Err(format!("there is no leader{details}"));
         };
         let status = self.running(name)?;
         match status.leads {
             true => Ok((name, status)),
-            false => Err(format!("{name} is not serving as the leader yet")),
+            false => Err(self.explain(name, format!("{name} is not serving as the leader yet"))),
         }
     }
 
@@ -213,7 +226,7 @@ impl Observation {
     }
 
     fn check_streaming(&self, name: &str, leader: &Status) -> Result<(), String> {
-        self.replica(name, leader)?.check_streaming()
+        self.replica(name, leader)?.check_streaming().map_err(|seen| self.explain(name, seen))
     }
 }
 

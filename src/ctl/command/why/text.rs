@@ -1,6 +1,9 @@
 //! Formats the explanations of `why` and `switchover --dry-run` for a terminal of 80 columns.
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 
+use surus_pure::patroni::bodies::diagnosis::Diagnosis;
 use surus_pure::patroni::format::units::size;
 use surus_pure::patroni::why::milestones::GuardAction;
 use surus_pure::patroni::why::{Change, Check, DryRun, Explanation, Outage, OutageKind, Promotion};
@@ -50,13 +53,19 @@ impl Page {
 }
 
 /// Formats the state of the cluster and its last change of primary.
-pub fn cluster(explanation: &Explanation, is_standby_cluster: bool) -> String {
+pub fn cluster(
+    explanation: &Explanation,
+    is_standby_cluster: bool,
+    out_of_service: &BTreeMap<String, Diagnosis>,
+    no_synchronous: &Option<String>,
+) -> String {
     let mut page = Page::default();
     let label = if is_standby_cluster { "Standby leader: " } else { "Primary: " };
     match &explanation.no_primary {
         Some(found) => outage(&mut page, found),
         None => page.wrap(label, explanation.primary.as_deref().unwrap_or_default()),
     }
+    page.optional("Warning", no_synchronous);
     if let Some(last) = &explanation.last_change {
         quorum_warning(&mut page, explanation);
         page.blank();
@@ -68,7 +77,17 @@ pub fn cluster(explanation: &Explanation, is_standby_cluster: bool) -> String {
             change(&mut page, last);
         }
     }
+    let shown = explanation.no_primary.as_ref().map(|it| (&it.error, &it.remedy));
+    let others = out_of_service.iter().filter(|(_, it)| shown != Some((&it.error, &it.remedy)));
+    others.for_each(|(name, found)| diagnosis(&mut page, name, found));
     page.finish()
+}
+
+fn diagnosis(page: &mut Page, name: &str, found: &Diagnosis) {
+    page.blank();
+    page.wrap("Out of service: ", name);
+    page.field("Cause", &found.text());
+    page.field("To do", &found.remedy);
 }
 
 /// Formats the latest suspensions and stops by a guard, to follow the text of [`cluster`].
@@ -144,7 +163,7 @@ fn candidates(page: &mut Page, change: &Change) {
 }
 
 /// Formats whether one member could be promoted.
-pub fn member(explanation: &Explanation, member: &Promotion) -> String {
+pub fn member(explanation: &Explanation, member: &Promotion, found: Option<&Diagnosis>) -> String {
     let mut page = Page::default();
     let checks = [
         ("Automatic", &member.automatic),
@@ -165,6 +184,7 @@ pub fn member(explanation: &Explanation, member: &Promotion) -> String {
         page.optional(label, &check.as_ref().map(answer));
     }
     quorum_warning(&mut page, explanation);
+    found.into_iter().for_each(|found| diagnosis(&mut page, &member.member, found));
     page.finish()
 }
 

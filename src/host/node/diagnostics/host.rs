@@ -324,14 +324,14 @@ mod tests {
     #[actix::test]
     async fn known_failures_are_reported_without_an_inspection() {
         let node = FakeNode::new("");
-        node.context.seen.borrow_mut().server.failures.start = Some("no library".into());
+        node.context.seen.borrow_mut().server.failures.crash = Some("PANIC".into());
         node.context.seen.borrow_mut().remarks.full_disk = Some("disk full".into());
         let _hung = INSPECTIONS.try_acquire_many(4).expect("no inspection is running");
         let (reply, facts) = oneshot::channel();
         report_host_facts(&node.context, reply).await;
         let found = facts.await.expect("there is a reply").prerequisites;
         let ids: Vec<&str> = found.iter().map(|finding| finding.id.as_str()).collect();
-        assert_eq!(ids, ["disk_space", "start_failed", "host_unseen"]);
+        assert_eq!(ids, ["disk_space", "crashed", "host_unseen"]);
     }
 
     #[actix::test]

@@ -57,7 +57,8 @@ pub(super) fn is_status_informative(context: &NodeContext) -> bool {
 fn outage(context: &NodeContext, view: &View) -> Option<String> {
     let seen = context.seen.borrow();
     let primary = seen.server.sql.as_ref().filter(|sql| !sql.in_recovery);
-    match primary.is_some_and(waits_for_absent_standbys) {
+    let is_unconfirmed = seen.server.failures.confirmations.have_stopped;
+    match primary.is_some_and(|sql| is_unconfirmed || waits_for_absent_standbys(sql)) {
         true if context.dynamic().synchronous_mode_strict => Some(NO_STANDBY_IN_STRICT_MODE.into()),
         true => Some("commits are waiting, because no synchronous standby is connected".into()),
         false => planned_outage(&view.cluster),

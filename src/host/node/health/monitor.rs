@@ -225,7 +225,9 @@ fn record_poll(context: &NodeContext, number: u64, result: PollResult) {
     }
     seen.server.sql_failure = failure;
     seen.server.sqlstate = sqlstate;
-    seen.server.sql = result.ok().filter(|_| alive);
+    let sql = result.ok().filter(|_| alive);
+    seen.server.failures.confirmations.observe(sql.as_ref(), clock::now());
+    seen.server.sql = sql;
     if seen.server.sql.is_some() || seen.server.sql_failure.is_some() {
         seen.server.wal_end = None;
     }

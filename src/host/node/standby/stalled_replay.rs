@@ -153,7 +153,7 @@ impl Task for RemovedWalCheck {
         }
         let known = &mut context.seen.borrow_mut().server.failures.wal_removed;
         if let Some(new) = finding.as_ref().filter(|new| known.as_ref() != Some(*new)) {
-            tracing::error!("{}; {}", new.sentence, new.remedy);
+            tracing::error!("{}; `surus doctor` shows the remedy", new.sentence);
         }
         *known = finding;
         Ok(())

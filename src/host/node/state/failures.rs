@@ -1,6 +1,7 @@
 //! Remembers why PostgreSQL last crashed, failed to start or failed to stream, for `doctor`.
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::command::Command;
+use surus_pure::cluster::sync::confirmation::Confirmations;
 use surus_pure::doctor::Finding;
 
 /// How long PostgreSQL must run after a crash before the crash is forgotten, in ms. A server in a
@@ -12,6 +13,9 @@ pub(crate) const CRASH_MEMORY_MS: Millis = 60_000;
 pub(crate) struct Failures {
     /// The error of the last start, until PostgreSQL responds again.
     pub start: Option<String>,
+    /// Whether a step has made progress since the last failed attempt to return to service.
+    pub is_superseded: bool,
+    pub confirmations: Confirmations,
     /// The message of the last crash of the postmaster or of one of its children.
     pub crash: Option<String>,
     /// The reason why this replica is not streaming, if Surus has found it.

@@ -138,6 +138,8 @@ pub(super) fn why(handle: &Handle, path: &str, trusted: bool) -> Reply {
     snapshot(handle, |snapshot| match path.trim_matches('/') {
         "why" => {
             let mut body = json!(why::explain(snapshot, trusted));
+            body["out_of_service"] = json!(why::out_of_service(snapshot, trusted));
+            body["no_synchronous"] = json!(snapshot.without_synchronous());
             body["standby_cluster"] = snapshot.in_standby_cluster().into();
             let current = suspension::totals().current;
             let current = current.map(|it| (it.current_text(), suspension::wall_time(&it)));

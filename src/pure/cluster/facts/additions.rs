@@ -2,6 +2,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::contradiction::Contradictions;
+use super::failure::Failure;
 use super::outage::{self, Outage};
 use crate::cluster::progress::StepReport;
 use crate::cluster::slots::retention::Space;
@@ -37,6 +38,12 @@ pub struct FactAdditions {
     /// The symptoms because of which the clients of the running server cannot work.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "outage::known")]
     pub outages: Vec<Outage>,
+    /// The error that keeps the member out of service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<Failure>,
+    /// Whether this primary's synchronous standbys have stopped confirming its WAL.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_confirmation: bool,
     /// The SQLSTATE of `sql_failure`, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sqlstate: Option<String>,

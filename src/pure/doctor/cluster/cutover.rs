@@ -5,19 +5,8 @@ use crate::patroni::admin::cutover::status;
 use crate::patroni::bodies::cutover::Progress;
 use crate::patroni::snapshot::Snapshot;
 
-/// The findings about a member whose usual remedy is to restart or reinitialize it.
-const REPAIRED_ON_REQUEST: [&str; 10] = [
-    "broken_data",
-    "build_stalled",
-    "copy_fails",
-    "diverged",
-    "no_wal",
-    "not_listening",
-    "not_running",
-    "pending_restart",
-    "start_failed",
-    "wal_removed",
-];
+/// The findings about a member whose usual remedy is to restart it.
+const REPAIRED_ON_REQUEST: [&str; 2] = ["not_listening", "pending_restart"];
 
 pub(super) fn open(snapshot: &Snapshot) -> Option<Finding> {
     let Progress { operation, step, .. } = status(snapshot).filter(|it| it.is_active())?;
@@ -53,13 +42,7 @@ pub(in crate::doctor) fn adjust(snapshot: &Snapshot, finding: Finding) -> Findin
     let id = finding.id.as_str();
     let remedy = match &finding.member {
         Some(name) if REPAIRED_ON_REQUEST.contains(&id) && cluster.occupation(name).is_some() => {
-            match (cluster.is_refreshing(name) && !record.parks(name), snapshot.leader()) {
-                (false, _) => next(snapshot),
-                (true, None) => "the member gets current data once there is a primary".into(),
-                (true, Some(_)) => "fix any error that `surus ctl list` shows for the member; it \
-                                    then follows the leader automatically"
-                    .into(),
-            }
+            next(snapshot)
         }
         None if ["no_successor", "no_synchronous"].contains(&id) => {
             let servers = cluster.members.values().filter(|it| !it.witness);
@@ -72,9 +55,6 @@ pub(in crate::doctor) fn adjust(snapshot: &Snapshot, finding: Finding) -> Findin
                         record.job.noun(),
                         next(snapshot)
                     )
-                }
-                _ if replicas.iter().any(|it| cluster.is_refreshing(&it.name)) => {
-                    "`surus ctl list` shows which replicas are catching up, and any error".into()
                 }
                 _ => return finding,
             }

@@ -84,7 +84,7 @@ fn lowered_limit_needs_restart_of_leader_first() {
         made.facts(id).pending_restart.insert("max_connections".into(), change);
         found(&made).pop().expect("a restart is pending").remedy
     };
-    assert_eq!(remedy(1, "50"), "run `surus ctl restart s n1`");
+    assert_eq!(remedy(1, "50"), "run `surus ctl restart --rolling --pending`");
     assert_eq!(remedy(2, "200"), "run `surus ctl restart s n2`");
     assert!(remedy(2, "50").starts_with("restart n1 first"));
 }

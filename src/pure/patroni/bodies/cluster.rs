@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::cutover::Progress;
+use super::diagnosis::Diagnosis;
 use super::is_default;
 use crate::cluster::facts::BuildProgress;
 use crate::cluster::progress::StepReport;
@@ -173,6 +174,8 @@ pub struct MemberDetails {
     pub witness: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub left: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub diagnosis: Option<Diagnosis>,
     /// `None` if the member has never reported, like the following fields.
     #[serde(skip_serializing_if = "is_default")]
     pub heard_s_ago: Option<u64>,

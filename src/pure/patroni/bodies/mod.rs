@@ -4,6 +4,7 @@
 //! version or of Patroni, so a missing field has a default and an unknown field is ignored.
 pub mod cluster;
 pub mod cutover;
+pub mod diagnosis;
 pub mod status;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

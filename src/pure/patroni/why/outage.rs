@@ -1,18 +1,20 @@
 //! Explains why the cluster has no primary. `list`, `doctor` and `why` all show this explanation.
 use serde::{Deserialize, Serialize};
 
+use super::diagnosis::diagnose;
 use super::promotion::{Contest, phrase};
 use crate::cluster::RaftId;
-use crate::cluster::facts::outage::Component;
-use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::eligibility::{Candidate, Ineligible, lost_wal_rule};
 use crate::cluster::standby::peer::demotion_command;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::StandbyCluster;
 use crate::patroni::admin::cutover::advice;
+use crate::patroni::bodies::diagnosis::{Cause, Diagnosis};
+use crate::patroni::format::strip_output::without_output;
 use crate::patroni::format::units::size;
+use crate::patroni::members::{IF_VOTERS_ARE_LOST, count_votes};
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
-use crate::postgres::state::PgState;
 
 /// The state of a cluster without a primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +61,10 @@ impl Outage {
         Outage { kind, description, cause: None, error: None, members: Vec::new(), remedy }
     }
 
+    fn because_of(kind: OutageKind, description: String, found: Diagnosis) -> Outage {
+        Outage { error: found.error, ..Outage::new(kind, description, found.remedy) }
+    }
+
     /// Returns the reasons of all members as one sentence.
     pub(crate) fn reasons(&self) -> String {
         let reasons = self.members.iter().map(|it| format!("{} {}", it.member, it.reason));
@@ -77,7 +83,12 @@ pub(crate) fn current(snapshot: &Snapshot, trusted: bool) -> Option<Outage> {
         _ if cluster.system_identifier().is_none() => uninitialized(snapshot),
         Some(_) if serves => return None,
         _ if !snapshot.fresh() => no_quorum(snapshot),
-        Some(name) => not_serving(snapshot, name, report),
+        Some(name) => {
+            let found = diagnose(snapshot, holder?)?;
+            let text =
+                format!("{name} holds the lease, but {}", without_output(&found.description));
+            Outage::because_of(OutageKind::NotServing, text, found)
+        }
         None => no_lease(snapshot),
     };
     if cluster.system_identifier().is_some() {
@@ -101,10 +112,13 @@ fn undecided(cluster: &ClusterState) -> Option<&Decision> {
 
 fn uninitialized(snapshot: &Snapshot) -> Outage {
     let cluster = &snapshot.view.cluster;
-    if let Some(failure) = &cluster.initialize_failure {
+    let holder = cluster.lease.as_ref().map(|lease| lease.holder).filter(|_| snapshot.fresh());
+    let creator = holder.and_then(|id| cluster.name_of(id));
+    let attempt = holder.and_then(|id| diagnose(snapshot, id));
+    let attempt = attempt.filter(|it| ![Cause::Retrying, Cause::NotRunning].contains(&it.cause));
+    if let Some(failure) = cluster.initialize_failure.as_ref().filter(|_| attempt.is_none()) {
         let text = format!("could not create the cluster on {}", failure.node);
-        let remedy =
-            "fix the error that `surus ctl why` shows; the creation is retried automatically";
+        let remedy = "fix the error; the creation is retried automatically";
         let outage = Outage::new(OutageKind::InitializationFailed, text, remedy);
         return Outage { error: Some(failure.reason.clone()), ..outage };
     }
@@ -112,11 +126,11 @@ fn uninitialized(snapshot: &Snapshot) -> Outage {
         let text = format!("the cluster is being initialized{detail}");
         Outage::new(OutageKind::Initializing, text, remedy)
     };
-    let creator = cluster.lease.as_ref().and_then(|lease| cluster.name_of(lease.holder));
-    let outage = match creator.filter(|_| snapshot.fresh()) {
+    let outage = match creator {
         Some(name) => {
-            let remedy = "wait, unless `surus ctl list` shows an error instead of the progress";
-            initializing(format!(" on {name}"), remedy)
+            let outage = initializing(format!(" on {name}"), "wait");
+            let Some(found) = attempt else { return outage };
+            Outage::because_of(outage.kind, outage.description, found)
         }
         // The data of a former replica shows that this is not a first start.
         None if !snapshot.fresh() && snapshot.facts().is_some_and(|own| own.copy != 0) => {
@@ -164,40 +178,15 @@ pub(crate) fn no_quorum(snapshot: &Snapshot) -> Outage {
         Some(_) => "if another member has refused this one, do what its message says; otherwise ",
         None => "",
     };
-    let remedy = format!(
-        "{first}start {start} or repair the network; if a majority is permanently lost, stop the daemon on \
-         the surviving member with the most WAL and run `surus recover` there"
+    let mut remedy = format!(
+        "{first}start {start}, or repair the network or name resolution (the log of {own} has the \
+         connection errors)"
     );
+    let votes = count_votes(snapshot);
+    if votes.voters - votes.dead.len() < votes.majority {
+        remedy += &format!("; {IF_VOTERS_ARE_LOST}");
+    }
     Outage::new(OutageKind::NoQuorum, format!("no quorum: {text}; {effect}"), remedy)
-}
-
-fn not_serving(snapshot: &Snapshot, name: &str, report: Option<&Facts>) -> Outage {
-    let remedy = match report {
-        _ if snapshot.view.cluster.is_paused() => {
-            format!(
-                "the cluster is paused, so {name} is not replaced; start its daemon and PostgreSQL"
-            )
-        }
-        None => "wait: a failover starts when the lease expires".into(),
-        Some(_) => format!("wait; if this persists, run `surus doctor` and read the log of {name}"),
-    };
-    Outage::new(OutageKind::NotServing, format!("{name} {}", holder_state(report)), remedy)
-}
-
-fn holder_state(report: Option<&Facts>) -> String {
-    let state = match report {
-        None => "is unreachable",
-        Some(facts) if facts.has_outage(Component::Storage) => "has a full, failed or hung disk",
-        Some(facts) if facts.has_outage(Component::Server) => "cannot serve its clients",
-        Some(facts) => match facts.phase {
-            Phase::Promoting => "is being promoted",
-            Phase::Recovering => "is restarting PostgreSQL after a crash",
-            Phase::Restarting => "is restarting PostgreSQL",
-            Phase::Demoting => "is stopping PostgreSQL",
-            _ => "does not accept writes",
-        },
-    };
-    format!("holds the lease but {state}")
 }
 
 fn no_lease(snapshot: &Snapshot) -> Outage {
@@ -221,9 +210,11 @@ fn no_lease(snapshot: &Snapshot) -> Outage {
         (None, _) => ("no member is eligible".into(), remedy(snapshot, &contest, forced)),
     };
     let previous = decision.and_then(Decision::previous);
+    let now = previous.as_ref().and_then(|it| diagnose(snapshot, snapshot.id_of(&it.name)?));
     Outage {
         cause: previous.as_ref().map(|previous| previous.describe()),
-        error: previous.and_then(|previous| previous.error),
+        error: now
+            .and_then(|it| if it.cause == Cause::Silent { previous?.error } else { it.error }),
         ..Outage::new(OutageKind::NoLease, description, remedy)
     }
 }
@@ -254,14 +245,20 @@ fn remedy_for_wait(contest: &Contest, forced: Option<String>) -> String {
 /// that a cutover offers lose more than that failover, so they only replace it.
 fn remedy(snapshot: &Snapshot, contest: &Contest, forced: Option<String>) -> String {
     let cluster = &snapshot.view.cluster;
+    let is_empty = |it: &Candidate| it.fresh.is_some_and(|it| it.data == DataDirectory::Empty);
+    if contest.candidates.iter().all(|it| it.member.witness || is_empty(it)) {
+        return "no member has data: mount the data directories or restore a backup; to start over, \
+                stop all daemons, run `surus ctl remove` on every node, and start them"
+            .into();
+    }
     let action = |candidate: &Candidate| {
         let name = &candidate.member.name;
         Some(match contest.verdict(candidate).err()? {
-            _ if cluster.withheld(name).is_some() => return None,
-            Ineligible::NotAnswering { state: PgState::Stopped | PgState::Starting }
-                if cluster.awaits_first_promotion(name, 0) =>
+            _ if cluster.withheld(name).is_some() || is_empty(candidate) => return None,
+            Ineligible::NotAnswering { .. }
+                if diagnose(snapshot, candidate.id).is_some_and(|it| !it.needs_operator) =>
             {
-                format!("wait for PostgreSQL on {name} to start (`surus doctor` shows any error)")
+                format!("wait for PostgreSQL on {name} to start")
             }
             Ineligible::NotHeard | Ineligible::Leaving => format!("start {name}"),
             Ineligible::Nofailover => format!("remove the nofailover tag of {name}"),
@@ -296,9 +293,7 @@ fn member_reason(snapshot: &Snapshot, contest: &Contest, candidate: &Candidate) 
     let lag_bytes = contest.lag(candidate);
     let behind = lag_bytes.map(|bytes| format!(" ({} behind)", size(bytes))).unwrap_or_default();
     let reason = match contest.verdict(candidate) {
-        _ if holder == Some(candidate.id) && snapshot.fresh() => {
-            holder_state(facts(snapshot, candidate.id))
-        }
+        _ if holder == Some(candidate.id) && snapshot.fresh() => "holds the lease".into(),
         _ if holder == Some(candidate.id) => match facts(snapshot, candidate.id) {
             Some(_) => "was the primary, but cannot renew its lease".into(),
             None => "was the primary, and is unreachable".into(),

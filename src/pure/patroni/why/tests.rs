@@ -250,7 +250,11 @@ fn lost_majority_names_missing_voters_and_remedy() {
     assert_eq!(explanation.no_primary.map(|it| it.kind), Some(OutageKind::NoQuorum));
     let finding = made.finding("no_quorum");
     assert!(finding.sentence.contains("n2 cannot reach n1, n3"), "{finding:?}");
-    assert!(finding.remedy.contains("surus recover"), "{finding:?}");
+    assert!(finding.remedy.contains("disaster-recovery.md"), "{finding:?}");
+    let listing = cluster::body(&made.snapshot()).to_string();
+    assert!(!listing.contains("surus recover"), "n1 and n3 may be a majority: {listing}");
+    made.view.raft.peers[2].connected = true;
+    assert!(!made.finding("no_quorum").remedy.contains("recover"), "a majority is reachable");
 }
 
 #[test]

@@ -75,8 +75,8 @@ impl Founding {
             return (!(member_lost_state && self.all_visible())).then(|| {
                 format!(
                     "{} at {}, a member of the existing cluster {}: start it and all nodes that \
-                     still have their raft.data_dir; if their majority is permanently lost, run \
-                     `surus recover` on one of them",
+                     still have their raft.data_dir; if their majority is permanently lost, see \
+                     disaster-recovery.md",
                     known_member.name, known_member.addr, known_member.cluster_id
                 )
             });
@@ -85,9 +85,8 @@ impl Founding {
         (!self.all_visible()).then(|| {
             format!(
                 "{} to respond: the data of {name} belonged to a Surus cluster, of which the \
-                 missing nodes may still be members; start them (if the majority is lost, run \
-                 `surus recover` on a node that still has its raft.data_dir), or remove \
-                 permanently lost nodes from raft.partner_addrs",
+                 missing nodes may still be members; start them (if the majority is lost, see \
+                 disaster-recovery.md), or remove permanently lost nodes from raft.partner_addrs",
                 self.missing()
             )
         })

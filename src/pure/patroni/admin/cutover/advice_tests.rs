@@ -109,7 +109,11 @@ fn set_pause(state: &mut ClusterState, pause: bool) -> bool {
 fn with_failing_builds(mut seen: Seen) -> Seen {
     let View { cluster, facts, .. } = &mut seen.view;
     for report in facts.values_mut().filter(|it| cluster.is_outdated(&it.facts.name)) {
-        let build = BuildProgress { problem: "no route".into(), ..BuildProgress::default() };
+        let build = BuildProgress {
+            problem: "no route".into(),
+            next_attempt_s: Some(5),
+            ..BuildProgress::default()
+        };
         report.facts.build = cluster.lease.is_some().then(|| build.into());
     }
     seen

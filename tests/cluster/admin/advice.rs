@@ -1,0 +1,257 @@
+//! Takes members out of service in common ways, and follows the first finding of `surus doctor`.
+use std::fs;
+
+use rustix::process::Signal;
+use serde_json::json;
+use surus::pure::doctor::Finding;
+
+use self::Action::{Change, Run};
+use super::doctor::try_doctor;
+use crate::disk::text;
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::process;
+use crate::harness::sql::PASSWORD;
+use crate::provision::origin::tool;
+
+enum Action {
+    /// Runs the printed `surus ctl` command with this name.
+    Run(&'static str),
+    /// Makes the change that the finding names with these words.
+    Change(&'static str, fn(&mut Lab)),
+}
+
+/// A fault, and the successive first findings with the operator's response to each.
+type Row = (fn(&mut Lab), &'static [(&'static str, Action)]);
+
+const RESUME: (&str, Action) = ("paused", Run("resume"));
+
+const ROWS: &[Row] = &[
+    (Lab::stop, &[("silent", Change("start the member's daemon", Lab::start))]),
+    (
+        |lab| lab.cluster.nodes[lab.replica].kill(),
+        &[("voters", Change("bring the missing member back", Lab::start))],
+    ),
+    (
+        |lab| lab.offline(|lab| lab.auto_conf("shared_preload_libraries = 'absent'")),
+        &[("start_failed", Change("postgresql.auto.conf", |lab| lab.auto_conf("")))],
+    ),
+    (
+        |lab| lab.offline(|lab| lab.password("replication", "wrong")),
+        &[("cannot_stream", Change("authentication.replication", Lab::correct_passwords))],
+    ),
+    (
+        |lab| lab.offline(|lab| lab.password("superuser", "wrong")),
+        &[("no_answer", Change("authentication.superuser", Lab::correct_passwords))],
+    ),
+    (
+        |lab| lab.cluster.pause_replay(lab.replica, lab.primary),
+        &[("replay_paused", Change("pg_wal_replay_resume()", Lab::resume_replay))],
+    ),
+    (|lab| lab.stop_in_pause(lab.replica), &[("not_running", Run("restart")), RESUME]),
+    (|lab| lab.stop_in_pause(lab.primary), &[("leader_stopped", Run("restart")), RESUME]),
+    (Lab::empty_in_pause, &[("not_running", Run("resume"))]),
+    (
+        |lab| lab.offline(Lab::initdb),
+        &[("not_running", Change("move the directory away", Lab::move_aside))],
+    ),
+    (
+        |lab| lab.offline(|lab| lab.write("global/pg_control", "damaged")),
+        &[("broken_data", Change("move its data directory", |lab| lab.offline(Lab::move_aside)))],
+    ),
+    (
+        |lab| lab.offline(Lab::empty_with_wrong_password),
+        &[("copy_fails", Change("password authentication failed", Lab::correct_passwords))],
+    ),
+    (|lab| lab.offline(Lab::lose_segment), &[("wal_removed", Run("reinit"))]),
+    (Lab::freeze_strict_standbys, &[("no_synchronous", Run("edit-config"))]),
+    (Lab::kill_replicas, &[("no_quorum", Change("start n", Lab::start))]),
+    (Lab::empty_all, &[("no_leader", Change("`surus ctl remove`", Lab::start_over))]),
+];
+
+struct Lab {
+    cluster: Cluster,
+    primary: usize,
+    replica: usize,
+    /// The processes that the fault has stopped. They continue once a commit has succeeded.
+    frozen: Vec<i32>,
+}
+
+#[test]
+fn advice_of_first_finding_restores_the_cluster() {
+    let Some(cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let mut lab = Lab { cluster, primary: 0, replica: 0, frozen: Vec::new() };
+    for (fault, findings) in ROWS {
+        lab.primary = lab.cluster.leader();
+        lab.replica = lab.cluster.others(lab.primary)[0];
+        fault(&mut lab);
+        findings.iter().for_each(|(id, action)| lab.follow(id, action));
+        wait_until("a commit", 60, || {
+            let primary = &lab.cluster.nodes[lab.cluster.leader()];
+            primary.column("INSERT INTO acked VALUES (1)").is_some()
+        });
+        lab.frozen.drain(..).for_each(|pid| process::signal(pid, Signal::CONT));
+        lab.wait_for_first(None);
+        assert_eq!(lab.cluster.streaming_from(lab.cluster.wait_settled(60)).len(), 2);
+        lab.cluster.assert_same_data();
+    }
+}
+
+impl Lab {
+    /// Waits until the first finding has this ID. Findings about past events are ignored.
+    fn wait_for_first(&self, id: Option<&str>) -> Option<Finding> {
+        let mut first = None;
+        wait_until(&format!("the first finding {id:?}"), 90, || {
+            std::thread::sleep(std::time::Duration::from_millis(500));
+            let Some(found) = try_doctor(&self.cluster, self.primary) else { return false };
+            let now = found.into_iter().find(|it| !["crashed", "fenced"].contains(&&*it.id));
+            if now != first {
+                eprintln!("{:.0?}: {now:?}", self.cluster.started().elapsed());
+            }
+            first = now;
+            // The member is briefly `not_running` before the cause is known.
+            let is_early = first.as_ref().is_some_and(|it| it.remedy.starts_with("wait;"));
+            first.as_ref().map(|it| it.id.as_str()) == id && !is_early
+        });
+        first
+    }
+
+    fn follow(&mut self, id: &str, action: &Action) {
+        let Finding { sentence, remedy, .. } = self.wait_for_first(Some(id)).expect("a finding");
+        match action {
+            Change(words, change) => {
+                assert!(sentence.contains(words) || remedy.contains(words), "{sentence}; {remedy}");
+                change(self);
+            }
+            Run(name) => {
+                let mut commands = remedy.split('`').filter_map(|it| it.strip_prefix("surus ctl "));
+                let command = commands.find(|it| it.starts_with(name)).expect(&remedy);
+                let consent = (*name != "resume").then_some("--force");
+                self.ctl(&Vec::from_iter(command.split(' ').chain(consent)));
+            }
+        }
+    }
+
+    fn ctl(&self, args: &[&str]) {
+        let (code, output) = self.cluster.ctl(self.primary, args);
+        assert_eq!(code, 0, "{args:?}: {output}");
+    }
+
+    fn stop(&mut self) {
+        assert_eq!(self.cluster.nodes[self.replica].stop(60), Some(0));
+    }
+
+    fn start(&mut self) {
+        for k in 0..3 {
+            if !self.cluster.nodes[k].is_running() {
+                self.cluster.start(k);
+            }
+        }
+    }
+
+    /// Makes a change while the replica is stopped.
+    fn offline(&mut self, change: fn(&mut Lab)) {
+        self.stop();
+        change(self);
+        self.start();
+    }
+
+    fn write(&self, file: &str, contents: &str) {
+        fs::write(self.cluster.nodes[self.replica].data().join(file), contents).expect("written");
+    }
+
+    fn auto_conf(&self, contents: &str) {
+        self.write("postgresql.auto.conf", contents);
+    }
+
+    fn password(&self, role: &str, password: &str) {
+        let change = json!({"postgresql": {"authentication": {role: {"password": password}}}});
+        self.cluster.edit(self.replica, &change);
+    }
+
+    fn correct_passwords(&mut self) {
+        self.password("superuser", PASSWORD);
+        self.password("replication", "repl-geheim");
+        self.ctl(&["reload", "--force"]);
+    }
+
+    fn resume_replay(&mut self) {
+        self.cluster.nodes[self.replica].sql("SELECT pg_wal_replay_resume()");
+    }
+
+    fn stop_in_pause(&self, k: usize) {
+        self.ctl(&["pause", "--wait"]);
+        tool("pg_ctl", &["stop", "-D", text(&self.cluster.nodes[k].data())]);
+    }
+
+    fn empty_in_pause(&mut self) {
+        self.stop_in_pause(self.replica);
+        self.cluster.nodes[self.replica].wipe_data();
+    }
+
+    fn initdb(&mut self) {
+        self.move_aside();
+        tool("initdb", &["--no-sync", text(&self.cluster.nodes[self.replica].data())]);
+    }
+
+    fn move_aside(&mut self) {
+        let aside = self.cluster.root().join("aside");
+        fs::rename(self.cluster.nodes[self.replica].data(), &aside).expect("moved");
+        fs::remove_dir_all(aside).expect("removed");
+    }
+
+    fn empty_with_wrong_password(&mut self) {
+        self.move_aside();
+        self.password("replication", "wrong");
+    }
+
+    fn lose_segment(&mut self) {
+        let primary = &self.cluster.nodes[self.primary];
+        let segments = [1, 2, 3].map(|id| {
+            primary.column(&format!("INSERT INTO acked VALUES ({id})")).expect("a commit");
+            primary.sql("SELECT pg_walfile_name(pg_switch_wal())").expect("a segment")
+        });
+        primary.column("CHECKPOINT").expect("a checkpoint");
+        let other = 3 - self.primary - self.replica;
+        wait_until("the other replica", 30, || self.cluster.stored(other).contains(&3));
+        fs::remove_file(primary.data().join("pg_wal").join(&segments[1])).expect("removed");
+    }
+
+    /// The connections stay open, as after a power failure.
+    fn freeze_strict_standbys(&mut self) {
+        let strict = "synchronous_mode_strict=true";
+        self.ctl(&["edit-config", "--force", "-s", "synchronous_mode=true", "-s", strict]);
+        let shows = |command, text| self.cluster.ctl(self.primary, &[command]).1.contains(text);
+        wait_until("a synchronous standby", 30, || shows("list", "Sync Standby"));
+        let primary = &self.cluster.nodes[self.primary];
+        let warnings = primary.log_count("commits wait");
+        for k in self.cluster.others(self.primary) {
+            let pid = self.cluster.nodes[k].sql("SELECT pid FROM pg_stat_wal_receiver");
+            self.frozen.push(pid.and_then(|pid| pid.parse().ok()).expect("a WAL receiver"));
+        }
+        self.frozen.iter().for_each(|pid| process::signal(*pid, Signal::STOP));
+        assert_eq!(primary.column("INSERT INTO acked VALUES (1)"), None, "the commit waits");
+        for command in ["list", "why"] {
+            wait_until(command, 30, || shows(command, "commits are blocked"));
+        }
+        wait_until("the log", 30, || primary.log_count("commits wait") > warnings);
+        assert_eq!(self.cluster.ctl(self.primary, &["wait", "leader", "--timeout", "1s"]).0, 1);
+    }
+
+    fn kill_replicas(&mut self) {
+        self.cluster.others(self.primary).into_iter().for_each(|k| self.cluster.nodes[k].kill());
+    }
+
+    fn empty_all(&mut self) {
+        self.cluster.nodes.iter_mut().for_each(|node| node.kill());
+        self.cluster.nodes.iter().for_each(|node| node.wipe_data());
+        self.start();
+        wait_until("all reports", 60, || self.cluster.ctl(0, &["list"]).1.contains("start over"));
+    }
+
+    fn start_over(&mut self) {
+        self.cluster.nodes.iter_mut().for_each(|node| _ = node.stop(60));
+        (0..3).for_each(|k| assert_eq!(self.cluster.ctl(k, &["remove", "--force"]).0, 0));
+        self.start();
+        self.cluster.make_table();
+    }
+}
