@@ -240,6 +240,14 @@ async fn try_report_loss(
     let began =
         ours.and_then(|history| history.last().copied()).map_or(left.at, |parent| parent.at);
     let (end, commits) = server.wal_from(timeline, began.max(left.at)).await?;
+    // WAL that ends before the fork, as after a revert to a snapshot, does not show what was lost.
+    if end == left.at
+        && let Some(bytes) = server.segment_bytes().await?
+        && !server.read_wal((left.timeline, bytes), move |wal| wal.reaches(end)).await?
+        && server.stored_position().await?.1 < end
+    {
+        return Ok(());
+    }
     let found = Some(Found { member: context.config().name.clone(), commits });
     let loss = Loss { at: clock::wall(), left, bytes: end.since(left.at), found };
     if context.view().cluster.check_loss(&loss).is_ok() {

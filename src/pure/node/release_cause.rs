@@ -3,6 +3,7 @@ use super::running_flows::Flows;
 use crate::cluster::facts::Facts;
 use crate::cluster::failover::cause::Cause;
 use crate::flow::node::State;
+use crate::postgres::state::PgState;
 
 /// Returns the state whose failure makes the `node` flow release the lease, while it does so.
 fn failed_in(flows: &Flows) -> Option<State> {
@@ -27,6 +28,7 @@ pub fn reason(flows: &Flows, own: &Facts, is_disk_full: bool, failure: &str) -> 
         State::Recovering | State::Promoting if is_disk_full => Cause::DiskFull,
         State::Recovering => Cause::StartFailed,
         State::Promoting if own.watchdog_failed => Cause::WatchdogUnusable,
+        State::Promoting if own.state == PgState::StartFailed => Cause::StartFailed,
         State::Promoting | State::Withdrawing => Cause::PromotionFailed,
         _ => Cause::DataUnusable,
     };
@@ -63,6 +65,8 @@ mod tests {
         let unguarded = Facts { watchdog_failed: true, ..Facts::default() };
         let repeated = ["promoting", "releasing_lease", "releasing_lease"];
         assert_eq!(cause(&repeated, &unguarded, false), Some(Cause::WatchdogUnusable));
+        let stopped = Facts { state: PgState::StartFailed, ..Facts::default() };
+        assert_eq!(cause(&repeated, &stopped, false), Some(Cause::StartFailed));
         assert!(depends_on_disk(&after(&repeated)));
     }
 

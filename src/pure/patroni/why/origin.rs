@@ -20,7 +20,8 @@ pub(crate) fn origin(cluster: &ClusterState, index: usize) -> (usize, Option<Pre
     // A member that reported no position as the primary and started no timeline never accepted writes.
     let never_served = |before: &usize| {
         let was_reserved = cluster.decisions[*before].previous().is_some_and(|it| it.reserved > 0);
-        let failures = [Cause::PromotionFailed, Cause::WatchdogUnusable, Cause::DiskFull];
+        let failures =
+            [Cause::StartFailed, Cause::PromotionFailed, Cause::WatchdogUnusable, Cause::DiskFull];
         let has_failed = failures.contains(&previous.cause) && previous.end.is_none();
         has_failed && was_reserved && loss::switch_point(cluster, *before).is_none()
     };
