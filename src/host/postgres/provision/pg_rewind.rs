@@ -207,6 +207,7 @@ impl DataDir<'_> {
         self.check_no_moved_aside_inside()?;
         self.ensure_exclusive_blocking()?;
         self.postmaster().kill_orphans()?;
+        self.postmaster().remove_stale_lock()?;
         if was_standby {
             self.mark_unfinished("rewind")?;
         }

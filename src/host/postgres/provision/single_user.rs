@@ -18,7 +18,9 @@ impl Server {
         let file = self.conf().conf_file();
         let data_dir = self.data_dir.display().to_string();
         let config_file = format!("config_file={}", file.display());
-        let mut args = vec!["--single", "-D", &data_dir, "-c", &config_file];
+        // An included file may name another data directory.
+        let location = format!("data_directory={data_dir}");
+        let mut args = vec!["--single", "-D", &data_dir, "-c", &config_file, "-c", &location];
         let has_syncfs = self.version().await?.has(Feature::RECOVERY_INIT_SYNC_METHOD);
         if has_syncfs && syncfs_reports_errors() {
             args.extend(["-c", USE_SYNCFS]);

@@ -41,14 +41,15 @@ impl Postmaster<'_> {
 
     /// Removes postmaster.pid if its PID has been reused by another process, or if it is empty
     /// because a server was killed during startup. Either would prevent PostgreSQL from starting.
-    pub(super) fn remove_stale_lock(&self) -> Result<(), Problem> {
+    pub(crate) fn remove_stale_lock(&self) -> Result<(), Problem> {
         let lock = self.data_dir.join("postmaster.pid");
         let Some(text) = self.files().read(&lock)? else { return Ok(()) };
         if text.is_empty() && self.presence()? == Presence::default() {
             return self.files().remove(&lock);
         }
-        // Leave an unparsable lock file to PostgreSQL, which reports the problem.
-        let Ok(file) = postmaster_pid::parse(&text) else { return Ok(()) };
+        // Leave an unparsable lock file to PostgreSQL, which reports the problem. A single-user
+        // backend writes its PID with a minus sign.
+        let Ok(file) = postmaster_pid::parse(text.trim_start_matches('-')) else { return Ok(()) };
         let alive = Pid::from_raw(file.pid)
             .is_some_and(|pid| rustix::process::test_kill_process(pid).is_ok());
         if alive && !self.place(None)?.matches(file.pid)? {

@@ -251,6 +251,7 @@ fn only_stale_lock_file_is_removed() {
     };
     let mut other = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     assert!(!stays(String::new()) && !stays(format!("{}\n", other.id())));
+    assert!(!stays(format!("-{}\n", other.id())), "a single-user backend had that PID");
     assert!(stays(format!("{}\n", i32::MAX)), "no process has that PID");
     other.kill().and_then(|()| other.wait()).expect("sleep exits");
     let running = Process::start(&server, "postgres: demo: checkpointer", "");
