@@ -41,7 +41,7 @@ pub(crate) fn for_cutover(client: &Client, progress: &Progress) -> Progress {
 
 /// Adds the output to the body of `/replica-build` from the member at `base`.
 pub(crate) fn for_build(client: &Client, base: &str, build: Value) -> Value {
-    if !reports_failure(&build["build"].to_string()) {
+    if !["build", "failures"].iter().any(|key| reports_failure(&build[*key].to_string())) {
         return build;
     }
     let complete = client.get(base, "/why/replica-build").and_then(parse).ok();

@@ -57,6 +57,7 @@ const PURE: Rows = &[
     ("node/wipe_check", "cluster config operation view"),
     ("flow", "chart machine operation node postgres cluster random"),
     ("flow/replica_build", "chart machine operation node postgres cluster config random"),
+    ("flow/replica_build/failure", "chart machine operation patroni/format/strip_output"),
     ("flow/any", "chart machine operation postgres cluster config"),
     ("guard", "cluster"),
     ("stuck_pods", "cluster"),

@@ -19,6 +19,7 @@ use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::cluster::progress::StepReport;
 use surus_pure::doctor::preflight::Report;
 use surus_pure::patroni::why::diagnosis::build_error;
+use surus_pure::flow::replica_build::{ReplicaBuild, fallbacks};
 use surus_pure::problem::Problem;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -211,6 +212,10 @@ fn wait(client: &Client, member: &Member, before: Option<Value>) -> Outcome<bool
             has_started |= stage == Stage::Running;
             if let Some(succeeded) = report_if_finished(member, &stage, requested_at) {
                 bar.finish_and_clear();
+                let known = decode::<ReplicaBuild>(build["machine"]["knowledge"].clone()).ok();
+                for text in known.filter(|_| succeeded).iter().flat_map(fallbacks) {
+                    line(&format!("Warning: {text}"));
+                }
                 return Ok(succeeded);
             }
             let cluster = listing(client).unwrap_or_default();

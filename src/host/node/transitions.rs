@@ -16,6 +16,8 @@ use surus_pure::config::{CreateMethod, Dynamic};
 use surus_pure::flow::cluster_init::{self, ClusterInit};
 use surus_pure::flow::cutover::{self, Cutover};
 use surus_pure::flow::node::{Node, State};
+use surus_pure::flow::rejoin::{self, Rejoin};
+use surus_pure::flow::replica_build::{self, ReplicaBuild};
 use surus_pure::flow::rollout::{self, Rollout};
 use surus_pure::flow::standby_leader::{self, StandbyLeader};
 use surus_pure::flow::switchover::{self, Switchover};
@@ -33,6 +35,7 @@ pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, ca
     if !cause.is_empty() && [Node::ID, Cutover::ID].contains(&flow) {
         context.seen.borrow_mut().server.failures.is_superseded = false;
     }
+    record_fallbacks(context, flow, to, cause);
     if flow == Node::ID {
         return on_node_transition(context, from, to, cause);
     }
@@ -66,6 +69,23 @@ pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, ca
         };
         context.seen.borrow_mut().shown.rest = failed;
         context.wake.poll.notify_one();
+    }
+}
+
+/// Queues an event for a rewind that is given up, and for each failed method of a finished build.
+fn record_fallbacks(context: &NodeContext, flow: &str, to: &str, cause: &str) {
+    use replica_build::State::{Copied, Restored, Streaming};
+    let is_built = matches!(replica_build::State::from_text(to), Some(Copied | Restored | Streaming));
+    let needs_copy = flow == Rejoin::ID && to == rejoin::State::MovingAside.text();
+    if needs_copy && !cause.is_empty() {
+        let name = &context.config().name;
+        let what = format!("{name} needs a new copy, because the rewind failed: {cause}");
+        context.seen.borrow_mut().fallbacks.push(what);
+    } else if flow == ReplicaBuild::ID
+        && is_built
+        && let Some((_, build)) = context.flows.borrow().running_build()
+    {
+        context.seen.borrow_mut().fallbacks.extend(replica_build::fallbacks(build));
     }
 }
 

@@ -26,7 +26,7 @@ mod resume;
 mod trial;
 
 use choice::{chosen, is_built_in, usable};
-pub use failure::Failure;
+pub use failure::{Failure, fallbacks};
 pub use resume::{Attempts, RESUMED_BYTES_MIN};
 pub use trial::Trial;
 

@@ -63,6 +63,16 @@ fn failed_replica_methods_fall_through_to_next() {
     let incident = Incident::dump(&cluster, leader);
     incident.assert_shows(&story);
     incident.assert_shows(&["POST /reinitialize", "→ backing_off"]);
+    plain_script(dir.path(), "slow.sh", "echo the repository is gone >&2; exit 3");
+    assert_fallback_is_reported(&cluster, leader);
+}
+
+fn assert_fallback_is_reported(cluster: &Cluster, leader: usize) {
+    let expected = ["fell back to basebackup, because slow failed", "the repository is gone"];
+    let reports = |output: &str| expected.iter().all(|text| output.contains(text));
+    let (code, output) = force_reinit(cluster, leader, &[]);
+    assert!(code == 0 && reports(&output), "{output}");
+    wait_until("the event", 20, || reports(&cluster.ctl(leader, &["events", "-f", "json"]).1));
 }
 
 /// Checks that the build in progress is reported everywhere, including on the other node.

@@ -1,5 +1,5 @@
 //! Reports the guard's suspensions and stops of PostgreSQL in the log, the metrics and the history.
-//! The events of crashes share the queue that waits for a majority.
+//! The events of crashes and fallbacks share the queue that waits for a majority.
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,8 +11,9 @@ use crate::node::NodeContext;
 use crate::node::health::monitor::crash;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::operations::propose::propose;
+use crate::os::clock;
 use surus_pure::cluster::state::command::Command;
-use surus_pure::patroni::why::milestones::has_event;
+use surus_pure::patroni::why::milestones::{has_event, note_fallback};
 use surus_pure::problem::Problem;
 use surus_pure::suspension::event;
 
@@ -49,6 +50,9 @@ impl Task for GuardReport {
             tracing::warn!("the guard {}", episode.current_text());
         }
         self.pending.extend(crash::take_event(context));
+        for what in context.seen.borrow_mut().fallbacks.drain(..) {
+            self.pending.push_back(note_fallback(&context.config().name, &what, clock::wall()));
+        }
         let view = context.view();
         // A proposal that seemed to fail may have been committed.
         self.pending.retain(|command| !has_event(&view.cluster, command));

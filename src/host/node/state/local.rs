@@ -98,6 +98,8 @@ pub struct LocalState {
     pub complaints: LogRateLimiter,
     /// Backoff if the next pg_rewind attempt is postponed; zero if the last one was not.
     pub rewind_pause: Duration,
+    /// The failed rewinds and replica methods that are still to be recorded as events.
+    pub(crate) fallbacks: Vec<String>,
     /// State of the `node` flow; `None` until it has started.
     pub node_state: Option<State>,
     /// The time of the last commit that the recovery of a restored backup has replayed.

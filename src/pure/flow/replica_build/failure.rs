@@ -5,6 +5,7 @@ use super::choice::configured_name;
 use super::{BASEBACKUP, ReplicaBuild};
 use crate::chart::Name;
 use crate::machine::Input;
+use crate::patroni::format::strip_output::shorten;
 
 /// The maximum number of failures that are retained and shown.
 const FAILURES_MAX: usize = 10;
@@ -37,10 +38,23 @@ impl Failure {
     }
 }
 
+/// Describes each method that failed before the current one in this round, with its last error.
+pub fn fallbacks(build: &ReplicaBuild) -> Vec<String> {
+    let Some(used) = build.methods.get(build.method).map(configured_name) else {
+        return Vec::new();
+    };
+    let describe = |method: &str| {
+        let mut round = build.failures.iter().filter(|it| it.attempt == build.attempt);
+        let problem = &round.rfind(|it| it.method == method)?.problem;
+        Some(format!("{} fell back to {used}, because {method} failed: {problem}", build.node))
+    };
+    build.methods.iter().take(build.method).map(configured_name).filter_map(describe).collect()
+}
+
 impl ReplicaBuild {
     pub(super) fn record_failure(&mut self, input: &Input<Self>) {
         let problem = match input {
-            Input::Failed { problem, .. } => format!("{problem:.PROBLEM_CHARS_MAX$}"),
+            Input::Failed { problem, .. } => shorten(&problem.to_string(), PROBLEM_CHARS_MAX),
             Input::Elapsed { delay, .. } => crate::machine::describe_timeout(delay.text()),
             Input::Event(_) if self.source_is_lost(input) => {
                 "the source is unavailable, and another member has become the leader".into()
@@ -95,5 +109,23 @@ mod tests {
         assert_eq!(after(true, 3, false), State::Waiting, "the build may still succeed");
         assert_eq!(after(false, 4, false), State::Waiting, "no other node can build this replica");
         assert_eq!(after(true, 4, true), State::Waiting, "the kept data stays in place");
+    }
+
+    /// A tool prints the cause of its failure last.
+    #[test]
+    fn fallback_quotes_end_of_error_from_same_round() {
+        let method = |name: &str| Method { name: name.into(), keep_data: false, no_leader: false };
+        let methods = vec![method("tool"), method(BASEBACKUP)];
+        let permission = WipePermission::OwnLeftovers;
+        let mut build = ReplicaBuild::new("n1", permission, methods, ReinitOptions::default());
+        let problem = format!("tool ended with exit code 1: {} no backup", "x".repeat(900)).into();
+        build.record_failure(&Input::Failed { visit: 1, problem });
+        assert!(fallbacks(&build).is_empty());
+        build.method = 1;
+        let text = fallbacks(&build).concat();
+        assert!(text.starts_with("n1 fell back to basebackup, because tool failed: "), "{text}");
+        assert!(text.ends_with("no backup"), "{text}");
+        build.attempt = 1;
+        assert!(fallbacks(&build).is_empty());
     }
 }

@@ -7,12 +7,15 @@ use super::origin::origin;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::events::Event;
 use crate::cluster::state::{ClusterState, Decision};
+use crate::patroni::format::strip_output::shorten;
 use crate::suspension::event::{GuardEvent, describe};
 
 /// The beginning of the event of a restore. Members of other versions match it.
 const RESTORED: &str = "a backup was restored";
 /// The number of the guards' events that `GET /why` shows.
 const GUARD_EVENTS_MAX: usize = 3;
+/// The maximum length of an event that quotes an error, in characters.
+const FALLBACK_CHARS_MAX: usize = 800;
 
 fn note(member: &str, what: String, at: String) -> Command {
     Command::NoteEvent { event: Event::of_member(member, what, at) }
@@ -26,6 +29,11 @@ pub fn note_restore(member: &str, method: &str, target: &str, at: String) -> Com
 /// Returns the command that records a crash. `what` is the predicate of the sentence.
 pub fn note_crash(member: &str, what: &str, at: String) -> Command {
     note(member, format!("PostgreSQL on {member} {what:.400}"), at)
+}
+
+/// Returns the command that records the failure of a rewind or replica method.
+pub fn note_fallback(member: &str, what: &str, at: String) -> Command {
+    note(member, shorten(what, FALLBACK_CHARS_MAX), at)
 }
 
 /// Returns true if the event log contains the event that `command` records.
