@@ -17,9 +17,12 @@ use crate::ctl::steps::StepWatch;
 use crate::ctl::{Outcome, Stop, prompt};
 use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::cluster::progress::StepReport;
+use surus_pure::cluster::rollout::readiness;
+use surus_pure::config::{Dynamic, Tags};
 use surus_pure::doctor::preflight::Report;
 use surus_pure::patroni::why::diagnosis::build_error;
 use surus_pure::flow::replica_build::{ReplicaBuild, fallbacks};
+use surus_pure::patroni::bodies::cluster::Cluster;
 use surus_pure::problem::Problem;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -42,6 +45,9 @@ pub fn reinit(client: &Client, task: &Reinit) -> Outcome {
     let list = select::choose(&scope, &body, &names, None)?;
     if task.cancel {
         return list.iter().try_for_each(|member| cancel(client, member));
+    }
+    if let Some(warning) = blocked_commits(client, &body, &list) {
+        line(&format!("Warning: {warning}"));
     }
     if task.dry_run {
         let passed: Vec<bool> = list.iter().map(|member| dry_run(client, member, task)).collect();
@@ -71,6 +77,22 @@ pub fn reinit(client: &Client, task: &Reinit) -> Outcome {
         all_succeeded &= wait(client, member, before)?;
     }
     if all_succeeded { Ok(()) } else { Err("Not every member was reinitialized".into()) }
+}
+
+/// Returns a warning if strict mode would have no standby while the members in `list` are rebuilt.
+/// A cascading replica counts, because it follows the leader when its upstream stops.
+fn blocked_commits(client: &Client, cluster: &Cluster, list: &[Member]) -> Option<String> {
+    let standbys = cluster.members.iter().filter(|row| !row.is_leader() && row.state == "streaming");
+    let eligible = standbys.filter(|row| !Tags::from(&row.tags).nosync());
+    let names: Vec<&str> = eligible.map(|row| row.name.as_str()).collect();
+    if names.is_empty() || !names.iter().all(|name| list.iter().any(|it| it.name == *name)) {
+        return None;
+    }
+    match client.any("/config").and_then(parse) {
+        Ok(config) => readiness::is_strict(&Dynamic::from_value(Some(&config)))
+            .then(|| readiness::last_standby(&names.join(" and "))),
+        Err(problem) => Some(format!("could not check whether commits would wait: {problem}")),
+    }
 }
 
 fn cancel(client: &Client, member: &Member) -> Outcome {

@@ -97,3 +97,24 @@ fn one_failed_member_fails_the_command() {
     };
     assert_eq!(reinit(&client, &task), Err("Not every member was reinitialized".into()));
 }
+
+#[test]
+fn rebuilding_last_standbys_in_strict_mode_is_warned_about() {
+    let warns = |is_strict: bool, (state, nosync): (&str, bool), names: &[&str]| {
+        let config = json!({"synchronous_mode": true, "synchronous_mode_strict": is_strict});
+        let client = testing::client(move |_| Some(config.clone()));
+        let cluster: Cluster = testing::typed(&json!({"members": [
+            {"name": "a", "api_url": "http://127.0.0.1:1", "role": "leader", "state": "running"},
+            {"name": "b", "api_url": "http://127.0.0.1:1", "state": "streaming"},
+            {"name": "c", "api_url": "http://127.0.0.1:1", "state": state,
+                "tags": {"nosync": nosync}},
+        ]}));
+        let mut list = select::all(&cluster);
+        list.retain(|member| names.contains(&member.name.as_str()));
+        blocked_commits(&client, &cluster, &list).is_some_and(|it| it.contains("would block"))
+    };
+    assert!(warns(true, ("stopped", false), &["b"]) && warns(true, ("streaming", true), &["b"]));
+    assert!(warns(true, ("streaming", false), &["b", "c"]));
+    assert!(!warns(true, ("streaming", false), &["b"]) && !warns(true, ("stopped", false), &["c"]));
+    assert!(!warns(false, ("stopped", false), &["b"]));
+}
