@@ -142,6 +142,9 @@ impl Node {
                 !it.local.postmaster_alive && evaluate_guard(self, Guard::HandOverIsDue, it)
             }),
             AddedGuard::IsStandby => self.is_standby(),
+            AddedGuard::WasRestartedAsStandby => {
+                situation(input).is_some_and(|it| guards::was_restarted_as_standby(self, it))
+            }
             AddedGuard::SourceIsOutdated => {
                 situation(input).is_some_and(|it| guards::source_is_outdated(self, it))
             }

@@ -135,7 +135,6 @@ fn assert_interrupted_returns_are_rewound(has_archive: bool) {
     // The server keeps running. With the history from the archive, it streams the new timeline.
     let (old, next) = lose_primary(&mut cluster);
     ctl(&cluster, next, &["pause"]);
-    crash_at(&mut cluster, old, "node:deciding");
     let port = cluster.address(next).postgresql;
     let upstream = format!("host=127.0.0.1 port={port} user=replicator password=repl-geheim");
     let options = format!("-c restore_command='{restore}' -c primary_conninfo='{upstream}'");
@@ -143,8 +142,11 @@ fn assert_interrupted_returns_are_rewound(has_archive: bool) {
     let history = dir.path().join(format!("{}.history", &segment.expect("a file name")[..8]));
     wait_until("the archived history", 30, || !has_archive || history.exists());
     start_as_standby(&cluster, old, &["-o", &options]);
+    let manual = cluster.nodes[old].postmaster();
     cluster.start(old);
-    follow(&cluster, next, &wait_diverged(&cluster, old), "--wait");
+    let remedy = wait_diverged(&cluster, old);
+    assert_eq!(cluster.nodes[old].postmaster(), manual, "the cluster is paused");
+    follow(&cluster, next, &remedy, "--wait");
     assert_rewound(&cluster, old);
 }
 

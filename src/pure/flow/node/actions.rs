@@ -51,7 +51,9 @@ impl Node {
             | Action::TakeRemote => {}
             // If a guard is armed, it stopped PostgreSQL on this node's behalf.
             Action::NoteOwnStop => {
-                self.stopped_here = s.local.postmaster_alive || s.local.armed.is_some();
+                // An unguarded server that does not respond may be the operator's standby.
+                let is_primary = s.local.postmaster_alive && s.local.in_recovery == Some(false);
+                self.stopped_here = is_primary || s.local.armed.is_some();
             }
             Action::RestartAsPrimary => self.writes = true,
             Action::RestartAsStandby => self.writes = false,

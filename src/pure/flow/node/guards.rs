@@ -103,6 +103,14 @@ pub(super) fn failover_replaces_hand_over(node: &Node, s: &Situation) -> bool {
     failover_ends_wait(s) && s.hand_over.as_ref().map(|it| &it.request) != running
 }
 
+/// Returns true if a former leader finds a standby in place of its primary. A daemon that has just
+/// started may not know of a pause yet, but then it has no guard either.
+pub(super) fn was_restarted_as_standby(node: &Node, s: &Situation) -> bool {
+    let is_standby = s.local.postmaster_alive && s.local.in_recovery == Some(true);
+    let may_be_manual = s.policy.paused || s.local.armed.is_none();
+    is_standby && may_be_manual && !s.local.guarded && lease_is_lost(node, s)
+}
+
 fn lease_is_lost(node: &Node, s: &Situation) -> bool {
     match &s.lease {
         LeaseStatus::Mine { epoch, .. } => *epoch != node.epoch,

@@ -453,7 +453,8 @@ fn lease_and_guard_determine_led_and_stopped_flags() {
     let led = |epoch, modify: fn(&mut LocalServer)| after(Action::TakeStanding, epoch, modify).0;
     assert!(led(4, |_| {}) && led(3, |local| local.guarded = true) && !led(3, |_| {}));
     let stopped = |modify: fn(&mut LocalServer)| after(Action::NoteOwnStop, 4, modify).1;
-    assert!(stopped(|local| local.postmaster_alive = true) && !stopped(|_| {}));
+    assert!(stopped(|local| *local = server(Some(false))) && !stopped(|_| {}));
+    assert!(!stopped(|local| local.postmaster_alive = true), "the server's role is unknown");
     assert!(stopped(|local| local.armed = Some(4)), "the guard has stopped the server");
 }
 

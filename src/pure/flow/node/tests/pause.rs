@@ -60,6 +60,18 @@ fn paused_leader_is_left_unchanged() {
     assert_eq!(leading(replaced), State::Demoting, "the operator chose another leader");
 }
 
+#[test]
+fn former_leader_stops_only_server_that_may_be_primary() {
+    let next = |in_recovery, knows_pause| {
+        paused("leading", Node { epoch: 4, ..Node::default() }, |s| {
+            (s.lease, s.local) = (LeaseStatus::Theirs { leader: None }, server(in_recovery));
+            s.policy.paused = knows_pause;
+        })
+    };
+    assert_eq!([next(Some(true), true), next(Some(true), false)], [State::Inspecting; 2]);
+    assert_eq!([next(Some(false), true), next(None, true)], [State::Demoting; 2]);
+}
+
 /// Spec: PA-42.
 #[test]
 fn running_operations_continue_during_pause() {
