@@ -73,6 +73,8 @@ pub(crate) const MEMBER_FILES: &str = "own-files";
 pub(crate) const GENERATED_CONF: &str = "conf.made";
 /// Each line has a directory and the prefix of an unfinished base backup's names in it.
 pub(crate) const TABLESPACES: &str = "copied-tablespaces";
+/// The fingerprint of the data directory before an unfinished pg_rewind.
+pub(crate) const REWIND_FINGERPRINT: &str = "rewind-fingerprint";
 /// The position of the local data before an unfinished delta copy.
 pub(crate) const DELTA_RECORD: &str = "delta-copy.json";
 /// The directory that a check of the delta copy examines in place of the data directory.

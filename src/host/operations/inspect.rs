@@ -61,6 +61,7 @@ pub async fn inspect_and_record(context: &Rc<NodeContext>) -> Result<Report, Pro
     if killed > 0 {
         tracing::warn!(killed, "terminated orphaned processes of a previous daemon run");
     }
+    server.unmark_unchanged_rewind().await?;
     if server.forget_initdb()? {
         tracing::warn!("adopting the data that was put in place of an interrupted initdb");
     }

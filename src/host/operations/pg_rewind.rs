@@ -1,8 +1,7 @@
 //! Runs pg_rewind from a source, including all preparatory steps.
 //!
-//! A failure loses this node's data, which may be the only data that can lead if the source has
-//! been lost in the meantime. A problem that is unrelated to the local data, such as a source that
-//! is down or out of connections, is therefore not a failure: the report remains `Diverged`.
+//! This module only classifies an attempt's error. [`surus_pure::cluster::rewind`] decides between
+//! another attempt, for which the report remains `Diverged`, and a new copy.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,10 +12,15 @@ use crate::node::provision::free_space;
 use crate::node::remote_choice::narrowed;
 use crate::node::source;
 use crate::node::{NodeContext, config_files};
+use crate::os::clock;
+use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::postgres::datadir::size::bytes_in;
 use crate::postgres::process::command::Program;
 use crate::postgres::provision::basebackup::Remote;
+use crate::progress::TRANSFER_STANDSTILL;
 use surus_pure::cluster::failover::data_loss::divergence_point;
+use surus_pure::cluster::rewind::{Attempt, Setback, Verdict, is_source_lost};
 use surus_pure::config::{CommandOption, HostPort, Postgresql};
 use surus_pure::node::catch_up::fork_segment;
 use surus_pure::operation::{Report, Source};
@@ -25,7 +29,7 @@ use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
 
-/// Timeout for one run of restore_command. A timeout during pg_rewind causes a rebuild.
+/// Timeout for one run of restore_command.
 const RESTORE_MAX: Duration = Duration::from_secs(120);
 /// Backoff after the second consecutive postponed attempt. It doubles with each further attempt.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
@@ -37,16 +41,35 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Postcondition: the data has a new copy ID, or the report requests another comparison.
 ///
 /// # Errors
-/// Returns an error on a timeline ID collision, if the WAL after the point of divergence is gone,
-/// or if pg_rewind failed although the source is available.
+/// Returns an error if the member needs a new copy.
 pub async fn rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report, Problem> {
     let leader = context.view().cluster.leader().map(str::to_owned);
-    let report = try_rewind(context, source).await;
-    match report {
-        Ok(Report::Diverged { .. }) => back_off(context, leader.as_deref()).await,
-        _ => context.seen.borrow_mut().rewind_pause = Duration::ZERO,
-    }
-    report
+    let result = match Box::pin(try_rewind(context, source)).await {
+        Ok(()) => Ok(Report::Done),
+        Err(setback) => match decide(context, setback).await {
+            Verdict::Copy(problem) => Err(problem),
+            Verdict::Retry(problem) => {
+                back_off(context, leader.as_deref()).await;
+                let because = format!("the rewind is postponed: {problem}");
+                return Ok(Report::Diverged { yes: true, because });
+            }
+        },
+    };
+    context.seen.borrow_mut().rewind_pause = Duration::ZERO;
+    result
+}
+
+async fn decide(context: &NodeContext, setback: Setback) -> Verdict {
+    let bytes = match (&setback, context.server()) {
+        (Setback::Failed(_), Ok(server)) => {
+            blocking(move || bytes_in(server.files(), &server.data_dir)).await.unwrap_or(0)
+        }
+        _ => 0,
+    };
+    let (epoch, copy) = (context.view().cluster.epoch, context.seen.borrow().local_copy.id);
+    let in_cutover = context.flows.borrow().cutover().is_some();
+    let attempt = Attempt { now: clock::now(), epoch, copy, bytes, in_cutover };
+    context.seen.borrow_mut().rewind_retries.decide(setback, attempt)
 }
 
 /// Waits with exponential backoff, because each attempt burdens both servers. The wait ends early
@@ -69,80 +92,71 @@ async fn back_off(context: &NodeContext, leader: Option<&str>) {
     }
 }
 
-async fn try_rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report, Problem> {
-    let server = context.server()?;
+async fn try_rewind(context: &Rc<NodeContext>, mut source: Source) -> Result<(), Setback> {
+    let (server, own) = (context.server()?, context.postgresql()?);
     let _doing = context.override_state(PgState::Starting);
-    let source = match source.is_remote() {
-        false => source,
-        true => match remote_monitor::must_be_same_cluster(context).await {
-            Ok(facts) if facts.accepts_writes == Some(true) => narrowed(source, &facts),
-            Ok(_) => return Ok(postponed(&"the remote does not accept writes".into())),
-            Err(problem) => return Ok(postponed(&problem)),
-        },
-    };
-    match prepare(context, &server, &source).await {
-        Ok(None) => {}
-        Ok(Some(obstacle)) => return Err(obstacle),
-        Err(problem) => return Ok(postponed(&problem)),
+    let was_leader = context.view().cluster.leader() == Some(source.member.as_str());
+    if source.is_remote() {
+        let facts = remote_monitor::must_be_same_cluster(context).await?;
+        if facts.accepts_writes != Some(true) {
+            return Err(Setback::Blocked("the remote does not accept writes".into()));
+        }
+        source = narrowed(source, &facts);
     }
-    let own = context.postgresql()?;
-    let program = match program(&server, &own, &source).await {
-        Ok(program) => program,
-        // Without pg_rewind, the replica can only be rebuilt.
-        Err(problem) if server.tool("pg_rewind").missing().is_some() => return Err(problem),
-        Err(problem) => return Ok(postponed(&problem)),
+    prepare(context, &server, &source).await?;
+    let program = program(&server, &own, &source).await.map_err(|problem| {
+        let is_missing = server.tool("pg_rewind").missing().is_some();
+        if is_missing { Setback::Final(problem) } else { Setback::Blocked(problem) }
+    })?;
+    let is_lost = |has_changed: bool| {
+        was_leader && is_source_lost(&source.member, context.view().cluster.leader(), has_changed)
     };
-    if let Err(failure) = server.rewind_by(program, RESTORE_MAX).await {
+    let may_retry = |problem: Problem| async move {
+        matches!(decide(context, Setback::Failed(problem)).await, Verdict::Retry(_))
+    };
+    if let Err(failure) = server.rewind_with(program, RESTORE_MAX, is_lost, may_retry).await {
         let gone = source::transient_refusal(&own, &source).await;
-        return match server.inspect().await.map(|found| found.unfinished.is_none()) {
-            Ok(true) => gone.map(|gone| postponed(&gone)).ok_or(failure),
-            Ok(false) => {
+        let found = server.inspect().await?;
+        return Err(match gone {
+            _ if found.unfinished.is_some() => {
                 tracing::error!(
                     %failure,
                     "pg_rewind failed and left the data directory unusable; the replica must be \
                      rebuilt; the directory is moved aside first, unless a \
                      remove_data_directory_on_* setting or `surus ctl reinit` permits its removal"
                 );
-                Err(failure)
+                Setback::Final(failure)
             }
-            // Whatever prevents the inspection of the data may also have prevented the rewind.
-            Err(problem) => Ok(postponed(&problem)),
-        };
+            Some(gone) => Setback::Blocked(gone),
+            None if found.backup_label.is_some() => Setback::Final(failure),
+            None => Setback::Failed(failure),
+        });
     }
     // If writing the copy ID fails, the next start assigns one. The data is already rewound.
-    match server.assign_copy_id().await {
-        Ok(id) => context.seen.borrow_mut().local_copy.id = id,
-        Err(problem) => return Ok(postponed(&problem)),
-    }
-    context.seen.borrow_mut().local_copy.is_flushed = true;
-    Ok(Report::Done)
+    let id = server.assign_copy_id().await?;
+    let copy = &mut context.seen.borrow_mut().local_copy;
+    (copy.id, copy.is_flushed) = (id, true);
+    Ok(())
 }
 
-fn postponed(problem: &Problem) -> Report {
-    Report::Diverged { yes: true, because: format!("the rewind is postponed: {problem}") }
-}
-
-/// Archives pending WAL, writes a standby's configuration files and prepares the source. Returns
-/// the obstacle if no rewind from this source can succeed.
-///
-/// # Errors
-/// Returns an error if pg_rewind cannot be attempted now.
+/// Archives pending WAL, writes a standby's configuration files and prepares the source.
 async fn prepare(
     context: &Rc<NodeContext>,
     server: &Server,
     source: &Source,
-) -> Result<Option<Problem>, Problem> {
+) -> Result<(), Setback> {
+    server.unmark_unchanged_rewind().await?;
     if let Some(major) = server.inspect().await?.major
         && let Some(unfit) = server.version_mismatch(major).await
     {
-        return Err(unfit);
+        return Err(Setback::Blocked(unfit));
     }
     let own = context.postgresql()?;
     let remote = source::replication_remote(context, source).await?;
     let lineage = server.lineage(&remote).await?;
     // pg_rewind relies on timeline IDs and WAL file names.
     if let Some(because) = timeline_collision(context, server, (source, &lineage)).await? {
-        return Ok(Some(problem!(
+        return Err(Setback::Final(problem!(
             "pg_rewind would mix two different timeline histories: {because}"
         )));
     }
@@ -154,47 +168,45 @@ async fn prepare(
     // Check before the checkpoint, so that a leader that is out of connections is not burdened with
     // a checkpoint on every attempt.
     if let Some(problem) = source::transient_refusal(&own, source).await {
-        return Err(problem);
+        return Err(Setback::Blocked(problem));
     }
     checkpoint_source(server, &own, (source, lineage.timeline)).await;
     // Check after the checkpoint, which recycles the source's old WAL files.
-    if let Some(missing) = missing_wal(server, &remote, (source, &lineage)).await? {
-        return Ok(Some(missing));
-    }
+    check_fork_segment(server, &remote, (source, &lineage)).await?;
     free_space::for_rewind_from(context, server, (source, &lineage)).await?;
-    source::transient_refusal(&own, source).await.map_or(Ok(None), Err)
+    source::transient_refusal(&own, source).await.map(Setback::Blocked).map_or(Ok(()), Err)
 }
 
-/// Describes the first WAL segment that the rewound server needs, if neither the source nor the
-/// archive provides it. pg_rewind itself does not check this.
-///
-/// # Errors
-/// Returns an error if the check fails, for example because restore_command is killed or times out.
-async fn missing_wal(
+/// Checks that the source or the archive has the first WAL segment that the rewound server needs.
+/// pg_rewind itself does not check this.
+async fn check_fork_segment(
     server: &Server,
     remote: &Remote,
     (source, lineage): (&Source, &Lineage),
-) -> Result<Option<Problem>, Problem> {
+) -> Result<(), Setback> {
     let control = server.control().await?;
     let timeline = control.position().0;
     let ours = server.own_history(timeline)?;
     let Some(fork) = divergence_point(timeline, ours.as_deref(), lineage, false) else {
-        return Ok(None);
+        return Ok(());
     };
     let segment = fork_segment(lineage, fork.at, control.wal_segment_bytes.max(1));
     if !server.has_removed(remote, &segment).await? {
-        return Ok(None);
+        return Ok(());
     }
-    if let Some(command) = server.restore_command_in_files().await?
-        && server.is_in_archive(&command, &segment, RESTORE_MAX).await?
-    {
-        return Ok(None);
-    }
-    Ok(Some(problem!(
+    let missing = problem!(
         "the rewound server could not catch up: {} does not have WAL segment {segment}, and \
          no restore_command provides it",
         source.member
-    )))
+    );
+    let Some(command) = server.restore_command_in_files().await? else {
+        return Err(Setback::Final(missing));
+    };
+    // The exit codes for a missing file and for an unreachable archive can be the same.
+    match server.restore_error(&command, &segment, RESTORE_MAX).await? {
+        Some(error) => Err(Setback::Failed(problem!("{missing}: {error}"))),
+        None => Ok(()),
+    }
 }
 
 /// Requests a checkpoint on the source. Its control file must contain the new timeline, or
@@ -216,8 +228,11 @@ async fn program(server: &Server, own: &Postgresql, source: &Source) -> Result<P
     let user = own.rewind.as_ref().unwrap_or(&own.superuser);
     let version = server.version().await?;
     let address = HostPort { host: source.host.clone(), port: source.port };
+    let login = user_conninfo(user, &address, Some(&own.database), version);
+    // pg_rewind cannot reconnect, so its connection must outlast a network outage. libpq uses the
+    // last value of a keyword, and Linux ignores the number of keepalive probes with this timeout.
     let remote = Remote {
-        conninfo: user_conninfo(user, &address, Some(&own.database), version),
+        conninfo: format!("{login} tcp_user_timeout={}", TRANSFER_STANDSTILL.as_millis()),
         passfile: source::passfile(own, source),
         tablespaces: Vec::new(),
     };
@@ -409,7 +424,9 @@ mod tests {
     async fn data_is_kept_if_archive_cannot_be_checked() {
         for (restore_command, expected) in [
             ("touch %p", "Ok(Done)"),
-            ("exit 1", "no restore_command provides it"),
+            ("exit 1", "the rewind is postponed: the rewound server could not catch up"),
+            ("echo offline; exit 103", "offline"),
+            ("", "Err(\"the rewound server could not catch up"),
             ("kill -9 $$", "the rewind is postponed: restore_command"),
         ] {
             let node = FakeNode::new(LOGINS);

@@ -7,6 +7,7 @@ pub mod failover;
 pub mod membership;
 pub mod pooler;
 pub mod progress;
+pub mod rewind;
 pub mod rollout;
 mod sites;
 pub mod slots;

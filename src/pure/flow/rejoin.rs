@@ -21,7 +21,7 @@ pub struct Rejoin {
     pub source: Source,
     /// The configured handling of diverged data.
     pub rules: RejoinRules,
-    /// The reason why pg_rewind could not be attempted, or empty if there is none.
+    /// The reason why the rewind is postponed, or empty if there is none.
     #[serde(default)]
     pub problem: String,
 }

@@ -6,7 +6,8 @@
 use jiff::Timestamp;
 
 use surus_pure::cluster::RaftId;
-use surus_pure::cluster::facts::{BuildProgress, Facts, Phase, RemoteFacts};
+use surus_pure::cluster::facts::{BuildProgress, FactAdditions, Facts, Phase, RemoteFacts};
+use surus_pure::cluster::progress::Step;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::config::Tags;
 use surus_pure::node::situation::{OperatorRequests, Situation};
@@ -72,6 +73,7 @@ struct RelevantFacts<'a> {
     state: PgState,
     phase: Phase,
     tags: &'a Tags,
+    step: Option<Step>,
     build: Option<&'a BuildProgress>,
     remote: Option<&'a RemoteFacts>,
     sql: Option<RelevantSqlFacts<'a>>,
@@ -107,6 +109,7 @@ impl RelevantFacts<'_> {
             state: facts.state,
             phase: facts.phase,
             tags: &facts.tags,
+            step: FactAdditions::of(facts).step.map(|it| it.step),
             build: facts.build.as_deref(),
             remote: facts.remote.as_deref(),
             sql,

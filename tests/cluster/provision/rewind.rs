@@ -25,7 +25,8 @@ fn logging_bin_dir(dir: &Path) -> (PathBuf, PathBuf) {
     let (to, real) = (log.display(), real.display());
     let body = format!(
         "case \"$*\" in *--help*|*--version*) ;; *) echo \"$@\" >> {to}; env | grep -E \
-         '^(LANG|LC_ALL|PG)' >> {to};; esac\nexec {real}/pg_rewind \"$@\""
+         '^(LANG|LC_ALL|PG)' >> {to}; test ! -e {to}.hook || . {to}.hook;; esac\n\
+         exec {real}/pg_rewind \"$@\""
     );
     plain_script(&bin, "pg_rewind", &body);
     (bin, log)
@@ -135,6 +136,42 @@ fn member_is_rebuilt_if_wal_after_divergence_is_gone() {
     cluster.wait_settled(60);
     cluster.wait_same_rows();
     assert!(cluster.nodes[old].log_count("does not have WAL segment") > 0);
+    wait_until("the event", 20, || {
+        let events = cluster.ctl(next, &["events", "-f", "json"]).1;
+        events.contains("because the rewind failed") && events.contains("not have WAL segment")
+    });
+}
+
+/// Starts the former primary, and requires a rewind although restore_command fails for `segment`,
+/// pg_rewind fails, and the daemon is killed. Each program runs the file `*.hook` first.
+fn return_through_temporary_errors(cluster: &mut Cluster, old: usize, segment: &Path, log: &Path) {
+    let (restore, rewind) = (segment.with_extension("hook"), log.with_extension("log.hook"));
+    let lock = cluster.nodes[old].data().join("postmaster.pid");
+    let reused = cluster.nodes[cluster.leader()].postmaster().expect("the leader runs");
+    let set = |file: &Path, text: &str| fs::write(file, text).expect("write the file");
+    set(&restore, "echo the repository is offline; exit 103");
+    set(&rewind, "echo the connection was reset; exit 1");
+    cluster.start(old);
+    let quotes = |cluster: &Cluster, error: &str| {
+        wait_until(error, 60, || cluster.nodes[old].log_count(error) > 0);
+    };
+    quotes(cluster, "the repository is offline");
+    set(&lock, &format!("{reused}\n"));
+    cluster.chown_to_daemon_user(&lock);
+    set(&restore, "");
+    quotes(cluster, "the connection was reset");
+    assert!(!lock.exists(), "the stale lock file would prevent a crash recovery");
+    let waits = log.with_extension("waits");
+    set(&rewind, &format!("touch {}; sleep 600", waits.display()));
+    wait_until("the next attempt", 60, || waits.exists());
+    cluster.nodes[old].kill_daemon();
+    set(&rewind, "");
+    cluster.start(old);
+    cluster.wait_settled(60);
+    cluster.wait_same_rows();
+    for name in ["data.diverged", "data.rewind"] {
+        assert!(!cluster.nodes[old].dir.join(name).exists(), "the member was copied again");
+    }
 }
 
 /// Spec: RW-5, RW-6.
@@ -144,7 +181,7 @@ fn rewind_fetches_missing_wal_from_archive() {
     let Some(_) = bin_dir() else { return };
     let (bin, log) = logging_bin_dir(dir.path());
     let archive = dir.path().display();
-    let restore = format!("test ! -e {archive}/%f.kill || kill -9 $$; cp {archive}/%f %p");
+    let restore = format!("test ! -e {archive}/%f.hook || . {archive}/%f.hook; cp {archive}/%f %p");
     let file = json!({"postgresql": {
         "bin_dir": bin,
         "parameters": {"archive_mode": "on", "archive_command": format!("cp %p {archive}/%f")},
@@ -175,18 +212,8 @@ fn rewind_fetches_missing_wal_from_archive() {
     let first = dir.path().join(first.expect("the leader responds"));
     wait_until("the new timeline in the archive", 30, || first.exists());
     remove_wal_since_promotion(&cluster, next);
-    // A killed restore_command does not prove that the archive lacks the segment.
-    let kill = first.with_extension("kill");
-    fs::write(&kill, "").expect("create the file");
-    cluster.start(old);
-    let postponed = "the rewind is postponed: restore_command";
-    wait_until("a postponed rewind", 60, || cluster.nodes[old].log_count(postponed) > 0);
-    fs::remove_file(kill).expect("remove the file");
-    cluster.wait_settled(60);
-    cluster.wait_same_rows();
+    return_through_temporary_errors(&mut cluster, old, &first, &log);
     let invocations = fs::read_to_string(log).expect("read the invocation log");
-    let called = invocations.lines().filter(|line| line.contains("--target-pgdata=")).count();
-    assert_eq!(called, 1, "pg_rewind succeeded on the first attempt: {invocations}");
     let conf = cluster.nodes[old].data().join("postgresql.conf");
     let config = format!("--config-file={}", conf.display());
     let has_option = "SELECT current_setting('server_version_num')::int >= 150000";
@@ -199,6 +226,8 @@ fn rewind_fetches_missing_wal_from_archive() {
         "PGOPTIONS=",
         "-c statement_timeout=0",
         "PGPASSFILE=",
+        "tcp_user_timeout=600000 --progress",
+        "-c tcp_user_timeout=600000",
     ];
     for wanted in wanted {
         assert!(invocations.contains(wanted), "{wanted} is missing in {invocations}");

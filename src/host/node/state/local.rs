@@ -24,6 +24,7 @@ use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::facts::{DataDirectory, Phase, RemoteFacts};
 use surus_pure::cluster::failover::reception::Reception;
 use surus_pure::cluster::pooler::PoolerFacts;
+use surus_pure::cluster::rewind::Retries;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::cluster::slots::retention::Space;
@@ -98,6 +99,7 @@ pub struct LocalState {
     pub complaints: LogRateLimiter,
     /// Backoff if the next pg_rewind attempt is postponed; zero if the last one was not.
     pub rewind_pause: Duration,
+    pub(crate) rewind_retries: Retries,
     /// The failed rewinds and replica methods that are still to be recorded as events.
     pub(crate) fallbacks: Vec<String>,
     /// State of the `node` flow; `None` until it has started.

@@ -3,6 +3,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
+use crate::node::source::transient_refusal;
 use crate::node::archive::pending_wal;
 use crate::node::provision::{delta, free_space};
 use crate::operations::cutover::upgrade;
@@ -27,6 +28,7 @@ pub(super) async fn check(
 }
 
 /// Reports whether a delta copy can finish an interrupted copy, which another method would remove.
+/// Fails while the source is down or has no free connection, so that the copy is kept.
 pub(super) async fn check_resumption(
     context: &NodeContext,
     server: &Server,
@@ -41,6 +43,9 @@ pub(super) async fn check_resumption(
         // A source with many files takes long to list, which is no reason to discard the copy.
         Ok(Ok(())) | Err(_) => Ok(Report::Resumable),
         Ok(Err(problem)) => {
+            if let Some(refusal) = transient_refusal(&context.postgresql()?, source).await {
+                return Err(refusal);
+            }
             tracing::warn!(%problem, "could not resume the interrupted copy; starting over");
             Ok(Report::Done)
         }
@@ -144,5 +149,18 @@ mod tests {
         server.mark_unfinished("rewind").expect("marked");
         prepare(&node.context, &server).await.expect("the data is moved aside");
         assert_eq!((version.exists(), server.moved_aside_count("rewind")), (false, 1));
+    }
+
+    #[actix::test]
+    async fn interrupted_copy_is_kept_while_source_is_down() {
+        let node = FakeNode::new("");
+        node.has_data();
+        let server = node.context.server().expect("the node has a server");
+        server.reuse_for_delta().await.expect("marked");
+        let (listener, to) = crate::postgres::testing::listening().await;
+        drop(listener);
+        let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
+        let checked = check_resumption(&node.context, &server, Some(&source)).await;
+        checked.expect_err("any report other than `Resumable` discards the copy");
     }
 }

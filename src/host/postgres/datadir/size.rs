@@ -1,10 +1,16 @@
-//! Computes the size of a data directory on disk.
-use std::fs::{self, DirEntry};
+//! Computes the size of a data directory on disk, and a fingerprint of its entries.
+use std::fs::{self, DirEntry, Metadata};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use super::external_dirs::DISK_PROBE;
 use crate::os::fs::{Files, is_not_data};
 use surus_pure::problem::{Problem, ResultExt, problem};
+
+/// The temporary files of the disk probe and of restore_command, which a fingerprint omits.
+const SCRATCH_FILES: [&str; 2] = [DISK_PROBE, "RECOVERYXLOG"];
 
 /// Returns the total size of all files under `dir`. Symlinks are followed only for pg_wal and
 /// tablespaces. Unreadable entries are skipped, so the result is a lower bound. This call blocks.
@@ -17,10 +23,19 @@ pub fn bytes_in(files: Files<'_>, dir: &Path) -> u64 {
 /// # Errors
 /// Returns an error if an entry cannot be read or a followed symlink is dangling.
 pub fn exact_bytes_in(files: Files<'_>, dir: &Path) -> Result<u64, Problem> {
+    Ok(measure_all(files, dir)?.bytes)
+}
+
+/// Returns a hash that changes when an entry under `dir` is created, written or removed. Another
+/// build of the program may compute another hash. This call blocks.
+pub(crate) fn fingerprint(files: Files<'_>, dir: &Path) -> Result<u64, Problem> {
+    Ok(measure_all(files, dir)?.fingerprint)
+}
+
+fn measure_all(files: Files<'_>, dir: &Path) -> Result<Size, Problem> {
     let size = files.below(dir, || Ok(measure(dir)));
-    let Size { bytes, first_error, .. } =
-        size.context(format_args!("could not read {}", dir.display()))?;
-    first_error.map_or(Ok(bytes), |(path, error)| {
+    let mut size = size.context(format_args!("could not read {}", dir.display()))?;
+    size.first_error.take().map_or(Ok(size), |(path, error)| {
         Err(problem!("could not read {}: {error}", path.display()))
     })
 }
@@ -29,6 +44,7 @@ pub fn exact_bytes_in(files: Files<'_>, dir: &Path) -> Result<u64, Problem> {
 #[derive(Default)]
 struct Size {
     bytes: u64,
+    fingerprint: u64,
     /// The first entry that could not be measured, with its error.
     first_error: Option<(PathBuf, io::Error)>,
     /// Directories that have not been read yet.
@@ -50,10 +66,21 @@ fn measure(dir: &Path) -> Size {
 }
 
 impl Size {
+    fn add_to_fingerprint(&mut self, path: &Path, meta: &Metadata) {
+        if SCRATCH_FILES.iter().any(|name| path.ends_with(name)) {
+            return;
+        }
+        let version = (meta.dev(), meta.ino(), meta.len(), meta.ctime(), meta.ctime_nsec());
+        let mut hasher = DefaultHasher::new();
+        (path, meta.is_file().then_some(version)).hash(&mut hasher);
+        self.fingerprint = self.fingerprint.wrapping_add(hasher.finish());
+    }
+
     fn add(&mut self, dir: &Path, entry: &DirEntry) {
         let path = entry.path();
         let outside = dir.ends_with("pg_tblspc") || entry.file_name() == "pg_wal";
-        match if outside { fs::metadata(&path) } else { entry.metadata() } {
+        let found = if outside { fs::metadata(&path) } else { entry.metadata() };
+        match found.inspect(|meta| self.add_to_fingerprint(&path, meta)) {
             Ok(meta) if meta.is_dir() => self.pending.push(path),
             Ok(meta) if meta.is_file() => self.bytes += meta.len(),
             Err(error) if outside || error.kind() != ErrorKind::NotFound => {

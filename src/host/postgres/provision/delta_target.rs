@@ -223,7 +223,7 @@ impl DataDir<'_> {
     }
 }
 
-fn boot_id() -> Result<String, Problem> {
+pub(super) fn boot_id() -> Result<String, Problem> {
     std::fs::read_to_string(BOOT_ID_FILE).context("could not read the kernel's boot_id")
 }
 

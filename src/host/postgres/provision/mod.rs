@@ -9,6 +9,7 @@ pub(crate) mod needs;
 pub mod pg_rewind;
 pub(crate) mod preflight;
 pub mod progress;
+mod rewind_marker;
 pub(crate) mod rewind_space;
 pub(crate) mod single_user;
 pub mod tablespaces;

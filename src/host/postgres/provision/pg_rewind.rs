@@ -1,9 +1,11 @@
 //! Runs pg_rewind, so that a diverged data directory can follow another server.
+use std::future::ready;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::basebackup::Remote;
-use crate::os::procfs::{parent, pids, read, start_ticks};
+use super::rewind_marker::is_rewind_of;
+use crate::os::procfs::{parent, pids, start_ticks};
 use crate::postgres::conf::files::Signal;
 use crate::postgres::datadir::staging::syncfs_reports_errors;
 use crate::postgres::process::command::{Program, expand_option, option_name};
@@ -12,6 +14,7 @@ use crate::postgres::{DataDir, Postmaster, Server, TOOL_TIMEOUT};
 use crate::progress::{INTERVAL, RunningStep, TRANSFER_STANDSTILL};
 use surus_pure::cluster::progress::{Measure, Step};
 use surus_pure::config::value::tool_options::REWIND_FORBIDDEN;
+use surus_pure::keepalive::USER_TIMEOUT;
 use surus_pure::postgres::format::rewind_progress;
 use surus_pure::postgres::guc::session_options::{NO_IDLE_TIMEOUT, tool_options};
 use surus_pure::postgres::version::Feature;
@@ -20,6 +23,8 @@ use surus_pure::problem::{Problem, problem};
 
 /// Part of the line that pg_rewind prints just before it changes the first file.
 const FIRST_CHANGE: &str = "need to copy";
+/// The delay between two attempts on a crashed standby.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 impl Server {
     /// Rewinds the stopped data directory to where its history diverges from the source's.
@@ -65,10 +70,13 @@ impl Server {
         if let Some((name, path)) = self.passfile_env(&from.passfile) {
             program = program.env(name, path);
         }
+        // The source may have a short timeout for the connections of ordinary clients.
+        let timeout_ms = TRANSFER_STANDSTILL.as_millis();
+        let mut settings = format!("{} -c tcp_user_timeout={timeout_ms}", tool_options());
         if self.version().await?.has(Feature::IDLE_SESSION_TIMEOUT) {
-            program = program.env("PGOPTIONS", format!("{} {NO_IDLE_TIMEOUT}", tool_options()));
+            settings = format!("{settings} {NO_IDLE_TIMEOUT}");
         }
-        Ok(program)
+        Ok(program.env("PGOPTIONS", settings))
     }
 
     /// Like [`Server::rewind`], with a prepared command.
@@ -76,44 +84,49 @@ impl Server {
     /// # Errors
     /// See [`Server::rewind`].
     pub async fn rewind_by(&self, program: Program, restore_max: Duration) -> Result<(), Problem> {
+        self.rewind_with(program, restore_max, |_| false, |_| ready(false)).await
+    }
+
+    /// Like [`Server::rewind_by`]. `is_lost` tells whether to stop waiting for the source, given
+    /// whether the data has changed. A crashed standby stays marked after any failure, so it is
+    /// retried here, for as long as `may_retry` permits.
+    pub(crate) async fn rewind_with<F: Future<Output = bool>>(
+        &self,
+        program: Program,
+        restore_max: Duration,
+        is_lost: impl Fn(bool) -> bool,
+        may_retry: impl Fn(Problem) -> F,
+    ) -> Result<(), Problem> {
         let (control, uses_syncfs) = (self.control().await?, syncfs_reports_errors());
         // After an interrupted crash recovery, pg_rewind would ignore the WAL after the checkpoint.
-        let crashed = !control.clean() || has_interrupted_crash_recovery(&control);
+        let mut crashed = !control.clean() || has_interrupted_crash_recovery(&control);
         // Crash recovery appends WAL that no other member has, so the server cannot follow any
         // leader until it is rewound.
         let was_standby = !control.clean() && !control.out_of_recovery();
         let server = self.clone();
         self.held.changing(move || server.data().prepare_rewind(crashed, was_standby)).await??;
-        let step = RunningStep::begin(Step::Rewind);
-        if crashed {
-            self.recover_single_user(&step).await?;
-        }
-        let server = self.clone();
-        let begin = move || {
-            server.data().make_writable().and_then(|()| server.data().mark_unfinished("rewind"))
+        let (step, has_modified) = (RunningStep::begin(Step::Rewind), AtomicBool::new(false));
+        let mut result = loop {
+            let attempt = async {
+                if crashed {
+                    self.recover_single_user(&step).await?;
+                    crashed = false;
+                }
+                let server = self.clone();
+                self.held.changing(move || server.data().mark_rewind()).await??;
+                self.run_rewind(program.clone(), (&step, &has_modified), restore_max, &is_lost).await
+            };
+            let Err(problem) = attempt.await else { break Ok(()) };
+            let is_due = was_standby && !has_modified.load(Ordering::Relaxed);
+            if !is_due || !may_retry(problem.clone()).await {
+                break Err(problem);
+            }
+            tracing::warn!("the rewind is postponed: {problem}");
+            tokio::time::sleep(RETRY_DELAY).await;
         };
-        self.held.changing(begin).await??;
-        let mut has_modified = false;
-        let is_copying = AtomicBool::new(false);
-        let mut on_line = |_, line: &str| {
-            has_modified |= line.contains(FIRST_CHANGE);
-            let copied = rewind_progress::parse(line).map(|it| (it.bytes_done, it.bytes_total));
-            is_copying.store(copied.is_some_and(|(done, total)| done < total), Ordering::Relaxed);
-            copied.inspect(|(done, total)| step.observe(Measure::of_share(*done, *total))).is_none()
-        };
-        // Listing the source's files shows no progress, so only the flow's timeout limits it.
-        let standstill = || match is_copying.load(Ordering::Relaxed) {
-            true => TRANSFER_STANDSTILL,
-            false => Duration::MAX,
-        };
-        let mut result = tokio::select! {
-            result = program.measured_by(&step).run_with(&mut on_line) => result.map(|_| ()),
-            problem = step.until_stalled(INTERVAL, standstill) => Err(problem),
-            _ = self.wait_for_hang(restore_max, |it| it.postmaster().child_of_rewind()) => Err(problem!(
-                "pg_rewind needs WAL from the archive, but restore_command did not finish within \
-                 {restore_max:?}"
-            )),
-        };
+        let (has_modified, server) = (has_modified.load(Ordering::Relaxed), self.clone());
+        // Only a rewind whose outcome is unknown needs the fingerprint.
+        self.held.changing(move || server.data().forget_fingerprint().ok()).await?;
         if result.is_ok()
             && let Err(problem) = self.exclude_abandoned_wal_from_archive().await
         {
@@ -127,6 +140,37 @@ impl Server {
             self.held.changing(move || server.data().mark_finished()).await??;
         }
         result
+    }
+
+    /// Runs pg_rewind once, and sets `has_modified` when it begins to change the data.
+    async fn run_rewind(
+        &self,
+        program: Program,
+        (step, has_modified): (&RunningStep, &AtomicBool),
+        restore_max: Duration,
+        is_lost: &impl Fn(bool) -> bool,
+    ) -> Result<(), Problem> {
+        let is_copying = AtomicBool::new(false);
+        let mut on_line = |_, line: &str| {
+            has_modified.fetch_or(line.contains(FIRST_CHANGE), Ordering::Relaxed);
+            let copied = rewind_progress::parse(line).map(|it| (it.bytes_done, it.bytes_total));
+            is_copying.store(copied.is_some_and(|(done, total)| done < total), Ordering::Relaxed);
+            copied.inspect(|(done, total)| step.observe(Measure::of_share(*done, *total))).is_none()
+        };
+        // Listing the source's files shows no progress, so only the flow's timeout limits it.
+        let standstill = || match is_copying.load(Ordering::Relaxed) {
+            _ if is_lost(has_modified.load(Ordering::Relaxed)) => USER_TIMEOUT,
+            true => TRANSFER_STANDSTILL,
+            false => Duration::MAX,
+        };
+        tokio::select! {
+            result = program.measured_by(step).run_with(&mut on_line) => result.map(|_| ()),
+            problem = step.until_stalled(INTERVAL, standstill) => Err(problem),
+            _ = self.wait_for_hang(restore_max, |it| it.postmaster().child_of_rewind()) => Err(problem!(
+                "pg_rewind needs WAL from the archive, but restore_command did not finish within \
+                 {restore_max:?}"
+            )),
+        }
     }
 
     async fn check_rewind_options(&self, options: &[String]) -> Result<(), Problem> {
@@ -171,13 +215,9 @@ impl Server {
 impl Postmaster<'_> {
     /// Returns the restore_command process that pg_rewind is waiting for, if any.
     fn child_of_rewind(&self) -> Result<Option<Run>, Problem> {
-        let target = format!("--target-pgdata={}", self.data_dir.display());
-        let cmdline = |pid| Ok::<_, Problem>(read(pid, "cmdline")?.unwrap_or_default());
-        let is_rewind =
-            |cmdline: &[u8]| cmdline.split(|byte| *byte == 0).any(|arg| arg == target.as_bytes());
         for pid in pids()? {
             let Some(parent) = parent(pid)? else { continue };
-            if is_rewind(&cmdline(parent)?) {
+            if is_rewind_of(self.data_dir, parent)? {
                 return Ok(start_ticks(pid)?.map(|started| (pid, started)));
             }
         }
@@ -208,6 +248,7 @@ impl DataDir<'_> {
         self.ensure_exclusive_blocking()?;
         self.postmaster().kill_orphans()?;
         self.postmaster().remove_stale_lock()?;
+        self.forget_fingerprint()?;
         if was_standby {
             self.mark_unfinished("rewind")?;
         }
@@ -392,6 +433,26 @@ mod tests {
             let result = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
             assert!(result.expect_err("pg_rewind fails").says(message), "{state}");
             assert_eq!(server.unfinished(), Ok(left.map(str::to_owned)), "{state}: {message}");
+        }
+    }
+
+    #[tokio::test]
+    async fn crashed_standby_is_retried_only_before_first_change() {
+        for (message, is_rewound) in [("no route", true), ("need to copy 5 MB", false)] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let control = control_data("in archive recovery");
+            let rewinds = format!("test -e $0.ran && exit; touch $0.ran; echo {message}; exit 1");
+            let programs = [
+                ("postgres", "echo 'postgres (PostgreSQL) 15.1'"),
+                ("pg_controldata", control.as_str()),
+                ("pg_rewind", rewinds.as_str()),
+            ];
+            let server = with_programs(dir.path(), &programs);
+            let (program, limit) = (server.tool("pg_rewind"), Duration::from_secs(60));
+            let result = server.rewind_with(program, limit, |_| false, |_| ready(true)).await;
+            assert_eq!(result.is_ok(), is_rewound, "{result:?}");
+            server.unmark_unchanged_rewind().await.expect("checked");
+            assert_eq!(server.unfinished() == Ok(None), is_rewound);
         }
     }
 }

@@ -31,31 +31,33 @@ impl Server {
         timeout: Duration,
     ) -> Result<Option<String>, Problem> {
         let read = |server: &Server, path: &Path| server.files().read(path);
-        self.fetch_from_archive(command, &name(timeline), timeout, read).await
+        Ok(self.fetch_from_archive(command, &name(timeline), timeout, read).await?.ok())
     }
 
-    /// Returns true if the restore `command` provides the WAL file `segment`.
+    /// Returns the error of the restore `command` if it does not provide the WAL file `segment`.
     ///
     /// # Errors
     /// Returns an error if the command cannot be run, is killed or times out.
-    pub(crate) async fn is_in_archive(
+    pub(crate) async fn restore_error(
         &self,
         command: &str,
         segment: &str,
         timeout: Duration,
-    ) -> Result<bool, Problem> {
-        let exists = |server: &Server, path: &Path| server.files().exists(path).map(Some);
-        Ok(self.fetch_from_archive(command, segment, timeout, exists).await? == Some(true))
+    ) -> Result<Option<Problem>, Problem> {
+        let exists =
+            |server: &Server, path: &Path| server.files().exists(path).map(|it| it.then_some(()));
+        Ok(self.fetch_from_archive(command, segment, timeout, exists).await?.err())
     }
 
-    /// Fetches `file` to a temporary path, and returns what `examine` finds there.
+    /// Fetches `file` to a temporary path, and returns what `examine` finds there. The inner error
+    /// is that of a command that does not provide the file.
     async fn fetch_from_archive<T: Send + 'static>(
         &self,
         command: &str,
         file: &str,
         timeout: Duration,
         examine: fn(&Server, &Path) -> Result<Option<T>, Problem>,
-    ) -> Result<Option<T>, Problem> {
+    ) -> Result<Result<T, Problem>, Problem> {
         // PostgreSQL removes files with this prefix after a crash.
         let path = format!("pg_wal/xlogtemp.fetched{}", FETCHES.fetch_add(1, Ordering::Relaxed));
         let command = command.replace("%r", NO_RESTART_POINT);
@@ -70,9 +72,11 @@ impl Server {
             server.files().remove(&path).and(found)
         };
         let (found, output) = (blocking(take).await?, output?);
+        let failure = output.failure("restore_command");
         match output.code {
-            1..=NOT_FOUND_CODE_MAX => Ok(None),
-            _ => output.successful("restore_command").and(found),
+            0 => Ok(found?.ok_or(failure)),
+            1..=NOT_FOUND_CODE_MAX => Ok(Err(failure)),
+            _ => Err(failure),
         }
     }
 

@@ -4,7 +4,8 @@ use std::iter;
 
 use super::{LeaseStatus, Sources, TIMELINE_IS_CHANGING};
 use crate::cluster::consistency::Contradiction;
-use crate::cluster::facts::Facts;
+use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::progress::Step;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::standby::remote::remote_lacks_timeline;
 use crate::cluster::standby::repair::{is_source, is_under_repair, may_be_timeline_of_other_site};
@@ -83,9 +84,12 @@ pub(super) fn upstream(
             let replicates = |f: &Facts| {
                 f.state == PgState::Running && f.sql.as_ref().is_none_or(|sql| sql.in_recovery)
             };
+            // Silence may be a short network outage, and a new upstream would end pg_rewind.
+            let step = s.heard.get(&s.own).and_then(|own| FactAdditions::of(own).step);
+            let is_rewinding = step.is_some_and(|it| it.step == Step::Rewind);
             let wanted = replicatefrom(s).filter(|name| {
                 let known = s.cluster.member_named(name);
-                known.is_some_and(|(id, _)| s.fresh(id).is_some_and(replicates))
+                known.is_some_and(|(id, _)| s.fresh(id).map_or(is_rewinding, replicates))
                     && !streams_from_us(s, name, leader)
             });
             wanted.and_then(|name| source_of(s, &name)).or_else(|| source_of(s, leader))

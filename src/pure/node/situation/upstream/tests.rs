@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use super::super::tests::{cluster, facts, seen_by_a, sources};
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
-use crate::cluster::facts::{BuildProgress, Facts, RemoteFacts};
+use crate::cluster::facts::{BuildProgress, FactAdditions, Facts, RemoteFacts};
+use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::state::ClusterState;
 use crate::config::PostgresSettings;
 use crate::node::situation::{LeaseStatus, Situation, Sources};
@@ -33,6 +34,20 @@ fn silent_replicatefrom_falls_back_to_leader() {
     };
     assert_eq!(follows(Vec::new()), (Some(String::from("c")), 2));
     assert_eq!(follows(vec![3]), (Some(String::from("b")), 1));
+}
+
+#[test]
+fn silent_replicatefrom_is_kept_during_rewind() {
+    let led = cluster(json!({}), Some(2));
+    let mut own = facts(1, "a", json!({"replicatefrom": "c"}));
+    let step =
+        StepReport { step: Step::Rewind, elapsed_s: 9, idle_s: 0, share: None, remaining_s: None };
+    FactAdditions::of_mut(&mut own).step = Some(step);
+    let (b, c) = (facts(2, "b", json!({})), facts(3, "c", json!({})));
+    let heard = BTreeMap::from([(1, &own), (2, &b), (3, &c)]);
+    let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
+    let sources = Sources { silent: vec![3], ..sources(&led, (&dynamic, &settings), &heard) };
+    assert_eq!(Situation::compute(sources).upstream.map(|it| it.member).as_deref(), Some("c"));
 }
 
 /// During a pause, the member from which another member streams may be promoted outside Surus.
