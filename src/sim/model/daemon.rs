@@ -11,6 +11,7 @@ use surus_pure::cluster::failover::readiness::CandidateWait;
 use surus_pure::cluster::pooler::PoolerFacts;
 use surus_pure::cluster::pooler::driver::Driver;
 use surus_pure::cluster::progress;
+use surus_pure::cluster::rewind::Retries;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::cluster::state::log_entry::LogEntry;
@@ -150,6 +151,9 @@ pub struct Daemon {
     pub(crate) preparation: StopPreparation,
     /// The background checkpoint. The visit of its work is the number of its run.
     pub(crate) checkpoint: Option<(Work, progress::Progress)>,
+    pub(crate) rewind_retries: Retries,
+    /// The real time in ms of the first attempt to rewind a copy, by its ID.
+    pub(crate) rewind_began_at: BTreeMap<u64, Millis>,
     pub(crate) connections: Connections,
     pub(crate) shortage: Shortage,
     /// The generation of a server whose shutdown no operation supervises, and its progress.
@@ -199,6 +203,8 @@ impl Daemon {
             repairs: Repairs::default(),
             preparation: StopPreparation::default(),
             checkpoint: None,
+            rewind_retries: Retries::default(),
+            rewind_began_at: BTreeMap::new(),
             shortage: Shortage::default(),
             archive_bypass: ArchiveBypass::default(),
             shutdown: None,

@@ -8,45 +8,96 @@ use crate::model::remote_site::REMOTE;
 use crate::plan::long_steps::Kind;
 use crate::postgres::replication::{copy_of, responding_source};
 use crate::postgres::slots::Slots;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::rewind::{Attempt, Setback, Verdict};
 use surus_pure::operation::{Report, Source};
 
+/// The duration in ms up to which an error must cause no copy: a minute, less the clock's drift.
+const TEMPORARY_MS: Millis = 59_000;
+/// The interval in ms at which a running pg_rewind retransmits during a network outage.
+const RETRANSMIT_MS: Millis = 500;
+
 pub fn rewind(world: &mut World, at: usize, work: &Work, source: &Source) -> Progress {
-    if world.hosts[at].postgres.runs() {
-        return Progress::failed("PostgreSQL is running");
+    let now = world.ctx.now;
+    let copy = world.hosts[at].postgres.cluster().map_or(0, |it| it.copy);
+    let daemon = world.hosts[at].daemon.as_mut();
+    let elapsed_ms = daemon.map_or(0, |it| now - *it.rewind_began_at.entry(copy).or_insert(now));
+    attempt(world, at, work, (source, elapsed_ms))
+        .unwrap_or_else(|setback| decide(world, at, setback, elapsed_ms))
+}
+
+/// Applies the daemon's rule, and checks that a temporary error causes no copy.
+fn decide(world: &mut World, at: usize, setback: Setback, elapsed_ms: Millis) -> Progress {
+    let host = &mut world.hosts[at];
+    let (now, copy) = (host.local(&world.ctx), host.postgres.cluster().map_or(0, |it| it.copy));
+    let Some(daemon) = &mut host.daemon else { return Progress::failed("no daemon is running") };
+    let in_cutover = daemon.flows.first().is_some_and(|root| root.frame.cutover().is_some());
+    let is_temporary = match setback {
+        Setback::Blocked(_) => true,
+        Setback::Failed(_) => elapsed_ms < TEMPORARY_MS && !in_cutover,
+        Setback::Final(_) => false,
+    };
+    let attempt = Attempt { now, epoch: daemon.core.cluster().epoch, copy, bytes: 0, in_cutover };
+    match daemon.rewind_retries.decide(setback, attempt) {
+        Verdict::Retry(problem) => Done(Report::Diverged { yes: true, because: problem.into() }),
+        Verdict::Copy(problem) => {
+            let what = format!("{} gives up its data after a temporary error", host.name);
+            world.checks.record("P9", is_temporary.then_some(what));
+            Progress::Failed(problem)
+        }
     }
-    if world.ctx.fails() {
-        return Progress::failed("pg_rewind failed");
+}
+
+fn attempt(
+    world: &mut World,
+    at: usize,
+    work: &Work,
+    (source, elapsed_ms): (&Source, Millis),
+) -> Result<Progress, Setback> {
+    if world.hosts[at].postgres.runs() {
+        return Err(Setback::Failed("PostgreSQL is running".into()));
+    }
+    let is_failing = !world.ctx.healed && elapsed_ms < world.ctx.environment.rewind_fails_ms;
+    if world.ctx.fails() || is_failing {
+        return Err(match work.polls {
+            1 => Setback::Failed("pg_rewind failed before its first change".into()),
+            _ => Setback::Final("pg_rewind failed".into()),
+        });
     }
     let remote = (world.remote.is_source(source) && world.remote.writable).then_some(REMOTE);
     let Some(from) = responding_source(world, at, source).or(remote) else {
-        return Done(Report::Diverged { yes: true, because: "the source does not respond".into() });
+        let connected = world.ctx.long_step(at).and_then(|step| step.source);
+        return match connected.is_some_and(|from| world.hosts[from].postgres.responds()) {
+            true => Ok(Again(RETRANSMIT_MS)),
+            false => Err(Setback::Blocked("the source does not respond".into())),
+        };
     };
     if work.polls == 1 {
-        return Again(world.ctx.rng.between(200, 1500));
+        return Ok(Again(world.ctx.rng.between(200, 1500)));
     }
     let step = (Kind::Rewind, Some(from).filter(|from| *from != REMOTE));
     if let Some(progress) = prolong(&mut world.hosts[at], work, step, &mut world.ctx) {
-        return progress;
+        return Ok(progress);
     }
     let Some(source) = copy_of(world, from) else {
-        return Progress::failed("the source has no data");
+        return Err(Setback::Final("the source has no data".into()));
     };
     let copy = world.ctx.next_serial();
     let mixes = conflicting_history(world, at, from, &source.lineage()).is_some();
     let Some(ours) = world.hosts[at].postgres.cluster_mut() else {
-        return Progress::failed("there is no data to rewind");
+        return Err(Setback::Final("there is no data to rewind".into()));
     };
     if ours.system_identifier != source.system_identifier {
-        return Progress::failed("source and target clusters are from different systems");
+        return Err(Setback::Final("source and target clusters are from different systems".into()));
     }
     if mixes {
-        return Progress::failed("pg_rewind would mix two histories");
+        return Err(Setback::Final("pg_rewind would mix two histories".into()));
     }
     ours.wal.truncate(ours.wal.common(&source.wal));
     (ours.standby, ours.unripe, ours.copy) = (true, true, copy);
     // pg_rewind removes all slots.
     ours.slots = Slots::none(ours.wal.len());
-    Done(Report::Done)
+    Ok(Done(Report::Done))
 }
 
 #[cfg(test)]

@@ -17,6 +17,8 @@ pub struct Environment {
     pub checkpoint_ms: Millis,
     /// The beginning and the end of a period in which the primary's archiver fails.
     pub archiver_fails_ms: Option<(Millis, Millis)>,
+    /// The time for which each rewind fails before it changes the data.
+    pub rewind_fails_ms: Millis,
     /// The free space of a member before it restores a backup.
     pub restore_free_bytes: Option<u64>,
     /// Whether a replication connection stays silent after a partition, for as long as it lasted.
@@ -30,7 +32,9 @@ pub(super) fn generate(plan: &Plan) -> Environment {
     let (volume, checkpoint_ms) = (rng.between(8_000, 64_000), rng.between(2_000, 30_000));
     let (fails_at, ms) = (rng.between(0, plan.heal_at), rng.between(5_000, 60_000));
     let free = FREE_BYTES_MIN + rng.between(0, 60_000);
+    let mut rewinds = Rng::new(plan.seed ^ 0x2E71_17D5);
     Environment {
+        rewind_fails_ms: if rewinds.in_thousand(300) { rewinds.between(1, 50_000) } else { 0 },
         wal_volume_bytes: rng.in_thousand(300).then_some(volume),
         checkpoint_ms: if rng.in_thousand(300) { checkpoint_ms } else { 0 },
         archiver_fails_ms: rng.in_thousand(300).then_some((fails_at, fails_at + ms)),

@@ -214,7 +214,9 @@ fn cannot_follow(world: &World, host: &Host) -> bool {
 /// Returns true if the source of a copy is unavailable, or has been replaced as the leader.
 fn has_lost_source(world: &World, step: &Running, watch: &Watch) -> bool {
     let Some(from) = step.source else { return false };
-    let responds = world.hosts[from].postgres.responds() && world.network.reaches(step.node, from);
+    // A base backup can be resumed, but pg_rewind must outlast a network outage.
+    let is_connected = step.kind == Kind::Rewind || world.network.reaches(step.node, from);
+    let responds = world.hosts[from].postgres.responds() && is_connected;
     !responds || watch.lease != world.checks.lease && world.holder() != Some(from)
 }
 

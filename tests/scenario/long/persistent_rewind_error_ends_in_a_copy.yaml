@@ -1,0 +1,8 @@
+scenario: pg_rewind keeps failing, and the member is copied after a minute.
+source: promise P9
+cluster: {nodes: 3, seed: 7, heal_at: 120000, write_ms_max: 400, stream_ms_max: 400}
+environment: {rewind_fails_ms: 900000}
+story:
+  - {at_ms: 10000, fault: {isolate: {target: leader, ms: 15000}}}
+  - {at_ms: 70000, expect: {well: false, copies: 2}}
+  - {at_ms: 115000, expect: {well: true, copies: 3}}
