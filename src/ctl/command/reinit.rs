@@ -20,9 +20,9 @@ use surus_pure::cluster::progress::StepReport;
 use surus_pure::cluster::rollout::readiness;
 use surus_pure::config::{Dynamic, Tags};
 use surus_pure::doctor::preflight::Report;
-use surus_pure::patroni::why::diagnosis::build_error;
 use surus_pure::flow::replica_build::{ReplicaBuild, fallbacks};
 use surus_pure::patroni::bodies::cluster::Cluster;
+use surus_pure::patroni::why::diagnosis::build_error;
 use surus_pure::problem::Problem;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -82,7 +82,8 @@ pub fn reinit(client: &Client, task: &Reinit) -> Outcome {
 /// Returns a warning if strict mode would have no standby while the members in `list` are rebuilt.
 /// A cascading replica counts, because it follows the leader when its upstream stops.
 fn blocked_commits(client: &Client, cluster: &Cluster, list: &[Member]) -> Option<String> {
-    let standbys = cluster.members.iter().filter(|row| !row.is_leader() && row.state == "streaming");
+    let standbys =
+        cluster.members.iter().filter(|row| !row.is_leader() && row.state == "streaming");
     let eligible = standbys.filter(|row| !Tags::from(&row.tags).nosync());
     let names: Vec<&str> = eligible.map(|row| row.name.as_str()).collect();
     if names.is_empty() || !names.iter().all(|name| list.iter().any(|it| it.name == *name)) {

@@ -75,7 +75,8 @@ pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, ca
 /// Queues an event for a rewind that is given up, and for each failed method of a finished build.
 fn record_fallbacks(context: &NodeContext, flow: &str, to: &str, cause: &str) {
     use replica_build::State::{Copied, Restored, Streaming};
-    let is_built = matches!(replica_build::State::from_text(to), Some(Copied | Restored | Streaming));
+    let is_built =
+        matches!(replica_build::State::from_text(to), Some(Copied | Restored | Streaming));
     let needs_copy = flow == Rejoin::ID && to == rejoin::State::MovingAside.text();
     if needs_copy && !cause.is_empty() {
         let name = &context.config().name;

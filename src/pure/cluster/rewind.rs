@@ -107,7 +107,8 @@ mod tests {
 
     #[test]
     fn time_for_retries_grows_with_data() {
-        for (gib, interval_s, limit_s) in [(0, 1, 60), (99, 1, 198), (999, 1, 600), (0, 900, 1800)] {
+        for (gib, interval_s, limit_s) in [(0, 1, 60), (99, 1, 198), (999, 1, 600), (0, 900, 1800)]
+        {
             let mut retries = Retries::default();
             let ends = |s: &u64| {
                 copies(&mut retries, Setback::Failed, Attempt { bytes: gib << 30, ..at(*s) })

@@ -3,9 +3,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::node::source::transient_refusal;
 use crate::node::archive::pending_wal;
 use crate::node::provision::{delta, free_space};
+use crate::node::source::transient_refusal;
 use crate::operations::cutover::upgrade;
 use crate::operations::data_directory::{self, await_leader, ensure_replaceable};
 use crate::postgres::Server;

@@ -114,7 +114,8 @@ impl Server {
                 }
                 let server = self.clone();
                 self.held.changing(move || server.data().mark_rewind()).await??;
-                self.run_rewind(program.clone(), (&step, &has_modified), restore_max, &is_lost).await
+                self.run_rewind(program.clone(), (&step, &has_modified), restore_max, &is_lost)
+                    .await
             };
             let Err(problem) = attempt.await else { break Ok(()) };
             let is_due = was_standby && !has_modified.load(Ordering::Relaxed);

@@ -4,9 +4,9 @@ use std::iter;
 
 use super::{LeaseStatus, Sources, TIMELINE_IS_CHANGING};
 use crate::cluster::consistency::Contradiction;
+use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::progress::Step;
-use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::standby::remote::remote_lacks_timeline;
 use crate::cluster::standby::repair::{is_source, is_under_repair, may_be_timeline_of_other_site};
 use crate::cluster::state::Initialize;
