@@ -51,7 +51,7 @@ const PURE: Rows = &[
     ("node/cutover_role", "flow cluster"),
     ("node/release_cause", "flow cluster"),
     ("node/requests", "flow cluster"),
-    ("node/running_flows", "flow machine operation"),
+    ("node/running_flows", "flow machine operation cluster/stop"),
     ("node/status", "flow postgres cluster"),
     ("node/tenure", "flow"),
     ("node/wipe_check", "cluster config operation view"),

@@ -41,6 +41,24 @@ pub fn wakeups(pid: i32) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:")?.trim().parse().ok())
 }
 
+/// Returns true if the process is known to wait with epoll until it can write, as PostgreSQL does
+/// when a client's socket is full. Source: proc_pid_fdinfo(5).
+pub fn waits_to_write(pid: i32) -> bool {
+    let events = |line: &str| {
+        let mask = line.strip_prefix("tfd:")?.split_whitespace().nth(2)?;
+        u32::from_str_radix(mask, 16).ok()
+    };
+    let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    let is_epoll = |file: &fs::DirEntry| {
+        fs::read_link(file.path()).is_ok_and(|it| it == Path::new("anon_inode:[eventpoll]"))
+    };
+    files.filter(is_epoll).any(|file| {
+        let path = Path::new(&format!("/proc/{pid}/fdinfo")).join(file.file_name());
+        let text = fs::read_to_string(path).unwrap_or_default();
+        text.lines().filter_map(events).any(|mask| mask & libc::EPOLLOUT.cast_unsigned() != 0)
+    })
+}
+
 /// Returns the process and those of its descendants that can be found. Source: proc_tid_children(5).
 pub fn family(root: i32) -> Vec<i32> {
     let (mut found, mut next) = (vec![root], 0);

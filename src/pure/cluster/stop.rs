@@ -1,5 +1,7 @@
 //! The rules for a planned stop of PostgreSQL: what precedes it, what counts as its progress, and
 //! when it becomes an immediate shutdown (P9).
+pub mod senders;
+
 use super::Millis;
 use super::facts::{DataDirectory, FactAdditions, Facts, Phase};
 use super::progress::Step;

@@ -1,5 +1,6 @@
 //! Keeps the current state and data of each running flow as typed values, so that no component has
 //! to parse them from the output shown to operators.
+use crate::cluster::stop::Occasion;
 use crate::flow::cutover::{self, Cutover};
 use crate::flow::demote::Demote;
 use crate::flow::node;
@@ -7,6 +8,7 @@ use crate::flow::node::Node;
 use crate::flow::replica_build::{self, ReplicaBuild};
 use crate::flow::restart::{self, Restart};
 use crate::flow::standby_leader::{self, StandbyLeader};
+use crate::flow::switchover::Switchover;
 use crate::machine::any::AnyMachine;
 use crate::machine::{Flow, Machine, State};
 use crate::node::cutover_role::acts_as;
@@ -26,6 +28,18 @@ pub struct Flows {
     restart: Known<Restart>,
     demote: Known<Demote>,
     cutover: Known<Cutover>,
+    switchover: Known<Switchover>,
+}
+
+/// Returns the purpose of a fast shutdown that begins now, and the candidate of a switchover.
+pub fn stop_purpose(flows: &Flows) -> (Occasion, Option<&str>) {
+    let candidate = flows.switchover.as_ref().and_then(|(_, flow)| flow.candidate.as_deref());
+    match flows.node_state() {
+        Some(node::State::ShuttingDown) => (Occasion::DaemonStop, None),
+        Some(node::State::SwitchingOver) => (Occasion::Switchover, candidate),
+        Some(node::State::SteppingDown) => (Occasion::SiteHandover, None),
+        _ => (Occasion::Restart, None),
+    }
 }
 
 impl Flows {
@@ -42,6 +56,7 @@ impl Flows {
         update_if_matching(&mut self.restart, machine);
         update_if_matching(&mut self.demote, machine);
         update_if_matching(&mut self.cutover, machine);
+        update_if_matching(&mut self.switchover, machine);
     }
 
     /// Records that the flow with this ID is no longer running.
@@ -53,6 +68,7 @@ impl Flows {
             Restart::ID => self.restart = None,
             Demote::ID => self.demote = None,
             Cutover::ID => self.cutover = None,
+            Switchover::ID => self.switchover = None,
             _ => {}
         }
     }

@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until, wait_within};
-use crate::harness::process;
+use crate::harness::{http, process};
 
 #[test]
 fn killing_all_nodes_loses_no_replicated_write() {
@@ -129,4 +129,46 @@ fn stop_two_nodes_in_turn(
 pub fn voters(cluster: &Cluster, k: usize) -> usize {
     let dump = cluster.nodes[k].dump().unwrap_or_default();
     dump["raft"]["voters"].as_array().map_or(0, Vec::len)
+}
+
+/// After a bulk load, the frozen replica's socket is full, which blocks the shutdown checkpoint.
+/// Promise P10.
+#[test]
+fn planned_stops_do_not_wait_for_frozen_replica() {
+    let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let writers = cluster.writers();
+    let frozen = cluster.others(cluster.leader())[0];
+    let marker = cluster.nodes[frozen].data().join("not_copied");
+    std::fs::write(&marker, "").expect("the marker is written");
+    cluster.chown_to_daemon_user(&marker);
+    let ended = format!("replica \"{}\" is behind", cluster.nodes[frozen].name);
+    for (route, rows) in [(Some("/restart"), 1), (Some("/switchover"), 3_000), (None, 3_000)] {
+        let old = cluster.wait_settled(60);
+        let other = 3 - old - frozen;
+        let slots = "SELECT count(restart_lsn) FROM pg_replication_slots";
+        wait_until("the slots", 30, || cluster.nodes[other].sql(slots).as_deref() == Some("2"));
+        cluster.wait_rows_on_all_nodes(&writers.acked());
+        let receiver = cluster.nodes[frozen].sql("SELECT pid FROM pg_stat_wal_receiver");
+        let receiver: i32 = receiver.and_then(|pid| pid.parse().ok()).expect("a WAL receiver");
+        process::signal(receiver, Signal::STOP);
+        let message = "pg_logical_emit_message(true, 'x', repeat('x', 800))";
+        let load = format!("SELECT count({message}) FROM generate_series(1, {rows})");
+        (0..10).for_each(|_| assert!(cluster.nodes[old].sql(&load).is_some()));
+        let before = cluster.nodes[old].log_count(&ended);
+        if let Some(route) = route {
+            let (leader, candidate) = (&cluster.nodes[old].name, &cluster.nodes[other].name);
+            let body = json!({"leader": leader, "candidate": candidate}).to_string();
+            let body = if route == "/restart" { "{}" } else { &body };
+            let response = http::post(&cluster.nodes[old].rest(), route, body);
+            assert_eq!(response.expect("a response").0, 200, "{route}");
+        } else {
+            assert_eq!(cluster.nodes[old].stop(60), Some(0));
+        }
+        cluster.wait_writable(30);
+        process::signal(receiver, Signal::CONT);
+        assert_eq!(cluster.nodes[old].log_count(&ended), before + 1, "{route:?}");
+    }
+    cluster.wait_settled(60);
+    cluster.wait_rows_on_all_nodes(&writers.stop().acked());
+    assert!(marker.exists(), "the replica was copied again");
 }

@@ -23,6 +23,8 @@ pub struct Notices {
     upstream: Option<String>,
     /// The reason why the current switchover is waiting for its candidate.
     pub(crate) switchover_obstacle: String,
+    /// The clients or the process that the running shutdown waits for.
+    pub(crate) shutdown_waits_for: Option<String>,
     /// The notice about this node's full disks, if there are any.
     pub(crate) full_disk: Option<String>,
     /// The notice about a backup that the operator restored here, until the cluster has a leader.
@@ -55,12 +57,17 @@ impl Notices {
             recent(&self.abandoned_switchover, now).map(abandoned),
         ];
         let upstream = self.upstream.clone().filter(|_| is_paused);
-        let conditions = [upstream, self.full_disk.clone(), self.restored_backup.clone()];
+        let wait = self.shutdown_waits_for.as_ref();
+        let wait = wait.map(|whom| format!("the shutdown is waiting for {whom}"));
+        let conditions = [wait, upstream, self.full_disk.clone(), self.restored_backup.clone()];
         events.into_iter().chain(conditions).flatten().collect()
     }
 
     /// Adds the events that other members act on to a finished report.
     pub(crate) fn add_events(&self, facts: &mut Facts, now: Millis) {
+        if let Some(whom) = &self.shutdown_waits_for {
+            FactAdditions::of_mut(facts).shutdown_waits_for = Some(whom.clone());
+        }
         if let Some(reason) = recent(&self.unclean_stop, now) {
             FactAdditions::of_mut(facts).unclean_stop = Some(reason.to_owned());
         }

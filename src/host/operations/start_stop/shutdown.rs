@@ -1,6 +1,5 @@
 //! Stops PostgreSQL, and writes the checkpoint that precedes a planned stop.
 pub(super) mod checkpoints;
-mod lost_members;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,6 +14,10 @@ use crate::postgres::postmaster::stop::StoppedBy;
 use surus_pure::cluster::failover::wal_received;
 use surus_pure::cluster::stop::{Occasion, StopLimits, Transfers, describe_unclean};
 use surus_pure::cluster::{Millis, RaftId};
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::stop::senders::{Needs, Stage, Stop};
+use surus_pure::consensus::io::Input;
+use surus_pure::node::running_flows::stop_purpose;
 use surus_pure::flow::node::State;
 use surus_pure::node::running_flows::is_failing_over;
 use surus_pure::operation::{Report, StopMode};
@@ -48,14 +51,8 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     let _doing = context.override_state(doing);
     context.seen.borrow_mut().shown.rest = rest;
     let hands_over = context.seen.borrow().node_state == Some(State::SwitchingOver);
-    let senders = if mode == StopMode::Fast {
-        lost_members::walsenders(context, &server).await
-    } else {
-        Vec::new()
-    };
     let standstill = Some(Duration::from_millis(policy.limits.standstill_ms));
     let (stopped, escalation) = tokio::select! {
-        never = lost_members::disconnect(context, &senders) => match never {},
         stopped = server.stop_with(mode, standstill, &policy) => stopped?,
         never = propose::keep_asking_candidates(context), if hands_over => match never {},
     };
@@ -112,6 +109,9 @@ struct Policy<'a> {
     context: &'a NodeContext,
     limits: StopLimits,
     occasion: Occasion,
+    candidate: Option<String>,
+    /// The last monitoring result before the shutdown.
+    before: Option<SqlFacts>,
     is_primary: bool,
     /// Whether the server accepted connections. If not, only an escalation is reported.
     was_running: bool,
@@ -120,15 +120,13 @@ struct Policy<'a> {
 impl Policy<'_> {
     fn of(context: &NodeContext) -> Policy<'_> {
         let is_primary = context.seen.borrow().shown.role == Role::Primary;
-        let occasion = match context.seen.borrow().node_state {
-            Some(State::ShuttingDown) => Occasion::DaemonStop,
-            Some(State::SwitchingOver) => Occasion::Switchover,
-            Some(State::SteppingDown) => Occasion::SiteHandover,
-            _ => Occasion::Restart,
-        };
+        let flows = context.flows.borrow();
+        let (occasion, candidate) = stop_purpose(&flows);
+        let candidate = candidate.map(str::to_owned);
+        let before = context.seen.borrow().server.sql.clone();
         let limits = StopLimits::of(&context.dynamic(), is_primary);
         let was_running = context.pg_state() == PgState::Running;
-        Policy { context, limits, occasion, is_primary, was_running }
+        Policy { context, limits, occasion, candidate, before, is_primary, was_running }
     }
 
     /// Publishes a notice, so that the command that caused the stop does not report plain success.
@@ -156,6 +154,36 @@ impl StopPolicy for Policy<'_> {
         let receiver =
             wal_received::receiver(&view.cluster, |id: &RaftId| reports.get(*id), None, end);
         Transfers::awaited(self.occasion, self.is_primary && receiver.is_some())
+    }
+
+    fn needs(&self, stage: Stage) -> Needs {
+        let Policy { context, occasion, is_primary, .. } = *self;
+        let view = context.view();
+        // The next call then has current positions.
+        if is_primary && occasion != Occasion::Restart && stage != Stage::Checkpoint {
+            let others = view.cluster.members.keys().filter(|id| **id != context.id);
+            for &id in others {
+                context.feed_consensus(Input::AskMember { id });
+            }
+        }
+        let reports = context.reports(&view);
+        let (candidate, before) = (self.candidate.as_deref(), self.before.as_ref());
+        let stop = Stop { occasion, is_primary, cluster: &view.cluster, candidate, before };
+        stop.needs(|id: &RaftId| reports.get(*id), stage)
+    }
+
+    fn report_wait(&self, awaited: Option<String>) {
+        let mut seen = self.context.seen.borrow_mut();
+        if let Some(whom) = awaited.as_ref().filter(|_| awaited != seen.remarks.shutdown_waits_for) {
+            tracing::info!("the shutdown is waiting for {whom}");
+        }
+        seen.remarks.shutdown_waits_for = awaited;
+    }
+}
+
+impl Drop for Policy<'_> {
+    fn drop(&mut self) {
+        self.report_wait(None);
     }
 }
 

@@ -5,41 +5,33 @@
 //! its shutdown checkpoint is the end of the WAL. It only sends and archives existing WAL. If that
 //! makes no progress, the remaining processes are terminated without losing any local data.
 mod activity;
-mod lagging_replicas;
+mod walsenders;
 
-use std::time::{Duration, Instant};
-
-use rustix::process::Signal;
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use crate::os::clock;
-use crate::os::procfs::{blocking, read};
+use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::client::session::Session;
 use crate::postgres::process::pidfd::ProcessHandle;
 use crate::progress::RunningStep;
-use activity::{Activity, fingerprint};
-use lagging_replicas::{LAGGING_QUERY, LaggingWalsender, REPLICA_TIMEOUT};
+use activity::Activity;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::progress::{Measure, Progress, Step};
 use surus_pure::cluster::stop::Transfers;
+use surus_pure::cluster::stop::senders::{Moment, Needs, REPLICA_STANDSTILL_MS, Stage};
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::problem::{Problem, problem};
+use walsenders::{Walsenders, shows_progress};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Timeout for the archiver when it is the only process left. Any remaining WAL is archived later.
 const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for logical decoding clients, from the start of the shutdown. The shutdown checkpoint
-/// waits for these clients, and their slots keep their positions if they are disconnected.
-const LOGICAL_CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Queries the logical walsenders through their slots, because their titles do not distinguish them
-/// from physical walsenders.
-const LOGICAL_WALSENDERS_QUERY: &str = "SELECT active_pid FROM pg_catalog.pg_replication_slots \
-    WHERE slot_type OPERATOR(pg_catalog.=) 'logical' AND active_pid IS NOT NULL";
-/// Queries the clients that receive WAL without replaying it, like pg_receivewal or a backup tool.
-const RECEIVERS_QUERY: &str = "SELECT pid FROM pg_catalog.pg_stat_replication \
-    WHERE replay_lsn IS NULL AND state OPERATOR(pg_catalog.=) 'streaming'";
-/// Timeout without progress for such a client. It gets the remaining WAL on its next connection.
-const RECEIVER_TIMEOUT: Duration = Duration::from_secs(5);
+const REPLICA_TIMEOUT: Duration = Duration::from_millis(REPLICA_STANDSTILL_MS);
+const WALSENDER_INTERVAL: Duration = Duration::from_millis(50);
+/// The duration of a stage from which the shutdown reports what it waits for.
+const REPORTED_WAIT_MS: Millis = 1_000;
 
 /// What the caller of a fast shutdown decides. `()` sets no limit and awaits no transfer.
 pub(crate) trait StopPolicy {
@@ -52,22 +44,19 @@ pub(crate) trait StopPolicy {
     fn transfers(&self, _control: &Control) -> Transfers {
         Transfers::default()
     }
+
+    /// Returns the clients that must receive WAL before the server exits.
+    fn needs(&self, _stage: Stage) -> Needs {
+        Needs::default()
+    }
+
+    /// Publishes the clients or the process that the shutdown waits for.
+    fn report_wait(&self, _awaited: Option<String>) {}
 }
 
 impl StopPolicy for () {}
 
 impl Server {
-    /// Returns the clients that could block a shutdown. Call it before the shutdown starts. The
-    /// result is empty if PostgreSQL does not respond.
-    pub(crate) async fn clients(&self, postmaster: &ProcessHandle) -> Clients {
-        let Ok(session) = self.session("Surus stop").await else { return Clients::default() };
-        let logical = walsenders_of(&session, LOGICAL_WALSENDERS_QUERY, postmaster).await;
-        let mut receivers = walsenders_of(&session, RECEIVERS_QUERY, postmaster).await;
-        receivers.retain(|one| logical.iter().all(|other| other.pid != one.pid));
-        let receivers = receivers.into_iter().map(Receiver::new).collect();
-        Clients { logical, receivers, behind: behind(&session, postmaster).await }
-    }
-
     /// Waits for a fast shutdown to finish.
     ///
     /// # Errors
@@ -76,16 +65,18 @@ impl Server {
     pub(crate) async fn await_shutdown(
         &self,
         postmaster: &ProcessHandle,
-        clients: Clients,
+        walsenders: Walsenders,
         (standstill, policy): (Duration, &impl StopPolicy),
     ) -> Result<(), Problem> {
         let (step, started) = (RunningStep::begin(Step::Shutdown), clock::now());
+        let awaits_archiver = AtomicBool::new(false);
         // An inspection blocks if the disk is hung, so the limits are checked separately.
         let inspecting = async {
-            let mut watch = Watch::new(clients);
+            let mut watch = Watch::new();
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 step.observe(watch.inspect(self, policy).await?);
+                awaits_archiver.store(watch.awaits_archiver(), Ordering::Relaxed);
             }
         };
         let limiting = async {
@@ -94,22 +85,57 @@ impl Server {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
+        let watching = self.watch_walsenders(walsenders, &awaits_archiver, policy);
         let ended = async {
             tokio::select! {
                 biased;
                 () = postmaster.exited() => Ok(()),
                 stalled = inspecting => stalled,
                 overdue = limiting => overdue,
+                never = watching => match never {},
             }
         };
         step.supervise((POLL_INTERVAL, standstill), async || Measure::default(), ended).await?
+    }
+
+    /// Terminates the walsenders that the shutdown need not wait for, and reports the remaining wait.
+    async fn watch_walsenders(
+        &self,
+        mut walsenders: Walsenders,
+        awaits_archiver: &AtomicBool,
+        policy: &impl StopPolicy,
+    ) -> Infallible {
+        let started = clock::now();
+        let (mut stage, mut entered) = (Stage::BeforeCheckpoint, started);
+        loop {
+            tokio::time::sleep(WALSENDER_INTERVAL).await;
+            let archives = awaits_archiver.load(Ordering::Relaxed);
+            let mut awaited = Vec::from_iter(archives.then(|| String::from("the archiver")));
+            if !walsenders.is_empty() {
+                let found = self.control_summary().await.map_or(stage, |it| stage_of(&it));
+                let now = clock::now();
+                if found != stage {
+                    (stage, entered) = (found, now);
+                }
+                let at = Moment { stage, elapsed_ms: now - started, stage_ms: now - entered };
+                awaited = walsenders.review(&policy.needs(stage), at).await;
+            }
+            let is_reported = !awaited.is_empty() && clock::now() >= entered + REPORTED_WAIT_MS;
+            policy.report_wait(is_reported.then(|| awaited.join(" and ")));
+        }
+    }
+}
+
+fn stage_of(control: &Control) -> Stage {
+    match control.clean() {
+        true => Stage::Written { timeline: control.timeline, checkpoint: control.checkpoint },
+        false if control.state == "shutting down" => Stage::Checkpoint,
+        false => Stage::BeforeCheckpoint,
     }
 }
 
 /// The observations of one shutdown.
 struct Watch {
-    clients: Clients,
-    started: Instant,
     last: Activity,
     /// The lowest number of processes so far. Each rejected login adds a process for a moment.
     fewest: usize,
@@ -122,36 +148,22 @@ struct Watch {
 }
 
 impl Watch {
-    fn new(clients: Clients) -> Watch {
-        let (started, last) = (Instant::now(), Activity::default());
-        Watch {
-            clients,
-            started,
-            last,
-            fewest: usize::MAX,
-            work: 0,
-            transfers: None,
-            archives: false,
-        }
+    fn new() -> Watch {
+        let last = Activity::default();
+        Watch { last, fewest: usize::MAX, work: 0, transfers: None, archives: false }
     }
 
-    /// Measures the shutdown, and terminates the walsenders that block its checkpoint: for logical
-    /// decoding after [`LOGICAL_CLIENT_TIMEOUT`], for replicas after [`REPLICA_TIMEOUT`], and for
-    /// other clients by [`Clients::terminate_stalled_receivers`].
+    fn awaits_archiver(&self) -> bool {
+        self.last.walsenders.is_empty() && self.last.unarchived.is_some_and(|files| files > 0)
+    }
+
+    /// Measures the shutdown.
     async fn inspect(
         &mut self,
         server: &Server,
         policy: &impl StopPolicy,
     ) -> Result<Measure, Problem> {
-        if self.started.elapsed() >= LOGICAL_CLIENT_TIMEOUT {
-            terminate_all(&mut self.clients.logical);
-        }
         let control = server.control().await.unwrap_or_default();
-        // Once the shutdown checkpoint has started, walsenders no longer block it.
-        if !control.clean() && control.state != "shutting down" {
-            self.clients.terminate_stalled_receivers();
-            self.clients.terminate_stalled_replicas(self.started.elapsed());
-        }
         let awaited = control.clean().then(|| policy.transfers(&control));
         let server = server.clone();
         match blocking(move || Activity::of(&server, &control)).await {
@@ -195,91 +207,6 @@ impl Watch {
     }
 }
 
-/// Handles of the walsenders whose clients may block a shutdown.
-#[derive(Default)]
-pub(crate) struct Clients {
-    logical: Vec<ProcessHandle>,
-    receivers: Vec<Receiver>,
-    behind: Vec<LaggingWalsender>,
-}
-
-impl Clients {
-    /// Terminates the walsenders whose clients have made no progress for [`RECEIVER_TIMEOUT`].
-    fn terminate_stalled_receivers(&mut self) {
-        for receiver in self.receivers.iter_mut().filter(|receiver| !receiver.handle.has_exited()) {
-            if receiver.is_stalled(clock::now()) {
-                terminate(&receiver.handle, "a WAL streaming client");
-            }
-        }
-    }
-
-    /// Terminates the walsenders of stalled replicas. `since` is the time since the shutdown began.
-    fn terminate_stalled_replicas(&self, since: Duration) {
-        let stalled = self.behind.iter().filter(|one| one.is_stalled(since));
-        stalled.for_each(|one| terminate(&one.held, "a replica"));
-    }
-}
-
-/// The walsender of a client that only receives WAL.
-struct Receiver {
-    handle: ProcessHandle,
-    progress: Progress,
-}
-
-impl Receiver {
-    fn new(handle: ProcessHandle) -> Receiver {
-        Receiver { handle, progress: Progress::begin(Step::Shutdown, clock::now()) }
-    }
-
-    /// Returns true if the title shows that the walsender has sent nothing for
-    /// [`RECEIVER_TIMEOUT`]. With `update_process_title` off, the title shows nothing.
-    fn is_stalled(&mut self, now: Millis) -> bool {
-        let title = read(self.handle.pid, "cmdline").ok().flatten().unwrap_or_default();
-        let title = String::from_utf8_lossy(&title);
-        self.progress.observe(Measure::of_work(fingerprint(&title)), now);
-        shows_progress(&title)
-            && Duration::from_millis(self.progress.idle_ms(now)) >= RECEIVER_TIMEOUT
-    }
-}
-
-/// Returns handles of the walsenders that `query` lists, if they are children of this postmaster.
-async fn walsenders_of(
-    session: &Session,
-    query: &str,
-    postmaster: &ProcessHandle,
-) -> Vec<ProcessHandle> {
-    let rows = session.rows(query).await.unwrap_or_default();
-    rows.iter().filter_map(|row| child(row.get(0)?, postmaster)).collect()
-}
-
-async fn behind(session: &Session, postmaster: &ProcessHandle) -> Vec<LaggingWalsender> {
-    let rows = session.rows(LAGGING_QUERY).await.unwrap_or_default();
-    let handle = rows.iter().filter_map(|row| Some((child(row.get(0)?, postmaster)?, row.get(1)?)));
-    handle.map(|(handle, sent)| LaggingWalsender::new(handle, sent)).collect()
-}
-
-fn child(pid: &str, postmaster: &ProcessHandle) -> Option<ProcessHandle> {
-    postmaster.child(pid.parse().ok()?).ok().flatten()
-}
-
-/// Sends SIGTERM, like pg_terminate_backend. It is repeated on every call, because after the first
-/// signal a walsender may block while sending its last message to a client that does not read.
-fn terminate_all(walsenders: &mut Vec<ProcessHandle>) {
-    walsenders.retain(|walsender| !walsender.has_exited());
-    walsenders.iter().for_each(|walsender| terminate(walsender, "a logical decoding client"));
-}
-
-fn terminate(walsender: &ProcessHandle, client: &str) {
-    let pid = walsender.pid;
-    tracing::warn!(
-        pid,
-        "{client} makes no progress and blocks the shutdown; terminating its walsender"
-    );
-    if let Err(error) = walsender.signal(Signal::TERM) {
-        tracing::debug!(%error, pid, "could not terminate a walsender");
-    }
-}
-
 /// Returns the time without progress after which the shutdown is stalled, or `None` if a walsender
 /// does not show its progress.
 fn stall_timeout(walsenders: &[String]) -> Option<Duration> {
@@ -287,11 +214,6 @@ fn stall_timeout(walsenders: &[String]) -> Option<Duration> {
         return Some(ARCHIVER_TIMEOUT);
     }
     walsenders.iter().all(|title| shows_progress(title)).then_some(REPLICA_TIMEOUT)
-}
-
-/// Returns true if a walsender's title contains the LSN that it has sent.
-fn shows_progress(title: &str) -> bool {
-    title.contains(" streaming ")
 }
 
 #[cfg(test)]

@@ -128,7 +128,7 @@ impl Server {
             let limit = escalate_after.unwrap_or(IMMEDIATE_TIMEOUT);
             return Ok((self.shut_down_immediately(postmaster, limit).await?, None));
         }
-        let clients = self.clients(postmaster).await;
+        let walsenders = self.walsenders(postmaster).await;
         signal(postmaster, Signal::INT)?;
         let Some(standstill) = escalate_after else {
             tokio::select! {
@@ -137,7 +137,7 @@ impl Server {
             }
         };
         let ended = tokio::select! {
-            ended = self.await_shutdown(postmaster, clients, (standstill, policy)) => ended,
+            ended = self.await_shutdown(postmaster, walsenders, (standstill, policy)) => ended,
             never = self.kill_slow_cleanups() => match never {},
             never = self.repeat_lost_shutdown_request(postmaster) => match never {},
         };

@@ -35,6 +35,9 @@ pub struct FactAdditions {
     /// The long step that the member is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<StepReport>,
+    /// The clients or the process that the running shutdown waits for, such as `replica "pg2"`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shutdown_waits_for: Option<String>,
     /// The symptoms because of which the clients of the running server cannot work.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "outage::known")]
     pub outages: Vec<Outage>,

@@ -58,6 +58,7 @@ pub fn summary(file: &[u8]) -> Option<Control> {
     let min_recovery_at = min_recovery_offset(file).filter(|_| is_intact(file))?;
     let state = match word(file, 16)? {
         1 => "shut down",
+        3 => "shutting down",
         5 => "in archive recovery",
         6 => "in production",
         _ => return None,
@@ -87,7 +88,7 @@ mod tests {
             file
         };
         assert!(summary(&file(1300, 1)).is_some_and(|control| control.clean()));
-        assert_eq!([summary(&file(1900, 1)), summary(&file(1300, 3))], [None, None]);
+        assert_eq!([summary(&file(1900, 1)), summary(&file(1300, 4))], [None, None]);
         let with_hints = |version: u32, at: usize| {
             let mut file = file(version, 6);
             file[at] = 1;

@@ -1,6 +1,4 @@
 //! Finds out which part of a fast shutdown has advanced between two inspections.
-use std::hash::{DefaultHasher, Hash, Hasher};
-
 use crate::os::activity::transferred_bytes;
 use crate::os::procfs::read;
 use crate::postgres::Server;
@@ -23,7 +21,7 @@ pub(super) struct Activity {
     /// The WAL that the walsenders have read, which also changes if their titles do not.
     walsender_bytes: Option<u64>,
     /// The number of files that wait for the archiver, once the shutdown checkpoint is written.
-    unarchived: Option<usize>,
+    pub(super) unarchived: Option<usize>,
 }
 
 impl Activity {
@@ -73,11 +71,4 @@ impl Activity {
 fn unarchived(server: &Server) -> Option<usize> {
     let files = server.files().entries(&server.data_dir.join("pg_wal/archive_status")).ok()?;
     Some(files.iter().filter(|file| file.extension().is_some_and(|it| it == "ready")).count())
-}
-
-/// Returns a number that changes with `title`.
-pub(super) fn fingerprint(title: &str) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    title.hash(&mut hasher);
-    hasher.finish()
 }

@@ -1,0 +1,156 @@
+//! Observes the walsenders during a fast shutdown, and terminates those that
+//! [`surus_pure::cluster::stop::senders`] does not wait for.
+use std::sync::Arc;
+
+use rustix::process::Signal;
+
+use crate::os::activity::waits_to_write;
+use crate::os::clock;
+use crate::os::procfs::{blocking, read};
+use crate::postgres::Server;
+use crate::postgres::process::pidfd::ProcessHandle;
+use crate::postgres::replication::shared_monitor;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::stop::senders::{Client, Moment, Needs, Reason, Sender, Verdict};
+
+/// Only its slot distinguishes a logical walsender. A client that has not begun to stream may be a
+/// replica.
+const QUERY: &str = "SELECT pid, application_name, CASE \
+    WHEN pid OPERATOR(pg_catalog.=) ANY (SELECT active_pid FROM pg_catalog.pg_replication_slots \
+        WHERE slot_type OPERATOR(pg_catalog.=) 'logical') THEN 'logical' \
+    WHEN state OPERATOR(pg_catalog.=) 'backup' THEN 'backup' \
+    WHEN replay_lsn IS NULL AND state OPERATOR(pg_catalog.<>) 'startup' THEN 'receiver' END \
+    FROM pg_catalog.pg_stat_replication";
+
+/// The walsenders that were running when a shutdown began.
+#[derive(Default)]
+pub(crate) struct Walsenders(Vec<Walsender>);
+
+impl Server {
+    /// Returns the walsenders. Call it before the shutdown starts. The result is empty if
+    /// PostgreSQL does not respond, and the shutdown then relies on its timeouts.
+    pub(crate) async fn walsenders(&self, postmaster: &ProcessHandle) -> Walsenders {
+        let session = match self.session("Surus stop").await {
+            Ok(session) => Some(Arc::new(session)),
+            Err(_) => shared_monitor::session(),
+        };
+        let Some(session) = session else { return Walsenders::default() };
+        let rows = session.rows(QUERY).await.unwrap_or_default();
+        let found = rows.iter().filter_map(|row| {
+            let column = |index: usize| row.try_get(index).ok().flatten();
+            let handle = postmaster.child(column(0)?.parse().ok()?).ok()??;
+            let client = match column(2) {
+                Some("logical") => Client::Logical,
+                Some("backup") => Client::Backup,
+                Some("receiver") => Client::Receiver,
+                _ => Client::Replica,
+            };
+            let name = column(1).unwrap_or_default().to_owned();
+            let sender = Sender { name, client, is_blocked: false, idle_ms: 0 };
+            Some(Walsender { handle, sender, title: String::new(), sent_at: 0, is_ended: false })
+        });
+        Walsenders(found.collect())
+    }
+}
+
+impl Walsenders {
+    /// Returns true if all walsenders have exited.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.iter().all(|it| it.handle.has_exited())
+    }
+
+    /// Carries out the verdicts of `needs`, and returns the clients that are awaited.
+    pub(super) async fn review(&mut self, needs: &Needs, at: Moment) -> Vec<String> {
+        self.0.retain(|it| !it.handle.has_exited());
+        for walsender in &mut self.0 {
+            walsender.observe(at).await;
+        }
+        let senders = Vec::from_iter(self.0.iter().map(|it| it.sender.clone()));
+        let mut awaited = Vec::new();
+        for (walsender, verdict) in self.0.iter_mut().zip(needs.judge(&senders, at)) {
+            match verdict {
+                _ if walsender.is_ended => {}
+                Verdict::Keep => {}
+                Verdict::Await => awaited.push(walsender.sender.describe()),
+                Verdict::End(reason) => walsender.end(reason),
+            }
+            // The signal is repeated, because a walsender can block while it sends its last message.
+            if walsender.is_ended
+                && let Err(error) = walsender.handle.signal(Signal::TERM)
+            {
+                tracing::debug!(%error, "could not terminate a walsender");
+            }
+        }
+        awaited
+    }
+}
+
+struct Walsender {
+    handle: ProcessHandle,
+    sender: Sender,
+    title: String,
+    /// The last time at which the walsender may have sent WAL.
+    sent_at: Millis,
+    is_ended: bool,
+}
+
+impl Walsender {
+    async fn observe(&mut self, at: Moment) {
+        let pid = self.handle.pid;
+        let inspect = move || (read(pid, "cmdline").ok().flatten(), waits_to_write(pid));
+        let (title, is_blocked) = blocking(inspect).await.unwrap_or_default();
+        let title = String::from_utf8_lossy(&title.unwrap_or_default()).into_owned();
+        let now = clock::now();
+        if title != self.title || !shows_progress(&title) {
+            (self.title, self.sent_at) = (title, now);
+        }
+        self.sender.idle_ms = now.saturating_sub(self.sent_at).min(at.stage_ms);
+        self.sender.is_blocked = is_blocked;
+    }
+
+    fn end(&mut self, reason: Reason) {
+        let (pid, client) = (self.handle.pid, self.sender.describe());
+        tracing::warn!(pid, "{client} {}; terminating its walsender", reason.text());
+        self.is_ended = true;
+    }
+}
+
+/// Returns true if a walsender's title contains the LSN that it has sent. With
+/// `update_process_title` off, it does not.
+pub(super) fn shows_progress(title: &str) -> bool {
+    title.contains(" streaming ")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::postgres::testing::{Process, server_with_row};
+    use surus_pure::cluster::stop::senders::Stage;
+    use surus_pure::postgres::wal::lsn::Lsn;
+
+    fn handle(pid: i32) -> ProcessHandle {
+        ProcessHandle::open(pid).expect("a pidfd can be opened").expect("the process is running")
+    }
+
+    #[tokio::test]
+    async fn own_walsender_is_terminated_only_if_its_title_shows_standstill() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let stage = Stage::Written { timeline: 1, checkpoint: Lsn(1) };
+        let (at, needs) = (Moment { stage, elapsed_ms: 9_000, stage_ms: 9_000 }, Needs::default());
+        for (activity, is_ended) in [(" streaming 0/1", true), ("", false)] {
+            let mut server = Server::example(dir.path());
+            let process = Process::start(&server, &format!("postgres: walsender a{activity}"), "");
+            let row = vec![process.pid().to_string(), "tool".into(), "receiver".into()];
+            server.connection = server_with_row(move |_| row.clone()).await;
+            let child = handle(process.pid());
+            assert!(server.walsenders(&child).await.is_empty(), "it has another parent");
+            let mut found = server.walsenders(&handle(std::process::id().cast_signed())).await;
+            assert_eq!(found.review(&needs, at).await, ["WAL streaming client \"tool\""]);
+            found.0[0].sent_at -= 5_000;
+            assert_eq!(found.review(&needs, at).await.is_empty(), is_ended);
+            assert!(!is_ended || child.exited_within(Duration::from_secs(30)).await);
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! Decides which walsenders a fast shutdown waits for, and which are terminated (P10).
+//!
+//! PostgreSQL waits for every walsender twice. The shutdown checkpoint begins only when the logical
+//! walsenders have exited and no physical walsender has a full socket. Afterwards, the postmaster
+//! exits only when every client has confirmed all WAL.
+use super::Occasion;
+use crate::cluster::facts::Facts;
+use crate::cluster::facts::sql::{SqlFacts, Walsender};
+use crate::cluster::failover::wal_received::receiver;
+use crate::cluster::slots::cascade::upstream_chain;
+use crate::cluster::state::ClusterState;
+use crate::cluster::{Millis, RaftId};
+use crate::postgres::slot::slot_name;
+use crate::postgres::wal::lsn::Lsn;
+
+/// The time for which a client that is not needed may delay each of the two waits.
+pub const GRACE_MS: Millis = 300;
+/// The time for which a needed replica may make no progress.
+pub const REPLICA_STANDSTILL_MS: Millis = 10_000;
+/// The time for which any other needed physical client may make no progress.
+const RECEIVER_STANDSTILL_MS: Millis = 5_000;
+/// The total time for logical decoding clients. Their slots keep their positions.
+const LOGICAL_MS: Millis = 5_000;
+/// The time in which a standby that runs without its daemon can still confirm the last WAL.
+const UNREACHABLE_MS: Millis = 1_000;
+
+/// The stage of a shutdown, as the control file shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    BeforeCheckpoint,
+    Checkpoint,
+    /// The shutdown checkpoint is written, and is the last WAL record.
+    Written { timeline: u32, checkpoint: Lsn },
+}
+
+/// A point in time during a shutdown.
+#[derive(Clone, Copy, Debug)]
+pub struct Moment {
+    pub stage: Stage,
+    /// The time since the shutdown began.
+    pub elapsed_ms: Millis,
+    /// The time since `stage` began.
+    pub stage_ms: Millis,
+}
+
+/// The kind of a walsender's client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Client {
+    Replica,
+    /// A client that does not replay the WAL, such as pg_receivewal.
+    Receiver,
+    /// A base backup, which cannot be completed after a shutdown has begun.
+    Backup,
+    Logical,
+}
+
+/// A running walsender.
+#[derive(Clone, Debug)]
+pub struct Sender {
+    /// The client's `application_name`.
+    pub name: String,
+    pub client: Client,
+    /// Whether the walsender waits for space in its socket.
+    pub is_blocked: bool,
+    /// The time in this stage for which the walsender is known to have sent nothing.
+    pub idle_ms: Millis,
+}
+
+impl Sender {
+    /// Names the client in a message.
+    pub fn describe(&self) -> String {
+        let kind = match self.client {
+            Client::Replica => "replica",
+            Client::Receiver => "WAL streaming client",
+            Client::Backup => "base backup client",
+            Client::Logical => "logical decoding client",
+        };
+        format!("{kind} \"{}\"", self.name)
+    }
+
+    fn delays(&self, stage: Stage) -> bool {
+        match stage {
+            Stage::BeforeCheckpoint => self.is_blocked || self.client == Client::Logical,
+            Stage::Checkpoint => false,
+            Stage::Written { .. } => true,
+        }
+    }
+}
+
+/// The decision about one walsender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The walsender does not prolong the shutdown, or is within [`GRACE_MS`].
+    Keep,
+    /// The shutdown has to wait for the walsender.
+    Await,
+    End(Reason),
+}
+
+/// Why a walsender is terminated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    NotNeeded,
+    Stalled,
+    Overdue,
+    Unreachable,
+}
+
+impl Reason {
+    /// Returns the predicate of a sentence whose subject is [`Sender::describe`].
+    pub fn text(self) -> &'static str {
+        match self {
+            Reason::NotNeeded => "is behind, and the shutdown does not need to wait for it",
+            Reason::Stalled => "makes no progress and blocks the shutdown",
+            Reason::Overdue => "has not confirmed all changes and blocks the shutdown",
+            Reason::Unreachable => "does not respond",
+        }
+    }
+}
+
+/// The clients that must receive WAL before the server exits. By default, all clients must.
+#[derive(Clone, Debug, Default)]
+pub struct Needs {
+    replicas: Selection,
+    /// The members whose reports have expired.
+    unreachable: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+enum Selection {
+    /// All replicas, and also the clients that only receive WAL.
+    #[default]
+    Everyone,
+    Only(Vec<String>),
+    Except(Vec<String>),
+}
+
+impl Needs {
+    /// Returns one verdict for each of `senders`.
+    pub fn judge(&self, senders: &[Sender], at: Moment) -> Vec<Verdict> {
+        // No time is gained while another client is awaited. A logical walsender can also depend on
+        // a replica, through `synchronized_standby_slots`.
+        let is_waiting = senders.iter().any(|it| self.verdict(it, at) == Verdict::Await);
+        let verdict = |sender| match self.verdict(sender, at) {
+            Verdict::End(Reason::NotNeeded) if is_waiting => Verdict::Keep,
+            verdict => verdict,
+        };
+        senders.iter().map(verdict).collect()
+    }
+
+    fn verdict(&self, sender: &Sender, at: Moment) -> Verdict {
+        let await_unless = |is_over: bool, reason| match is_over {
+            true => Verdict::End(reason),
+            false => Verdict::Await,
+        };
+        match sender.client {
+            _ if !sender.delays(at.stage) => Verdict::Keep,
+            Client::Logical => await_unless(at.elapsed_ms >= LOGICAL_MS, Reason::Overdue),
+            _ if !self.includes(sender) && at.stage_ms < GRACE_MS => Verdict::Keep,
+            _ if !self.includes(sender) => Verdict::End(Reason::NotNeeded),
+            _ if self.unreachable.contains(&sender.name) => {
+                await_unless(at.stage_ms >= UNREACHABLE_MS, Reason::Unreachable)
+            }
+            Client::Replica => {
+                await_unless(sender.idle_ms >= REPLICA_STANDSTILL_MS, Reason::Stalled)
+            }
+            _ => await_unless(sender.idle_ms >= RECEIVER_STANDSTILL_MS, Reason::Stalled),
+        }
+    }
+
+    fn includes(&self, sender: &Sender) -> bool {
+        match (&self.replicas, sender.client) {
+            (Selection::Everyone, client) => client != Client::Backup,
+            (Selection::Only(names), Client::Replica) => names.contains(&sender.name),
+            (Selection::Except(names), Client::Replica) => !names.contains(&sender.name),
+            _ => false,
+        }
+    }
+}
+
+/// The circumstances of a fast shutdown.
+#[derive(Clone, Copy)]
+pub struct Stop<'a> {
+    pub occasion: Occasion,
+    pub is_primary: bool,
+    pub cluster: &'a ClusterState,
+    /// The member that the `switchover` flow hands over to. A cutover has none.
+    pub candidate: Option<&'a str>,
+    /// The server's last monitoring result before the shutdown.
+    pub before: Option<&'a SqlFacts>,
+}
+
+impl<'a> Stop<'a> {
+    /// Returns the clients that are needed in `stage`. `facts_of` returns unexpired reports.
+    pub fn needs(&self, facts_of: impl Fn(&RaftId) -> Option<&'a Facts>, stage: Stage) -> Needs {
+        let is_outside = |it: &Walsender| self.cluster.member_named(&it.application_name).is_none();
+        let feeds_outside = |sql: &SqlFacts| sql.replication.iter().any(is_outside);
+        let replicas = match self.occasion {
+            // Every client continues from the same server.
+            Occasion::Restart => Selection::Only(Vec::new()),
+            _ if !self.is_primary => Selection::Everyone,
+            Occasion::SiteHandover => {
+                let relays = self.ids(|id| standby(facts_of(id)).is_some_and(feeds_outside));
+                let relays = self.with_upstreams(&relays);
+                let members = self.cluster.members.values().map(|it| it.name.clone());
+                Selection::Except(members.filter(|name| !relays.contains(name)).collect())
+            }
+            Occasion::Switchover if self.candidate.is_none() => Selection::Everyone,
+            Occasion::Switchover | Occasion::DaemonStop => {
+                self.for_handover(&facts_of, stage).map_or(Selection::Everyone, Selection::Only)
+            }
+        };
+        let unreachable = self.cluster.members.iter().filter(|(id, _)| facts_of(id).is_none());
+        Needs { replicas, unreachable: unreachable.map(|(_, it)| it.name.clone()).collect() }
+    }
+
+    /// Returns the needed members, or `None` while no possible successor has all known WAL.
+    fn for_handover(
+        &self,
+        facts_of: &impl Fn(&RaftId) -> Option<&'a Facts>,
+        stage: Stage,
+    ) -> Option<Vec<String>> {
+        let (timeline, end) = match stage {
+            Stage::Written { timeline, checkpoint } => (timeline, Lsn(checkpoint.0 + 1)),
+            _ => self.before.map(|sql| (sql.timeline, sql.position()))?,
+        };
+        let sql_of = |id: &RaftId| standby(facts_of(id)).filter(|sql| sql.timeline == timeline);
+        let position = |id: &RaftId| sql_of(id).map(SqlFacts::position);
+        let is_written = matches!(stage, Stage::Written { .. });
+        // The server has written more WAL since `before`.
+        let reported = self.cluster.members.keys().filter_map(position);
+        let end = if is_written { end } else { reported.fold(end, Lsn::max) };
+        let complete = |name: Option<&str>| {
+            self.ids(|id| {
+                let only = |other: &RaftId| facts_of(other).filter(|_| other == id);
+                sql_of(id).is_some()
+                    && receiver(self.cluster, only, name, (timeline, end)).is_some()
+            })
+        };
+        let mut successors = complete(self.candidate);
+        let mut needed = Vec::new();
+        if successors.is_empty() {
+            needed = self.ids(|id| self.cluster.name_of(*id) == self.candidate);
+            successors = Some(complete(None)).filter(|others| !others.is_empty())?;
+        }
+        needed.extend(self.ids(|id| {
+            let mut others = successors.iter().filter_map(sql_of);
+            !successors.contains(id) && others.any(|sql| self.lacks_wal_for(*id, position(id), sql))
+        }));
+        if !is_written {
+            needed.extend(successors);
+        }
+        Some(self.with_upstreams(&needed))
+    }
+
+    /// Returns true if this server's slot retains WAL for the member `id` that `successor` may not
+    /// have, for example because the successor was copied recently.
+    fn lacks_wal_for(&self, id: RaftId, position: Option<Lsn>, successor: &SqlFacts) -> bool {
+        let name = slot_name(self.cluster.name_of(id).unwrap_or_default());
+        let retained_from = |sql: &SqlFacts| {
+            let slot = sql.slots.iter().find(|slot| slot.name == name && !slot.lost)?;
+            Some(slot.restart_lsn).filter(|lsn| *lsn > Lsn(0))
+        };
+        let Some(ours) = self.before.and_then(retained_from) else { return false };
+        let theirs = retained_from(successor).unwrap_or(successor.redo_lsn);
+        theirs > ours.max(position.unwrap_or_default())
+    }
+
+    fn ids(&self, is_wanted: impl Fn(&RaftId) -> bool) -> Vec<RaftId> {
+        self.cluster.members.keys().copied().filter(is_wanted).collect()
+    }
+
+    /// Returns the names of these members and of the members through which they stream.
+    fn with_upstreams(&self, ids: &[RaftId]) -> Vec<String> {
+        let members = ids.iter().flat_map(|id| upstream_chain(self.cluster, *id));
+        members.map(|member| member.name.clone()).collect()
+    }
+}
+
+fn standby(facts: Option<&Facts>) -> Option<&SqlFacts> {
+    facts?.sql.as_ref().filter(|sql| sql.in_recovery)
+}
+
+#[cfg(test)]
+mod tests;
