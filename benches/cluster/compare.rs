@@ -127,7 +127,7 @@ fn switchovers(title: &str, sides: &mut [Side], runs: usize, switch: fn(&mut Sid
 }
 
 /// Creates a cluster and returns it with the seconds that it took until all replicas streamed.
-fn start(arguments: &Arguments, program: Program) -> (Side, f64) {
+pub fn start(arguments: &Arguments, program: Program) -> (Side, f64) {
     start_planned(super::plan(arguments).expect("PostgreSQL is installed"), program)
 }
 
@@ -189,7 +189,8 @@ pub fn repeat(
     seconds
 }
 
-fn switchover(side: &mut Side) -> Duration {
+/// Switches over to the first replica, and returns the write pause.
+pub fn switchover(side: &mut Side) -> Duration {
     let (write_log, _) = under_writes(&mut side.cluster, |cluster, leader| {
         let (old, new) = (&cluster.nodes[leader], &cluster.nodes[cluster.others(leader)[0]]);
         let request = json!({"leader": old.name, "candidate": new.name}).to_string();

@@ -22,6 +22,7 @@ mod compare;
 mod cost;
 mod cutover;
 mod growth;
+mod lagging;
 mod latency;
 mod load;
 mod patroni;
@@ -81,6 +82,9 @@ struct Arguments {
     /// With --patroni, compare only restarts of a primary whose checkpoint takes long
     #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded", "stalls"])]
     restart: bool,
+    /// With --patroni, compare only switchovers with and without a lagging replica
+    #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded", "stalls", "restart"])]
+    lagging: bool,
     /// With --patroni, also measure this binary of an earlier release
     #[arg(long, value_name = "FILE", requires = "patroni")]
     baseline: Option<PathBuf>,
@@ -111,6 +115,7 @@ fn main() {
         let run = match (arguments.stalls, arguments.restart) {
             (true, _) => stall::run,
             (_, true) => restart::run,
+            _ if arguments.lagging => lagging::run,
             _ => compare::run,
         };
         return run(&arguments, dir);
