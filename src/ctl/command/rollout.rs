@@ -127,7 +127,12 @@ fn watch(client: &Client, previous: u64) -> Outcome {
 /// Returns the last line of a rolling restart that is over, or `None` while it continues.
 fn outcome(restart: &Rollout) -> Option<Outcome<String>> {
     let done = restart.done.join(", ");
-    let done = format!("restarted {}", if done.is_empty() { "no member" } else { &done });
+    let done = match done.as_str() {
+        "" if restart.state == "done" => "restarted no member".to_owned(),
+        // The member in turn may have been restarted without returning to service.
+        "" => "has not completed the restart of any member".to_owned(),
+        names => format!("restarted {names}"),
+    };
     Some(match restart.state.as_str() {
         "done" => Ok(format!("Success: {done}")),
         "cancelled" => Err(format!("the rolling restart was cancelled; it {done}").into()),

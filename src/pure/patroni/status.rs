@@ -108,6 +108,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
         witness: facts.is_some_and(|facts| !facts.has_postgres),
         sql_failure: facts.and_then(|facts| Some(facts.sql_failure.as_ref()?.text.clone())),
         recovery: json!(facts.and_then(|facts| facts.recovery.as_ref())),
+        apply_delay_ms: facts.and_then(|it| it.sql.as_ref()).map_or(0, |sql| sql.apply_delay_ms),
         initialize_failure: json!(view.cluster.initialize_failure),
         build: facts.and_then(|facts| facts.build.as_deref().cloned()),
         step: facts.and_then(|facts| FactAdditions::of(facts).step),

@@ -134,10 +134,16 @@ fn lost_majority(seen: &Observation, name: &str) -> Option<String> {
     ))
 }
 
-/// Checks that a replica is complete and streams within `maximum_lag_on_failover`.
+/// Checks that a replica is complete and streams within `maximum_lag_on_failover`, unless an apply
+/// delay prevents that.
 fn check_replica(seen: &Observation, name: &str, leader: &Status) -> Result<(), String> {
     if seen.member(name)?.build.is_some() {
         return Err(format!("{name} is being built"));
+    }
+    let upstream = |name: &String| Tags::from(&seen.running(name).ok()?.body.tags).replicatefrom();
+    let chain = std::iter::successors(Some(name.to_owned()), upstream);
+    if chain.take(seen.statuses.len()).any(|name| seen.is_held_by_delay(&name)) {
+        return Ok(());
     }
     let size = |bytes: u64| units::size(&bytes.into()).unwrap_or_default();
     seen.replica(name, leader)?.check(seen.dynamic.maximum_lag_on_failover, size)
@@ -226,7 +232,18 @@ impl Observation {
     }
 
     fn check_streaming(&self, name: &str, leader: &Status) -> Result<(), String> {
+        if self.is_held_by_delay(name) {
+            return Err(readiness::held_by_delay(name));
+        }
         self.replica(name, leader)?.check_streaming().map_err(|seen| self.explain(name, seen))
+    }
+
+    fn is_held_by_delay(&self, name: &str) -> bool {
+        self.running(name).is_ok_and(|Status { body, .. }| {
+            let delay_ms = body.surus.as_ref().map_or(0, |surus| surus.apply_delay_ms);
+            let streams = body.replication_state.as_deref() == Some("streaming");
+            readiness::is_held_by_delay(delay_ms, streams)
+        })
     }
 }
 

@@ -11,15 +11,14 @@ use crate::operations::{propose, sync};
 use crate::os::clock;
 use crate::postgres::postmaster::shutdown_stall::StopPolicy;
 use crate::postgres::postmaster::stop::StoppedBy;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::failover::wal_received;
+use surus_pure::cluster::stop::senders::{Needs, Stage, Stop};
 use surus_pure::cluster::stop::{Occasion, StopLimits, Transfers, describe_unclean};
 use surus_pure::cluster::{Millis, RaftId};
-use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::stop::senders::{Needs, Stage, Stop};
 use surus_pure::consensus::io::Input;
-use surus_pure::node::running_flows::stop_purpose;
 use surus_pure::flow::node::State;
-use surus_pure::node::running_flows::is_failing_over;
+use surus_pure::node::running_flows::{is_failing_over, stop_purpose};
 use surus_pure::operation::{Report, StopMode};
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::state::{PgState, Role};
@@ -174,7 +173,8 @@ impl StopPolicy for Policy<'_> {
 
     fn report_wait(&self, awaited: Option<String>) {
         let mut seen = self.context.seen.borrow_mut();
-        if let Some(whom) = awaited.as_ref().filter(|_| awaited != seen.remarks.shutdown_waits_for) {
+        if let Some(whom) = awaited.as_ref().filter(|_| awaited != seen.remarks.shutdown_waits_for)
+        {
             tracing::info!("the shutdown is waiting for {whom}");
         }
         seen.remarks.shutdown_waits_for = awaited;

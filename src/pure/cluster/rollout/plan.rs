@@ -82,7 +82,9 @@ fn way_of_leader(survey: &Survey, restart: &RollingRestart) -> Way {
     if lowers && survey.dynamic.standby_cluster.is_none() {
         return Way::Lowering;
     }
-    let may_lead = |(_, it): (RaftId, &Member)| !it.tags.nofailover() && !it.tags.nostream();
+    let may_lead = |(id, it): (RaftId, &Member)| {
+        !it.tags.nofailover() && !it.tags.nostream() && !survey.is_held_by_delay(id)
+    };
     match restart.options.in_place || !survey.replicas().any(may_lead) {
         true => Way::InPlace,
         false => Way::Switchover,
@@ -112,9 +114,9 @@ fn meets_conditions(survey: &Survey, restart: &RollingRestart, id: RaftId) -> bo
 
 /// Returns the obstacle if one of the turns would block commits however long it waited.
 pub(crate) fn blocks_commits(survey: &Survey, turns: &[Planned]) -> Option<String> {
+    let may_be_synchronous = |member: &Member| !member.tags.nosync() && !member.tags.nostream();
     let can_be_synchronous = |(id, member): &(RaftId, &Member)| {
-        let is_direct = upstream_chain(survey.cluster, *id).len() == 1;
-        is_direct && !member.tags.nosync() && !member.tags.nostream()
+        upstream_chain(survey.cluster, *id).len() == 1 && may_be_synchronous(member)
     };
     let standbys: Vec<RaftId> =
         survey.replicas().filter(can_be_synchronous).map(|it| it.0).collect();
@@ -124,5 +126,15 @@ pub(crate) fn blocks_commits(survey: &Survey, turns: &[Planned]) -> Option<Strin
         Way::InPlace | Way::Lowering => false,
     };
     let (id, _) = turns.iter().find(blocks).filter(|_| readiness::is_strict(survey.dynamic))?;
-    Some(readiness::last_standby(survey.name(*id)))
+    let name = survey.name(*id);
+    let cascading =
+        survey.replicas().find(|it| may_be_synchronous(it.1) && !can_be_synchronous(it));
+    Some(match cascading {
+        Some((_, member)) => format!(
+            "without {name}, synchronous_mode_strict would block commits until {}, which is tagged \
+             replicatefrom, streams from the leader",
+            member.name
+        ),
+        None => readiness::last_standby(name),
+    })
 }

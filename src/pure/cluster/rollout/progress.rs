@@ -147,7 +147,9 @@ fn begin(survey: &Survey, restart: &RollingRestart) -> Result<Step, String> {
     let (facts, sql) = survey.running(member)?;
     let name = survey.name(member).to_owned();
     let awaits_limits = way == Way::Replica && !plan::lowered_limits(facts).is_empty();
-    if awaits_limits && restart.lowered_at.is_some_and(|at| sql.replay_lsn < at) {
+    // A delayed replica keeps the higher limits, and its restart remains pending.
+    let is_delayed = sql.apply_delay_ms > super::readiness::SHORT_DELAY_MS;
+    if awaits_limits && !is_delayed && restart.lowered_at.is_some_and(|at| sql.replay_lsn < at) {
         return Err(format!("{name} has not replayed the leader's lowered limits yet"));
     }
     let request = way.hands_over().then(|| leader_change(survey, restart, (id, way)));
@@ -233,6 +235,7 @@ fn successor(
             Election::of_request((cluster, survey.dynamic), (&last, &timelines), &request);
         let is_able = |facts: &Facts| !facts.nofailover() && !facts.tags.nostream();
         candidate.id != survey.leader
+            && !survey.is_held_by_delay(candidate.id)
             && candidate.fresh.is_some_and(|facts| is_able(facts) && is_wanted(facts))
             && furthest(&election, &all, std::iter::once(*candidate)).is_some()
     };
@@ -282,7 +285,7 @@ fn ordered(survey: &Survey, restart: &RollingRestart, turn: &Turn) -> Decided {
 
 /// Returns the step that ends the turn of a member that is back, or else the obstacle.
 fn returned(survey: &Survey, turn: &Turn) -> Result<Step, String> {
-    survey.check_server(turn.member, survey.dynamic.maximum_lag_on_failover)?;
+    survey.check_in_service(turn.member, survey.dynamic.maximum_lag_on_failover)?;
     survey.check_settled(turn.member)?;
     // The postmaster is unchanged if the restart had halted, or a standby leader has handed over.
     if survey.running(turn.member)?.1.postmaster_start_time == turn.postmaster {

@@ -1,6 +1,10 @@
 //! The conditions that the remaining replicas must meet before a server is stopped. A rolling
 //! restart evaluates them on gossip, and `surus ctl wait may-stop` on the members' own responses.
+use crate::cluster::Millis;
 use crate::config::{Dynamic, SynchronousMode};
+
+/// A `recovery_min_apply_delay` up to this duration is waited for.
+pub(super) const SHORT_DELAY_MS: Millis = 10_000;
 
 /// The replication status of a running replica.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +51,17 @@ impl Replica<'_> {
             Some(_) => Ok(()),
         }
     }
+}
+
+/// Returns true if a standby cannot stream soon because of `recovery_min_apply_delay`. After a
+/// restart or a leader change, PostgreSQL first replays the WAL that it already has.
+pub fn is_held_by_delay(apply_delay_ms: Millis, streams: bool) -> bool {
+    apply_delay_ms > SHORT_DELAY_MS && !streams
+}
+
+/// Returns the obstacle of a standby for which [`is_held_by_delay`] is true.
+pub fn held_by_delay(name: &str) -> String {
+    format!("{name} is not streaming until its recovery_min_apply_delay has passed")
 }
 
 /// Returns true if commits wait while there is no synchronous standby.

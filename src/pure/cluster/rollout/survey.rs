@@ -5,6 +5,7 @@ use super::readiness::{self, Replica};
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::slots::cascade::upstream_chain;
 use crate::cluster::state::{ClusterState, Member};
 use crate::config::Dynamic;
 use crate::postgres::state::PgState;
@@ -71,6 +72,9 @@ impl<'a> Survey<'a> {
         if id == self.leader {
             return Ok(());
         }
+        if self.is_held_by_delay(id) && !facts.tags.nostream() {
+            return Err(readiness::held_by_delay(self.name(id)));
+        }
         let (_, leader) = self.running(self.leader)?;
         // Both positions come from one query, so that the age of a report does not count as lag.
         let lag = match self.sender(id) {
@@ -87,10 +91,30 @@ impl<'a> Survey<'a> {
         replica.check(lag_max, |bytes| format!("{} kB", bytes.div_ceil(1024)))
     }
 
+    pub(super) fn is_held_by_delay(&self, id: RaftId) -> bool {
+        self.facts.get(&id).and_then(|facts| facts.sql.as_ref()).is_some_and(|sql| {
+            readiness::is_held_by_delay(sql.apply_delay_ms, sql.streams_on(sql.timeline))
+        })
+    }
+
+    /// Returns the member and the replicas through which it streams.
+    fn chain(&self, id: RaftId) -> Vec<RaftId> {
+        let chain = upstream_chain(self.cluster, id).into_iter();
+        chain.filter_map(|member| Some(self.cluster.member_named(&member.name)?.0)).collect()
+    }
+
+    /// Like [`Survey::check_server`], but a replica need not stream while an apply delay prevents it.
+    pub(super) fn check_in_service(&self, id: RaftId, lag_max: u64) -> Result<(), String> {
+        match self.chain(id).into_iter().any(|id| self.is_held_by_delay(id)) {
+            true => self.running(id).map(drop),
+            false => self.check_server(id, lag_max),
+        }
+    }
+
     /// Checks that every server other than `id` is in service.
     pub(crate) fn check_others(&self, id: RaftId, lag_max: u64) -> Result<(), String> {
         let mut others = self.servers().filter(|(other, _)| *other != id);
-        others.try_for_each(|(other, _)| self.check_server(other, lag_max))
+        others.try_for_each(|(other, _)| self.check_in_service(other, lag_max))
     }
 
     /// Checks that a member is in service and has no transition in progress.

@@ -266,6 +266,40 @@ fn strict_mode_needs_three_servers() {
     assert_eq!([1, 2, 3].map(|size| blocks(size).is_some()), [false, true, false]);
 }
 
+#[test]
+fn strict_mode_refusal_names_cascading_replica() {
+    let strict = json!({"synchronous_mode": true, "synchronous_mode_strict": true});
+    let mut cluster = Cluster::new(3, strict);
+    cluster.tag(3, |tags| *tags = Tags::from(&json!({"replicatefrom": "n2"})));
+    cluster.start(Options::default());
+    let why =
+        cluster.with_survey(|it, restart| plan::blocks_commits(it, &plan::turns(it, restart)));
+    assert!(why.is_some_and(|why| why.contains("n3, which is tagged replicatefrom")));
+}
+
+#[test]
+fn delayed_replica_does_not_halt_restart() {
+    let delayed = |size, delay_ms| {
+        let mut cluster = Cluster::new(size, json!({}));
+        let sql = cluster.sql(2);
+        (sql.apply_delay_ms, sql.replication_state, sql.replay_lsn) = (delay_ms, None, Lsn(1));
+        cluster
+    };
+    assert_eq!(delayed(3, 60_000).play(Options::default()), "n2 n3 n1>n3");
+    assert_eq!(delayed(2, 60_000).play(Options::default()), "n2 n1");
+    let mut lowered = delayed(3, 60_000);
+    lowered.configure("max_connections", "100", "50");
+    assert_eq!(lowered.play(pending()), "n1 n2 n3");
+    let mut cascade = delayed(4, 60_000);
+    cascade.tag(3, |tags| *tags = Tags::from(&json!({"replicatefrom": "n2", "nofailover": true})));
+    cascade.sql(3).replication_state = None;
+    assert_eq!(cascade.play(Options::default()), "n3 n2 n4 n1>n4");
+    let mut short = delayed(3, 3_000);
+    short.start(Options::default());
+    short.take_turn();
+    assert_eq!(short.obstacle(), "n2 is not streaming");
+}
+
 /// The member's daemon may have been down since its turn began.
 /// Spec: ROL-2, ROL-6.
 #[test]

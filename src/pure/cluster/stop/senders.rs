@@ -30,7 +30,10 @@ pub enum Stage {
     BeforeCheckpoint,
     Checkpoint,
     /// The shutdown checkpoint is written, and is the last WAL record.
-    Written { timeline: u32, checkpoint: Lsn },
+    Written {
+        timeline: u32,
+        checkpoint: Lsn,
+    },
 }
 
 /// A point in time during a shutdown.

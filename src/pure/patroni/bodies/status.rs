@@ -116,6 +116,9 @@ pub struct Extension {
     pub sql_failure: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub recovery: Value,
+    /// `recovery_min_apply_delay` while replay is waiting for it, otherwise 0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub apply_delay_ms: u64,
     #[serde(skip_serializing_if = "is_default")]
     pub initialize_failure: Value,
     #[serde(skip_serializing_if = "is_default")]

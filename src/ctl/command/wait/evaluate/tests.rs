@@ -153,6 +153,10 @@ fn may_stop_needs_other_servers_to_be_healthy() {
     assert_eq!(missing("may-stop=c", unlist_c), "", "a member that is down may be stopped");
     let archive = json!({"state": "running", "tags": {"nostream": true}});
     assert_eq!(missing("may-stop=b", |seen| status(seen, "c").body = archive), "");
+    let delayed = json!({"state": "running", "surus": {"apply_delay_ms": 3_600_000}});
+    assert_eq!(missing("may-stop=b", |seen| status(seen, "c").body = delayed.clone()), "");
+    let text = missing("streaming=2", |seen| status(seen, "c").body = delayed);
+    assert!(text.contains("c is not streaming until its recovery_min_apply_delay"), "{text}");
 }
 
 #[test]

@@ -77,8 +77,7 @@ fn working_archiver_extends_shutdown_only_if_it_is_awaited() {
     for (archiving, expected) in
         [(true, [Some(1), Some(2), Some(2)]), (false, [Some(1), Some(1), None])]
     {
-        let (mut watch, awaited) =
-            (Watch::new(), Transfers { streaming: true, archiving });
+        let (mut watch, awaited) = (Watch::new(), Transfers { streaming: true, archiving });
         let mut work = |seconds| record(&mut watch, (&server, "shut down"), awaited, seconds);
         std::fs::write(&ready, "").expect("written");
         let first = work(0);
