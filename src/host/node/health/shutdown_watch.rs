@@ -10,6 +10,7 @@ use crate::postgres::postmaster::shutdown_stall::StopPolicy;
 use crate::postgres::process::pidfd::ProcessHandle;
 use crate::progress::INTERVAL;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::stop::senders::{Needs, Stage};
 use surus_pure::cluster::stop::{StopLimits, takes_over_shutdown};
 use surus_pure::operation::StopMode;
 use surus_pure::postgres::format::postmaster_pid::Status;
@@ -49,6 +50,10 @@ impl Task for ShutdownWatch {
 impl StopPolicy for StopLimits {
     fn check(&self, elapsed_ms: Millis) -> Result<(), Problem> {
         self.check_total(elapsed_ms)
+    }
+
+    fn needs(&self, _: Stage) -> Needs {
+        Needs::none()
     }
 }
 

@@ -55,12 +55,14 @@ pub enum Client {
     /// A base backup, which cannot be completed after a shutdown has begun.
     Backup,
     Logical,
+    /// Any of the other kinds. PostgreSQL could not be queried before the shutdown.
+    Unknown,
 }
 
 /// A running walsender.
 #[derive(Clone, Debug)]
 pub struct Sender {
-    /// The client's `application_name`.
+    /// The client's `application_name`, or the walsender's PID if the client is unknown.
     pub name: String,
     pub client: Client,
     /// Whether the walsender waits for space in its socket.
@@ -77,6 +79,7 @@ impl Sender {
             Client::Receiver => "WAL streaming client",
             Client::Backup => "base backup client",
             Client::Logical => "logical decoding client",
+            Client::Unknown => return format!("the client of walsender {}", self.name),
         };
         format!("{kind} \"{}\"", self.name)
     }
@@ -139,6 +142,11 @@ enum Selection {
 }
 
 impl Needs {
+    /// Returns the needs of a server that is started again after the shutdown.
+    pub fn none() -> Needs {
+        Needs { replicas: Selection::Only(Vec::new()), unreachable: Vec::new() }
+    }
+
     /// Returns one verdict for each of `senders`.
     pub fn judge(&self, senders: &[Sender], at: Moment) -> Vec<Verdict> {
         // No time is gained while another client is awaited. A logical walsender can also depend on
@@ -159,12 +167,17 @@ impl Needs {
         match sender.client {
             _ if !sender.delays(at.stage) => Verdict::Keep,
             Client::Logical => await_unless(at.elapsed_ms >= LOGICAL_MS, Reason::Overdue),
+            Client::Unknown
+                if at.stage == Stage::BeforeCheckpoint && at.elapsed_ms < LOGICAL_MS =>
+            {
+                Verdict::Await
+            }
             _ if !self.includes(sender) && at.stage_ms < GRACE_MS => Verdict::Keep,
             _ if !self.includes(sender) => Verdict::End(Reason::NotNeeded),
             _ if self.unreachable.contains(&sender.name) => {
                 await_unless(at.stage_ms >= UNREACHABLE_MS, Reason::Unreachable)
             }
-            Client::Replica => {
+            Client::Replica | Client::Unknown => {
                 await_unless(sender.idle_ms >= REPLICA_STANDSTILL_MS, Reason::Stalled)
             }
             _ => await_unless(sender.idle_ms >= RECEIVER_STANDSTILL_MS, Reason::Stalled),
@@ -176,7 +189,8 @@ impl Needs {
             (Selection::Everyone, client) => client != Client::Backup,
             (Selection::Only(names), Client::Replica) => names.contains(&sender.name),
             (Selection::Except(names), Client::Replica) => !names.contains(&sender.name),
-            _ => false,
+            (Selection::Only(names), Client::Unknown) => !names.is_empty(),
+            (_, client) => client == Client::Unknown,
         }
     }
 }
@@ -200,7 +214,7 @@ impl<'a> Stop<'a> {
         let feeds_outside = |sql: &SqlFacts| sql.replication.iter().any(is_outside);
         let replicas = match self.occasion {
             // Every client continues from the same server.
-            Occasion::Restart => Selection::Only(Vec::new()),
+            Occasion::Restart => return Needs::none(),
             _ if !self.is_primary => Selection::Everyone,
             Occasion::SiteHandover => {
                 let relays = self.ids(|id| standby(facts_of(id)).is_some_and(feeds_outside));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rustix::process::Signal;
 
-use crate::os::activity::waits_to_write;
+use crate::os::activity::{family, waits_to_write};
 use crate::os::clock;
 use crate::os::procfs::{blocking, read};
 use crate::postgres::Server;
@@ -27,18 +27,26 @@ const QUERY: &str = "SELECT pid, application_name, CASE \
 pub(crate) struct Walsenders(Vec<Walsender>);
 
 impl Server {
-    /// Returns the walsenders. Call it before the shutdown starts. The result is empty if
-    /// PostgreSQL does not respond, and the shutdown then relies on its timeouts.
+    /// Returns the walsenders. Call it before the shutdown starts.
     pub(crate) async fn walsenders(&self, postmaster: &ProcessHandle) -> Walsenders {
+        if let Some(found) = self.query_walsenders(postmaster).await {
+            return found;
+        }
+        let is_walsender = |pid: &i32| title_of(*pid).contains(": walsender ");
+        let root = postmaster.pid;
+        let pids = blocking(move || Vec::from_iter(family(root).into_iter().filter(is_walsender)));
+        let open = |pid: i32| Walsender::open(postmaster, pid, pid.to_string(), Client::Unknown);
+        Walsenders(pids.await.unwrap_or_default().into_iter().filter_map(open).collect())
+    }
+
+    async fn query_walsenders(&self, postmaster: &ProcessHandle) -> Option<Walsenders> {
         let session = match self.session("Surus stop").await {
             Ok(session) => Some(Arc::new(session)),
             Err(_) => shared_monitor::session(),
         };
-        let Some(session) = session else { return Walsenders::default() };
-        let rows = session.rows(QUERY).await.unwrap_or_default();
+        let rows = session?.rows(QUERY).await.ok()?;
         let found = rows.iter().filter_map(|row| {
             let column = |index: usize| row.try_get(index).ok().flatten();
-            let handle = postmaster.child(column(0)?.parse().ok()?).ok()??;
             let client = match column(2) {
                 Some("logical") => Client::Logical,
                 Some("backup") => Client::Backup,
@@ -46,10 +54,9 @@ impl Server {
                 _ => Client::Replica,
             };
             let name = column(1).unwrap_or_default().to_owned();
-            let sender = Sender { name, client, is_blocked: false, idle_ms: 0 };
-            Some(Walsender { handle, sender, title: String::new(), sent_at: 0, is_ended: false })
+            Walsender::open(postmaster, column(0)?.parse().ok()?, name, client)
         });
-        Walsenders(found.collect())
+        Some(Walsenders(found.collect()))
     }
 }
 
@@ -95,11 +102,17 @@ struct Walsender {
 }
 
 impl Walsender {
+    /// Returns `None` unless the process is a child of `postmaster`.
+    fn open(postmaster: &ProcessHandle, pid: i32, name: String, client: Client) -> Option<Self> {
+        let handle = postmaster.child(pid).ok()??;
+        let sender = Sender { name, client, is_blocked: false, idle_ms: 0 };
+        Some(Walsender { handle, sender, title: String::new(), sent_at: 0, is_ended: false })
+    }
+
     async fn observe(&mut self, at: Moment) {
         let pid = self.handle.pid;
-        let inspect = move || (read(pid, "cmdline").ok().flatten(), waits_to_write(pid));
+        let inspect = move || (title_of(pid), waits_to_write(pid));
         let (title, is_blocked) = blocking(inspect).await.unwrap_or_default();
-        let title = String::from_utf8_lossy(&title.unwrap_or_default()).into_owned();
         let now = clock::now();
         if title != self.title || !shows_progress(&title) {
             (self.title, self.sent_at) = (title, now);
@@ -113,6 +126,10 @@ impl Walsender {
         tracing::warn!(pid, "{client} {}; terminating its walsender", reason.text());
         self.is_ended = true;
     }
+}
+
+fn title_of(pid: i32) -> String {
+    String::from_utf8_lossy(&read(pid, "cmdline").ok().flatten().unwrap_or_default()).into_owned()
 }
 
 /// Returns true if a walsender's title contains the LSN that it has sent. With

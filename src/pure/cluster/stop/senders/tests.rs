@@ -104,7 +104,7 @@ fn restart_needs_no_client_and_demotion_needs_other_site() {
 /// Promises P9 and P10.
 #[test]
 fn unneeded_sender_is_ended_only_if_it_prolongs_shutdown() {
-    let needs = Needs { replicas: Selection::Only(Vec::new()), ..Needs::default() };
+    let needs = Needs::none();
     let behind = blocked("n3", Client::Replica);
     let senders = [Sender { is_blocked: false, ..behind.clone() }, behind.clone()];
     assert_eq!(needs.judge(&senders, at(BEFORE, GRACE_MS)), [Keep, END]);
@@ -128,4 +128,13 @@ fn needed_sender_is_awaited_while_it_progresses() {
         assert_eq!(verdict("n2", client, limit_ms), Verdict::End(Reason::Stalled));
     }
     assert_eq!(verdict("n3", Client::Replica, 0), Verdict::End(Reason::Unreachable));
+}
+
+#[test]
+fn unknown_client_may_be_logical_or_successor() {
+    let senders = [blocked("4711", Client::Unknown)];
+    assert_eq!(Needs::none().judge(&senders, at(BEFORE, 4_999)), [Await]);
+    assert_eq!(Needs::none().judge(&senders, at(WRITTEN, GRACE_MS)), [END]);
+    let needs = Needs { replicas: Selection::Only(vec!["n2".into()]), ..Needs::default() };
+    assert_eq!(needs.judge(&senders, at(WRITTEN, GRACE_MS)), [Await]);
 }
