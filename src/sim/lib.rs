@@ -1,4 +1,4 @@
-//! The simulator, which runs complete clusters in one event loop and checks the promises P1 to P9.
+//! The simulator, which runs complete clusters in one event loop and checks promises P1 to P10.
 //! This crate is internal; see `docs/dev/architecture.md`.
 //!
 //! It runs the same code as production: [`surus_pure::consensus::Consensus`], the machines of

@@ -197,6 +197,13 @@ impl Plan {
         node + self.witnesses >= self.nodes
     }
 
+    /// Returns the longest time in ms for one operation, its Raft log entry and the next poll.
+    pub(crate) fn step_ms_max(&self) -> Millis {
+        self.operation_ms_max
+            + self.look_ms_max
+            + 2 * (self.flush_ms_max + self.link_profile.delay_max)
+    }
+
     /// Returns the bootstrap settings of every node's configuration file.
     pub fn creation(&self) -> Creation {
         let (dcs, methods) = (self.config.clone(), self.methods.clone());

@@ -3,6 +3,7 @@ pub mod blocking;
 pub mod commits;
 pub mod data_directory;
 pub(crate) mod foreign_data;
+pub(crate) mod last_transfer;
 pub(crate) mod logical_slots;
 pub(crate) mod postmaster;
 pub mod recovery;
@@ -81,6 +82,7 @@ pub struct Server {
     pub(crate) recovery: recovery::Recovery,
     /// Set while the guard has suspended the server.
     pub(crate) suspension: Option<Suspension>,
+    pub(crate) last_transfer: Option<last_transfer::LastTransfer>,
 }
 
 /// A data directory and the server that runs in it.
@@ -248,6 +250,7 @@ impl Postgres {
             by_hand: None,
             recovery: recovery::Recovery::default(),
             suspension: None,
+            last_transfer: None,
         });
         Some(generation)
     }

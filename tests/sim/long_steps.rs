@@ -25,7 +25,7 @@ fn random_long_steps_keep_every_promise() {
 fn long_restore_and_base_backup_are_awaited() {
     let mut plan = Plan { write_ms_max: 2_000, heal_at: 20_000, ..Plan::quiet(7, 3) };
     plan.methods = vec!["pitr".into()];
-    let long = |step| LongStep { at_ms: 0, step, ms: 200_000, progress_ms: None };
+    let long = |step| LongStep { at_ms: 0, step, ms: 200_000, progress_ms: None, during: None };
     let long_steps = [Kind::Restore, Kind::BaseBackup].map(long).into();
     let summary = with_schedule(plan, &Schedule { long_steps, ..Schedule::default() }, false)
         .unwrap_or_else(|failure| panic!("{failure}"));
@@ -34,7 +34,16 @@ fn long_restore_and_base_backup_are_awaited() {
 
 #[test]
 fn scenario_files_with_long_steps_meet_their_expectations() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenario/long");
+    run_scenarios(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenario/long"));
+}
+
+/// Promise P10.
+#[test]
+fn slow_receivers_and_events_during_long_steps_cause_no_needless_wait() {
+    run_scenarios(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenario/waits"));
+}
+
+fn run_scenarios(folder: &str) {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_surus"));
     let output = command.args(["sim", "--scenario", folder]).output().expect("surus runs");
     let text = String::from_utf8_lossy(&output.stdout);

@@ -47,6 +47,7 @@ fn is_disturbed(world: &World) -> bool {
     let is_hit =
         hosts.iter().any(|host| is_partitioned(host.at) || is_host_disturbed(host, ctx.now))
             || ctx.stalls.lasting(ctx.now).next().is_some()
+            || hosts.iter().any(|host| ctx.is_slow_receiver(Some(host.at)))
             || holder_is_gone(world);
     let is_lossy = !ctx.healed && ctx.plan.link_profile != FAIR;
     let has_request = world.checks.state.as_ref().is_none_or(has_pending_requests);
@@ -71,6 +72,13 @@ fn has_pending_requests(cluster: &ClusterState) -> bool {
 
 /// Returns true if this host has a current or pending fault, or an unfinished operator request.
 fn is_host_disturbed(host: &Host, now: Millis) -> bool {
+    let has_request = host.daemon.iter().any(|it| it.requests != OperatorRequests::default());
+    let will_fail = host.operations_to_hang > 0 || host.disk.fate != JournalFate::Well;
+    is_impaired(host, now) || will_fail || has_request || !host.member.tags.shown().is_empty()
+}
+
+/// Returns true while a fault delays or fails the work of this host.
+pub(crate) fn is_impaired(host: &Host, now: Millis) -> bool {
     let Some(daemon) = &host.daemon else { return true };
     let mut operations = daemon.flows.iter().filter_map(|flow| flow.work.as_ref());
     // A hanging shutdown continues after fault injection has ended.
@@ -80,13 +88,11 @@ fn is_host_disturbed(host: &Host, now: Millis) -> bool {
         || now < host.restore_hangs_until.max(host.end_command_hangs_until)
         || host.ailment.is_some()
         || blocking::is_blocked(host);
-    let will_fail = host.operations_to_fail + host.operations_to_hang > 0;
+    let will_fail = host.operations_to_fail > 0;
     let is_late = now < host.port_taken_until.max(host.replay_delayed_until) || host.held_back > 0;
-    let is_stalled = host.frozen || host.disk.stuck || host.disk.fate != JournalFate::Well;
+    let is_stalled = host.frozen || host.disk.stuck;
     let is_odd = host.postgres.removed || host.postgres.is_manually_promoted();
-    let has_request = daemon.requests != OperatorRequests::default();
-    let is_tagged = !host.member.tags.shown().is_empty();
-    hangs || will_fail || is_late || is_stalled || is_odd || has_request || is_tagged
+    hangs || will_fail || is_late || is_stalled || is_odd
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! Checks the promises P1 to P9 after every event. Each check is a separate module.
+//! Checks the promises P1 to P10 after every event. Each check is a separate module.
 //!
 //! The promises are: at most one writer (P1), no loss of acknowledged commits (P2), at most one
 //! initialization (P3), no removal of needed data (P4), every flow ends or reports what it waits
 //! for (P5), no effect before its cause is durable (P6), recovery after faults stop (P7), no
-//! needless harm in a stall (P8), and patience with work that advances (P9). Codes that start with
-//! `I-` name invariants of individual features.
+//! needless harm in a stall (P8), patience with work that advances (P9), and no needless wait of
+//! clients (P10). Codes that start with `I-` name invariants of individual features.
 //!
 //! A check reads the simulation and returns a description of the violation, or `None`. The state
 //! that checks keep between events is part of the simulation like any other state.
@@ -13,6 +13,7 @@ pub mod connected_peers;
 mod lineage;
 pub mod liveness;
 pub mod operator_overrides;
+mod pause_account;
 pub mod per_event;
 pub mod periodic;
 pub mod safety;
@@ -33,7 +34,7 @@ use surus_pure::consensus::lease::Promise;
 /// A violated promise and a description of the violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The violated rule: `P1` to `P9`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
+    /// The violated rule: `P1` to `P10`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
     /// `I-WD`, `I-ROL`), a rule of the specification (`HA-4`), a scenario expectation or an
     /// assertion.
     pub promise: &'static str,
@@ -122,6 +123,7 @@ pub struct Checks {
     pub(crate) lease_end: LeaseEnd,
     /// The running long steps, by node.
     pub(crate) long_steps: BTreeMap<usize, Watch>,
+    write_pause: pause_account::Account,
     /// The first violation during the current event.
     found: Option<Violation>,
 }

@@ -3,7 +3,7 @@
 use super::active_faults;
 use super::liveness::{
     commit_progress, idle_log, lease_grant, long_steps, poolers, quiescence, silent_standby,
-    successor, votes,
+    successor, votes, write_pause,
 };
 use super::safety::{health_checks, patience};
 use crate::engine::world::World;
@@ -32,8 +32,8 @@ pub fn check(world: &mut World) {
     world.checks.record("P7", finding);
     let finding = lease_grant::grant_is_overdue(world);
     world.checks.record("P7", finding);
-    let finding = commit_progress::stuck_commit(world);
-    world.checks.record("I-QC", finding);
+    let finding = commit_progress::stuck_commit(world).or(write_pause::needless_wait(world));
+    world.checks.record("P10", finding);
     let finding = silent_standby::stays_synchronous(world);
     world.checks.record("I-QC", finding);
 }

@@ -50,7 +50,9 @@ fn describe(failure: &Failure, schedule: &Schedule) -> String {
         (it.at_ms, format!("the operator makes the cutover request {request}"))
     }));
     moments.extend(schedule.long_steps.iter().map(|it| {
-        (it.at_ms, format!("the next {} will take {} ms", it.step.step().name(), it.ms))
+        let second = it.during.map(|it| format!("; after {} ms, {}", it.after_ms, it.fault));
+        let (name, second) = (it.step.step().name(), second.unwrap_or_default());
+        (it.at_ms, format!("the next {name} will take {} ms{second}", it.ms))
     }));
     moments.extend(schedule.revert.map(|it| {
         (it.at_ms, format!("{} is reverted to its snapshot of {} ms", it.target, it.snapshot_ms))

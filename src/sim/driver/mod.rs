@@ -8,6 +8,7 @@ pub(crate) mod monitor;
 pub(crate) mod pooler;
 pub(crate) mod preparation;
 pub(crate) mod rest;
+pub(crate) mod senders;
 mod shutdown_watch;
 pub(crate) mod situation;
 pub(crate) mod situation_inputs;

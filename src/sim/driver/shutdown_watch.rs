@@ -1,5 +1,6 @@
 //! Applies the limits of a fast shutdown to a shutdown that no stop operation supervises.
 use super::long_step::record_progress;
+use super::senders;
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::model::host::Host;
@@ -30,6 +31,7 @@ pub(super) fn watch(host: &mut Host, ctx: &mut Context) {
         Ok(()) => daemon.shutdown = Some((generation, step)),
         Err(_) => ctx.on_host(host.at, 100, HostEvent::PgStopped { generation, clean: false }),
     }
+    senders::supervise(host, None, ctx);
     if advances {
         record_progress(host, ctx);
     }

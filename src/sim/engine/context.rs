@@ -38,6 +38,8 @@ pub struct Context {
     pub settings: PostgresSettings,
     /// The kind of the fault that most recently started or ended, or `None` before the first fault.
     pub last_fault: Option<Discriminant<Fault>>,
+    /// The real time in ms at which a fault last began or ended, or an operation failed at random.
+    pub(crate) faulted_at: Millis,
     /// True once all faults have ended.
     pub healed: bool,
     /// Whether every log line is printed immediately.
@@ -63,6 +65,7 @@ impl Context {
             now: 0,
             rng: Rng::new(plan.seed),
             last_fault: None,
+            faulted_at: 0,
             healed: false,
             verbose: false,
             outages: Outages::default(),
@@ -158,7 +161,17 @@ impl Context {
     /// Decides randomly whether an operation fails. No operation fails once all faults have ended.
     pub fn fails(&mut self) -> bool {
         let rate = if self.healed { 0 } else { self.plan.operations_fail };
-        self.rng.in_thousand(rate)
+        let fails = self.rng.in_thousand(rate);
+        if fails {
+            self.faulted_at = self.now;
+        }
+        fails
+    }
+
+    /// Returns true while this standby receives WAL slowly. `None` is a client of the primary.
+    pub(crate) fn is_slow_receiver(&self, node: Option<usize>) -> bool {
+        let slow = self.environment.slow_receiver.filter(|it| it.node == node);
+        slow.is_some_and(|it| (it.at_ms..it.at_ms.saturating_add(it.ms)).contains(&self.now))
     }
 
     /// Writes a log line, which also affects the fingerprint.
@@ -208,7 +221,7 @@ impl Context {
         let due = steps.pending.iter().position(|it| applies(it.step) && it.at_ms <= now);
         let is_free = steps.running.iter().all(|step| step.node != node);
         let Some(index) = due.filter(|_| is_free) else { return };
-        let LongStep { ms, progress_ms, .. } = steps.pending.remove(index);
+        let LongStep { ms, progress_ms, during, .. } = steps.pending.remove(index);
         let progress_ms = progress_ms.unwrap_or(ms).min(ms);
         steps.running.push(Running {
             node,
@@ -220,6 +233,12 @@ impl Context {
             advances_until: now.saturating_add(progress_ms),
             ends_at: now.saturating_add(ms),
         });
+        if let Some(second) = during {
+            self.after(
+                second.after_ms.min(Millis::MAX - now),
+                Event::Fault(Box::new(second.fault)),
+            );
+        }
         let name = kind.step().name();
         self.log(node, &format!("the {name} takes {ms} ms and advances for {progress_ms} ms"));
     }

@@ -31,6 +31,7 @@ pub fn inject(world: &mut World, fault: Fault) {
 
 pub(crate) fn apply(world: &mut World, fault: Fault) {
     world.ctx.last_fault = Some(std::mem::discriminant(&fault));
+    world.ctx.faulted_at = world.ctx.now;
     world.checks.calm.disturbed_at = world.ctx.now;
     if targets_suspended_host(world, fault) {
         return;
@@ -336,6 +337,7 @@ fn operate(world: &mut World, fault: Fault) {
 pub fn heal(world: &mut World) {
     world.ctx.log(NO_NODE, "ALL FAULTS END");
     world.ctx.healed = true;
+    world.ctx.faulted_at = world.ctx.now;
     world.checks.calm.disturbed_at = world.ctx.now;
     world.network.heal();
     sites::hand_over(world);

@@ -55,6 +55,8 @@ pub struct Work {
     pub ticket: Option<u64>,
     /// The generation of the postmaster on which the operation acts, or `None` before it has acted.
     pub generation: Option<u64>,
+    /// The facts that the node had published when the shutdown began.
+    pub(crate) before_stop: Option<Shared<Facts>>,
     /// The progress of a fast shutdown, until it escalates.
     pub(crate) shutdown: Option<progress::Progress>,
     /// The state of a wait for the candidate of a switchover.

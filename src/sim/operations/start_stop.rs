@@ -2,7 +2,7 @@
 use super::data_directory::adopt_if_ours;
 use super::guard;
 use crate::driver::long_step::{prolong, record_progress};
-use crate::driver::{facts, standby_maintenance};
+use crate::driver::{facts, senders, standby_maintenance};
 use crate::engine::context::Context;
 use crate::engine::event::{DaemonEvent, HostEvent};
 use crate::engine::world::World;
@@ -221,6 +221,7 @@ pub fn stop(host: &mut Host, work: &mut Work, mode: StopMode, ctx: &mut Context)
         if advances {
             record_progress(host, ctx);
         }
+        senders::supervise(host, work.before_stop.as_ref().and_then(|it| it.sql.as_ref()), ctx);
         if must_escalate(work, limits, advances, ctx.now) {
             let took = ctx.rng.between(10, 300);
             ctx.on_host(host.at, took, HostEvent::PgStopped { generation, clean: false });
@@ -228,6 +229,7 @@ pub fn stop(host: &mut Host, work: &mut Work, mode: StopMode, ctx: &mut Context)
         return Again(50);
     }
     work.generation = Some(generation);
+    work.before_stop = host.daemon.as_ref().and_then(|daemon| daemon.published.clone());
     work.shutdown = (mode == StopMode::Fast).then(|| StepProgress::begin(Step::Shutdown, ctx.now));
     let (took, clean) = match mode {
         StopMode::Immediate => (ctx.rng.between(10, 300), false),

@@ -23,6 +23,27 @@ pub struct Environment {
     pub restore_free_bytes: Option<u64>,
     /// Whether a replication connection stays silent after a partition, for as long as it lasted.
     pub tcp_backoff: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slow_receiver: Option<SlowReceiver>,
+}
+
+/// A WAL receiver that falls behind for a period, and catches up only afterwards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SlowReceiver {
+    /// The standby, or `None` for a stalled client of the primary, such as pg_receivewal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<usize>,
+    pub at_ms: Millis,
+    pub ms: Millis,
+}
+
+impl SlowReceiver {
+    fn generate(plan: &Plan, rng: &mut Rng) -> SlowReceiver {
+        let node = Some(rng.below(plan.nodes + 1)).filter(|node| !plan.is_witness(*node));
+        let at_ms = rng.between(0, plan.heal_at / 2);
+        SlowReceiver { node, at_ms, ms: plan.heal_at - at_ms }
+    }
 }
 
 /// Generates the environment of a plan. It uses a separate random generator, so that the plan is
@@ -40,5 +61,6 @@ pub(super) fn generate(plan: &Plan) -> Environment {
         archiver_fails_ms: rng.in_thousand(300).then_some((fails_at, fails_at + ms)),
         restore_free_bytes: rng.in_thousand(150).then_some(free),
         tcp_backoff: rng.in_thousand(250),
+        slow_receiver: rng.in_thousand(250).then(|| SlowReceiver::generate(plan, &mut rng)),
     }
 }

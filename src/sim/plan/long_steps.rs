@@ -5,6 +5,7 @@ use surus_pure::cluster::progress::Step;
 
 use super::Plan;
 use crate::engine::rng::Rng;
+use crate::fault::{Fault, Target};
 
 /// The value of `--faults` that adds long steps to each plan.
 pub const LONG_STEP_KIND: &str = "long_step";
@@ -64,6 +65,35 @@ pub struct LongStep {
     /// The time after which the step stands still for the rest of its duration, if it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress_ms: Option<Millis>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub during: Option<SecondEvent>,
+}
+
+/// A fault or request that follows the beginning of a long step, even after `heal_at`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SecondEvent {
+    pub after_ms: Millis,
+    pub fault: Fault,
+}
+
+impl SecondEvent {
+    /// Only the first three nodes are named, because a minimized plan may have no others.
+    fn generate(plan: &Plan, step_ms: Millis, rng: &mut Rng) -> SecondEvent {
+        let node = Target::Node(rng.below(plan.nodes.min(3)));
+        let target = if rng.in_thousand(300) { Target::Holder } else { node };
+        let ms = rng.between(1_000, MINUTE_MS);
+        let fault = match rng.below(10) {
+            0..3 => Fault::PowerCut { target, ms },
+            3 | 4 => Fault::Order { target: node, failover: true, in_ms: 0 },
+            5 => Fault::Switchover,
+            6 => Fault::Stop { target, ms },
+            7 => Fault::Restart { target },
+            8 => Fault::KillPostgres { target },
+            _ => Fault::KillDaemon { target, back_ms: ms / 20 },
+        };
+        SecondEvent { after_ms: rng.between(0, (step_ms / 2).min(20_000)), fault }
+    }
 }
 
 /// Generates the long steps of a plan with these fault `kinds`. It uses a separate random
@@ -87,7 +117,8 @@ pub fn generate(plan: &Plan, kinds: &[String]) -> Vec<LongStep> {
         };
         let progress_ms = rng.in_thousand(300).then(|| rng.between(0, ms / 2));
         let at_ms = fault.map_or(0, |(at_ms, _)| *at_ms);
-        rng.in_thousand(400).then_some(LongStep { at_ms, step, ms, progress_ms })
+        let during = Some(SecondEvent::generate(plan, ms, &mut rng));
+        rng.in_thousand(400).then_some(LongStep { at_ms, step, ms, progress_ms, during })
     };
     Kind::ALL.into_iter().filter_map(draw).collect()
 }

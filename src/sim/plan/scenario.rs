@@ -150,6 +150,16 @@ impl Scenario {
         if let Some(mistake) = file.revert.and_then(|it| it.mistake(plan.nodes)) {
             return Err(mistake.into());
         }
+        if file.environment.slow_receiver.is_some_and(|it| it.node >= Some(plan.nodes)) {
+            return Err("environment.slow_receiver.node must be less than cluster.nodes".into());
+        }
+        let second_events = file.long_steps.iter().filter_map(|step| step.during);
+        if second_events.flat_map(|it| it.fault.node_numbers()).any(|node| node >= plan.nodes) {
+            return Err(problem!(
+                "long_steps: the cluster has only the nodes n0 to n{}",
+                plan.nodes - 1
+            ));
+        }
         plan.ppm.resize(plan.nodes, 0);
         for moment in file.story {
             let place = moment.referenced;

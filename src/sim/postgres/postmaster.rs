@@ -1,5 +1,6 @@
 //! The lifecycle of a running server: startup, promotion and exit.
 use super::blocking;
+use super::last_transfer::LastTransfer;
 use super::recovery::Blocker;
 use super::replication::{needs_more_wal, send_remaining_wal};
 use crate::check::safety::{durability, unique_timeline};
@@ -9,6 +10,8 @@ use crate::plan::long_steps::Kind;
 
 /// The interval at which a standby that is not consistent yet is checked again, in ms.
 const CONSISTENT_MS: u64 = 200;
+/// The interval at which a shutdown checks its WAL senders again, in ms.
+const SENDERS_MS: u64 = 50;
 
 /// Completes the startup of a postmaster, which then either accepts connections or fails.
 pub fn ready(world: &mut World, at: usize, generation: u64) {
@@ -105,7 +108,20 @@ pub fn stopped(world: &mut World, at: usize, generation: u64, clean: bool) {
             return world.ctx.on_host(at, ms, HostEvent::PgStopped { generation, clean });
         }
         world.hosts[at].postgres.flush_all();
-        send_remaining_wal(world, at);
+        let is_pending = send_remaining_wal(world, at);
+        let server = world.hosts[at].postgres.server.as_mut();
+        if let Some(server) = server.filter(|it| is_pending && it.accepts && !it.in_recovery) {
+            let begun = LastTransfer { began_at: world.ctx.now, is_ended: false };
+            if !server.last_transfer.get_or_insert(begun).is_ended {
+                return world.ctx.on_host(
+                    at,
+                    SENDERS_MS,
+                    HostEvent::PgStopped { generation, clean },
+                );
+            }
+        }
     }
-    world.hosts[at].end_postgres(clean, &mut world.ctx);
+    let has_checkpoint =
+        world.hosts[at].postgres.server.iter().any(|it| it.last_transfer.is_some());
+    world.hosts[at].end_postgres(clean || has_checkpoint, &mut world.ctx);
 }

@@ -20,6 +20,9 @@ const REPORTS_MS: Millis = 200;
 /// The time without a message, in ms, after which a standby tries its archive.
 const ARCHIVE_AFTER_MS: Millis = 2_000;
 
+/// The number of records that a slow standby receives in a thousand messages.
+const SLOW_RATE: u64 = 200;
+
 /// Returns the source's node or [`REMOTE`], or `None` if no node has the address.
 pub fn node_of(source: &Source, nodes: usize) -> Option<usize> {
     if source.is_remote() {
@@ -134,7 +137,10 @@ fn stream_from(world: &mut World, at: usize, from: usize) {
         return;
     }
     let free = upstream.flushed().saturating_sub(ours.wal.len() + held_back);
-    let count = (1 + world.ctx.rng.below(30)).min(free);
+    let count = match world.ctx.is_slow_receiver(Some(at)) {
+        true => usize::from(world.ctx.rng.in_thousand(SLOW_RATE)).min(free),
+        false => (1 + world.ctx.rng.below(30)).min(free),
+    };
     let records = theirs.wal.after(ours.wal.len(), count);
     let (now, postgres) = (world.ctx.now, &mut world.hosts[at].postgres);
     let flushed = postgres.receive(records, now);
@@ -158,10 +164,11 @@ fn stream_from_remote(world: &mut World, at: usize) {
     }
 }
 
-/// Sends a server's remaining WAL to all standbys that stream from it. A shutdown completes only
-/// after that (walsender.c: WalSndDone).
-pub fn send_remaining_wal(world: &mut World, from: usize) {
-    let Some(theirs) = world.hosts[from].postgres.cluster().cloned() else { return };
+/// Sends a server's remaining WAL to all standbys that stream from it. Returns true if a slow
+/// receiver still lacks some of it.
+pub fn send_remaining_wal(world: &mut World, from: usize) -> bool {
+    let Some(theirs) = world.hosts[from].postgres.cluster().cloned() else { return false };
+    let mut is_pending = world.ctx.is_slow_receiver(None);
     for at in 0..world.hosts.len() {
         if world.hosts[at].impairments.cannot_stream {
             continue;
@@ -177,9 +184,14 @@ pub fn send_remaining_wal(world: &mut World, from: usize) {
         let Some(ours) = postgres.cluster_mut() else { continue };
         if ours.system_identifier == theirs.system_identifier && ours.wal.is_prefix_of(&theirs.wal)
         {
+            if world.ctx.is_slow_receiver(Some(at)) {
+                is_pending |= ours.wal.len() < theirs.wal.len();
+                continue;
+            }
             ours.wal.receive(theirs.wal.after(ours.wal.len(), theirs.wal.len()));
             let replayed = ours.wal.len();
             postgres.server.iter_mut().filter(|_| replays).for_each(|it| it.replayed = replayed);
         }
     }
+    is_pending
 }

@@ -1,4 +1,4 @@
-//! Checks I-QC: no commit waits for a standby that will never confirm it. In that case the cluster
+//! Checks P10: no commit waits for a standby that will never confirm it. In that case the cluster
 //! has a leader and streams, but clients hang.
 //!
 //! In strict mode such waiting is intended, unless standbys exist and all of them stream.
@@ -7,14 +7,12 @@ use crate::check::connected_peers;
 use crate::engine::world::World;
 use crate::model::host::Host;
 use surus_pure::cluster::Millis;
-use surus_pure::flow::node::State;
 use surus_pure::postgres::guc::sync_standby_names;
 
 /// The longest allowed wait in a settled cluster, in ms.
 const SETTLED_MS_MAX: Millis = 10_000;
-/// The longest allowed wait during a disturbance, in ms. The leader has to notice that a standby is
-/// gone, record that in the Raft log, and choose another standby or none.
-const DISTURBED_MS_MAX: Millis = 60_000;
+/// The time in ms that the leader may need to replace a standby after its report has expired.
+const REACTION_MS: Millis = 15_000;
 
 /// Reports a violation if the oldest waiting commit has waited too long.
 pub fn stuck_commit(world: &mut World) -> Option<String> {
@@ -23,7 +21,9 @@ pub fn stuck_commit(world: &mut World) -> Option<String> {
     world.checks.first_waiting = first.map(|id| before.unwrap_or((id, now)));
     let (id, since) = world.checks.first_waiting?;
     let is_settled = world.checks.calm.is_settled(now);
-    let at_most = if is_settled { SETTLED_MS_MAX } else { DISTURBED_MS_MAX };
+    let ttl_ms = world.checks.lease_end.ttl_ms;
+    let disturbed_ms = ttl_ms + REACTION_MS + 6 * world.ctx.plan.step_ms_max();
+    let at_most = if is_settled { SETTLED_MS_MAX } else { disturbed_ms };
     (now > since + at_most).then(|| format!("commit {id} has been waiting for {} ms", now - since))
 }
 
@@ -48,15 +48,14 @@ fn is_in_transit(world: &World, leader: &Host, index: usize) -> bool {
 }
 
 /// Returns true if the leader could release a waiting commit. It cannot do so without a majority,
-/// or in strict mode unless streaming standbys exist. It also cannot choose other standbys while it
-/// is busy or its disk hangs, and it then steps down only after at least twice the `ttl`.
+/// or in strict mode unless streaming standbys exist. It also cannot choose other standbys while
+/// its disk hangs, and it then steps down only after at least twice the `ttl`.
 fn can_release(world: &World, leader: &Host) -> bool {
     let (now, Some(daemon)) = (world.ctx.now, &leader.daemon) else { return false };
     let is_strict = daemon.core.dynamic().synchronous_mode_strict;
     let has_streaming_standbys = has_standbys(world) && world.checks.calm.is_settled(now);
     let may_wait = leader.disk.stuck || is_strict && !has_streaming_standbys;
-    let is_free = matches!(leader.state(), Some(State::Leading | State::AdjustingSync));
-    let leads = is_free && daemon.core.live_lease(leader.local(&world.ctx)).is_some();
+    let leads = daemon.core.live_lease(leader.local(&world.ctx)).is_some();
     let mut operations = daemon.flows.iter().filter_map(|flow| flow.work.as_ref());
     if may_wait || !leads || world.ctx.plan.standby || operations.any(|it| now < it.hangs_until) {
         return false;
@@ -83,7 +82,7 @@ mod tests {
         server.waiting = [(1, 77)].into();
         assert_eq!(stuck_commit(&mut world), None, "the commit has only just started waiting");
         assert_eq!(world.checks.first_waiting, Some((77, world.ctx.now)));
-        world.checks.first_waiting = Some((77, 0));
+        world.checks.first_waiting = Some((77, world.ctx.now - SETTLED_MS_MAX - 1));
         assert_eq!(stuck_commit(&mut world), None, "a standby may be gone");
         world.checks.calm = SteadyState { disturbed_at: 0, well_since: Some(0) };
         assert!(stuck_commit(&mut world).is_some());

@@ -8,6 +8,7 @@ use crate::model::host::Host;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::ClusterState;
+use surus_pure::consensus::Consensus;
 
 /// The longest time in ms that an arbiter may take to find an available leader. If a member does
 /// not respond, the arbiter retries several times with increasing delays.
@@ -35,12 +36,8 @@ fn announced_wait_ms(world: &World) -> Millis {
 /// Returns the member that the arbiter would choose from all reachable members' current facts.
 fn next_leader(world: &World) -> Option<String> {
     let state = world.checks.state.as_ref().filter(|state| is_checked(world, state))?;
-    let arbiters = world.hosts.iter().filter(|host| term(host).is_some());
-    let arbiter = arbiters.max_by_key(|host| term(host))?;
-    let core = &arbiter.daemon.as_ref()?.core;
-    let reachable = connected_peers::of(world, arbiter);
-    let has_quorum = connected_peers::can_commit(&reachable, core.group()?.voters());
-    if !has_quorum || core.cluster().applied < state.applied {
+    let (core, reachable) = working_arbiter(world)?;
+    if core.cluster().applied < state.applied {
         return None;
     }
     let facts_of =
@@ -48,6 +45,15 @@ fn next_leader(world: &World) -> Option<String> {
     let facts: Vec<Facts> = reachable.iter().map(facts_of).collect();
     let id = core.next_leader(|id| facts.iter().find(|facts| facts.raft_id == id))?;
     core.cluster().name_of(id).map(str::to_owned)
+}
+
+/// Returns the arbiter and the hosts that it reaches, if they can commit a Raft log entry.
+pub(super) fn working_arbiter(world: &World) -> Option<(&Consensus, Vec<&Host>)> {
+    let arbiters = world.hosts.iter().filter(|host| term(host).is_some());
+    let arbiter = arbiters.max_by_key(|host| term(host))?;
+    let core = &arbiter.daemon.as_ref()?.core;
+    let reachable = connected_peers::of(world, arbiter);
+    connected_peers::can_commit(&reachable, core.group()?.voters()).then_some((core, reachable))
 }
 
 /// Returns the term in which this node is the arbiter, or `None` if it is not the arbiter.

@@ -13,3 +13,4 @@ pub mod recovery;
 pub(crate) mod silent_standby;
 pub mod successor;
 pub mod votes;
+pub(crate) mod write_pause;

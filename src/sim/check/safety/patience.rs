@@ -7,7 +7,6 @@ use surus_pure::cluster::cutover::Job;
 use surus_pure::cluster::state::FailoverRequest;
 use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::flow::node::State;
-use surus_pure::postgres::guc::sync_standby_names;
 
 use crate::check::Watch;
 use crate::engine::world::World;
@@ -20,8 +19,6 @@ use crate::postgres::blocking;
 /// The time in ms for which a reason to end a step stays valid, because Surus acts on it in several
 /// operations.
 const REACTION_MS: Millis = 20_000;
-/// The longest silence in ms of a standby that confirms commits.
-const CONFIRMS_MS: Millis = 2_000;
 
 /// Returns true if the step's worker is gone or has been told to stop.
 fn is_abandoned(step: &Running, host: &Host) -> bool {
@@ -101,6 +98,7 @@ fn observe(world: &World, step: &Running, watch: &mut Watch) {
         || step.kind == Kind::Checkpoint && precedes_no_stop(world, host)
         || before.1 != watch.orders.1
         || is_requested(host, step, watch)
+        || is_replaced(host, watch)
         || has_exceeded_limit(world, step)
         || threatens_single_writer(world, host, watch)
         || is_useless(world, step, watch);
@@ -183,7 +181,7 @@ fn is_useless(world: &World, step: &Running, watch: &Watch) -> bool {
     }
     let has_no_data = host.postgres.removed || host.postgres.cluster().is_none();
     match step.kind {
-        Kind::Checkpoint => has_no_data || !host.postgres.runs() || blocks_commits(world, host),
+        Kind::Checkpoint => has_no_data || !host.postgres.runs() || is_elected(world, step, watch),
         Kind::Shutdown | Kind::Promotion | Kind::Upgrade => has_no_data,
         Kind::Recovery => has_no_data || cannot_follow(world, host),
         Kind::Rewind => has_no_data || has_lost_source(world, step, watch),
@@ -192,15 +190,15 @@ fn is_useless(world: &World, step: &Running, watch: &Watch) -> bool {
     }
 }
 
-/// Returns true if commits wait for a missing standby, which the primary replaces only afterwards.
-fn blocks_commits(world: &World, host: &Host) -> bool {
-    let setting = host.postgres.cluster().map(|cluster| &*cluster.synchronous_standby_names);
-    let Some((_, names)) = setting.and_then(sync_standby_names::read) else { return false };
-    let mut senders = host.postgres.server.iter().flat_map(|server| &server.senders);
-    let is_confirmed = senders.any(|(from, sender)| {
-        names.contains(&world.hosts[*from].name) && world.ctx.now < sender.seen_at + CONFIRMS_MS
-    });
-    host.postgres.runs_as_primary() && !is_confirmed
+/// Returns true if the member has got the lease during the step, so that clients wait for it.
+fn is_elected(world: &World, step: &Running, watch: &Watch) -> bool {
+    world.holder() == Some(step.node) && watch.lease != world.checks.lease
+}
+
+/// Returns true if the operator has requested a failover from this leader, which accepts no writes.
+fn is_replaced(host: &Host, watch: &Watch) -> bool {
+    let is_failover = watch.orders.0.as_ref().is_some_and(|request| request.leader.is_none());
+    is_failover && watch.has_led && !host.postgres.accepts_writes()
 }
 
 /// Returns true for data that is foreign, has diverged from the leader, or lacks WAL that it needs.
@@ -230,7 +228,8 @@ mod tests {
     fn is_reported(progress_ms: Option<Millis>, change: fn(&mut Host)) -> bool {
         let (mut world, leader) = quiet_cluster();
         let at = (leader + 1) % 3;
-        let step = LongStep { at_ms: 0, step: Kind::Recovery, ms: 600_000, progress_ms };
+        let step =
+            LongStep { at_ms: 0, step: Kind::Recovery, ms: 600_000, progress_ms, during: None };
         world.ctx.long_steps.pending.push(step);
         world.hosts[at].end_postgres(false, &mut world.ctx);
         while world.ctx.now < 40_000 {
