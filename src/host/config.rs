@@ -5,6 +5,7 @@ mod compatibility;
 mod debian_registration;
 pub mod directories;
 mod host_check;
+mod kernel;
 pub mod local_member;
 mod overrides;
 pub mod permissions;

@@ -27,6 +27,8 @@ mod recorder;
 mod recover;
 mod refused_calls;
 mod rest;
+#[path = "../common/seccomp.rs"]
+mod seccomp;
 #[path = "../common/stopwatch.rs"]
 mod stopwatch;
 mod store;

@@ -25,6 +25,8 @@ mod ports;
 mod prerequisite;
 mod provision;
 mod query;
+#[path = "../common/seccomp.rs"]
+mod seccomp;
 mod server;
 mod settings;
 mod shutdown;

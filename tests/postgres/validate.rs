@@ -7,6 +7,7 @@ use std::process::Command;
 use surus::host::config::bin_dir::PROGRAMS;
 
 use crate::harness::Fixture;
+use crate::seccomp::filter_call;
 
 /// Runs `surus` on a node in `dir`. `dcs` is on line 5 of the file, and `more` starts on line 11.
 /// Returns the exit code and the output.
@@ -57,6 +58,30 @@ fn old_version_is_refused_and_new_version_causes_warning() {
     fs::create_dir_all(dir.join("data/pg_wal")).expect("mkdir");
     fs::write(dir.join("data/PG_VERSION"), "12\n").expect("written");
     assert_refused(dir, "{}", "", "has version 12, but Surus supports PostgreSQL 13");
+}
+
+/// An old kernel returns ENOSYS, and the seccomp profile of an old container engine returns EPERM.
+#[test]
+fn missing_system_call_is_refused_except_on_witness() {
+    let Some(fixture) = Fixture::new() else { return };
+    let (dir, witness) = (fixture.dir.path(), fixture.dir.path().join("witness.yml"));
+    for (name, number, error) in [
+        ("pidfd_open", libc::SYS_pidfd_open, libc::ENOSYS),
+        ("pidfd_send_signal", libc::SYS_pidfd_send_signal, libc::EPERM),
+        ("memfd_create", libc::SYS_memfd_create, libc::EACCES),
+        ("syncfs", libc::SYS_syncfs, libc::EPERM),
+    ] {
+        let check = || {
+            filter_call(number, libc::SECCOMP_RET_ERRNO | error as u32);
+            assert_refused(dir, "{}", "", &format!("Surus requires: {name}; use Linux 5.3"));
+            let text = fs::read_to_string(dir.join("surus.yml")).expect("the file exists");
+            fs::write(&witness, text.split_once("bootstrap:").expect("a key").0).expect("written");
+            let mut surus = Command::new(env!("CARGO_BIN_EXE_surus"));
+            let output = surus.args(VALIDATE).arg(&witness).output().expect("the command runs");
+            assert!(output.status.success(), "{output:?}");
+        };
+        std::thread::scope(|scope| scope.spawn(check).join()).expect(name);
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use rustix::fs::{Access, access};
 use rustls::pki_types::UnixTime;
 
 use super::refusals::{binaries_version, malformed_initial_values, unsupported_version};
-use super::{overrides, parts, prerequisites, settings};
+use super::{kernel, overrides, parts, prerequisites, settings};
 use crate::config::bin_dir::{
     data_version, find_bin_dir, missing_programs, select_bin_dir, unknown_security_setting,
 };
@@ -77,6 +77,7 @@ enum Check {
 
 /// The checks, in the order of their results. They may block, and they change nothing.
 const CHECKS: &[Check] = &[
+    Check::Fatal(|config| Vec::from_iter(kernel::missing_calls(config))),
     Check::Error(check_own_dirs),
     Check::Error(|host, config| host.faults.extend(read_pki(config).err())),
     Check::ValidateError(check_raft_validity),

@@ -73,22 +73,7 @@ async fn suspended_server_is_killed_at_limit_or_under_next_lease() {
 /// Makes the kernel kill the processes that this thread starts if they call ptrace, as systemd's
 /// `SystemCallFilter=@system-service` does.
 fn forbid_ptrace() {
-    let step = |code: u32, jf, k| libc::sock_filter { code: code as u16, jt: 0, jf, k };
-    let mut filter = [
-        step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0),
-        step(libc::BPF_JMP | libc::BPF_JEQ, 1, libc::SYS_ptrace as u32),
-        step(libc::BPF_RET, 0, libc::SECCOMP_RET_KILL_PROCESS),
-        step(libc::BPF_RET, 0, libc::SECCOMP_RET_ALLOW),
-    ];
-    let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_mut_ptr() };
-    // SAFETY: the kernel copies the program during the call.
-    unsafe {
-        assert_eq!(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1_u64, 0_u64, 0_u64, 0_u64), 0);
-        assert_eq!(
-            libc::prctl(libc::PR_SET_SECCOMP, u64::from(libc::SECCOMP_MODE_FILTER), &program),
-            0
-        );
-    }
+    crate::seccomp::filter_call(libc::SYS_ptrace, libc::SECCOMP_RET_KILL_PROCESS);
 }
 
 /// Promise P1.
