@@ -28,7 +28,8 @@ pub(crate) const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// a loop needs many minutes for one unit.
 const PAGE_BYTES: u64 = 8192;
 const SYSTEM_TICKS: u64 = 10;
-/// The index of `stime` among the fields of /proc/PID/stat that follow the name.
+/// The indexes of `state` and `stime` among the fields of /proc/PID/stat that follow the name.
+const STATE_INDEX: usize = 0;
 const SYSTEM_TIME_INDEX: usize = 12;
 
 /// A recovery or a promotion as a running step.
@@ -112,12 +113,13 @@ impl Server {
     /// Returns `None` if no startup process was found.
     pub(crate) async fn sample_recovery(&self) -> Option<Sample> {
         let server = self.clone();
-        let scan = move || sample(&server.postmaster().place(None).ok()?.processes().ok()?);
+        let scan =
+            move || sample(&server.postmaster().place(None).ok()?.processes().ok()?, is_waiting);
         blocking(scan).await.ok()?
     }
 }
 
-fn sample(processes: &[ServerProcess]) -> Option<Sample> {
+fn sample(processes: &[ServerProcess], is_waiting: fn(i32) -> bool) -> Option<Sample> {
     let startup = processes.iter().find(|process| is_startup_process(&process.title))?;
     let title = startup.title.trim_end_matches(['\0', ' ']).to_owned();
     // The startup process also waits while the checkpointer writes the end-of-recovery checkpoint.
@@ -130,7 +132,8 @@ fn sample(processes: &[ServerProcess]) -> Option<Sample> {
     if let Some(&ServerProcess { pid, .. }) = worker {
         transferred_bytes([pid]).map(|bytes| bytes / PAGE_BYTES).hash(&mut hasher);
         // Flushing and removing files transfers no bytes.
-        (open_files(pid), system_ticks(pid).map(|ticks| ticks / SYSTEM_TICKS)).hash(&mut hasher);
+        let system_ticks: Option<u64> = stat_field(pid, SYSTEM_TIME_INDEX);
+        (open_files(pid), system_ticks.map(|ticks| ticks / SYSTEM_TICKS)).hash(&mut hasher);
     }
     Some(Sample { title, work: hasher.finish() })
 }
@@ -138,8 +141,16 @@ fn sample(processes: &[ServerProcess]) -> Option<Sample> {
 /// Returns true if the process sleeps on its latch or waits for a command. Source: proc_pid_wchan(5).
 fn is_waiting(pid: i32) -> bool {
     let function = read(pid, "wchan").ok().flatten().unwrap_or_default();
-    let function = String::from_utf8_lossy(&function);
-    ["ep_poll", "epoll", "do_wait", "wait4"].iter().any(|name| function.contains(name))
+    is_waiting_in(pid, &String::from_utf8_lossy(&function))
+}
+
+/// Some kernels never name the `function`. Any interruptible sleep then counts as waiting, because
+/// a process that waits for a disk is uninterruptible.
+fn is_waiting_in(pid: i32, function: &str) -> bool {
+    match function.trim() {
+        "" | "0" => stat_field::<char>(pid, STATE_INDEX) == Some('S'),
+        _ => ["ep_poll", "epoll", "do_wait", "wait4"].iter().any(|name| function.contains(name)),
+    }
 }
 
 fn open_files(pid: i32) -> BTreeSet<PathBuf> {
@@ -147,9 +158,9 @@ fn open_files(pid: i32) -> BTreeSet<PathBuf> {
     descriptors.filter_map(|entry| std::fs::read_link(entry.path()).ok()).collect()
 }
 
-fn system_ticks(pid: i32) -> Option<u64> {
+fn stat_field<T: std::str::FromStr>(pid: i32, index: usize) -> Option<T> {
     let stat = String::from_utf8(read(pid, "stat").ok()??).ok()?;
-    stat.rsplit_once(')')?.1.split_whitespace().nth(SYSTEM_TIME_INDEX)?.parse().ok()
+    stat.rsplit_once(')')?.1.split_whitespace().nth(index)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -172,7 +183,7 @@ mod tests {
         let mut work = |title: &str| {
             lines.next().expect("the shell is running").expect("a line");
             let process = ServerProcess { pid, backend: true, title: title.into() };
-            sample(&[process]).expect("the startup process is found").work
+            sample(&[process], |_| false).expect("the startup process is found").work
         };
         let before = work(TITLE);
         writeln!(shell.stdin.as_ref().expect("a pipe")).expect("written");
@@ -191,6 +202,23 @@ mod tests {
         assert!(is_progress(&script(":"), &TITLE.replace("03", "04")));
         let retry = "postgres: demo: startup waiting for 000000020000000000000003";
         assert!(!is_progress(&script(":"), retry), "the same segment is tried on another timeline");
+    }
+
+    /// Debian 11's kernel reports 0 for every process, and a kernel without symbols has no `wchan`.
+    #[test]
+    fn state_decides_if_kernel_names_no_function() {
+        let mut child = Command::new("cat").stdin(Stdio::piped()).spawn().expect("cat starts");
+        let sleeping = child.id() as i32;
+        while stat_field::<char>(sleeping, STATE_INDEX).expect("cat is running") != 'S' {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        let running = rustix::thread::gettid().as_raw_nonzero().get();
+        for unnamed in ["0", ""] {
+            assert_eq!([sleeping, running].map(|pid| is_waiting_in(pid, unnamed)), [true, false]);
+        }
+        assert!(is_waiting_in(sleeping, "do_epoll_wait"));
+        assert!(!is_waiting_in(sleeping, "request_wait_answer"), "a read from FUSE is work");
+        child.wait().expect("cat exits at the end of its input");
     }
 
     #[tokio::test]
