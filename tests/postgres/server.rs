@@ -539,9 +539,8 @@ async fn timeline_id_collision_is_detected() {
     assert_eq!(three.timeline_collision(&leader).await, Ok(None));
 }
 
-/// A systemd unit protects the daemon from the OOM killer, and the postmaster inherits the
-/// protection. Backends get the default score. Any user may raise a score and lower it again, so
-/// the test needs no privileges.
+/// The postmaster inherits the daemon's score, and backends get a higher one. Any OS user may raise
+/// a score, so the test needs no privileges.
 /// Spec: PKG-2.
 #[tokio::test]
 async fn oom_killer_prefers_backends_over_postmaster() {
@@ -556,6 +555,6 @@ async fn oom_killer_prefers_backends_over_postmaster() {
     let children = children.expect("the postmaster is running");
     assert!(children.split(' ').filter(|pid| !pid.is_empty()).count() > 3, "{children}");
     for child in children.split_whitespace() {
-        assert_eq!(score(child).expect("the child is running").trim(), "0");
+        assert_eq!(score(child).expect("the child is running").trim(), "1000");
     }
 }

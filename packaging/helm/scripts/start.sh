@@ -37,10 +37,6 @@ if has_no_data; then
     follow_values &
 fi
 
-# With a lower score than the daemon's, a session that exhausts the memory would get the daemon or the guard killed.
-score=$(</proc/self/oom_score_adj)
-export PG_OOM_ADJUST_VALUE=${PG_OOM_ADJUST_VALUE:-$((score > 0 ? score : 0))}
-
 # The container `backup` writes this file again, unless the backups were disabled.
 rm -f /var/lib/postgresql/surus/postgresql/last-backup
 # The lock file outlives a killed container, and a new process may get the PID in it.

@@ -1,5 +1,6 @@
 //! Starts the postmaster directly and in a new session, so that it outlives the daemon.
 mod empty_segments;
+mod oom_score;
 mod reserved_slot;
 mod stale_state;
 
@@ -258,9 +259,7 @@ impl Server {
         if files.postgresql_conf.as_ref().is_some_and(|text| text.contains("passfile=")) {
             remove_libpq_overrides(command.as_std_mut());
         }
-        // If a systemd unit protects the daemon from the OOM killer, the postmaster inherits that
-        // protection, but its backends must not (PostgreSQL manual, "Linux Memory Overcommit").
-        command.env("PG_OOM_ADJUST_FILE", "/proc/self/oom_score_adj");
+        oom_score::prefer_backends(command.as_std_mut());
         let run_as = self.run_as.clone();
         // SAFETY: only async-signal-safe system calls on memory prepared before the fork.
         unsafe {
