@@ -247,3 +247,20 @@ async fn move_with_failed_call(
     assert!(differs.is_empty(), "{how:?} {call}: {differs:?}");
     calls >= call
 }
+
+/// An upgrade puts its new cluster inside the data directory if it cannot create a sibling. That
+/// obstacle may be gone when the old cluster is moved aside.
+#[tokio::test]
+async fn cluster_inside_data_directory_is_not_moved() {
+    let Some(mut fixture) = Fixture::new() else { return };
+    let server = fixture.server("one");
+    let new = server.data_dir.join(".surus-aside/pgsql_tmp.data.upgrade-1");
+    fs::create_dir_all(&new).expect("mkdir");
+    new.ancestors().take(4).for_each(|dir| own(&server, dir));
+    for dir in [&server.data_dir, &new] {
+        fs::write(dir.join("PG_VERSION"), "15\n").expect("written");
+    }
+    let aside = server.move_aside("before-upgrade-1").await.expect("moved");
+    let has_cluster = [&server.data_dir, &new, &aside].map(|dir| dir.join("PG_VERSION").exists());
+    assert_eq!(has_cluster, [false, true, true]);
+}

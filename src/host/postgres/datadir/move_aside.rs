@@ -166,12 +166,21 @@ impl DataDir<'_> {
     }
 }
 
-/// Moves the data directory with a single rename. Moves its entries individually instead if it is a
-/// mount point or no sibling directory can be created.
+/// Returns true if `dir` may be renamed as a whole. A btrfs subvolume could be renamed, but would be
+/// replaced by a plain directory. A cluster that [`create_destination`] has put inside `dir` must
+/// stay where later steps look for it.
+fn may_rename(files: Files<'_>, dir: &Path) -> Result<bool, Problem> {
+    let is_plain = dir.parent().is_some_and(|parent| same_device(dir, parent));
+    Ok(is_plain && files.entries(&dir.join(INSIDE))?.is_empty())
+}
+
+/// Moves the data directory with a single rename if possible, and otherwise moves its entries.
 fn move_data(files: Files<'_>, Move { tail, real }: &Move) -> Result<PathBuf, Problem> {
     let [beside, _] = places(real, tail);
     let is_first = files.exists(real)? && destination_in_use(files, real, tail)?.is_none();
-    let is_renamed = is_first && files.at(real, || fs::rename(real, &beside)).is_ok();
+    let is_renamed = is_first
+        && may_rename(files, real)?
+        && files.at(real, || fs::rename(real, &beside)).is_ok();
     if is_renamed || !files.exists(real)? {
         create_dir_like(files, &beside, real)
             .context(format_args!("could not create {}", real.display()))?;
