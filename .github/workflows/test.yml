@@ -72,6 +72,9 @@ jobs:
           - backup
           - kubernetes
           - helm
+          - xfs
+          - btrfs
+          - watchdog
           - soak
           - mutations
           - builds
@@ -83,3 +86,5 @@ jobs:
       - run: SURUS_ROUND=$(date +%j) .github/run-in-debian scripts/test part "$PART"
         env:
           PART: ${{ matrix.part }}
+          # The runner's kernel may be too old to shut a btrfs file system down.
+          SURUS_WITHOUT: btrfs-shutdown

@@ -86,11 +86,12 @@ lint() {
         packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh \
         packaging/helm/scripts/*.sh tests/kubernetes/node.sh
     check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/{backup,durability,kubernetes,patroni/migration,soak} \
-        benches/{copy,pooler}
+        tests/watchdog benches/{copy,pooler}
     check "${mypy[@]}" "${python[@]}"
     check "${mypy[@]}" benches/copy
     check "${mypy[@]}" tests/durability
     MYPYPATH=tests/package check "${mypy[@]}" tests/backup
+    MYPYPATH=tests/package check "${mypy[@]}" tests/watchdog
     MYPYPATH=tests/backup:tests/package check "${mypy[@]}" tests/soak
     MYPYPATH=tests/patroni/migration check "${mypy[@]}" --follow-imports silent benches/pooler
     NODE_PATH=$node_modules check "$node_modules/.bin/eslint" --config .config/eslint.cjs src/host/rest/ui/assets

@@ -4,7 +4,7 @@
 readonly PARTS=(
     lint core pg13 pg14 pg15 pg16 pg17 pg18 pg19 exhaustive-sim exhaustive-disk exhaustive-crash differential busy large
     seeds upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 upgrade-0.6.0 upgrade-0.7.0 patroni package backup kubernetes
-    helm soak mutations builds
+    helm xfs btrfs watchdog soak mutations builds
 )
 declare -rA RELEASES=([0.2.0]=f9640382 [0.4.0]=1d673039 [0.5.0]=3e23f449 [0.6.0]=85f1b9a7 [0.7.0]=80b7bf37)
 results=$target/test-parts
@@ -52,6 +52,8 @@ run_part() {
             ;;
         kubernetes) ! wants containers || check tests/kubernetes/run.py --only={upgrades,{pod,node}_failures,operations} ;;
         helm) ! wants containers || check tests/kubernetes/run.py --only={mistakes,earlier_release,gitops} ;;
+        xfs | btrfs) check_file_system "$1" ;;
+        watchdog) ! wants qemu || check check_watchdog ;;
         soak) ! wants containers || check tests/soak/main.py --seed "$PROPTEST_RNG_SEED" ;;
         mutations)
             install_programs
@@ -89,6 +91,25 @@ check_postgresql_19() {
     excluded='not (test(#delta::pages::*) or test(#delta::layout::*))' check on_postgresql 19 nextest servers
     upgrade_to=19 excluded='not test(#cutover::upgrade::*)' check on_postgresql 18 nextest versions
     ! wants containers || check tests/backup/run.py --postgresql-19 "$VERSIONS_DIR/19"
+}
+
+check_file_system() {
+    local package=xfsprogs excluded='none()'
+    wants "$1" || return 0
+    if [ "$1" = btrfs ]; then
+        package=btrfs-progs
+        # The reserve has no effect on a copy-on-write file system.
+        excluded='test(#admin::doctor::full_raft_disk_*)'
+        wants btrfs-shutdown || excluded+=' or test(/power_/)'
+    fi
+    install_programs
+    command -v "mkfs.$1" >/dev/null || scripts/install-postgresql "$package"
+    ! wants postgresql-18 || check postgresql_programs 18
+    SURUS_NEW_BIN_DIR=$VERSIONS_DIR/18/pgsql/bin SURUS_FILE_SYSTEM=$1 check nextest file-systems
+}
+
+check_watchdog() {
+    cargo build --locked --bin surus && tests/watchdog/run.py "$target/debug/surus"
 }
 
 check_clones() {

@@ -1,8 +1,9 @@
-//! A disk that a test can power off or freeze.
+//! A disk that a test can power off, freeze or fill. `SURUS_FILE_SYSTEM` selects its file system.
 #![allow(dead_code)] // each test uses only a part
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -11,6 +12,23 @@ use crate::prerequisite::require;
 
 /// Time allowed for killed processes to close their files.
 const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FileSystem {
+    Xfs,
+    Btrfs,
+}
+
+impl FileSystem {
+    /// Returns `None` by default, in which case small volumes use tmpfs and other disks use ext4.
+    fn selected() -> Option<FileSystem> {
+        Some(match std::env::var("SURUS_FILE_SYSTEM").ok()?.as_str() {
+            "xfs" => FileSystem::Xfs,
+            "btrfs" => FileSystem::Btrfs,
+            other => panic!("SURUS_FILE_SYSTEM is `{other}`, but must be `xfs` or `btrfs`"),
+        })
+    }
+}
 
 /// A file system in an image file on a loop device. It is unmounted on drop.
 pub struct Loop {
@@ -37,7 +55,7 @@ impl Loop {
         fs::create_dir_all(&mount).map_err(|e| e.to_string())?;
         let device = run("losetup", &["--direct-io=on", "--show", "-f", text(image)])?;
         let attached = Loop { device: device.clone(), mount };
-        run("mount", &["-t", "ext4", &device, text(&attached.mount)])?;
+        mount_disk(&device, &attached.mount)?;
         Ok(attached)
     }
 }
@@ -61,14 +79,14 @@ impl Loop {
     /// Simulates a power failure. Unflushed writes are lost, and every call fails until power is
     /// restored.
     pub fn cut_power(&self) -> Result<(), String> {
-        // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH
+        // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH. XFS and btrfs use the same numbers.
         const SHUTDOWN: u32 = 0x8004_587d;
         let how: u32 = 2;
         let root = File::open(&self.mount).map_err(|e| e.to_string())?;
         // SAFETY: the ioctl reads one integer, which outlives the call.
         match unsafe { libc::ioctl(root.as_raw_fd(), SHUTDOWN as _, &raw const how) } {
             0 => Ok(()),
-            _ => Err(format!("EXT4_IOC_SHUTDOWN: {}", io::Error::last_os_error())),
+            _ => Err(format!("could not shut down the disk: {}", io::Error::last_os_error())),
         }
     }
 
@@ -81,7 +99,7 @@ impl Loop {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-        run("mount", &["-t", "ext4", &self.device, text(&self.mount)]).map(|_| ())
+        mount_disk(&self.device, &self.mount)
     }
 }
 
@@ -126,8 +144,53 @@ impl Drop for Loop {
     }
 }
 
-/// Creates an image file of this size with an empty ext4 file system.
+/// Creates an image file of at least this size with an empty file system.
 pub fn make_image(image: &Path, megabytes: u64) -> Result<(), String> {
+    // XFS needs 300 MB. Its log, like the metadata of btrfs, takes a fixed amount.
+    let enlarged = (megabytes + 100).max(300);
+    let (program, options, megabytes) = match FileSystem::selected() {
+        None => ("mkfs.ext4", vec!["-F", "-E", "lazy_itable_init=0"], megabytes),
+        Some(FileSystem::Xfs) => ("mkfs.xfs", vec![], enlarged),
+        Some(FileSystem::Btrfs) => ("mkfs.btrfs", vec![], enlarged),
+    };
     File::create(image).and_then(|f| f.set_len(megabytes << 20)).map_err(|e| e.to_string())?;
-    run("mkfs.ext4", &["-q", "-F", "-E", "lazy_itable_init=0", text(image)]).map(|_| ())
+    run(program, &[options, vec!["-q", text(image)]].concat()).map(|_| ())
+}
+
+/// Mounts a device or an image file.
+fn mount_disk(source: &str, dir: &Path) -> Result<(), String> {
+    let (kind, options) = match FileSystem::selected() {
+        None => ("ext4", "defaults"),
+        // A test may mount the copy of a mounted image.
+        Some(FileSystem::Xfs) => ("xfs", "nouuid"),
+        Some(FileSystem::Btrfs) => ("btrfs", "defaults"),
+    };
+    run("mount", &["-t", kind, "-o", options, source, text(dir)]).map(|_| ())
+}
+
+/// Mounts an empty volume of about this size on `dir`. Unmounting the volume deletes it.
+pub fn mount_volume(dir: &Path, megabytes: u64) -> Result<(), String> {
+    if FileSystem::selected().is_some() {
+        let image = tempfile::NamedTempFile::new().map_err(|e| e.to_string())?;
+        make_image(image.path(), megabytes)?;
+        mount_disk(text(image.path()), dir)?;
+    } else {
+        run("mount", &["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "none", text(dir)])?;
+    }
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o700)).map_err(|e| e.to_string())
+}
+
+/// Creates a data directory on a test's disk. On btrfs, the directory is a subvolume.
+pub fn create_data_dir(dir: &Path) -> Result<(), String> {
+    match FileSystem::selected() {
+        Some(FileSystem::Btrfs) => run("btrfs", &["subvolume", "create", text(dir)]).map(|_| ()),
+        _ => fs::create_dir(dir).map_err(|e| e.to_string()),
+    }
+}
+
+/// Creates a file in `dir` that leaves only this much free space.
+pub fn leave_free(dir: &Path, megabytes: u64) -> Result<(), String> {
+    let free = surus_host::os::disk_space::DiskSpace::of(dir).map_err(|e| e.to_string())?.free;
+    let length = free.saturating_sub(megabytes << 20).to_string();
+    run("fallocate", &["-l", &length, text(&dir.join("filler"))]).map(|_| ())
 }

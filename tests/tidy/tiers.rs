@@ -20,7 +20,7 @@ impl Checkout {
                      scripts/install-test-programs scripts/mutations tests/package/run.py \
                      scripts/install-postgresql-19 packaging/licenses.py \
                      tests/backup/run.py tests/kubernetes/run.py tests/soak/main.py \
-                     target/lint/bin/python \
+                     tests/watchdog/run.py target/lint/bin/python \
                      target/conda/actionlint/bin/actionlint target/conda/rust-1.0/bin/cargo \
                      target/lint/bin/mypy target/lint/bin/ruff target/patroni/bin/python \
                      target/lint-js/node_modules/.bin/eslint target/lint-js/node_modules/.bin/tsc";
@@ -67,7 +67,7 @@ fn full_tier_repeats_only_parts_that_have_not_passed_with_this_source() {
     let (code, all) = checkout.full();
     assert_eq!(code, Some(1));
     checkout.stub("scripts/install-conda", "true");
-    let failed = ["pg13", "pg14", "pg15", "pg16", "pg17", "pg18", "pg19", "builds"];
+    let failed = ["pg13", "pg14", "pg15", "pg16", "pg17", "pg18", "pg19", "xfs", "btrfs", "builds"];
     assert_eq!(checkout.full(), (Some(0), failed.map(String::from).to_vec()));
     assert_eq!(checkout.full(), (Some(0), Vec::new()));
     checkout.shell("touch new.rs && scripts/test part core 'test(one)'");

@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use surus::pure::doctor::{Finding, Severity};
 
-use crate::disk::{run, text, unshare_mounts};
+use crate::disk::{mount_volume, run, text, unshare_mounts};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 use crate::prerequisite::require;
@@ -184,13 +184,13 @@ fn obstacles_to_next_start_are_reported_by_another_member() {
     wait_for(&["cannot_reconnect", "ignored_setting", "invalid_hba"]);
 }
 
-/// A small file system in memory. It is unmounted on drop.
+/// A small file system. It is unmounted on drop.
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
     fn mount(cluster: &Cluster, dir: &Path) -> Result<SmallDisk, String> {
         fs::create_dir_all(dir).map_err(|error| error.to_string())?;
-        run("mount", &["-t", "tmpfs", "-o", "size=256m,mode=700", "tmpfs", text(dir)])?;
+        mount_volume(dir, 256)?;
         cluster.chown_to_daemon_user(dir);
         Ok(SmallDisk(dir.to_owned()))
     }

@@ -12,7 +12,7 @@ use crate::harness::node::Node;
 use crate::prerequisite::require;
 use crate::provision::origin::is_installed;
 
-/// A cluster whose third node has file systems in memory, which are private to the test.
+/// A cluster whose third node has small file systems, which are private to the test.
 struct Mounted {
     cluster: Cluster,
     mounts: Vec<PathBuf>,
@@ -26,8 +26,7 @@ impl Mounted {
         for name in names {
             let dir = mounted.cluster.nodes[2].dir.join(name);
             fs::create_dir_all(&dir).expect("create the directory");
-            let options = ["-t", "tmpfs", "-o", "size=350M,mode=700", "none", text(&dir)];
-            require("loop-devices", disk::run("mount", &options))?;
+            require("loop-devices", disk::mount_volume(&dir, 350))?;
             mounted.cluster.chown_to_daemon_user(&dir);
             mounted.mounts.push(dir);
         }

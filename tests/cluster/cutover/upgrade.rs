@@ -321,7 +321,7 @@ fn failure_or_crash_before_switch_keeps_old_version_and_crash_after_it_completes
     assert_no_leftovers(&cluster);
 }
 
-/// File systems in memory for the data and the WAL of each node. They are unmounted on drop.
+/// Small file systems for the data and the WAL of each node. They are unmounted on drop.
 struct Volumes(Vec<PathBuf>);
 
 impl Volumes {
@@ -332,8 +332,7 @@ impl Volumes {
             let wal = node.dir.join("wal");
             for dir in [node.data(), wal.clone()] {
                 fs::create_dir_all(&dir).map_err(|error| error.to_string())?;
-                let options = ["-t", "tmpfs", "-o", "size=250m,mode=700", "none", disk::text(&dir)];
-                disk::run("mount", &options)?;
+                disk::mount_volume(&dir, 250)?;
                 cluster.chown_to_daemon_user(&dir);
                 volumes.0.push(dir);
             }

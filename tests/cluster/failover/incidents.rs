@@ -20,7 +20,7 @@ fn data_disk(cluster: &Cluster, k: usize) -> Option<Loop> {
     let image = node.dir.join("disk");
     let disk = make_image(&image, 600).and_then(|()| Loop::attach(&image, node.data()));
     let disk = require("loop-devices", disk)?;
-    fs::remove_dir(disk.mount.join("lost+found")).expect("a new file system has lost+found");
+    fs::remove_dir(disk.mount.join("lost+found")).ok(); // Only ext4 creates it.
     cluster.chown_to_daemon_user(&disk.mount);
     fs::set_permissions(&disk.mount, fs::Permissions::from_mode(0o700)).expect("chmod");
     Some(disk)

@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 
 use super::cluster::Cluster;
-use crate::disk::{Loop, make_image, run, text, unshare_mounts};
+use crate::disk::{Loop, create_data_dir, make_image, run, text, unshare_mounts};
 use crate::prerequisite::require;
 
 /// Mounts a separate disk on every node's state directory. Returns `None` without loop devices.
@@ -36,6 +36,7 @@ fn attach_below(cluster: &Cluster, k: usize) -> Result<Loop, String> {
     run("cp", &["-a", text(home), text(&files)])?;
     make_image(&image, 600)?;
     let disk = Loop::attach(&image, home.clone())?;
+    create_data_dir(&cluster.nodes[k].data())?;
     run("cp", &["-a", &format!("{}/.", text(&files)), text(home)])?;
     run("sync", &["-f", text(home)])?;
     Ok(disk)

@@ -1,12 +1,13 @@
 //! Tests that data restored by an operator's command, and WAL that could not be archived, survive a
 //! power failure.
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 
 use surus::host::postgres::datadir::bootstrap_marker::Phase;
 use surus::host::postgres::wal::archive_pending::Originals;
 use surus::pure::config::CustomMethod;
 
-use crate::disk::{disk_with_power, large_disk_with_power};
+use crate::disk::{create_data_dir, disk_with_power, large_disk_with_power};
 use crate::harness::*;
 use crate::provision::rewind::replace_pg_rewind;
 
@@ -45,6 +46,27 @@ async fn wal_of_finished_restore_survives_power_failure() {
     disk.cut_power().expect("cut the power");
     disk.restore_power().expect("no process is using the disk");
     assert_eq!(fs::read_to_string(wal.join("1")).expect("the file exists"), "1\n");
+}
+
+/// On btrfs, the data directory is a subvolume, which has its own device number.
+#[tokio::test]
+async fn move_aside_keeps_volume_and_survives_power_failure() {
+    let Some(mut fixture) = Fixture::new() else { return };
+    let Some(disk) = disk_with_power(fixture.dir.path()) else { return };
+    let mut server = fixture.server("one");
+    server.data_dir = disk.mount.join("data");
+    create_data_dir(&server.data_dir).expect("create the directory");
+    let version = server.data_dir.join("PG_VERSION");
+    fs::write(&version, "15\n").expect("written");
+    [&disk.mount, &server.data_dir, &version].into_iter().for_each(|path| own(&server, path));
+    rustix::fs::syncfs(fs::File::open(&disk.mount).expect("opened")).expect("flushed");
+    let device = || server.data_dir.metadata().expect("the directory exists").dev();
+    let before = device();
+    let aside = server.move_aside("failed").await.expect("moved");
+    assert_eq!(device(), before);
+    disk.cut_power().expect("cut the power");
+    disk.restore_power().expect("no process is using the disk");
+    assert!(aside.join("PG_VERSION").exists() && !version.exists());
 }
 
 /// pg_rewind does not fsync, while the marker of a rewind in progress is removed durably.

@@ -8,7 +8,7 @@ use super::copier::{Copier, copy, has_strace, request, request_with_baseline};
 use super::lab::{Lab, Node, PAGE, PASSWORD, Protection, differences};
 use super::pages::tear_page;
 use super::verify::{assert_correct, assert_same_contents};
-use crate::disk::large_disk_with_power;
+use crate::disk::{disk_with_power, leave_free};
 
 /// Asserts that the copier fails with these phrases and leaves the local data unchanged.
 #[track_caller]
@@ -239,7 +239,8 @@ fn source_with_few_free_connections_gets_fewer_jobs() {
 fn full_disk_fails_copy() {
     let Some(lab) = Lab::new() else { return };
     let mut target = lab.node("target");
-    let Some(disk) = large_disk_with_power(&target.home, 16) else { return };
+    let Some(disk) = disk_with_power(&target.home) else { return };
+    leave_free(&disk.mount, 12).expect("fill the disk");
     target.data = disk.mount.join("data");
     target.create_dir(&target.data);
     let primary = lab.primary("primary", Protection::Checksums);
