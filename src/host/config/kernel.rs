@@ -1,6 +1,6 @@
 //! Checks that the kernel has the system calls without which Surus cannot manage PostgreSQL.
 //!
-//! The version number does not tell, because distributions backport calls and containers filter
+//! The version number is unreliable, because distributions backport calls and containers filter
 //! them.
 use std::io;
 
