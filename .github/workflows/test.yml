@@ -83,7 +83,7 @@ jobs:
         with:
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
-      - run: SURUS_ROUND=$(date +%j) .github/run-in-debian scripts/test part "$PART"
+      - run: SURUS_ROUND=$(($(date +%s) / 86400)) .github/run-in-debian scripts/test part "$PART"
         env:
           PART: ${{ matrix.part }}
           # The runner's kernel may be too old to shut a btrfs file system down.

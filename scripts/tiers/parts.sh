@@ -1,4 +1,4 @@
-# The parts of the full tier, and the records of their results in the target directory.
+# The parts of the full tier.
 # shellcheck shell=bash disable=SC2154 # scripts/test sets `target` and `filter`.
 
 readonly PARTS=(
@@ -54,13 +54,22 @@ run_part() {
         helm) ! wants containers || check tests/kubernetes/run.py --only={mistakes,earlier_release,gitops} ;;
         xfs | btrfs) check_file_system "$1" ;;
         watchdog) ! wants qemu || check check_watchdog ;;
-        soak) ! wants containers || check tests/soak/main.py --seed "$PROPTEST_RNG_SEED" ;;
+        soak) ! wants containers || check check_soak ;;
         mutations)
             install_programs
             check scripts/mutations
             ;;
         builds) check_builds ;;
     esac
+}
+
+# Builds the program of the packages. Other compiler options would make Cargo link the release again.
+build_release() {
+    scripts/package >/dev/null
+}
+
+check_soak() {
+    build_release && tests/soak/main.py --binary "$target/release/surus" --seed "$PROPTEST_RNG_SEED"
 }
 
 # Runs 100,000 seeds that PROPTEST_RNG_SEED selects. Each mode stops at its first failure.
@@ -74,12 +83,14 @@ check_seeds() {
         "3000 --faults remove_alive,move_node,$faults" "1000 --faults long_step,$faults"
         "8000 --vary tests/scenario" "2000 --corpus"
     )
+    check build_release
+    [ ${#failed[@]} -eq 0 ] || return 0
     rm -rf "$results/corpus" "$results"/seed-*.yaml
     mkdir -p "$results"
     for mode in "${modes[@]}"; do
         read -ra words <<<"$mode"
         [ "${words[-1]}" != --corpus ] || words+=("$results/corpus")
-        check cargo run --locked --release --bin surus -- sim --seeds "$first..$((first + words[0]))" \
+        check "$target/release/surus" sim --seeds "$first..$((first + words[0]))" \
             --failure "$results/seed-$first.yaml" "${words[@]:1}"
         first=$((first + words[0]))
     done
@@ -147,67 +158,4 @@ check_builds() {
     check env "PATH=$tools/rust-$version/bin:$PATH" sh -c 'packaging/licenses.py >/dev/null'
     check "${cargo[@]}" check --manifest-path fuzz/Cargo.toml --config profile.dev.opt-level=0
     check "$tools/actionlint/bin/actionlint"
-}
-
-# Prints a hash of all files that git does not ignore, and of the settings that select tests.
-source_hash() {
-    local file files
-    files=$(git ls-files -z --cached --others --exclude-standard | sort -z |
-        while IFS= read -rd '' file; do [ ! -f "$file" ] || printf '%s\0' "$file"; done |
-        xargs -0 sha256sum) || return
-    sha256sum <<<"$round ${SURUS_WITHOUT:-} $files" | cut -c1-16
-}
-
-# Prints the seconds of CPU time that this machine has used. A process's own count would miss
-# PostgreSQL, whose processes are not its children.
-cpu_seconds() {
-    awk -v hertz="$(getconf CLK_TCK)" '/^cpu / { print int(($2 + $3 + $4 + $7 + $8) / hertz) }' /proc/stat
-}
-
-# Runs a part. Its result is recorded unless a filter narrows it.
-part() {
-    local hash cpu verdict=passed
-    if [ "$filter" != 'all()' ]; then
-        run_part "$1"
-        return
-    fi
-    hash=$(source_hash)
-    cpu=$(cpu_seconds)
-    mkdir -p "$results"
-    echo "unfinished 0 0 $hash" >"$results/$1"
-    run_part "$1"
-    [ ${#failed[@]} -eq 0 ] || verdict=failed
-    echo "$verdict $SECONDS $(($(cpu_seconds) - cpu)) $hash" >"$results/$1"
-}
-
-# Succeeds if the part $1 has passed with the source whose hash is $2.
-has_passed() {
-    grep -qsx "passed .* $2" "$results/$1"
-}
-
-status() {
-    local name hash verdict wall cpu recorded source format='%-18s %-11s %8s %8s  %s\n'
-    hash=$(source_hash)
-    # shellcheck disable=SC2059 # The format is a constant.
-    printf "$format" Part Result 'Wall (s)' 'CPU (s)' Source
-    for name in "${PARTS[@]}"; do
-        verdict='not run' wall=- cpu=- source=-
-        if [ -f "$results/$name" ]; then
-            read -r verdict wall cpu recorded <"$results/$name"
-            [ "$recorded" = "$hash" ] && source=current || source=changed
-        fi
-        # shellcheck disable=SC2059
-        printf "$format" "$name" "$verdict" "$wall" "$cpu" "$source"
-    done
-}
-
-# Each part has its own process, so that a failure or an exit ends only that part.
-full() {
-    local name hash code=0
-    hash=$(source_hash)
-    for name in "${PARTS[@]}"; do
-        has_passed "$name" "$hash" || scripts/test part "$name" || code=1
-    done
-    status
-    return $code
 }
