@@ -7,6 +7,8 @@
 #
 #     envdir /etc/wal-e.d/env wal-e backup-push --while-offline /var/lib/postgresql/15/main
 #
+# WAL-E does not create the links of tablespaces, so this method cannot restore a backup that has a tablespace.
+#
 # A file store does not report the size of a backup, so only threshold_megabytes applies to it. If the store is
 # unreachable or has no sufficiently recent backup, Surus falls back to `basebackup`.
 postgresql:

@@ -1,11 +1,14 @@
 //! Tests of bootstrap, adoption and replica creation.
 pub(crate) mod adopt;
+pub(crate) mod aged;
 pub(crate) mod archive_faults;
 pub(crate) mod bootstrap;
 pub(crate) mod bring_up;
 pub(crate) mod delta;
+pub(crate) mod examples;
 pub(crate) mod inherited;
 pub(crate) mod major_upgrade;
+pub(crate) mod manual;
 pub(crate) mod origin;
 pub(crate) mod patroni_data;
 pub(crate) mod preflight;
@@ -14,5 +17,4 @@ pub(crate) mod recipe;
 pub(crate) mod replica_methods;
 pub(crate) mod restore;
 pub(crate) mod rewind;
-pub(crate) mod wale;
 pub(crate) mod wiped;

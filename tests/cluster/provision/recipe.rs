@@ -1,123 +1,188 @@
-//! Runs the recipes in `docs/recipes` unchanged against the real tools. Only the paths, addresses
-//! and ports that a reader would adapt are substituted.
+//! Runs the manual's examples for pgBackRest, Barman and WAL-E on an [`Aged`] cluster.
 use std::fs;
 use std::path::Path;
 
-use super::origin::{Origin, as_postgres, is_installed, succeeds_as_postgres, tool};
-use crate::admin::single_node::{leads, single_node_spec};
-use crate::harness::cluster::{Cluster, wait_until};
+use serde_json::{Value, json};
 
-/// Returns a planned single-node cluster whose configuration file is the recipe.
-fn plan_from_recipe(recipe: &str, substitutions: &[(&str, String)]) -> Cluster {
-    let cluster =
-        Cluster::plan(single_node_spec(serde_json::json!({}))).expect("PostgreSQL is installed");
+use super::aged::{Aged, assert_built_by, assert_restores, ctl, wait_streaming};
+use super::manual::{adapt, block, page, text};
+use super::origin::{as_postgres, is_installed, succeeds_as_postgres};
+use crate::harness::cluster::{Cluster, Node, wait_until};
+
+fn plan_with(tool: &str) -> Option<Aged> {
+    is_installed(tool).then(Aged::plan).flatten()
+}
+
+/// Makes the recipe the node's whole configuration file, and asserts that it restores the backup.
+fn assert_recipe_restores(mut cluster: Cluster, recipe: &str, substitutions: &[(&str, String)]) {
     let node = &cluster.nodes[0];
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/recipes").join(recipe);
-    let mut text = fs::read_to_string(path).expect("read the recipe");
     let at = |port: u16| format!("127.0.0.1:{port}");
-    let common_substitutions = [
-        ("/var/lib/surus/raft", node.state().display().to_string()),
-        ("/var/lib/postgresql/15/main", node.data().display().to_string()),
-        ("/var/lib/postgresql/pgpass", node.dir.join("pgpass").display().to_string()),
-        ("/var/run/postgresql", node.dir.display().to_string()),
+    let common = [
+        ("/var/lib/surus/raft", text(node.state())),
+        ("/var/lib/postgresql/15/main", text(node.data())),
+        ("/var/lib/postgresql/pgpass", text(node.dir.join("pgpass"))),
+        ("/var/run/postgresql", text(&node.dir)),
         ("10.0.0.1:8008", at(node.at.rest)),
         ("10.0.0.1:2380", at(node.at.raft)),
         ("10.0.0.1:5432", at(node.at.postgresql)),
         ("10.0.0.0/24", String::from("127.0.0.0/8")),
     ];
-    for (from, to) in common_substitutions.iter().chain(substitutions) {
-        text = text.replace(from, to);
-    }
-    fs::write(node.config(), text).expect("write the configuration file");
-    cluster
-}
-
-/// Starts the cluster and asserts that it is at its target, on a new timeline, and has its roles.
-#[track_caller]
-fn assert_restored(mut cluster: Cluster, timeline: u32) {
-    cluster.start(0);
-    wait_until("the node to become leader", 90, || leads(&cluster));
+    let file = adapt(&page(recipe), &[&common, substitutions].concat());
+    fs::write(node.config(), file.to_string()).expect("write the configuration file");
+    assert_restores(&mut cluster);
     let node = &cluster.nodes[0];
-    let rows = node.sql("SELECT string_agg(x::text, ',' ORDER BY x) FROM t");
-    assert_eq!(rows.as_deref(), Some("1,2"));
-    assert_eq!(cluster.timeline(0), timeline);
-    let roles = node.sql("SELECT count(*)::text FROM pg_roles WHERE rolname = 'replicator'");
-    assert_eq!(roles.as_deref(), Some("1"));
-    assert_eq!(node.sql("SHOW archive_mode").as_deref(), Some("on"));
     assert!(node.log_count("at restore point") > 0, "the log file shows where recovery stopped");
+    let segment = node.sql("SELECT pg_walfile_name(pg_switch_wal()) FROM txid_current()");
+    let done = format!("pg_wal/archive_status/{}.done", segment.expect("a segment"));
+    wait_until("archiving", 30, || node.data().join(&done).exists());
 }
 
-/// Spec: B-10, B-17, B-21, B-22, B-26, P-6, EX-28.
-#[test]
-fn cluster_is_bootstrapped_from_pgbackrest_backup() {
-    if !is_installed("pgbackrest") {
-        return;
-    }
-    let push = "pgbackrest --config=ARCHIVE/../tool/pgbackrest.conf --stanza=demo archive-push %p";
-    let Some(origin) = Origin::archiving(31_050, push, "") else { return };
-    let dir = |name: &str| origin.path(name).display().to_string();
-    let repository = format!(
-        "[global]\nrepo1-path={}\nrepo1-retention-full=2\nlog-path={}\nspool-path={2}\n\
-         lock-path={2}\nstart-fast=y\nlog-level-console=warn\n[demo]\n",
-        dir("archive"),
-        dir("tool"),
-        dir("tool")
+/// Writes the node's default pgbackrest.conf, and returns its path.
+fn configure_pgbackrest(node: &mut Node, repository: &Path) -> String {
+    let (dir, path) = (text(&node.dir), text(node.dir.join("pgbackrest.conf")));
+    let conf = format!(
+        "[global]\nrepo1-path={}\nlog-path={dir}\nlock-path={dir}/lock\nspool-path={dir}/spool\n\
+         start-fast=y\ncompress-type=lz4\n[main]\npg1-path={}\npg1-port={}\npg1-socket-path={dir}\n",
+        text(repository),
+        text(node.data()),
+        node.at.postgresql
     );
-    let conf = origin.path("tool/pgbackrest.conf");
-    let source =
-        format!("pg1-path={}\npg1-port={}\npg1-socket-path={}\n", dir("data"), 31_050, dir("tool"));
-    fs::write(&conf, repository.clone() + &source).expect("write pgbackrest.conf");
-    let config = format!("--config={}", conf.display());
-    origin.populate(|_| {
-        for what in ["stanza-create", "backup"] {
-            as_postgres("pgbackrest", &[&config, "--stanza=demo", what]);
-        }
-    });
-    let substitutions = [("/etc/pgbackrest.conf", conf.display().to_string())];
-    let cluster = plan_from_recipe("bootstrap-pgbackrest.yml", &substitutions);
-    let here = format!("pg1-path={}\n", cluster.nodes[0].data().display());
-    fs::write(&conf, repository + &here).expect("write pgbackrest.conf");
-    assert_restored(cluster, 2);
+    fs::write(&path, conf).expect("write pgbackrest.conf");
+    node.prefix.extend(["env".into(), format!("PGBACKREST_CONFIG={path}")]);
+    path
 }
 
-/// Spec: B-10, B-17, B-21, B-22, B-26, P-6, EX-28.
-#[test]
-fn cluster_is_bootstrapped_from_barman_backup() {
-    if !is_installed("barman") {
-        return;
+/// `example` returns the addition to a node's file, for the path of its pgbackrest.conf.
+fn aged_with_pgbackrest(example: impl Fn(String) -> Value) -> Option<Aged> {
+    let mut aged = plan_with("pgbackrest")?;
+    aged.archive_with("pgbackrest --stanza=main archive-push %p");
+    let repository = aged.dir("repository");
+    for k in 0..2 {
+        let conf = configure_pgbackrest(&mut aged.cluster.nodes[k], &repository);
+        aged.cluster.edit(k, &example(conf));
     }
-    let push = "cp %p ARCHIVE/pg/incoming/%f";
-    let Some(origin) = Origin::archiving(31_060, push, "") else { return };
-    let conf = origin.path("tool/barman.conf");
-    let home = origin.archive().display().to_string();
-    let words = "host=127.0.0.1 port=31060 user=postgres";
-    let text = format!(
+    aged.start();
+    aged.create_table();
+    let config = format!("--config={}/pgbackrest.conf", text(&aged.cluster.nodes[0].dir));
+    for command in ["stanza-create", "backup"] {
+        as_postgres("pgbackrest", &[&config, "--stanza=main", command]);
+    }
+    aged.age();
+    Some(aged)
+}
+
+fn pgbackrest_example() -> Value {
+    adapt(&block("bootstrap.md", "create_replica_methods"), &[])
+}
+
+/// The example configures no restore_command.
+/// Spec: M-11, M-21.
+#[test]
+fn pgbackrest_example_builds_replica() {
+    let Some(mut aged) = aged_with_pgbackrest(|_| pgbackrest_example()) else { return };
+    aged.assert_reinit_uses("pgbackrest");
+    assert_eq!(aged.cluster.nodes[1].stop(30), Some(0));
+    aged.cluster.start(1);
+    wait_streaming(&aged.cluster.nodes[1]);
+    let command = aged.cluster.nodes[1].sql("SHOW restore_command").unwrap_or_default();
+    assert!(command.ends_with("archive-get %f \"%p\""), "{command}");
+}
+
+#[test]
+fn pgbackrest_example_builds_standby_cluster() {
+    let Some(aged) = aged_with_pgbackrest(|_| json!({})) else { return };
+    let mut site = aged.plan_other(2);
+    let remote = json!({"host": "127.0.0.1", "port": aged.cluster.address(0).postgresql,
+        "create_replica_methods": ["pgbackrest", "basebackup"]});
+    for k in 0..2 {
+        configure_pgbackrest(&mut site.nodes[k], &aged.dir("repository"));
+        site.edit(k, &pgbackrest_example());
+        site.edit(k, &json!({"bootstrap": {"dcs": {"standby_cluster": remote}}}));
+        site.start(k);
+    }
+    site.nodes.iter().for_each(|node| assert_built_by(node, "pgbackrest"));
+    ctl(&site, &["promote-cluster", "--force", "--even-if-remote-writes"]);
+    let replica = &site.nodes[1 - site.wait_settled(90)];
+    wait_until("the replica to stop reading the other site's archive", 60, || {
+        replica.sql("SHOW restore_command").as_deref() == Some("")
+    });
+}
+
+/// Spec: B-10, B-17, B-21, B-22, B-26, P-6, M-11, M-16, M-17, RI-3.
+#[test]
+fn pgbackrest_recipes_build_replica_and_cluster() {
+    let recipe = page("recipes/replica-pgbackrest.yml");
+    let example = |conf| adapt(&recipe, &[("/etc/pgbackrest.conf", conf)]);
+    let Some(mut aged) = aged_with_pgbackrest(example) else { return };
+    aged.assert_reinit_uses("pgbackrest");
+    let log = fs::read_to_string(aged.cluster.nodes[1].dir.join("main-restore.log"));
+    assert!(log.expect("a log").contains("remove invalid files"), "the existing files are reused");
+
+    // Without a backup, the next method is used.
+    let repository = aged.dir("repository");
+    fs::rename(repository.join("backup"), repository.join("away")).expect("moved");
+    aged.assert_reinit_uses("basebackup");
+    fs::rename(repository.join("away"), repository.join("backup")).expect("moved back");
+
+    aged.stop();
+    let mut cluster = aged.plan_other(1);
+    let conf = configure_pgbackrest(&mut cluster.nodes[0], &repository);
+    let substitutions = [("/etc/pgbackrest.conf", conf), ("=demo", "=main".into())];
+    assert_recipe_restores(cluster, "recipes/bootstrap-pgbackrest.yml", &substitutions);
+}
+
+/// Spec: B-10, B-17, B-21, B-22, B-26, P-6.
+#[test]
+fn barman_recipe_builds_cluster() {
+    let Some(mut aged) = plan_with("barman") else { return };
+    let (home, node) = (text(aged.dir("barman")), &aged.cluster.nodes[0]);
+    let words = format!("host={} port={} user=postgres", text(&node.dir), node.at.postgresql);
+    let config = format!("{home}/barman.conf");
+    let settings = format!(
         "[barman]\nbarman_user = postgres\nbarman_home = {home}\nlog_file = {home}/barman.log\n\
-         configuration_files_directory = {home}/none\n[pg]\ndescription = of long ago\n\
+         configuration_files_directory = {home}/none\n[pg]\ndescription = aged\n\
          conninfo = {words} dbname=postgres\nstreaming_conninfo = {words}\n\
          backup_method = postgres\narchiver = on\nimmediate_checkpoint = true\n"
     );
-    fs::write(&conf, text).expect("write barman.conf");
-    let config = conf.display().to_string();
+    fs::write(&config, settings).expect("write barman.conf");
+    as_postgres("mkdir", &["-p", &format!("{home}/pg/incoming")]);
+    aged.archive_with(&format!("cp %p {home}/%f && mv {home}/%f {home}/pg/incoming/"));
+    aged.start();
+    aged.create_table();
     let barman = |words: &[&str]| as_postgres("barman", &[&["-c", &config], words].concat());
-    origin.populate(|origin| {
-        // The first check creates Barman's directories. It passes once a WAL file has arrived.
-        let check = || succeeds_as_postgres("barman", &["-c", &config, "check", "pg"]);
-        check();
-        origin.sql("SELECT pg_switch_wal()");
-        wait_until("the Barman check to pass", 30, || {
-            barman(&["archive-wal", "pg"]);
-            check()
-        });
-        barman(&["backup", "pg", "--wait"]);
-        // The primary changes between the backup and the target.
-        origin.stop();
-        let data = origin.data().display().to_string();
-        as_postgres("touch", &[&format!("{data}/standby.signal")]);
-        origin.start();
-        tool("pg_ctl", &["-D", &data, "-w", "promote"]);
+    wait_until("Barman to receive WAL", 30, || {
+        barman(&["archive-wal", "pg"]);
+        succeeds_as_postgres("barman", &["-c", &config, "check", "pg"])
     });
+    barman(&["backup", "pg", "--wait"]);
+    aged.age();
+    aged.stop();
     barman(&["archive-wal", "pg"]);
     let substitutions = [("/etc/barman.conf", config), ("/var/lib/barman", home)];
-    assert_restored(plan_from_recipe("bootstrap-barman.yml", &substitutions), 3);
+    assert_recipe_restores(aged.plan_other(1), "recipes/bootstrap-barman.yml", &substitutions);
+}
+
+/// WAL-E omits pg_hba.conf from its backups, so the file is restored from the copy that Surus keeps
+/// next to it. The tablespace is created after the backup, because WAL-E does not restore its link.
+/// Spec: M-10, M-16, M-20, WE-1, WE-2, WE-3, WE-4.
+#[test]
+fn wal_e_recipe_builds_replica() {
+    let Some(mut aged) = plan_with("wal-e") else { return };
+    let envdir = text(aged.dir("env"));
+    let prefix = format!("file://localhost{}", text(aged.dir("store")));
+    for (name, value) in [("WALE_FILE_PREFIX", &*prefix), ("WALE_LOG_DESTINATION", "stderr")] {
+        fs::write(format!("{envdir}/{name}"), value).expect("write the variable");
+    }
+    let command = format!("command: {}", text(Node::program()));
+    let substitutions = [("/etc/wal-e.d/env", envdir.clone()), ("command: surus", command)];
+    let recipe = adapt(&page("recipes/replica-wale.yml"), &substitutions);
+    (0..2).for_each(|k| aged.cluster.edit(k, &recipe));
+    aged.start();
+    aged.stop();
+    let data = text(aged.cluster.nodes[0].data());
+    as_postgres("envdir", &[&envdir, "wal-e", "backup-push", "--while-offline", &data]);
+    aged.start();
+    aged.create_table();
+    aged.age();
+    aged.assert_reinit_uses("wal_e");
 }

@@ -1,11 +1,9 @@
 //! Tests replica creation with methods other than pg_basebackup, and how its progress is reported.
 use std::fs;
 use std::net::TcpListener;
-use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::origin::{as_postgres, is_installed};
 use crate::admin::scripts::{plain_script, scripts};
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
@@ -188,134 +186,4 @@ fn replica_build_waits_for_port_in_use() {
         copy,
         "the copy was not repeated"
     );
-}
-
-/// A `restore_command` written by a tool is kept, even across a restart, if the method's section
-/// requests that. Otherwise it is omitted with a log message.
-/// Spec: M-11, M-21.
-#[test]
-fn tool_restore_command_is_kept_only_when_configured() {
-    let dir = scripts();
-    let body = "echo \"$@\" >> $0.log\nfor w in \"$@\"; do case $w in --datadir=*) d=${w#*=};; \
-                --connstring=*) c=${w#*=};; esac; done\npg_basebackup -w -D $d -X stream -c fast \
-                --dbname=\"$c\"\necho \"restore_command = 'cp ''/no where/%f'' \\\"%p\\\"'\" >> \
-                $d/postgresql.auto.conf";
-    let bin =
-        crate::harness::cluster::bin_dir().map(|dir| dir.display().to_string()).unwrap_or_default();
-    let tool = plain_script(dir.path(), "tool.sh", &format!("PATH={bin}:$PATH\n{body}"));
-    let file = |keep: bool| {
-        json!({"postgresql": {"create_replica_methods": ["tool"],
-            "tool": {"command": tool, "keep_existing_recovery_conf": keep}}})
-    };
-    let Some(mut cluster) = Cluster::start_all(pair(json!({}))) else { return };
-    let replica = cluster.others(cluster.leader())[0];
-    let reported = |cluster: &Cluster| cluster.nodes[replica].sql("SHOW restore_command");
-    restart_with_empty_data(&mut cluster, replica, |cluster| cluster.edit(replica, &file(true)));
-    cluster.wait_settled(60);
-    let wanted = "cp '/no where/%f' \"%p\"";
-    assert_eq!(reported(&cluster).as_deref(), Some(wanted));
-    assert_eq!(cluster.nodes[replica].stop(30), Some(0));
-    cluster.start(replica);
-    cluster.wait_settled(60);
-    assert_eq!(reported(&cluster).as_deref(), Some(wanted));
-    let called = fs::read_to_string(format!("{tool}.log")).expect("the tool was called");
-    assert!(!called.contains("keep_existing"), "{called}");
-    restart_with_empty_data(&mut cluster, replica, |cluster| cluster.edit(replica, &file(false)));
-    cluster.wait_settled(60);
-    assert_eq!(reported(&cluster).as_deref(), Some(""));
-    assert!(
-        cluster.nodes[replica].log_count(
-            "discarding the restore_command that the replica method \
-        wrote"
-        ) > 0
-    );
-}
-
-// ---------------------------------------------------------------------------------------------
-// pgBackRest
-
-/// Returns the documented recipe, with this node's pgbackrest.conf instead of the one in /etc.
-fn recipe(conf: &Path) -> Value {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/recipes/replica-pgbackrest.yml");
-    let text = fs::read_to_string(path).expect("the recipe");
-    let text = text.replace("/etc/pgbackrest.conf", &conf.display().to_string());
-    serde_saphyr::from_str(&text).expect("YAML")
-}
-
-/// Creates one shared repository, and a pgbackrest.conf for each node's data directory.
-fn with_repository(cluster: &Cluster, repo: &Path) {
-    fs::create_dir(repo).expect("create the repository");
-    cluster.chown_to_daemon_user(repo);
-    for node in &cluster.nodes {
-        let (dir, repo, data) = (node.dir.display(), repo.display(), node.data());
-        let conf = format!(
-            "[global]\nrepo1-path={repo}\nlog-path={dir}\nlock-path={dir}/lock\n\
-             spool-path={dir}/spool\nlog-level-console=info\nstart-fast=y\narchive-timeout=30\n\
-             [main]\npg1-path={}\npg1-port={}\npg1-socket-path={dir}\n",
-            data.display(),
-            node.at.postgresql
-        );
-        fs::write(node.dir.join("pgbackrest.conf"), conf).expect("write pgbackrest.conf");
-        cluster.chown_to_daemon_user(&node.dir.join("pgbackrest.conf"));
-    }
-    for k in cluster.numbers() {
-        let conf = cluster.nodes[k].dir.join("pgbackrest.conf");
-        cluster.edit(k, &recipe(&conf));
-        let socket = json!({"unix_socket_directories": cluster.nodes[k].dir});
-        cluster.edit(k, &json!({"postgresql": {"parameters": socket}}));
-    }
-}
-
-/// Tests the recipe docs/recipes/replica-pgbackrest.yml.
-/// Spec: M-11, M-16, M-17, M-21, RI-3.
-#[test]
-fn pgbackrest_builds_replica_and_restores_delta() {
-    if !is_installed("pgbackrest") {
-        return;
-    }
-    let Some(mut cluster) = Cluster::plan(pair(json!({}))) else { return };
-    let repo = cluster.nodes[0].dir.parent().expect("a parent directory").join("repo");
-    with_repository(&cluster, &repo);
-    cluster.numbers().into_iter().for_each(|k| cluster.start(k));
-    // There is no backup yet, so the next method built the replica.
-    let leader = cluster.wait_settled(90);
-    let replica = cluster.others(leader)[0];
-    let failures = build(&cluster, replica)["failures"].to_string();
-    assert!(failures.contains("pgbackrest"), "{failures}");
-    let conf = cluster.nodes[leader].dir.join("pgbackrest.conf").display().to_string();
-    for what in ["stanza-create", "backup"] {
-        as_postgres("pgbackrest", &[&format!("--config={conf}"), "--stanza=main", what]);
-    }
-    let bulk = "CREATE TABLE bulk AS SELECT repeat('x', 1000) AS x FROM generate_series(1, 20000)";
-    cluster.nodes[leader].column(bulk).expect("the leader accepts writes");
-    restart_with_empty_data(&mut cluster, replica, |_| {});
-    cluster.wait_settled(60);
-    assert!(
-        build(&cluster, replica)["failures"].as_array().is_none_or(Vec::is_empty),
-        "pgBackRest built the replica"
-    );
-    let rows = || cluster.nodes[replica].sql("SELECT count(*) FROM bulk");
-    wait_until("the rows written after the backup", 20, || rows().as_deref() == Some("20000"));
-    let restored = |k: usize| {
-        let logs = fs::read_dir(&cluster.nodes[k].dir).expect("read the node directory").flatten();
-        let log = logs.map(|e| e.path()).find(|p| p.ends_with("main-restore.log")).expect("a log");
-        fs::read_to_string(log).expect("readable")
-    };
-    let first = restored(replica).len();
-    // Rebuild in place: pgBackRest finds the existing files and restores only the differences.
-    let (code, output) = force_reinit(&cluster, leader, &[]);
-    assert_eq!(code, 0, "{output}");
-    cluster.wait_settled(60);
-    let second = restored(replica)[first..].to_owned();
-    assert!(second.contains("--delta") && second.contains("remove invalid files"), "{second}");
-    assert!(
-        build(&cluster, replica)["failures"].as_array().is_none_or(Vec::is_empty),
-        "pgBackRest built the replica"
-    );
-
-    // Without the repository, the next method is used.
-    fs::rename(&repo, repo.with_extension("away")).expect("moved");
-    let (code, output) = force_reinit(&cluster, leader, &[]);
-    assert_eq!(code, 0, "{output}");
-    cluster.wait_settled(60);
 }
