@@ -64,8 +64,11 @@ impl Aged {
     /// `volume`, and the files of the `others` are hidden.
     fn host<'a>(&self, volume: &Path, others: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
         as_postgres("mkdir", &["-p", &text(volume.join("space"))]);
-        let mut script = format!("mount --bind '{}' '{}'\n", text(volume), text(self.dir("volume")));
-        script.extend(others.into_iter().map(|it| format!("mount -t tmpfs none '{}'\n", text(&it.dir))));
+        let mut script =
+            format!("mount --bind '{}' '{}'\n", text(volume), text(self.dir("volume")));
+        script.extend(
+            others.into_iter().map(|it| format!("mount -t tmpfs none '{}'\n", text(&it.dir))),
+        );
         script += "exec \"$@\"";
         ["unshare", "--mount", "sh", "-ec", &script, "sh"].map(String::from).into()
     }

@@ -219,12 +219,23 @@ impl Conf<'_> {
         let path = self.data_dir.join("postgresql.auto.conf");
         let Some(text) = self.files().read(&path)? else { return Ok(()) };
         let mut wanted = without_recovery(&text);
-        for name in NAMES {
-            let Some(value) = setting_in(&text, name).filter(|it| !it.is_empty()) else { continue };
-            if setting_in(generated, name).as_ref() != Some(&value) {
-                let slot = (name == "primary_slot_name").then_some(value.as_str());
-                tracing::warn!(slot, "removing {name} from postgresql.auto.conf; {}", remedy(name));
-            }
+        let lost = |name: &str| {
+            let next = setting_in(generated, name);
+            setting_in(&text, name).filter(|it| !it.is_empty() && Some(it) != next.as_ref())
+        };
+        let removed: Vec<&str> = NAMES.into_iter().filter(|name| lost(name).is_some()).collect();
+        if !removed.is_empty() {
+            tracing::warn!(
+                "removing {} from postgresql.auto.conf, because Surus manages the recovery \
+                 settings; put those that standbys need in postgresql.recovery_conf",
+                removed.join(", ")
+            );
+        }
+        if let Some(slot) = lost("primary_slot_name") {
+            tracing::warn!(
+                "not using the replication slot \"{slot}\"; {}",
+                remedy("primary_slot_name")
+            );
         }
         if owns_sync_names {
             let remaining = without(&wanted, |name| name.eq_ignore_ascii_case(SYNC_NAMES));
