@@ -110,10 +110,12 @@ fn long_shutdown_of_leader_is_the_only_finding_and_names_the_way_out() {
     *made.sql(1) = made.sql(3).clone();
     (made.facts(2).state, made.sql(3).replication_state) = (PgState::Stopping, None);
     progress(&mut made, 2, Step::Shutdown);
+    FactAdditions::of_mut(made.facts(2)).shutdown_waits_for = Some("the archiver".into());
     fail(&mut made, 3, FailureKind::Streaming);
     made.host.prerequisites = vec![next_start::cannot_reconnect("n2", "shutting down")];
     let [one] = &found(&made)[..] else { panic!("{:?}", found(&made)) };
     assert!(one.severity == Severity::Critical && one.sentence.contains("shut down"), "{one:?}");
+    assert!(one.sentence.contains("; waiting for the archiver"), "{one:?}");
     assert!(one.remedy.contains("`surus ctl failover --candidate n"), "{one:?}");
 }
 

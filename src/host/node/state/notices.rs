@@ -57,9 +57,7 @@ impl Notices {
             recent(&self.abandoned_switchover, now).map(abandoned),
         ];
         let upstream = self.upstream.clone().filter(|_| is_paused);
-        let wait = self.shutdown_waits_for.as_ref();
-        let wait = wait.map(|whom| format!("the shutdown is waiting for {whom}"));
-        let conditions = [wait, upstream, self.full_disk.clone(), self.restored_backup.clone()];
+        let conditions = [upstream, self.full_disk.clone(), self.restored_backup.clone()];
         events.into_iter().chain(conditions).flatten().collect()
     }
 

@@ -56,6 +56,9 @@ pub(crate) fn diagnose(snapshot: &Snapshot, id: RaftId) -> Option<Diagnosis> {
             found = Diagnosis::wait(found.cause, found.description, "wait").rated(Info);
         }
     }
+    if let Some(whom) = &FactAdditions::of(facts).shutdown_waits_for {
+        found.description += &format!("; waiting for {whom}");
+    }
     // An attempt that always fails late would otherwise look healthy most of the time.
     let has_failed = failure.as_ref().is_some_and(|it| it.kind == FailureKind::Superseded)
         || facts.build.as_ref().is_some_and(|build| !build.problem.is_empty());
