@@ -165,9 +165,13 @@ impl Watch {
     ) -> Result<Measure, Problem> {
         let control = server.control().await.unwrap_or_default();
         let awaited = control.clean().then(|| policy.transfers(&control));
+        let received = policy.needs(stage_of(&control)).received;
         let server = server.clone();
         match blocking(move || Activity::of(&server, &control)).await {
-            Ok(Ok(activity)) => self.record(activity, awaited, clock::now()),
+            Ok(Ok(mut activity)) => {
+                activity.received = received.into_values().collect();
+                self.record(activity, awaited, clock::now())
+            }
             _ => Ok(Measure::default()),
         }
     }

@@ -3,6 +3,8 @@
 //! PostgreSQL waits for every walsender twice. The shutdown checkpoint begins only when the logical
 //! walsenders have exited and no physical walsender has a full socket. Afterwards, the postmaster
 //! exits only when every client has confirmed all WAL.
+use std::collections::BTreeMap;
+
 use super::Occasion;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
@@ -13,8 +15,10 @@ use crate::cluster::{Millis, RaftId};
 use crate::postgres::slot::slot_name;
 use crate::postgres::wal::lsn::Lsn;
 
-/// The time for which a client that is not needed may delay each of the two waits.
+/// The time in which a client that is not needed may confirm the shutdown checkpoint.
 pub const GRACE_MS: Millis = 300;
+/// The time for which such a client may delay that checkpoint. Its full socket proves that it lags.
+const BLOCKED_GRACE_MS: Millis = 100;
 /// The time for which a needed replica may make no progress.
 pub const REPLICA_STANDSTILL_MS: Millis = 10_000;
 /// The time for which any other needed physical client may make no progress.
@@ -67,7 +71,7 @@ pub struct Sender {
     pub client: Client,
     /// Whether the walsender waits for space in its socket.
     pub is_blocked: bool,
-    /// The time in this stage for which the walsender is known to have sent nothing.
+    /// The time in this stage for which the transfer is known to have made no progress.
     pub idle_ms: Millis,
 }
 
@@ -130,6 +134,9 @@ pub struct Needs {
     replicas: Selection,
     /// The members whose reports have expired.
     unreachable: Vec<String>,
+    /// The WAL position that each standby member reports. A change is progress, because a walsender
+    /// is idle while the replica works through the socket buffers.
+    pub received: BTreeMap<String, Lsn>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -144,7 +151,7 @@ enum Selection {
 impl Needs {
     /// Returns the needs of a server that is started again after the shutdown.
     pub fn none() -> Needs {
-        Needs { replicas: Selection::Only(Vec::new()), unreachable: Vec::new() }
+        Needs { replicas: Selection::Only(Vec::new()), ..Needs::default() }
     }
 
     /// Returns one verdict for each of `senders`.
@@ -164,6 +171,7 @@ impl Needs {
             true => Verdict::End(reason),
             false => Verdict::Await,
         };
+        let grace_ms = if at.stage == Stage::BeforeCheckpoint { BLOCKED_GRACE_MS } else { GRACE_MS };
         match sender.client {
             _ if !sender.delays(at.stage) => Verdict::Keep,
             Client::Logical => await_unless(at.elapsed_ms >= LOGICAL_MS, Reason::Overdue),
@@ -172,7 +180,7 @@ impl Needs {
             {
                 Verdict::Await
             }
-            _ if !self.includes(sender) && at.stage_ms < GRACE_MS => Verdict::Keep,
+            _ if !self.includes(sender) && at.stage_ms < grace_ms => Verdict::Keep,
             _ if !self.includes(sender) => Verdict::End(Reason::NotNeeded),
             _ if self.unreachable.contains(&sender.name) => {
                 await_unless(at.stage_ms >= UNREACHABLE_MS, Reason::Unreachable)
@@ -228,7 +236,11 @@ impl<'a> Stop<'a> {
             }
         };
         let unreachable = self.cluster.members.iter().filter(|(id, _)| facts_of(id).is_none());
-        Needs { replicas, unreachable: unreachable.map(|(_, it)| it.name.clone()).collect() }
+        let unreachable = unreachable.map(|(_, it)| it.name.clone()).collect();
+        // Beside a stopping standby, the other members keep receiving WAL from the primary.
+        let members = self.cluster.members.iter().filter(|_| self.is_primary);
+        let received = members.filter_map(|(id, it)| Some((it.name.clone(), standby(facts_of(id))?.position())));
+        Needs { replicas, unreachable, received: received.collect() }
     }
 
     /// Returns the needed members, or `None` while no possible successor has all known WAL.

@@ -6,6 +6,7 @@ use crate::postgres::process::checkpointer::{self, is_checkpointer};
 use surus_pure::cluster::stop::CheckpointerSample;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::format::postmaster_pid::Status;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 /// The state of a server's processes at one moment of its shutdown.
@@ -20,6 +21,8 @@ pub(super) struct Activity {
     pub(super) walsenders: Vec<String>,
     /// The WAL that the walsenders have read, which also changes if their titles do not.
     walsender_bytes: Option<u64>,
+    /// The WAL positions that the replicas report.
+    pub(super) received: Vec<Lsn>,
     /// The number of files that wait for the archiver, once the shutdown checkpoint is written.
     pub(super) unarchived: Option<usize>,
 }
@@ -60,6 +63,7 @@ impl Activity {
 
     pub(super) fn has_streamed_since(&self, before: &Activity) -> bool {
         (&self.walsenders, self.walsender_bytes) != (&before.walsenders, before.walsender_bytes)
+            || !self.walsenders.is_empty() && self.received != before.received
     }
 
     /// The I/O of archive_command proves nothing, because a command may retry forever.

@@ -12,6 +12,7 @@ use crate::postgres::process::pidfd::ProcessHandle;
 use crate::postgres::replication::shared_monitor;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::stop::senders::{Client, Moment, Needs, Reason, Sender, Verdict};
+use surus_pure::postgres::wal::lsn::Lsn;
 
 /// Only its slot distinguishes a logical walsender. A client that has not begun to stream may be a
 /// replica.
@@ -70,7 +71,7 @@ impl Walsenders {
     pub(super) async fn review(&mut self, needs: &Needs, at: Moment) -> Vec<String> {
         self.0.retain(|it| !it.handle.has_exited());
         for walsender in &mut self.0 {
-            walsender.observe(at).await;
+            walsender.observe(needs, at).await;
         }
         let senders = Vec::from_iter(self.0.iter().map(|it| it.sender.clone()));
         let mut awaited = Vec::new();
@@ -96,8 +97,9 @@ struct Walsender {
     handle: ProcessHandle,
     sender: Sender,
     title: String,
-    /// The last time at which the walsender may have sent WAL.
-    sent_at: Millis,
+    received: Option<Lsn>,
+    /// The last time at which the transfer may have made progress.
+    advanced_at: Millis,
     is_ended: bool,
 }
 
@@ -106,18 +108,19 @@ impl Walsender {
     fn open(postmaster: &ProcessHandle, pid: i32, name: String, client: Client) -> Option<Self> {
         let handle = postmaster.child(pid).ok()??;
         let sender = Sender { name, client, is_blocked: false, idle_ms: 0 };
-        Some(Walsender { handle, sender, title: String::new(), sent_at: 0, is_ended: false })
+        Some(Walsender { handle, sender, title: String::new(), received: None, advanced_at: 0, is_ended: false })
     }
 
-    async fn observe(&mut self, at: Moment) {
+    async fn observe(&mut self, needs: &Needs, at: Moment) {
         let pid = self.handle.pid;
         let inspect = move || (title_of(pid), waits_to_write(pid));
         let (title, is_blocked) = blocking(inspect).await.unwrap_or_default();
         let now = clock::now();
-        if title != self.title || !shows_progress(&title) {
-            (self.title, self.sent_at) = (title, now);
+        let received = needs.received.get(&self.sender.name).copied().max(self.received);
+        if title != self.title || received != self.received || !shows_progress(&title) {
+            (self.title, self.received, self.advanced_at) = (title, received, now);
         }
-        self.sender.idle_ms = now.saturating_sub(self.sent_at).min(at.stage_ms);
+        self.sender.idle_ms = now.saturating_sub(self.advanced_at).min(at.stage_ms);
         self.sender.is_blocked = is_blocked;
     }
 
@@ -145,7 +148,6 @@ mod tests {
     use super::*;
     use crate::postgres::testing::{Process, server_with_row};
     use surus_pure::cluster::stop::senders::Stage;
-    use surus_pure::postgres::wal::lsn::Lsn;
 
     fn handle(pid: i32) -> ProcessHandle {
         ProcessHandle::open(pid).expect("a pidfd can be opened").expect("the process is running")
@@ -165,7 +167,11 @@ mod tests {
             assert!(server.walsenders(&child).await.is_empty(), "it has another parent");
             let mut found = server.walsenders(&handle(std::process::id().cast_signed())).await;
             assert_eq!(found.review(&needs, at).await, ["WAL streaming client \"tool\""]);
-            found.0[0].sent_at -= 5_000;
+            found.0[0].advanced_at -= 5_000;
+            let mut advanced = needs.clone();
+            advanced.received.insert("tool".into(), Lsn(1));
+            assert_eq!(found.review(&advanced, at).await.len(), 1, "the client is receiving");
+            found.0[0].advanced_at -= 5_000;
             assert_eq!(found.review(&needs, at).await.is_empty(), is_ended);
             assert!(!is_ended || child.exited_within(Duration::from_secs(30)).await);
         }
