@@ -1,4 +1,5 @@
 use super::*;
+use crate::postgres::datadir::inspect::CLEARING;
 use crate::postgres::testing::appears_before_lock_release;
 
 const MINUTE: Duration = Duration::from_secs(60);
