@@ -22,6 +22,7 @@ mod service;
 mod shared_state;
 mod source;
 mod tiers;
+mod timeouts;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
