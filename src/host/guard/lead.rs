@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use super::deadline::Deadline;
 use surus_pure::cluster::Millis;
+use surus_pure::config::Dynamic;
 use surus_pure::consensus::Consensus;
 use surus_pure::suspension::lead::{lead_ms, max_connections};
 
@@ -20,10 +21,15 @@ pub(crate) fn record_conditions(former_max_connections: Option<u64>) {
     FORMER_SESSIONS.store(former_max_connections.unwrap_or(0), SeqCst);
 }
 
+/// Returns the lead under the recorded conditions.
+pub(crate) fn current_ms(dynamic: &Dynamic, ttl_ms: Millis) -> Millis {
+    let sessions = max_connections(dynamic).max(FORMER_SESSIONS.load(SeqCst));
+    lead_ms(sessions, CPUS.load(SeqCst), ttl_ms)
+}
+
 /// Passes the lead for the next deadline to an armed guard, and returns it in ms.
 pub(crate) fn update(shared: &Deadline, core: &Consensus) -> Millis {
-    let sessions = max_connections(core.dynamic()).max(FORMER_SESSIONS.load(SeqCst));
-    let lead_ms = lead_ms(sessions, CPUS.load(SeqCst), core.renewal_ttl_ms());
+    let lead_ms = current_ms(core.dynamic(), core.renewal_ttl_ms());
     shared.guard.iter().for_each(|guard| guard.page.lead_ms.store(lead_ms, SeqCst));
     lead_ms
 }

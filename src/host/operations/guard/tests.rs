@@ -363,3 +363,20 @@ async fn guard_is_started_early_only_on_candidate() {
         assert_eq!(within(limit, has_begun).await, expected);
     }
 }
+
+/// The server keeps its sessions until the restart that lowers `max_connections` (P1).
+#[actix::test]
+async fn lead_covers_running_and_configured_max_connections() {
+    let node = FakeNode::new("");
+    let cpus = std::thread::available_parallelism().expect("the CPUs are known").get() as u64;
+    let expected = surus_pure::suspension::lead::lead_ms(50_000, cpus, 3_600_000);
+    for (running, configured) in [(50_000, 100), (100, 50_000)] {
+        let parameters = serde_json::json!({"max_connections": configured});
+        node.configure(&serde_json::json!({"postgresql": {"parameters": parameters}}));
+        let change = serde_json::json!({"old_value": running.to_string()});
+        let pending = [("max_connections".to_owned(), change)].into_iter().collect();
+        node.context.seen.borrow_mut().settings.pending_restart = pending;
+        update_lead(&node.context);
+        assert_eq!(lead::current_ms(&node.context.dynamic(), 3_600_000), expected);
+    }
+}

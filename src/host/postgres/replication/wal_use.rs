@@ -39,3 +39,38 @@ impl Server {
         .await?
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::testing::{server_with_row, write_segment};
+    use surus_pure::postgres::wal::lsn::Lsn;
+
+    const SEGMENT: u64 = 16 << 20;
+
+    /// A slot is dropped only if none of these amounts explains the shortage of space.
+    #[tokio::test]
+    async fn every_other_user_of_pg_wal_is_measured() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut server = Server::example(dir.path());
+        let ready = format!("{}.ready", write_segment(&server, 1));
+        std::fs::write(server.wal().status_dir().join(ready), "").expect("written");
+        write_segment(&server, 9);
+        let end = Lsn(5 * SEGMENT + 40);
+        let sql = SqlFacts { timeline: 1, redo_lsn: end, flush_lsn: end, ..SqlFacts::default() };
+        for (archives, summarizes, unarchived, unsummarized) in
+            [("t", "off", SEGMENT, 0), ("f", "on", 0, 40)]
+        {
+            server.connection =
+                server_with_row(move |query| match query.contains(SUMMARIZED_QUERY) {
+                    true => vec!["0/5000000".into()],
+                    false => {
+                        vec![SEGMENT.to_string(), "700".into(), archives.into(), summarizes.into()]
+                    }
+                })
+                .await;
+            let expected = WalUse { unarchived, kept: 700, unsummarized, recycled: SEGMENT };
+            assert_eq!(server.wal_use(&sql).await, Ok(expected));
+        }
+    }
+}

@@ -171,7 +171,8 @@ impl Needs {
             true => Verdict::End(reason),
             false => Verdict::Await,
         };
-        let grace_ms = if at.stage == Stage::BeforeCheckpoint { BLOCKED_GRACE_MS } else { GRACE_MS };
+        let grace_ms =
+            if at.stage == Stage::BeforeCheckpoint { BLOCKED_GRACE_MS } else { GRACE_MS };
         match sender.client {
             _ if !sender.delays(at.stage) => Verdict::Keep,
             Client::Logical => await_unless(at.elapsed_ms >= LOGICAL_MS, Reason::Overdue),
@@ -239,7 +240,8 @@ impl<'a> Stop<'a> {
         let unreachable = unreachable.map(|(_, it)| it.name.clone()).collect();
         // Beside a stopping standby, the other members keep receiving WAL from the primary.
         let members = self.cluster.members.iter().filter(|_| self.is_primary);
-        let received = members.filter_map(|(id, it)| Some((it.name.clone(), standby(facts_of(id))?.position())));
+        let received = members
+            .filter_map(|(id, it)| Some((it.name.clone(), standby(facts_of(id))?.position())));
         Needs { replicas, unreachable, received: received.collect() }
     }
 

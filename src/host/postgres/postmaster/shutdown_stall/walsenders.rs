@@ -108,7 +108,14 @@ impl Walsender {
     fn open(postmaster: &ProcessHandle, pid: i32, name: String, client: Client) -> Option<Self> {
         let handle = postmaster.child(pid).ok()??;
         let sender = Sender { name, client, is_blocked: false, idle_ms: 0 };
-        Some(Walsender { handle, sender, title: String::new(), received: None, advanced_at: 0, is_ended: false })
+        Some(Walsender {
+            handle,
+            sender,
+            title: String::new(),
+            received: None,
+            advanced_at: 0,
+            is_ended: false,
+        })
     }
 
     async fn observe(&mut self, needs: &Needs, at: Moment) {
