@@ -23,11 +23,13 @@ use surus_pure::flow::standby_leader::{self, StandbyLeader};
 use surus_pure::flow::switchover::{self, Switchover};
 use surus_pure::machine::Flow;
 use surus_pure::node::requests;
+use surus_pure::node::requests::preparation::Outcome;
 use surus_pure::node::status::{self, why_blocked};
 use surus_pure::postgres::state::PgState;
 
 /// The published failure of a node that released its lease without an error.
 const RELEASED: &str = "released the lease because this node has no usable data";
+const CHECKPOINT_STALLED: &str = "the checkpoint stopped making progress";
 
 /// Handles the side effects of a transition of `flow`, which is already in the journal. `cause` is
 /// the error that caused the transition, or empty if there was none.
@@ -212,7 +214,7 @@ fn on_switchover_transition(context: &NodeContext, from: &str, to: &str, cause: 
     let [Some(from), Some(to)] = [from, to].map(switchover::State::from_text) else { return };
     let obstacle = std::mem::take(&mut context.seen.borrow_mut().remarks.switchover_obstacle);
     let reason = match (from, to) {
-        (Checkpointing, Clearing) => "the checkpoint stopped making progress",
+        (Checkpointing, Clearing) => CHECKPOINT_STALLED,
         (AwaitingCandidate, Clearing) => &obstacle,
         (Stopping | StoppingAtOnce, Clearing) => "PostgreSQL did not shut down cleanly",
         (AwaitingAny, Clearing) => "no replica received all WAL",
@@ -250,8 +252,14 @@ fn record_failure(context: &NodeContext, cause: &str) {
     }
 }
 
-/// Publishes a notice for operators that a scheduled switchover was dropped.
+/// Publishes a notice for operators that a scheduled or stalled switchover was dropped.
 fn report_dropped_switchover(context: &NodeContext) {
+    if context.seen.borrow().preparation.outcome() == Some(Outcome::Stalled) {
+        tracing::warn!("switchover cancelled, the primary was not stopped: {CHECKPOINT_STALLED}");
+        let notice = (CHECKPOINT_STALLED.to_owned(), clock::now());
+        context.seen.borrow_mut().remarks.abandoned_switchover = Some(notice);
+        return;
+    }
     let view = context.view();
     let Some(request) = &view.cluster.failover else { return };
     let Some(at) = &request.scheduled_at else { return };

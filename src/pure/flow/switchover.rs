@@ -128,12 +128,6 @@ impl Switchover {
         Switchover { epoch, candidate, checkpoint: None, shutdown: None, stop_ms: 0, drain: None }
     }
 
-    fn allows_added(&self, guard: AddedGuard, input: &Input<Self>) -> bool {
-        match guard {
-            AddedGuard::HasStalled => matches!(input, Input::Done { report: Report::Done, .. }),
-        }
-    }
-
     fn await_ready(&self) -> Operation {
         let checkpoint = self.checkpoint.as_ref().map(|at| (at.timeline, at.optime));
         Operation::AwaitReady { member: self.candidate.clone(), checkpoint }
@@ -204,14 +198,6 @@ mod tests {
         machine.handle(Input::Done { visit, report });
         assert_eq!(machine.state(), State::Stopping);
         assert_eq!(machine.knowledge().candidate.as_deref(), Some("c"));
-    }
-
-    #[test]
-    fn stalled_checkpoint_ends_switchover() {
-        let mut machine = at("checkpointing");
-        let visit = machine.visit();
-        machine.handle(Input::Done { visit, report: Report::Done });
-        assert_eq!(machine.state(), State::Clearing);
     }
 
     /// Spec: POO-2, POO-3.

@@ -124,7 +124,8 @@ pub struct LocalServer {
 }
 
 impl LocalServer {
-    /// Returns true if clients may be writing. A server that refuses only Surus's login counts.
+    /// Returns true if clients may be writing. A login or query that fails or times out is no
+    /// evidence against that: the server must have exited, be in recovery or accept no connections.
     pub(crate) fn may_serve_writes(&self) -> bool {
         self.postmaster_alive && self.in_recovery.map_or(self.accepts_connections, |it| !it)
     }

@@ -275,8 +275,9 @@ fn must_escalate(work: &mut Work, limits: StopLimits, advances: bool, now: u64) 
 pub fn checkpoint(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Progress {
     match background_outcome(host) {
         Some(Outcome::Written) => Done(position(&host.postgres)),
-        Some(Outcome::Stalled) => Done(Report::Done),
-        Some(Outcome::Failed) => Progress::failed("the checkpoint before the stop failed"),
+        Some(Outcome::Failed | Outcome::Stalled) => {
+            Progress::failed("the checkpoint before the stop failed")
+        }
         None => write(host, work, ctx),
     }
 }

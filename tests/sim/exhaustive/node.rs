@@ -404,8 +404,12 @@ fn daemon_can_be_stopped_in_every_state() {
 fn daemon_can_be_stopped_in_every_state_while_paused() {
     let running = Case::all().into_iter().filter(|case| case.runs != Runs::Nothing);
     let walked = run_in_every_state(STOP, running.map(|case| Case { paused: true, ..case }));
-    // `must_start_first` takes precedence over this transition.
-    let never = ["restarting → giving_up_vote (situation_changed)"];
+    // `must_start_first` takes precedence over the first transition. The second needs a failover
+    // request, because a restarted daemon does not resume its stop.
+    let never = [
+        "restarting → giving_up_vote (situation_changed)",
+        "failing_over_at_stop → giving_up_vote (done)",
+    ];
     assert_covered("→ giving_up_vote", &walked, &never);
 }
 

@@ -88,6 +88,9 @@ impl StopPreparation {
             (s.requests.stop, s.requests.restart) = (false, false);
             s.hand_over.take_if(|it| is_primary && it.candidate.is_some());
             s.standby.remote.take_if(|_| purpose == Purpose::SiteHandover);
+        } else if outcome == Some(Outcome::Stalled) && purpose == Purpose::Switchover {
+            // The shutdown would hang too, so the flow must reject the request.
+            s.hand_over.iter_mut().for_each(|it| it.candidate = None);
         }
         is_new.then_some(self.number)
     }

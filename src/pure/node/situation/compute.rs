@@ -47,7 +47,9 @@ pub fn compute(s: Sources, is_suspended: bool) -> Situation {
     let sync_step = sync_step(&s, &lease, own);
     let rollout = rollout_status(&s, &lease);
     let local = local_server(&s, own, guarded.is_some());
-    let may_proceed = |it: &HandOver| local.may_serve_writes() || !needs_primary(&s, &it.request);
+    let may_proceed = |it: &HandOver| {
+        local.may_serve_writes() || !needs_primary(s.cluster, s.dynamic, &it.request)
+    };
     Situation {
         hand_over: hand_over(&s, &lease).filter(may_proceed),
         timeline_behind_since: timeline_behind_since(&s, &lease),

@@ -1,20 +1,26 @@
 //! Computes the part of the situation that concerns a rolling restart.
 use super::{LeaseStatus, RolloutStatus, Sources};
 use crate::cluster::RaftId;
+use crate::cluster::rollout::Stage;
 use crate::cluster::rollout::progress::{cue, must_restart};
 use crate::cluster::rollout::survey::Survey;
-use crate::cluster::state::FailoverRequest;
+use crate::cluster::state::{ClusterState, FailoverRequest};
+use crate::config::Dynamic;
 
 /// Returns true if `request` may be a rolling restart's handover to an asynchronous replica. Such a
 /// request has the form of a failover, but no operator has accepted a loss (P2).
-pub(super) fn needs_primary(s: &Sources, request: &FailoverRequest) -> bool {
-    let restart = s.cluster.rollout.as_ref().filter(|it| it.epoch == s.cluster.epoch);
+pub(super) fn needs_primary(
+    cluster: &ClusterState,
+    dynamic: &Dynamic,
+    request: &FailoverRequest,
+) -> bool {
+    let restart = cluster.rollout.as_ref().filter(|it| it.epoch == cluster.epoch);
     let turn = restart.and_then(|it| it.turn.as_ref());
-    let sync = s.cluster.sync.as_ref().zip(request.candidate.as_ref());
+    let sync = cluster.sync.as_ref().zip(request.candidate.as_ref());
     request.leader.is_none()
-        && turn.is_some_and(|it| it.member == s.own && it.way.hands_over())
+        && turn.is_some_and(|it| it.way.hands_over() && it.stage == Stage::Ordered)
         && sync.is_some_and(|(sync, name)| sync.quorum > 0 || !sync.sync_standby.contains(name))
-        && !s.cluster.only_follows(s.dynamic)
+        && !cluster.only_follows(dynamic)
 }
 
 pub(super) fn rollout_status(s: &Sources, lease: &LeaseStatus) -> RolloutStatus {
@@ -32,5 +38,31 @@ pub(super) fn rollout_status(s: &Sources, lease: &LeaseStatus) -> RolloutStatus 
     RolloutStatus {
         cue: leads.then(|| Box::new(cue(&survey, restart, s.wall_clock))),
         own_turn: must_restart(&survey, restart, s.own).then_some(restart.version),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::rollout::{RollingRestart, Turn, Way};
+    use crate::cluster::state::Sync;
+
+    /// Promise P2.
+    #[test]
+    fn rolling_handover_to_asynchronous_replica_needs_primary() {
+        let needs = |way: Way, candidate: &str| {
+            let (name, postmaster, stage) = (String::from("a"), String::new(), Stage::Ordered);
+            let turn = Some(Turn { member: 1, name, way, stage, postmaster, config_version: 0 });
+            let cluster = ClusterState {
+                rollout: Some(Box::new(RollingRestart { turn, ..RollingRestart::default() })),
+                sync: Some(Sync { sync_standby: vec!["b".into()], ..Sync::default() }),
+                ..ClusterState::default()
+            };
+            let request =
+                FailoverRequest { candidate: Some(candidate.into()), ..Default::default() };
+            needs_primary(&cluster, &Dynamic::default(), &request)
+        };
+        assert!(needs(Way::SwitchBack, "c"));
+        assert!(!needs(Way::SwitchBack, "b") && !needs(Way::InPlace, "c"));
     }
 }

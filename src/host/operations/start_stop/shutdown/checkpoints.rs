@@ -26,7 +26,7 @@ const PAGE_IMAGES: &str = "SELECT wal_fpi FROM pg_catalog.pg_stat_wal \
     AND NOT pg_catalog.pg_is_in_recovery()";
 
 /// Writes checkpoints while that shortens the shutdown, unless they have run in the background.
-/// Reports the location of the last one, or no location if the background checkpoint has stalled.
+/// Reports the location of the last one.
 ///
 /// # Errors
 /// Returns an error if PostgreSQL is not running, its control file cannot be read, or the stop has
@@ -34,8 +34,9 @@ const PAGE_IMAGES: &str = "SELECT wal_fpi FROM pg_catalog.pg_stat_wal \
 pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
     match background_outcome(context) {
         Some(Outcome::Written) => {}
-        Some(Outcome::Stalled) => return Ok(Report::Done),
-        Some(Outcome::Failed) => return Err("the checkpoint before the stop failed".into()),
+        Some(Outcome::Failed | Outcome::Stalled) => {
+            return Err("the checkpoint before the stop failed".into());
+        }
         None => write_checkpoints(context, &RunningStep::begin(Step::Checkpoint)).await?,
     }
     recovery_target::mark_end_of_history(context).await?;

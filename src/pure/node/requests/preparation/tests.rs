@@ -53,6 +53,17 @@ fn outcome_of_withdrawn_run_is_dropped() {
 }
 
 #[test]
+fn stalled_checkpoint_cancels_switchover_but_not_stop() {
+    let stop = serving(|s| s.requests.stop = true);
+    for (asked, passed) in [(switchover(Some("b")), switchover(None)), (stop.clone(), stop)] {
+        let it = &mut StopPreparation::default();
+        review(it, State::Leading, &asked);
+        it.end(1, Outcome::Stalled);
+        assert_eq!(review(it, State::Leading, &asked).1, passed);
+    }
+}
+
+#[test]
 fn request_that_stops_no_serving_server_is_not_withheld() {
     for (state, asked) in [
         (State::Leading, serving(|s| (s.requests.stop, s.policy.paused) = (true, true))),
