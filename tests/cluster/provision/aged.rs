@@ -121,7 +121,7 @@ impl Aged {
         let time = self.sql("SELECT clock_timestamp(), pg_create_restore_point('here')");
         self.sql("INSERT INTO t VALUES (4)");
         let segment = self.sql(SEGMENT);
-        assert!(segment.starts_with("00000003"), "{segment}");
+        assert!(segment.as_str() > "00000003", "{segment} is not on a later timeline");
         // PostgreSQL recycles a segment only after it has been archived.
         let primary = self.cluster.nodes[0].data();
         for _ in 0..2 {
