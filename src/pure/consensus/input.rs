@@ -50,6 +50,7 @@ impl Consensus {
 
     fn step(&mut self, now: Millis, handle: impl FnOnce(&mut Consensus)) -> Step {
         self.clock.now = self.clock.now.max(now);
+        self.agreed.missed.record_input(self.clock.now);
         if !self.out.is_halted() {
             handle(self);
             self.settle();
