@@ -11,7 +11,7 @@ use surus_pure::cluster::failover::cause::Cause;
 use surus_pure::cluster::failover::phases::LeaderChange;
 use surus_pure::cluster::failover::previous::follows_planned_end;
 use surus_pure::cluster::state::command::Command;
-use surus_pure::cluster::state::{ClusterState, Decision, FailoverRequest, Sync};
+use surus_pure::cluster::state::{ClusterState, Decision, FailoverRequest, Purpose, Sync};
 use surus_pure::consensus::event::ConsensusEvent;
 use surus_pure::view::View;
 
@@ -82,7 +82,7 @@ impl Batch<'_> {
             }
             Release { shutdown: None, hand_over_to: None, carried_out: false, .. }
             | LeaseOver { .. } => Level::WARN,
-            Grant { epoch, .. } if self.is_failover(*epoch) => Level::WARN,
+            Grant { epoch, purpose: Purpose::Lead, .. } if self.is_failover(*epoch) => Level::WARN,
             Release { .. } | Grant { .. } => Level::INFO,
             NobodyEligible { decision } if self.is_news(decision) => Level::WARN,
             _ => Level::DEBUG,
@@ -236,7 +236,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use surus_pure::cluster::state::{Initialize, Member, Purpose, Verdict};
+    use surus_pure::cluster::state::{Initialize, Member, Verdict};
 
     fn decision(epoch: u64, winner: Option<&str>) -> Decision {
         let verdict = Verdict {

@@ -1,17 +1,20 @@
 //! Summarizes a timeline as a short list of its distinct errors and warnings.
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use serde::Serialize;
 
 use super::timeline::Entry;
+use crate::patroni::events::time;
 
 /// The number of problems of each severity in the list.
 const LISTED_MAX: usize = 10;
+/// A problem that returns after this many seconds belongs to a new incident, and is listed anew.
+const INCIDENT_GAP_S: i64 = 3600;
 
-/// The entries whose texts differ only in their numbers, such as an attempt or a PID.
-#[derive(Debug, Serialize)]
+/// The entries whose texts differ only in numbers and in the names of members.
+#[derive(Clone, Copy, Debug, Serialize)]
 struct Group {
     /// The indexes of the first and the last entry.
     first: usize,
@@ -28,10 +31,17 @@ pub(crate) struct Problems {
 
 impl Problems {
     pub(crate) fn of(entries: &[Entry]) -> Problems {
+        let names: BTreeSet<&str> =
+            entries.iter().flat_map(|it| &it.members).flat_map(|name| words(name)).collect();
+        let second = |index: usize| time(&entries[index].at).as_second();
         let mut groups = BTreeMap::new();
         for (index, entry) in entries.iter().enumerate().filter(|(_, it)| it.severity.is_some()) {
             let new = Group { first: index, last: index, count: 0 };
-            let group = groups.entry(wording(&entry.text)).or_insert(new);
+            let wording: BTreeSet<&str> = words(&entry.text).collect();
+            let group = groups.entry(&wording - &names).or_insert(new);
+            if second(index) - second(group.last) > INCIDENT_GAP_S {
+                *group = new;
+            }
             group.last = index;
             group.count = group.count.saturating_add(entry.repetitions).saturating_add(1);
         }
@@ -48,10 +58,10 @@ impl Problems {
     }
 }
 
-/// Returns the words that do not begin with a digit. A name such as `pg1` remains.
-fn wording(text: &str) -> Vec<&str> {
+/// Returns the words that do not begin with a digit.
+fn words(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|c: char| !c.is_alphanumeric() && !"/-".contains(c));
-    words.filter(|word| word.starts_with(|c: char| !c.is_numeric())).collect()
+    words.filter(|word| word.starts_with(|c: char| !c.is_numeric()))
 }
 
 /// Returns the list as a paragraph of text, which is empty if nothing has failed.
@@ -62,7 +72,7 @@ pub fn text(entries: &[Entry]) -> String {
     }
     let mut text = String::from("Errors and warnings\n");
     for Group { first, count, .. } in listed {
-        let times = if count > 1 { format!(" ({count} times)") } else { String::new() };
+        let times = if count > 1 { format!(" (first of {count})") } else { String::new() };
         _ = writeln!(text, "  {}{times}", Entry { details: Vec::new(), ..entries[first].clone() });
     }
     if omitted > 0 {

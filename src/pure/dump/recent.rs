@@ -54,6 +54,8 @@ impl LogLine {
     pub(super) fn severity(&self) -> Option<Severity> {
         match self.level.as_str() {
             "FATAL" if ROUTINE.iter().any(|it| self.text.starts_with(it)) => None,
+            // The postmaster reports the crash of a child at this level.
+            "LOG" if self.text.contains(") was terminated by signal ") => Some(Severity::Error),
             "WARNING" => Some(Severity::Warning),
             "ERROR" | "CRITICAL" | "FATAL" | "PANIC" => Some(Severity::Error),
             _ => None,

@@ -121,8 +121,10 @@ fn text_starts_with_each_distinct_problem() {
         text(&dump).split_once("\n\n").expect("a paragraph").0.to_owned()
     };
     let event = format!("{} event: the guard of n1 suspended PostgreSQL", at(3));
-    let error = format!("{} n1 surus: ERROR: attempt 10 failed: no key (13 times)", at(10));
+    let error = format!("{} n1 surus: ERROR: attempt 10 failed: no key (first of 13)", at(10));
     assert_eq!(printed(surus.clone()), format!("Errors and warnings\n  {event}\n  {error}"));
+    let later = logged("ERROR", 9000, "attempt 1 failed: no key");
+    assert!(printed([surus.clone(), vec![later]].concat()).ends_with("attempt 1 failed: no key"));
     surus.extend((30..60).map(|it| logged("WARNING", it, &format!("n{it} is slow"))));
     let long = printed(surus);
     assert!(long.contains(&error) && long.ends_with("has 21 more."), "{long}");
