@@ -260,7 +260,7 @@ impl Daemon {
         self.node().map_or(0, |node| node.led_on)
     }
 
-    fn node(&self) -> Option<&Node> {
+    pub(crate) fn node(&self) -> Option<&Node> {
         let machine = self.flows.first()?.frame.machine().as_any();
         machine.downcast_ref::<Machine<Node>>().map(Machine::knowledge)
     }

@@ -97,7 +97,7 @@ fn without_lease(world: &World, state: &ClusterState, reachable: &[&Host]) -> Ca
 fn of_holder(world: &World, state: &ClusterState, holder: &Host) -> Cause {
     let mut others = connected_peers::of(world, holder);
     others.retain(|host| host.at != holder.at && !is_impaired(host, world.ctx.now));
-    if others.iter().any(|host| is_failover_candidate(world, state, host)) {
+    if !stops_for_request(state, holder) && others.iter().any(|host| is_failover_candidate(world, state, host)) {
         return Cause::RequestedFailover;
     }
     let Some(server) = &holder.postgres.server else { return Cause::Holder };
@@ -115,6 +115,13 @@ fn of_holder(world: &World, state: &ClusterState, holder: &Host) -> Cause {
         _ if !server.accepts && !server.stopping => Cause::Recovery,
         _ => Cause::Holder,
     }
+}
+
+/// Returns true if the request has found a working primary, which is therefore shut down cleanly.
+fn stops_for_request(state: &ClusterState, holder: &Host) -> bool {
+    let running = holder.daemon.as_ref().and_then(|daemon| daemon.node()?.hand_over.as_ref());
+    holder.state() == Some(State::SwitchingOver)
+        && running.map(|(request, _)| request) == state.failover.as_ref()
 }
 
 /// Returns true for a running standby to which the operator has requested a failover.
