@@ -97,7 +97,9 @@ fn without_lease(world: &World, state: &ClusterState, reachable: &[&Host]) -> Ca
 fn of_holder(world: &World, state: &ClusterState, holder: &Host) -> Cause {
     let mut others = connected_peers::of(world, holder);
     others.retain(|host| host.at != holder.at && !is_impaired(host, world.ctx.now));
-    if !stops_for_request(state, holder) && others.iter().any(|host| is_failover_candidate(world, state, host)) {
+    if !stops_for_request(state, holder)
+        && others.iter().any(|host| is_failover_candidate(world, state, host))
+    {
         return Cause::RequestedFailover;
     }
     let Some(server) = &holder.postgres.server else { return Cause::Holder };
