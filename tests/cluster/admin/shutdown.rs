@@ -169,6 +169,7 @@ fn planned_stops_do_not_wait_for_frozen_replica() {
         assert_eq!(cluster.nodes[old].log_count(&ended), before + 1, "{route:?}");
     }
     cluster.wait_settled(60);
-    cluster.wait_rows_on_all_nodes(&writers.stop().acked());
+    let acked = writers.stop().acked();
+    wait_until("all rows on the replica", 30, || acked.is_subset(&cluster.stored(frozen)));
     assert!(marker.exists(), "the replica was copied again");
 }
