@@ -312,6 +312,8 @@ pub(crate) fn must_restart(survey: &Survey, restart: &RollingRestart, own: RaftI
     restart.is_active()
         && restart.epoch == survey.cluster.epoch
         && !survey.cluster.is_paused()
-        && survey.running(own).is_ok_and(|(_, sql)| sql.postmaster_start_time == turn.postmaster)
+        && survey
+            .running_until_restart(own)
+            .is_some_and(|sql| sql.postmaster_start_time == turn.postmaster)
         && check_stop(survey, restart, turn).is_ok()
 }

@@ -38,6 +38,19 @@ impl<'a> Survey<'a> {
 
     /// Returns the facts of a server that is in service in its role, or else the obstacle.
     pub(crate) fn running(&self, id: RaftId) -> Result<(&'a Facts, &'a SqlFacts), String> {
+        self.running_despite(id, None)
+    }
+
+    /// Like [`Survey::running`], but also accepts a server that writes the checkpoint of a restart.
+    pub(super) fn running_until_restart(&self, id: RaftId) -> Option<&'a SqlFacts> {
+        self.running_despite(id, Some(Phase::Restarting)).ok().map(|(_, sql)| sql)
+    }
+
+    fn running_despite(
+        &self,
+        id: RaftId,
+        phase: Option<Phase>,
+    ) -> Result<(&'a Facts, &'a SqlFacts), String> {
         let name = self.name(id);
         let facts = self.facts.get(&id).copied().filter(|facts| !facts.leaving);
         let facts = facts.ok_or_else(|| format!("{name} is down or unreachable"))?;
@@ -47,7 +60,7 @@ impl<'a> Survey<'a> {
         if facts.state != PgState::Running {
             return Err(format!("PostgreSQL on {name} is in the state \"{}\"", facts.state.text()));
         }
-        if let Some(task) = facts.phase.task() {
+        if let Some(task) = facts.phase.task().filter(|_| Some(facts.phase) != phase) {
             return Err(format!("{name} has a task in progress ({task})"));
         }
         let sql = facts.sql.as_ref().filter(|_| !facts.hangs());

@@ -309,6 +309,9 @@ fn member_restarts_once_and_only_while_others_are_up() {
     cluster.advance();
     assert_eq!([1, 2, 3].map(|id| cluster.must_restart(id)), [false, true, false]);
     assert_eq!([1, 2, 3].map(|id| cluster.record().drains(id)), [false, true, false]);
+    cluster.node(2).phase = Phase::Restarting;
+    assert!(cluster.must_restart(2), "the turn lasts during the background checkpoint");
+    cluster.node(2).phase = Phase::Following;
     cluster.node(3).state = PgState::Crashed;
     assert!(!cluster.must_restart(2));
     cluster.node(3).state = PgState::Running;
