@@ -88,7 +88,7 @@ impl Retries {
 }
 
 /// Returns true if a stalled pg_rewind should not wait for `source`, which was the leader. While
-/// there is no leader, unchanged data may be needed for the election, but changed data can only wait.
+/// there is no leader, unchanged data may be needed for the election.
 pub fn is_source_lost(source: &str, leader: Option<&str>, has_changed_data: bool) -> bool {
     leader.map_or(!has_changed_data, |leader| leader != source)
 }

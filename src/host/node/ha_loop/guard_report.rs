@@ -50,7 +50,7 @@ impl Task for GuardReport {
             tracing::warn!("the guard {}", episode.current_text());
         }
         self.pending.extend(crash::take_event(context));
-        for what in context.seen.borrow_mut().fallbacks.drain(..) {
+        for what in context.take_fallbacks() {
             self.pending.push_back(note_fallback(&context.config().name, &what, clock::wall()));
         }
         let view = context.view();

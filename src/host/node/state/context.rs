@@ -329,6 +329,11 @@ impl NodeContext {
         view.mark_unchanged();
         tokio::time::timeout(at_most, view.changed()).await.ok();
     }
+
+    /// Takes the failed rewinds and replica methods that are still to be recorded as events.
+    pub(crate) fn take_fallbacks(&self) -> Vec<String> {
+        std::mem::take(&mut self.seen.borrow_mut().fallbacks)
+    }
 }
 
 /// Overrides the reported state until an operation finishes or is cancelled.

@@ -1,7 +1,7 @@
 //! Recognizes data that an interrupted pg_rewind has not changed.
 //!
-//! pg_rewind reads WAL and lists files for a long time before its first change. If a change of leader
-//! or a restart of the daemon ends it, its last output is lost, so the files themselves are compared.
+//! pg_rewind reads WAL and lists files for a long time before its first change. A change of leader
+//! or a restart of the daemon loses its last output, so the files themselves are compared.
 use std::path::Path;
 
 use super::delta_target::boot_id;
