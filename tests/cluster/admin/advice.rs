@@ -9,7 +9,7 @@ use self::Action::{Change, Run};
 use super::doctor::try_doctor;
 use crate::disk::text;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
-use crate::harness::process;
+use crate::harness::{http, process};
 use crate::harness::sql::PASSWORD;
 use crate::provision::origin::tool;
 
@@ -23,6 +23,8 @@ enum Action {
 /// A fault, and the successive first findings with the operator's response to each.
 type Row = (fn(&mut Lab), &'static [(&'static str, Action)]);
 
+/// The findings about past events and about a busy host.
+const IGNORED: [&str; 3] = ["crashed", "fenced", "host_unseen"];
 const RESUME: (&str, Action) = ("paused", Run("resume"));
 
 const ROWS: &[Row] = &[
@@ -63,6 +65,7 @@ const ROWS: &[Row] = &[
         &[("copy_fails", Change("password authentication failed", Lab::correct_passwords))],
     ),
     (|lab| lab.offline(Lab::lose_segment), &[("wal_removed", Run("reinit"))]),
+    (Lab::hang_restart, &[("primary_down", Run("failover"))]),
     (Lab::freeze_strict_standbys, &[("no_synchronous", Run("edit-config"))]),
     (Lab::kill_replicas, &[("no_quorum", Change("start n", Lab::start))]),
     (Lab::empty_all, &[("no_leader", Change("`surus ctl remove`", Lab::start_over))]),
@@ -78,7 +81,9 @@ struct Lab {
 
 #[test]
 fn advice_of_first_finding_restores_the_cluster() {
-    let Some(cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let rules = ["host all all all md5", "host replication all all md5"];
+    let file = json!({"postgresql": {"pg_hba": rules}});
+    let Some(cluster) = Cluster::start_all(Spec { file, ..Spec::steady() }) else { return };
     let mut lab = Lab { cluster, primary: 0, replica: 0, frozen: Vec::new() };
     for (fault, findings) in ROWS {
         lab.primary = lab.cluster.leader();
@@ -97,13 +102,13 @@ fn advice_of_first_finding_restores_the_cluster() {
 }
 
 impl Lab {
-    /// Waits until the first finding has this ID. Findings about past events are ignored.
+    /// Waits until the first finding has this ID.
     fn wait_for_first(&self, id: Option<&str>) -> Option<Finding> {
         let mut first = None;
         wait_until(&format!("the first finding {id:?}"), 90, || {
             std::thread::sleep(std::time::Duration::from_millis(500));
             let Some(found) = try_doctor(&self.cluster, self.primary) else { return false };
-            let now = found.into_iter().find(|it| !["crashed", "fenced"].contains(&&*it.id));
+            let now = found.into_iter().find(|it| !IGNORED.contains(&&*it.id));
             if now != first {
                 eprintln!("{:.0?}: {now:?}", self.cluster.started().elapsed());
             }
@@ -214,6 +219,14 @@ impl Lab {
         let other = 3 - self.primary - self.replica;
         wait_until("the other replica", 30, || self.cluster.stored(other).contains(&3));
         fs::remove_file(primary.data().join("pg_wal").join(&segments[1])).expect("removed");
+    }
+
+    fn hang_restart(&mut self) {
+        let primary = &self.cluster.nodes[self.primary];
+        let pid = primary.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'");
+        process::signal(pid.and_then(|pid| pid.parse().ok()).expect("a WAL writer"), Signal::STOP);
+        let address = primary.rest();
+        std::thread::spawn(move || http::post(&address, "/restart", "{}"));
     }
 
     /// The connections stay open, as after a power failure.

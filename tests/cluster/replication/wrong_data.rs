@@ -190,3 +190,19 @@ fn replica_ahead_of_primary_keeps_its_data_and_can_take_over() {
         http::get(&cluster.nodes[primary].rest(), "/replica").is_some_and(|(code, _)| code == 200)
     });
 }
+
+/// The reverted WAL has no commit after the fork, which does not show that none was lost.
+#[test]
+fn loss_of_reverted_asynchronous_primary_is_unknown() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let old = cluster.leader();
+    cluster.nodes[old].column("CHECKPOINT").expect("the node accepts writes");
+    revert_after(&mut cluster, old, |cluster| {
+        insert(cluster, old, 10);
+        lose_primary(cluster);
+    });
+    cluster.start(old);
+    let new = cluster.wait_settled(60);
+    let why = http::get_json(&cluster.nodes[new].rest(), "/why").unwrap_or_default();
+    assert_eq!(why["last_change"]["loss"]["status"], "unknown", "{why}");
+}

@@ -189,3 +189,18 @@ async fn facts_report_rest_certificate_fingerprint() {
         node.context.local.borrow().rest_certificate_ends_at.expect("the node has a certificate");
     assert!(end > clock::epoch_s() as i64 + 9 * 365 * 24 * 3600, "{end}");
 }
+
+#[test]
+fn error_is_reported_until_a_later_attempt_makes_progress() {
+    use surus_pure::cluster::progress::{Step, StepReport};
+    let mut seen = LocalState::default();
+    seen.shown.failure = "no route".into();
+    let reported = |elapsed_s| {
+        let (mut facts, step) = (Facts::default(), Step::Rewind);
+        let step = StepReport { step, elapsed_s, idle_s: 0, share: None, remaining_s: None };
+        FactAdditions::of_mut(&mut facts).step = Some(step);
+        add_failure(&mut facts, &mut seen, None);
+        FactAdditions::of(&facts).failure.clone().expect("an attempt has failed").error
+    };
+    assert_eq!([0, 9, 0].map(reported), ["no route", "", ""]);
+}
