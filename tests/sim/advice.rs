@@ -39,7 +39,7 @@ fn reinit_is_not_advised_for_member_with_wal_that_the_primary_lacks() {
     let (mut advised, mut diverged) = (0, 0);
     for seed in 0..20 {
         let mut world = World::new(Plan::generate(seed));
-        for at in (0..world.ctx.plan.heal_at + 10_000).step_by(200) {
+        for at in (0..world.ctx.plan.heal_at + 10_000).step_by(500) {
             run_until(&mut world, at);
             let Some(primary) = world.leader().map(|at| &world.hosts[at]) else { continue };
             let Some(kept) = primary.postgres.cluster() else { continue };

@@ -31,6 +31,7 @@ struct Body {
     #[serde(default)]
     out_of_service: BTreeMap<String, Diagnosis>,
     no_synchronous: Option<String>,
+    no_synchronous_remedy: Option<String>,
 }
 
 pub fn why(client: &Client, task: &Why) -> Outcome {
@@ -51,7 +52,8 @@ pub(crate) fn from_dumps(task: &Why) -> Outcome {
 }
 
 fn print(body: Body, task: &Why) -> Outcome {
-    let Body { explanation, standby_cluster, guard, out_of_service, no_synchronous } = body;
+    let Body { explanation, standby_cluster, guard, out_of_service, no_synchronous, .. } = body;
+    let remedy = body.no_synchronous_remedy.map(|it| format!("; {it}")).unwrap_or_default();
     let is_json = task.format.is_json();
     let Some(name) = &task.member else {
         line(&if is_json {
@@ -61,7 +63,8 @@ fn print(body: Body, task: &Why) -> Outcome {
             body["no_synchronous"] = json!(no_synchronous);
             body.to_string()
         } else {
-            text::cluster(&explanation, standby_cluster, &out_of_service, &no_synchronous)
+            let warning = no_synchronous.map(|text| text + &remedy);
+            text::cluster(&explanation, standby_cluster, &out_of_service, &warning)
                 + &text::guard(&guard)
         });
         return Ok(());

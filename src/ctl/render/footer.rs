@@ -42,6 +42,7 @@ pub fn footers(body: &Cluster) -> Vec<String> {
         lines.push(format!(" Votes: {}", surus.votes.sentence));
     }
     lines.extend(surus.no_synchronous.iter().map(|text| format!(" Synchronous mode: {text}")));
+    lines.extend(surus.no_synchronous_remedy.iter().map(|remedy| format!("   To do: {remedy}")));
     let mut diagnoses = surus.members.values().filter_map(|it| it.diagnosis.as_ref());
     let is_superseded = diagnoses.any(|it| it.cause == Cause::Initializing);
     let failure = surus.initialize_failure.as_ref().filter(|_| !is_superseded);

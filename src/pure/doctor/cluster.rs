@@ -12,9 +12,9 @@ use crate::patroni::admin::switchover::verdicts;
 use crate::patroni::bodies::diagnosis::{Cause, Diagnosis};
 use crate::patroni::members;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
-use crate::patroni::why::change;
 use crate::patroni::why::diagnosis::{build_error, diagnose};
 use crate::patroni::why::outage::{self, OutageKind};
+use crate::patroni::why::{change, strict_mode_remedy};
 
 const RULES: [fn(&Snapshot) -> Option<Finding>; 15] = [
     no_primary,
@@ -211,10 +211,7 @@ fn synchronous(snapshot: &Snapshot) -> Option<Finding> {
     }
     let remedy = missing_replica(snapshot, |tags| !tags.nosync()).map(|(found, _)| found.remedy);
     let mut remedy = remedy.unwrap_or("start or repair a replica without the tag nosync".into());
-    if snapshot.commits_are_blocked() {
-        remedy += "; to commit without a standby, run `surus ctl edit-config -s \
-                   synchronous_mode_strict=false`";
-    }
+    remedy.extend(strict_mode_remedy(snapshot).map(|it| format!("; {it}")));
     Some(match snapshot.commits_are_blocked() && !is_first_start(snapshot) {
         true => critical("no_synchronous", text, remedy),
         false => warning("no_synchronous", text, remedy),

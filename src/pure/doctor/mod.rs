@@ -44,7 +44,7 @@ pub use super::patroni::bodies::diagnosis::Severity;
 use super::patroni::bodies::diagnosis::{Cause, Diagnosis};
 use super::patroni::format::strip_output;
 use super::patroni::snapshot::Snapshot;
-use super::patroni::why::diagnosis::source_runs;
+use super::patroni::why::diagnosis::{diagnose, source_runs};
 
 /// One detected risk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -109,6 +109,10 @@ pub fn findings(
     }
     let has_source = snapshot.facts().is_some_and(|own| source_runs(snapshot, own));
     host_findings.retain(|one| has_source || one.id != "cannot_reconnect");
+    // A past crash must not replace the reason for which the member now needs the operator.
+    let fault = diagnose(snapshot, snapshot.view.own_id).filter(|it| it.needs_operator);
+    let is_stuck = fault.is_some_and(|it| matches!(it.cause, Cause::NotRunning | Cause::NoAnswer));
+    host_findings.retain(|one| !is_stuck || one.id != "crashed");
     let own = host_findings.into_iter().map(|finding| finding.of(&snapshot.config.name));
     found.extend(own.map(|finding| cluster::cutover::adjust(snapshot, finding)));
     if !trusted {

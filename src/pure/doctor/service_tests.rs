@@ -192,3 +192,11 @@ fn default_ttl_without_watchdog_needs_no_fix() {
     assert_eq!(one.severity, Severity::Info);
     assert!(one.sentence.starts_with("watchdog not used: needs ttl >= "), "{one:?}");
 }
+
+#[test]
+fn past_crash_does_not_hide_present_obstacle() {
+    let mut made = fixture();
+    made.host.prerequisites = vec![failures::crashed("PANIC")];
+    fail(&mut made, 1, FailureKind::Blocked);
+    assert_eq!(ids(&made), ["not_running"]);
+}

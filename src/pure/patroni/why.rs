@@ -69,3 +69,10 @@ pub fn out_of_service(snapshot: &Snapshot, trusted: bool) -> BTreeMap<String, Di
     });
     found.collect()
 }
+
+/// Returns the command that ends the wait of commits in strict synchronous mode, while they wait.
+pub fn strict_mode_remedy(snapshot: &Snapshot) -> Option<&'static str> {
+    snapshot.commits_are_blocked().then_some(
+        "to commit without a standby, run `surus ctl edit-config -s synchronous_mode_strict=false`",
+    )
+}

@@ -9,8 +9,8 @@ use self::Action::{Change, Run};
 use super::doctor::try_doctor;
 use crate::disk::text;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
-use crate::harness::{http, process};
 use crate::harness::sql::PASSWORD;
+use crate::harness::{http, process};
 use crate::provision::origin::tool;
 
 enum Action {
@@ -245,6 +245,7 @@ impl Lab {
         assert_eq!(primary.column("INSERT INTO acked VALUES (1)"), None, "the commit waits");
         for command in ["list", "why"] {
             wait_until(command, 30, || shows(command, "commits are blocked"));
+            assert!(shows(command, "synchronous_mode_strict=false"));
         }
         wait_until("the log", 30, || primary.log_count("commits wait") > warnings);
         assert_eq!(self.cluster.ctl(self.primary, &["wait", "leader", "--timeout", "1s"]).0, 1);

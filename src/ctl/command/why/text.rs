@@ -57,7 +57,7 @@ pub fn cluster(
     explanation: &Explanation,
     is_standby_cluster: bool,
     out_of_service: &BTreeMap<String, Diagnosis>,
-    no_synchronous: &Option<String>,
+    warning: &Option<String>,
 ) -> String {
     let mut page = Page::default();
     let label = if is_standby_cluster { "Standby leader: " } else { "Primary: " };
@@ -65,7 +65,7 @@ pub fn cluster(
         Some(found) => outage(&mut page, found),
         None => page.wrap(label, explanation.primary.as_deref().unwrap_or_default()),
     }
-    page.optional("Warning", no_synchronous);
+    page.optional("Warning", warning);
     if let Some(last) = &explanation.last_change {
         quorum_warning(&mut page, explanation);
         page.blank();

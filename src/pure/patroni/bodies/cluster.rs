@@ -141,6 +141,8 @@ pub struct Extension {
     #[serde(skip_serializing_if = "is_default")]
     pub no_synchronous: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
+    pub no_synchronous_remedy: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
     pub rollout: Option<Rollout>,
     #[serde(skip_serializing_if = "is_default")]
     pub cutover: Option<Progress>,
