@@ -24,6 +24,12 @@ fn edited_file_and_killed_worker_are_reported() {
         let text = fs::read_to_string(&conf).expect("readable");
         fs::write(&conf, text + "work_mem = '7MB'\n").expect("written");
     };
+    // The first housekeeping pass would overwrite an earlier edit. The daemon also needs a moment
+    // to identify the checkpointer.
+    cluster.configure(0, &json!({"postgresql": {"parameters": {"work_mem": "5MB"}}}));
+    let is_steady = "SELECT current_setting('work_mem') = '5MB'
+        AND now() > pg_conf_load_time() + interval '3 s'";
+    wait_until("the configuration", 30, || node.sql(is_steady).as_deref() == Some("t"));
     // The loss of the monitoring session alone is not a crash.
     let heartbeat = "FROM pg_stat_activity WHERE application_name = 'Surus heartbeat'";
     node.sql(&format!("SELECT pg_terminate_backend(pid) {heartbeat}")).expect("terminated");
