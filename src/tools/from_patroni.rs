@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use self::api::Patroni;
 use self::rules::{Facts, Finding};
+use crate::ctl::command::validate::check_readable;
 use crate::ctl::config_file::DaemonConfig;
 use crate::ctl::render::table::line;
 use crate::ctl::{self, Outcome, Stop, client};
@@ -78,20 +79,6 @@ fn perform(args: &FromPatroniArgs) -> Outcome {
         _ => format!("{name} is not ready for the migration: {errors} errors"),
     });
     if errors == 0 { Ok(()) } else { Err(Stop::Code(1)) }
-}
-
-/// Checks that the service, which runs as the owner of the data directory, can read its file.
-fn check_readable(config: &Config, path: &Path) -> Result<(), Problem> {
-    let Some(own) = &config.postgresql else { return Ok(()) };
-    let account = Account::for_data_dir(&own.data_dir)?;
-    let opened = Files::of(account.as_ref()).as_postgres_user(|| std::fs::File::open(path));
-    let path = path.display();
-    opened.map(drop).map_err(|error| {
-        problem!(
-            "PostgreSQL's OS user, as which the service runs, could not read {path}: {error}; run \
-             `chgrp postgres {path}` and `chmod 640 {path}`"
-        )
-    })
 }
 
 fn heading(Patroni { url, status, cluster, .. }: &Patroni) -> String {

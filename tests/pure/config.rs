@@ -333,3 +333,16 @@ fn folded_header_is_joined_and_invalid_header_is_reported() {
     );
     assert!(format!("{:?}", config.warnings).contains("is not a valid header name"));
 }
+
+#[test]
+fn duplicate_section_is_reported_before_the_keys_that_it_hides() {
+    let found = faults(&format!("{WITNESS}raft: {{voters_max: 3}}\n"));
+    assert!(found.len() > 1 && found[0].contains("raft: is a duplicate key"), "{found:?}");
+}
+
+#[test]
+fn misspelled_tag_causes_a_warning() {
+    let text = format!("{WITNESS}tags: {{no_failover: true, nosync: true, note: a}}\n");
+    let found = read(&text).expect("valid").warnings;
+    assert!(found.len() == 1 && found[0].ends_with("did you mean `nofailover`?"), "{found:?}");
+}

@@ -50,9 +50,9 @@ pub fn edit(client: &Client, task: &EditConfig) -> Outcome {
     }
     if !task.quiet {
         line(&unified_diff(&before, &after));
-        for warning in warnings(Some(&before), &after) {
-            line(&format!("Warning: {warning}"));
-        }
+    }
+    for warning in warnings(Some(&before), &after) {
+        line(&format!("Warning: {warning}"));
     }
     let piped = [&task.apply, &task.replace].into_iter().flatten().any(|file| file == "-");
     if piped && !task.force {

@@ -8,7 +8,10 @@ use surus_host::config::{
     check_prerequisites, check_settings, examine, exposures, whole,
 };
 use surus_pure::config::redact::redacted;
-use surus_pure::config::{Fault, Reading};
+use surus_host::os::account::Account;
+use surus_host::os::fs::Files;
+use surus_pure::config::{Config, Fault, Reading};
+use surus_pure::problem::{Problem, problem};
 
 /// Prints every error and warning with its key and line. Returns exit code 1 on errors, else 0.
 ///
@@ -16,13 +19,13 @@ use surus_pure::config::{Fault, Reading};
 /// prints a valid configuration, merged from all its files and the environment, with secrets
 /// redacted. Warnings then go to standard error, so that standard output is valid YAML.
 pub fn run(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
-    i32::from(report(path, ignore_listen_port, print).is_none())
+    i32::from(report(path, ignore_listen_port, print, false).is_none())
 }
 
 /// Like [`run`], but also confirms that a configuration is valid. `patroni --validate-config` uses
 /// [`run`], because Patroni prints nothing for a valid configuration.
 pub(crate) fn run_with_summary(path: &Path, ignore_listen_port: bool, print: bool) -> i32 {
-    let Some(warnings) = report(path, ignore_listen_port, print) else { return 1 };
+    let Some(warnings) = report(path, ignore_listen_port, print, true) else { return 1 };
     let source = match path.exists() {
         true => path.display().to_string(),
         false if variable("PATRONI_CONFIGURATION").is_some() => "PATRONI_CONFIGURATION".into(),
@@ -86,11 +89,29 @@ fn check_with_postgresql(adoption: &AdoptionCheck, checked: &mut Checked) -> Res
     Ok(())
 }
 
+/// Checks that the service, which runs as the owner of the data directory, can read its file.
+pub(crate) fn check_readable(config: &Config, path: &Path) -> Result<(), Problem> {
+    let Some(own) = &config.postgresql else { return Ok(()) };
+    let account = Account::for_data_dir(&own.data_dir)?;
+    let opened = Files::of(account.as_ref()).as_postgres_user(|| std::fs::File::open(path));
+    let path = path.display();
+    opened.map(drop).map_err(|error| {
+        problem!(
+            "PostgreSQL's OS user, as which the service runs, could not read {path}: {error}; run \
+             `chgrp postgres {path}` and `chmod 640 {path}`"
+        )
+    })
+}
+
 /// Prints the errors and warnings. Returns the number of warnings, or `None` if there are errors.
-fn report(path: &Path, ignore_listen_port: bool, print: bool) -> Option<usize> {
+fn report(path: &Path, ignore_listen_port: bool, print: bool, checks_access: bool) -> Option<usize> {
     let reading = examine(path);
     let ports = reading.config.as_ref().filter(|_| !ignore_listen_port).map(check_ports);
-    let Checked { mut errors, warnings, unchecked, advice } = check(path, reading);
+    // This is only a warning, because a daemon may run as root. Opening a pipe again would block.
+    let config = reading.config.as_ref().filter(|_| checks_access && path.is_file());
+    let unreadable = config.and_then(|config| check_readable(config, path).err());
+    let Checked { mut errors, warnings, unchecked, mut advice } = check(path, reading);
+    advice.extend(unreadable.map(|problem| problem.to_string()));
     errors.extend(ports.into_iter().flatten());
     for fault in &errors {
         line(&fault.to_string());

@@ -156,6 +156,7 @@ async fn maintain_server(context: &Rc<NodeContext>) {
     during(context, Scope::Epoch, paused_replay::check_paused_replay(context)).await;
     context.seen.borrow().housekeeping.notify_waiters();
     takeover::import_history(context).await;
+    status_log::warn_unknown_upstream(context);
 }
 
 /// Makes the replicated configuration effective for subsequent decisions.

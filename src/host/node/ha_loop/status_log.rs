@@ -53,6 +53,17 @@ pub(super) fn is_status_informative(context: &NodeContext) -> bool {
     }
 }
 
+/// Warns once if the tag `replicatefrom` names no member of the existing cluster.
+pub(super) fn warn_unknown_upstream(context: &NodeContext) {
+    let Some(name) = context.config().tags.replicatefrom() else { return };
+    let view = context.view();
+    if view.cluster.system_identifier().is_some() && view.cluster.member_named(&name).is_none() {
+        context.warn_once(&format!(
+            "tags.replicatefrom has no effect while the cluster has no member named {name}"
+        ));
+    }
+}
+
 /// Describes an outage that is normal for a moment during planned work.
 fn outage(context: &NodeContext, view: &View) -> Option<String> {
     let seen = context.seen.borrow();

@@ -86,6 +86,12 @@ pub fn read_node(
         NodeConfig::read(Arc::new(read(path, &top, env)), &top)
     });
     let (faults, warnings) = report.finish();
+    // A duplicate section hides keys, so it is reported before the errors that it has caused.
+    let (causes, warnings): (Vec<Fault>, Vec<Fault>) = warnings.into_iter().partition(|warning| {
+        let section = format!("{}.", warning.key);
+        warning.message == yaml::DUPLICATE && faults.iter().any(|it| it.key.starts_with(&section))
+    });
+    let faults = [causes, faults].concat();
     let config = config.filter(|_| faults.is_empty()).map(|mut config| {
         config.warnings = warnings.iter().map(Fault::to_string).collect();
         config

@@ -19,6 +19,7 @@ use crate::problem::Problem;
 
 /// Maximum number of comments without a preceding space. Each requires parsing the text again.
 const UNSEPARATED_COMMENTS_MAX: usize = 100;
+pub(super) const DUPLICATE: &str = "is a duplicate key, which hides the first value; remove one";
 
 /// Parses one YAML text. A text without a value yields null. Returns an error for invalid YAML.
 /// Duplicate keys and misleading characters are added to `report`.
@@ -194,8 +195,7 @@ impl TreeBuilder<'_> {
             self.check_number(written, &node, &here);
             match positions.get(&key.value) {
                 Some(at) => {
-                    let message = "is a duplicate key, which hides the first value; remove one";
-                    (self.report_duplicate)(self.report, Fault::new(&node.place, &here, message));
+                    (self.report_duplicate)(self.report, Fault::new(&node.place, &here, DUPLICATE));
                     entries[*at].1 = node;
                 }
                 None => {

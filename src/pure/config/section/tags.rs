@@ -171,12 +171,23 @@ pub(crate) fn read(section: &Section) -> Tags {
         section.integer(number, None, i64::MIN);
     }
     section.text("replicatefrom");
+    warn_misspelled(section);
     let written = section.entries().iter().map(|(key, node)| (key.clone(), node.value()));
     let tags = Tags::from(written.collect::<Map<_, _>>());
     for (flag, number) in PAIRS {
         warn_conflict(section, &tags, flag, number);
     }
     tags
+}
+
+/// Warns about a custom tag that differs from a predefined tag by one character.
+fn warn_misspelled(section: &Section) {
+    for (key, _) in section.entries() {
+        let mut known = FLAGS.into_iter().chain(PAIRS.map(|it| it.1)).chain(["replicatefrom"]);
+        if let Some(name) = known.find(|name| strsim::osa_distance(key, name) == 1) {
+            section.warn(key, format!("is a custom tag and has no effect; did you mean `{name}`?"));
+        }
+    }
 }
 
 /// Emits Patroni's warning if two tags contradict each other. The boolean tag takes precedence.
