@@ -11,6 +11,7 @@ use std::ffi::OsString;
 use std::iter;
 
 use clap::FromArgMatches;
+use clap::error::{ContextKind, ContextValue};
 
 use self::args::{Arguments, Bootstrap, Task};
 use crate::ctl::command::bootstrap::{self, BootstrapCommand};
@@ -68,7 +69,9 @@ fn parse(mut args: Vec<OsString>) -> Result<Task, clap::Error> {
     if let Some(leading) = args.get_mut(..=position) {
         leading.rotate_right(1);
     }
-    let matches = ctl::matches(help::command(), iter::once("surus".into()).chain(args))?;
+    let first = args.first().map(|it| it.to_string_lossy().into_owned()).unwrap_or_default();
+    let matches = ctl::matches(help::command(), iter::once("surus".into()).chain(args))
+        .map_err(|error| suggest_ctl(error, &first))?;
     let task = Arguments::from_arg_matches(&matches)?.task;
     match &task {
         Task::Ctl(arguments) => arguments.check()?,
@@ -76,6 +79,15 @@ fn parse(mut args: Vec<OsString>) -> Result<Task, clap::Error> {
         _ => {}
     }
     Ok(task)
+}
+
+/// Suggests `ctl NAME` if only `surus ctl` has the command `name`.
+fn suggest_ctl(mut error: clap::Error, name: &str) -> clap::Error {
+    let has = |command: clap::Command| command.find_subcommand(name).is_some();
+    if has(help::ctl_command("surus ctl")) && !has(help::command()) {
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::String(format!("ctl {name}")));
+    }
+    error
 }
 
 fn perform(task: Task) -> Outcome<i32> {

@@ -222,3 +222,9 @@ fn run_is_recognized_after_config_option() {
     );
     assert!(!["-c run", "-c run validate", "validate run", "-c"].into_iter().any(starts));
 }
+
+#[test]
+fn command_of_ctl_is_suggested() {
+    let text = parse_line("list").map(drop).expect_err("the command is unknown").to_string();
+    assert!(text.contains("ctl list") && !text.contains("validate"), "{text}");
+}

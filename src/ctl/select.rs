@@ -29,6 +29,22 @@ pub fn cluster(client: &Client, named: Option<&str>) -> Outcome<(String, Cluster
     }
 }
 
+/// Like [`cluster`], for a command that takes its member as `--candidate`.
+pub fn cluster_for_switch(client: &Client, named: Option<&str>) -> Outcome<(String, Cluster)> {
+    let (scope, body) = cluster(client, None)?;
+    let Some(named) = named.filter(|named| *named != scope.as_str()) else {
+        return Ok((scope, body));
+    };
+    let text = match body.members.iter().any(|row| row.name == named) {
+        true => format!(
+            "{named} cluster doesn't have any members; to promote the member {named}, specify \
+             `--candidate {named}`"
+        ),
+        false => unknown_cluster(named, &scope, &body),
+    };
+    Err(text.into())
+}
+
 /// Returns Patroni's error message and a hint. A lone member name is parsed as the cluster name.
 fn unknown_cluster(named: &str, scope: &str, body: &Cluster) -> String {
     let hint = match all(body).iter().any(|member| member.name == named) {

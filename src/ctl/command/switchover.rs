@@ -33,7 +33,7 @@ struct SwitchRequest {
 }
 
 pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
-    let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
+    let (scope, body) = select::cluster_for_switch(client, task.cluster.as_deref())?;
     // Version 0.2.0 would ignore the site, and promote any member.
     if task.site.is_some() && body.sites.is_empty() {
         return Err(format!("No member of cluster {scope} has a site").into());
@@ -201,7 +201,7 @@ fn confirm_replace(body: &Cluster) -> Outcome<bool> {
 }
 
 pub fn failover(client: &Client, task: &Failover) -> Outcome {
-    let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
+    let (scope, body) = select::cluster_for_switch(client, task.cluster.as_deref())?;
     line("Current cluster topology");
     select::print(&scope, &body);
     let all = select::all(&body);

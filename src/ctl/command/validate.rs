@@ -7,9 +7,9 @@ use surus_host::config::{
     AdoptionCheck, check_compatibility, check_host, check_overrides, check_ports,
     check_prerequisites, check_settings, examine, exposures, whole,
 };
-use surus_pure::config::redact::redacted;
 use surus_host::os::account::Account;
 use surus_host::os::fs::Files;
+use surus_pure::config::redact::redacted;
 use surus_pure::config::{Config, Fault, Reading};
 use surus_pure::problem::{Problem, problem};
 
@@ -104,7 +104,12 @@ pub(crate) fn check_readable(config: &Config, path: &Path) -> Result<(), Problem
 }
 
 /// Prints the errors and warnings. Returns the number of warnings, or `None` if there are errors.
-fn report(path: &Path, ignore_listen_port: bool, print: bool, checks_access: bool) -> Option<usize> {
+fn report(
+    path: &Path,
+    ignore_listen_port: bool,
+    print: bool,
+    checks_access: bool,
+) -> Option<usize> {
     let reading = examine(path);
     let ports = reading.config.as_ref().filter(|_| !ignore_listen_port).map(check_ports);
     // This is only a warning, because a daemon may run as root. Opening a pipe again would block.
