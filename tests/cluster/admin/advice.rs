@@ -39,6 +39,10 @@ const ROWS: &[Row] = &[
     ),
     (
         |lab| lab.offline(|lab| lab.password("replication", "wrong")),
+        &[("retrying", Change("password authentication failed", Lab::correct_passwords))],
+    ),
+    (
+        Lab::reconnect_with_wrong_password,
         &[("cannot_stream", Change("authentication.replication", Lab::correct_passwords))],
     ),
     (
@@ -106,7 +110,7 @@ impl Lab {
     fn wait_for_first(&self, id: Option<&str>) -> Option<Finding> {
         let mut first = None;
         wait_until(&format!("the first finding {id:?}"), 90, || {
-            std::thread::sleep(std::time::Duration::from_millis(500));
+            std::thread::sleep(std::time::Duration::from_secs(1));
             let Some(found) = try_doctor(&self.cluster, self.primary) else { return false };
             let now = found.into_iter().find(|it| !IGNORED.contains(&&*it.id));
             if now != first {
@@ -171,6 +175,15 @@ impl Lab {
     fn password(&self, role: &str, password: &str) {
         let change = json!({"postgresql": {"authentication": {role: {"password": password}}}});
         self.cluster.edit(self.replica, &change);
+    }
+
+    fn reconnect_with_wrong_password(&mut self) {
+        self.password("replication", "wrong");
+        self.ctl(&["reload", "--force"]);
+        let node = &self.cluster.nodes[self.replica];
+        let passwords = || fs::read_to_string(node.dir.join("pgpass")).unwrap_or_default();
+        wait_until("the reload", 30, || passwords().contains("wrong"));
+        node.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver");
     }
 
     fn correct_passwords(&mut self) {
