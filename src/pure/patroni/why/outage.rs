@@ -179,7 +179,7 @@ pub(crate) fn no_quorum(snapshot: &Snapshot) -> Outage {
         None => "",
     };
     let mut remedy = format!(
-        "{first}start {start}, or repair the network or name resolution (the log of {own} has the \
+        "{first}start {start} or repair the network or name resolution (the log of {own} has the \
          connection errors)"
     );
     let votes = count_votes(snapshot);

@@ -148,6 +148,16 @@ fn run(seen: &Seen, words: &[&str]) -> Result<(), String> {
     let snapshot = seen.snapshot();
     match words[1..] {
         ["doctor"] | ["ctl", "list" | "why"] | ["ctl", "members", "replace", ..] => Ok(()),
+        ["ctl", "edit-config", "-s", "synchronous_mode_strict=false"] => {
+            let command = Command::PatchConfig { patch: json!({"synchronous_mode_strict": false}) };
+            let refusal = propose(&mut seen.view.cluster.clone(), command.into());
+            if refusal.is_empty() { Ok(()) } else { Err(refusal) }
+        }
+        ["ctl", "resume", "--leader-is-down", name] => {
+            let is_down = snapshot.leader() == Some(name) && snapshot.leader_facts().is_none();
+            let applies = is_down && snapshot.view.cluster.is_paused();
+            applies.then_some(()).ok_or(format!("{name} is not a paused leader that is down"))
+        }
         ["ctl", "members", "remove", name] => {
             members::may_be_removed(&snapshot, name, false).map(drop).map_err(|it| it.text)
         }
