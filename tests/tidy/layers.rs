@@ -49,7 +49,7 @@ const PURE: Rows = &[
     ("node", "machine operation postgres cluster config"),
     ("node/assess", "cluster operation postgres"),
     ("node/cutover_role", "flow cluster"),
-    ("node/release_cause", "flow cluster"),
+    ("node/release_cause", "flow cluster postgres/state"),
     ("node/requests", "flow cluster"),
     ("node/running_flows", "flow machine operation cluster/stop"),
     ("node/status", "flow postgres cluster"),
@@ -107,10 +107,10 @@ const POSTGRES: Rows = &[
     ("conf/files", "process/written_files"),
     ("datadir", "client conf process"),
     ("recovery", "client conf process"),
-    ("postmaster", "client conf process datadir"),
     ("wal", "client process datadir recovery"),
     ("provision", "client conf process datadir recovery"),
     ("replication", "client process provision"),
+    ("postmaster", "client conf process datadir replication/shared_monitor"),
     ("delta", "client datadir"),
     ("restore", "datadir local_files process provision"),
     ("local_files", "datadir/remove"),
@@ -311,7 +311,8 @@ fn restricted_names_stay_in_their_modules() {
 #[test]
 fn only_listed_modules_spawn_work() {
     let allowed = "api/requests ha_loop ha_loop/preparation ha_loop/rollout health/monitor \
-                   health/monitor/held_wal health/monitor/postmaster standby/restore_command";
+                   health/monitor/crash health/monitor/held_wal health/monitor/postmaster \
+                   standby/restore_command";
     let spawns =
         |it: &Source| ["actix::spawn", "tokio::spawn"].iter().any(|n| it.names.contains(*n));
     let modules = modules();
