@@ -19,6 +19,7 @@ impl Checkout {
                      scripts/install-conda scripts/install-patroni scripts/install-postgresql \
                      scripts/install-test-programs scripts/mutations tests/package/run.py \
                      scripts/install-postgresql-19 packaging/licenses.py \
+                     scripts/package target/release/surus \
                      tests/backup/run.py tests/kubernetes/run.py tests/soak/main.py \
                      tests/watchdog/run.py target/lint/bin/python \
                      target/conda/actionlint/bin/actionlint target/conda/rust-1.0/bin/cargo \
@@ -63,6 +64,7 @@ impl Checkout {
 #[test]
 fn full_tier_repeats_only_parts_that_have_not_passed_with_this_source() {
     let Some(checkout) = Checkout::new() else { return };
+    checkout.shell(r#"echo '"page.md"' >tests/soak/reader.py"#);
     checkout.stub("scripts/install-conda", "false");
     let (code, all) = checkout.full();
     assert_eq!(code, Some(1));
@@ -70,7 +72,9 @@ fn full_tier_repeats_only_parts_that_have_not_passed_with_this_source() {
     let failed = ["pg13", "pg14", "pg15", "pg16", "pg17", "pg18", "pg19", "xfs", "btrfs", "builds"];
     assert_eq!(checkout.full(), (Some(0), failed.map(String::from).to_vec()));
     assert_eq!(checkout.full(), (Some(0), Vec::new()));
-    checkout.shell("touch new.rs && scripts/test part core 'test(one)'");
+    checkout.shell("mkdir docs && touch docs/page.md");
+    assert_eq!(checkout.full().1, ["lint", "core", "soak", "mutations", "builds"]);
+    checkout.shell("mkdir src && touch src/new.rs && scripts/test part core 'test(one)'");
     assert_eq!(checkout.full(), (Some(0), all));
 }
 
