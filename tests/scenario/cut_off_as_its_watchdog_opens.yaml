@@ -6,5 +6,5 @@ cluster: {seed: 22, watchdog: true, config: {ttl: 10, loop_wait: 1, retry_timeou
 story:
   - {at_ms: 20000, expect: {leader: some}}
   - {at_ms: 20001, fault: switchover}
-  - {at_ms: 22130, fault: {isolate: {target: n1, ms: 12000}}}
+  - {at_ms: 22200, fault: {isolate: {target: n1, ms: 12000}}}
   - {at_ms: 34000, expect: {leader: n2}}

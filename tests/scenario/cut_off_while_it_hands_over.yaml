@@ -14,6 +14,6 @@ cluster:
   write_ms_max: 30
   heal_at: 162901
 story:
-  - {at_ms: 14050, fault: switchover}
+  - {at_ms: 14128, fault: switchover}
   - {at_ms: 15317, fault: {cut_one_way: {from: 2, to: 0, ms: 29313}}}
   - {at_ms: 15800, fault: {isolate: {target: n0, ms: 28830}}}

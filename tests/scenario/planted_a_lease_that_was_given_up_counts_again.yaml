@@ -43,7 +43,7 @@ cluster:
   write_ms_max: 120
   heal_at: 162901
 story:
-- at_ms: 14050
+- at_ms: 14044
   fault: switchover
 - at_ms: 15397
   fault:

@@ -13,6 +13,9 @@ use surus_pure::node::situation::Situation;
 
 /// The serial number in the events of the checkpoint. No flow has this number.
 pub(crate) const SERIAL: u64 = 0;
+/// The delay before the checkpoint begins. Some released scenarios time a fault within a switchover,
+/// and depend on this value.
+const START_MS: u64 = 20;
 
 /// Withholds the requests that must wait for a checkpoint, and starts that checkpoint. Returns true
 /// if the situation may have been changed.
@@ -25,7 +28,7 @@ pub(super) fn attend(host: &mut Host, ctx: &mut Context, situation: &mut Situati
     let (preparation, cluster) = (&mut daemon.preparation, daemon.core.cluster());
     let was_active = preparation.is_active();
     if let Some(number) = preparation.review(situation, (state, cluster), || serves, now) {
-        let (token, wait) = (ctx.next_serial(), ctx.rng.between(20, 400));
+        let (token, wait) = (ctx.next_serial(), START_MS + ctx.rng.between(20, 400));
         let work = Work { requested_at: ctx.now, ..Work::of(token, number, None) };
         daemon.checkpoint = Some((work, Progress::begin(Step::Checkpoint, now)));
         ctx.log(host.at, "writing a checkpoint before PostgreSQL is stopped");
