@@ -42,7 +42,7 @@ impl World {
             let body = json!({"role": role, "surus": {"quorum": self.has_quorum}});
             return Some((if path == passes { 200 } else { 503 }, body));
         }
-        if ![SERVICE, POD].contains(&path) {
+        if ![SERVICE, POD].contains(&path) || self.objects.contains_key(path) {
             return Some(self.read_or_delete(method, path, request));
         }
         let is_known = request.contains(&format!(": Bearer {}\r\n", self.token));
@@ -235,6 +235,7 @@ fn outdated_pods_that_do_not_run_are_deleted_without_quorum() {
     let init = json!({"phase": "Pending", "initContainerStatuses": [{"state": {"running": {}}}]});
     // The pod main-1 does not exist, and main-2 is the sidecar's own.
     let pods = [
+        (0, "new", json!({"phase": "Pending"})),
         (2, "new", daemon("running")),
         (3, "old", json!({"phase": "Pending"})),
         (4, "old", daemon("waiting")),
