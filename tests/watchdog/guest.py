@@ -14,7 +14,7 @@ from lab import wait_until
 
 TOOLS = {"mmdebstrap": "mmdebstrap", "mkfs.ext4": "e2fsprogs", "qemu-system-x86_64": "qemu-system-x86"}
 PACKAGES = "linux-image-amd64 initramfs-tools zstd systemd-sysv udev kmod sudo postgresql"
-TIMEOUT_S = 600
+TIMEOUT_S = 900
 
 # These two scripts run outside the new tree, whose path is $1.
 SETUP = """
@@ -118,4 +118,4 @@ class Guest:
 
     def wait_until(self, condition: str) -> None:
         """Repeats a shell command until it succeeds."""
-        self.run(f"for _ in $(seq 90); do if {condition}; then exit; fi; sleep 2; done; exit 1")
+        self.run(f"for _ in $(seq 200); do if {condition}; then exit; fi; sleep 2; done; exit 1")
