@@ -183,7 +183,8 @@ impl Lab {
         let node = &self.cluster.nodes[self.replica];
         let passwords = || fs::read_to_string(node.dir.join("pgpass")).unwrap_or_default();
         wait_until("the reload", 30, || passwords().contains("wrong"));
-        node.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver");
+        let disconnect = "SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver";
+        wait_until("the disconnection", 30, || node.column(disconnect).is_some());
     }
 
     fn correct_passwords(&mut self) {
