@@ -43,7 +43,7 @@ impl DataDir<'_> {
     }
 
     pub(super) fn forget_fingerprint(&self) -> Result<(), Problem> {
-        self.files().remove(&self.state_dir.join(REWIND_FINGERPRINT))
+        self.files().remove_durably(&self.state_dir.join(REWIND_FINGERPRINT))
     }
 
     fn unmark_if_unchanged(&self, before: &str) -> Result<(), Problem> {
