@@ -103,7 +103,11 @@ fn every_leader_state_demotes_when_lease_is_lost() {
     ] {
         let (_, step) = Machine::start(Node::default());
         let (mut node, _) = Machine::resume(Record { to: state_name.into(), ..step.record });
-        node.handle(situation_changed(Some("b")));
+        let mut input = situation_changed(Some("b"));
+        if let ("leading", Input::Event(Event::SituationChanged(it))) = (state_name, &mut input) {
+            it.local = server(Some(false));
+        }
+        node.handle(input);
         assert_eq!(node.state(), State::Demoting, "{state_name}");
     }
 }
