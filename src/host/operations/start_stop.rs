@@ -159,14 +159,15 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
         guard::must_be_armed(context, *epoch)?;
     }
     context.seen.borrow_mut().server.start_is_unreported = standby.is_some();
-    let begun = async {
+    // Each enclosing future copies this large one, which overflows the stack of a debug build.
+    let begun = Box::pin(async {
         match found {
             Found::Blocked => restore_command::start_without(context, &server, &files, ready)
                 .await
                 .map(|()| false),
             _ => restore_command::start(context, &server, &files, (standby, ready)).await,
         }
-    };
+    });
     if until_ready(context, begun, missing_segment(context, &server, &start_as)).await? {
         // A change that arrived meanwhile found no server to reload, so housekeeping must apply it.
         context.seen.borrow_mut().versions.applied = version;

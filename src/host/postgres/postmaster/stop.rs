@@ -65,7 +65,7 @@ impl Server {
         mode: StopMode,
         escalate_after: Option<Duration>,
     ) -> Result<Stopped, Problem> {
-        Ok(self.stop_with(mode, escalate_after, &()).await?.0)
+        Ok(Box::pin(self.stop_with(mode, escalate_after, &())).await?.0)
     }
 
     /// Like [`Server::stop`]. Also returns the reason why a fast shutdown escalated, if it did.
