@@ -189,12 +189,12 @@ mod tests {
             ],
         ]);
         let ids: Vec<&str> = found.iter().map(|finding| finding.id.as_str()).collect();
-        assert_eq!(ids, ["no_quorum", "slot_lost", "slot_lost", "silent"]);
+        assert_eq!(ids, ["no_quorum", "silent", "slot_lost", "slot_lost"]);
         assert_eq!(code(&found), 2);
-        assert!(summary(&found).starts_with("CRITICAL: no majority; n1: the replication slot a"));
+        assert!(summary(&found).starts_with("CRITICAL: no majority; n2: it does not answer"));
         assert!(
             text(&found, false)
-                .starts_with("CRITICAL  no majority\n          to do: do\n\nWARNING   n1:")
+                .starts_with("CRITICAL  no majority\n          to do: do\n\nWARNING   n2:")
         );
     }
 

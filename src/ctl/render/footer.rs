@@ -74,6 +74,10 @@ fn member_lines(name: &str, member: &MemberDetails) -> Vec<String> {
     let mut lines = Vec::from_iter(member.build.as_ref().and_then(|it| build_line(name, it, step)));
     let diagnosis = member.diagnosis.as_ref().filter(|it| it.needs_operator || lines.is_empty());
     lines.extend(diagnosis.into_iter().flat_map(|it| diagnosis_lines(name, it)));
+    // A daemon of an earlier version sends no diagnosis.
+    let failed =
+        member.build.iter().filter(|it| member.diagnosis.is_none() && !it.problem.is_empty());
+    lines.extend(failed.map(|it| format!("   Last error: {}", it.problem)));
     if lines.is_empty() {
         lines.extend(step.map(|step| format!(" {name}: {}", step.text())));
     }

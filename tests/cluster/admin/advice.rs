@@ -106,10 +106,10 @@ fn advice_of_first_finding_restores_the_cluster() {
 }
 
 impl Lab {
-    /// Waits until the first finding has this ID.
-    fn wait_for_first(&self, id: Option<&str>) -> Option<Finding> {
+    /// Waits until the first finding has this ID and contains these words, or until there is none.
+    fn wait_for_first(&self, wanted: Option<(&str, &str)>) -> Option<Finding> {
         let mut first = None;
-        wait_until(&format!("the first finding {id:?}"), 90, || {
+        wait_until(&format!("the first finding {wanted:?}"), 90, || {
             std::thread::sleep(std::time::Duration::from_secs(1));
             let Some(found) = try_doctor(&self.cluster, self.primary) else { return false };
             let now = found.into_iter().find(|it| !IGNORED.contains(&&*it.id));
@@ -117,20 +117,18 @@ impl Lab {
                 eprintln!("{:.0?}: {now:?}", self.cluster.started().elapsed());
             }
             first = now;
-            // The member is briefly `not_running` before the cause is known.
-            let is_early = first.as_ref().is_some_and(|it| it.remedy.starts_with("wait;"));
-            first.as_ref().map(|it| it.id.as_str()) == id && !is_early
+            let Some((id, words)) = wanted else { return first.is_none() };
+            let has_words = |it: &Finding| it.sentence.contains(words) || it.remedy.contains(words);
+            first.as_ref().is_some_and(|it| it.id == id && has_words(it))
         });
         first
     }
 
     fn follow(&mut self, id: &str, action: &Action) {
-        let Finding { sentence, remedy, .. } = self.wait_for_first(Some(id)).expect("a finding");
+        let (Run(words) | Change(words, _)) = action;
+        let remedy = self.wait_for_first(Some((id, *words))).expect("a finding").remedy;
         match action {
-            Change(words, change) => {
-                assert!(sentence.contains(words) || remedy.contains(words), "{sentence}; {remedy}");
-                change(self);
-            }
+            Change(_, change) => change(self),
             Run(name) => {
                 let mut commands = remedy.split('`').filter_map(|it| it.strip_prefix("surus ctl "));
                 let command = commands.find(|it| it.starts_with(name)).expect(&remedy);
