@@ -156,10 +156,9 @@ async fn files_in_role(
     keep_delay_instead_of_target(context, server, &settings, &mut recovery)?;
     unlogged::restore_at_promotion(server, &control, &mut recovery)?;
     let include = base.map_or_else(|| server.conf().base_conf(), |path| path.display().to_string());
+    let text = conf_settings(&defaults) + &conf_text(&include, &parameters, &recovery);
     Ok(ConfFiles {
-        postgresql_conf: Some(
-            conf_settings(&defaults) + &conf_text(&include, &parameters, &recovery),
-        ),
+        postgresql_conf: Some(text),
         pg_hba: hba_text(server, entries, &verdict),
         pg_ident: ident_text(entries, &verdict),
         hba_where_missing: bootstrap_hba(context, &settings),
