@@ -181,8 +181,8 @@ impl Lab {
         let node = &self.cluster.nodes[self.replica];
         let passwords = || fs::read_to_string(node.dir.join("pgpass")).unwrap_or_default();
         wait_until("the reload", 30, || passwords().contains("wrong"));
-        let disconnect = "SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver";
-        wait_until("the disconnection", 30, || node.column(disconnect).is_some());
+        let pid = node.sql("SELECT pid FROM pg_stat_wal_receiver").and_then(|pid| pid.parse().ok());
+        process::signal(pid.expect("a WAL receiver"), Signal::TERM);
     }
 
     fn correct_passwords(&mut self) {
