@@ -15,7 +15,7 @@ use surus_pure::node::situation::Situation;
 pub(crate) const SERIAL: u64 = 0;
 /// The delay before the checkpoint begins. Some released scenarios time a fault within a switchover,
 /// and depend on this value.
-const START_MS: u64 = 20;
+const START_MS: u64 = 10;
 
 /// Withholds the requests that must wait for a checkpoint, and starts that checkpoint. Returns true
 /// if the situation may have been changed.
