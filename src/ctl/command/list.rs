@@ -263,7 +263,7 @@ mod tests {
         let problem = format!("{}ENOSPC", "could not write ".repeat(30));
         let mut body = body();
         body["surus"]["members"] = json!({"pg2": {"build": {"method": "basebackup",
-            "phase": "backing off", "problem": problem}}});
+            "phase": "backing off", "next_attempt_s": 5, "problem": problem}}});
         for width in [None, Some(60), Some(200)] {
             let drawn = text_for_width("batman", &typed(&body), Layout::default(), width);
             let lines: Vec<&str> = drawn.lines().filter(|line| line.contains("ENOSPC")).collect();
