@@ -6,7 +6,7 @@ use std::path::Path;
 /// The usage of one file system at one time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DiskSpace {
-    /// The device number. Each subvolume of a btrfs file system has its own.
+    /// The device number. Each subvolume of a btrfs file system has a separate number.
     pub(crate) device: u64,
     /// The bytes that an unprivileged OS user can still write.
     pub free: u64,

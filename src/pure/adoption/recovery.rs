@@ -27,7 +27,7 @@ const UNSUPPORTED_OPTIONS: [&str; 5] =
 pub(super) fn keep_settings(plan: &mut Plan, config: &Config, own: &Postgresql, found: &Found) {
     let dynamic = Dynamic::from_value(Some(&plan.config));
     keep_slot(plan, config, found, &dynamic);
-    // The first start of a backup has its own rules, and Surus generates its own settings again.
+    // The first start of a backup has separate rules. Settings that Surus wrote are regenerated.
     if found.is_restored || plan.is_cached && found.manager() == Some(Manager::Surus) {
         return;
     }

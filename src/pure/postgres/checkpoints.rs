@@ -33,7 +33,7 @@ pub fn has_shortened_work(pages: Option<(u64, u64)>, daemon_stops: bool) -> bool
 }
 
 /// Returns the statement that leaves the fewest dirty buffers. Before PostgreSQL 19, only the
-/// shutdown checkpoint writes those of unlogged tables.
+/// shutdown checkpoint writes the buffers of unlogged tables.
 pub fn statement(version: Version) -> &'static str {
     if version.major() >= 19 { "CHECKPOINT (FLUSH_UNLOGGED)" } else { "CHECKPOINT" }
 }

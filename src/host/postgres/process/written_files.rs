@@ -26,7 +26,7 @@ impl Written {
 pub(crate) struct WrittenFiles(Arc<Mutex<Vec<Written>>>);
 
 impl WrittenFiles {
-    /// A writer holds this lock, so that its own change is never reported. This call blocks.
+    /// A writer holds this lock, so that a change by Surus is never reported. This call blocks.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Vec<Written>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

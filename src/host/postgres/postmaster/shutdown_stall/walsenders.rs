@@ -1,4 +1,4 @@
-//! Observes the walsenders during a fast shutdown, and terminates those that
+//! Observes the walsenders during a fast shutdown, and terminates the walsenders that
 //! [`surus_pure::cluster::stop::senders`] does not wait for.
 use std::sync::Arc;
 

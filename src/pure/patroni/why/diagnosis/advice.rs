@@ -51,7 +51,7 @@ pub(super) fn of_failure(
     Some(found)
 }
 
-/// Explains a condition that Surus ends on its own, except during a pause.
+/// Explains a condition that Surus ends automatically, except during a pause.
 pub(super) fn automatic(snapshot: &Snapshot, cause: Cause, text: String) -> Diagnosis {
     match snapshot.view.cluster.is_paused() {
         true => Diagnosis::fault(cause, text, "run `surus ctl resume`"),
@@ -70,7 +70,7 @@ pub(super) fn start_in_pause(snapshot: &Snapshot, facts: &Facts) -> Option<Strin
 /// Returns the command that ends the wait for a leader that accepts no writes (P10).
 pub(super) fn end_wait(snapshot: &Snapshot, leader: &Facts) -> String {
     let (cluster, contest) = (&snapshot.view.cluster, Contest::new(snapshot));
-    // A failover request ends neither its own shutdown nor the demotion of the cluster.
+    // A failover request ends neither the shutdown that it caused nor the demotion of the cluster.
     let is_requested = cluster.active_request().is_some_and(|it| it.leader.is_none());
     let steps_down = snapshot.in_standby_cluster() && !cluster.only_follows(snapshot.dynamic);
     match contest.first_choice().or_else(|| contest.best_on_request()) {
