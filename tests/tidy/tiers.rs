@@ -64,7 +64,7 @@ impl Checkout {
 #[test]
 fn full_tier_repeats_only_parts_that_have_not_passed_with_this_source() {
     let Some(checkout) = Checkout::new() else { return };
-    checkout.shell(r#"echo '"page.md"' >tests/soak/reader.py"#);
+    checkout.shell(r#"echo '"backup.md"' >tests/soak/reader.py"#);
     checkout.stub("scripts/install-conda", "false");
     let (code, all) = checkout.full();
     assert_eq!(code, Some(1));
@@ -72,7 +72,7 @@ fn full_tier_repeats_only_parts_that_have_not_passed_with_this_source() {
     let failed = ["pg13", "pg14", "pg15", "pg16", "pg17", "pg18", "pg19", "xfs", "btrfs", "builds"];
     assert_eq!(checkout.full(), (Some(0), failed.map(String::from).to_vec()));
     assert_eq!(checkout.full(), (Some(0), Vec::new()));
-    checkout.shell("mkdir docs && touch docs/page.md");
+    checkout.shell("mkdir docs && touch docs/backup.md");
     assert_eq!(checkout.full().1, ["lint", "core", "soak", "mutations", "builds"]);
     checkout.shell("mkdir src && touch src/new.rs && scripts/test part core 'test(one)'");
     assert_eq!(checkout.full(), (Some(0), all));
