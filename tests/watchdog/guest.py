@@ -100,10 +100,11 @@ class Guest:
         line = self.agent.readline()
         assert line.endswith(b"booted\n"), line
 
-    def wait_for_event(self, name: str) -> float:
-        """Returns the Unix time of QEMU's next event with this name."""
-        time = next(event for event in map(json.loads, self.events) if event.get("event") == name)["timestamp"]
-        return float(time["seconds"] + time["microseconds"] / 1e6)
+    def wait_for_event(self, name: str, since: float = 0) -> float:
+        """Returns the Unix time of QEMU's next event with this name that is later than `since`."""
+        stamps = (event["timestamp"] for event in map(json.loads, self.events) if event.get("event") == name)
+        times = (float(stamp["seconds"] + stamp["microseconds"] / 1e6) for stamp in stamps)
+        return next(moment for moment in times if moment > since)
 
     def run(self, script: str) -> str:
         """Runs a shell script as root, and returns its output. Fails if the guest has been reset meanwhile."""

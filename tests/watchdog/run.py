@@ -72,7 +72,7 @@ def assert_hang_causes(guest: Guest, event: str) -> None:
     guest.run("sync" + FREEZE)
     frozen = time.time()
     guest.run(f"{PSQL} 'INSERT INTO kept DEFAULT VALUES'")
-    seconds = guest.wait_for_event(event) - frozen
+    seconds = guest.wait_for_event(event, frozen) - frozen
     print(f"The guest was reset after {seconds:.1f} s.")
     assert 0 < seconds < TTL_S
 
