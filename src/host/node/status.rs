@@ -68,7 +68,7 @@ fn add_failure(facts: &mut Facts, seen: &mut LocalState, cluster: Option<&str>) 
         _ if seen.node_state == Some(State::Blocked) => {
             (FailureKind::Blocked, Some(why_blocked(&facts.data, cluster)))
         }
-        // A replica build replaces the data that failed, and reports its own errors.
+        // A replica build replaces the unusable data. Build errors are reported separately.
         _ if stalled.is_some() || facts.build.is_some() => (FailureKind::BuildStalled, stalled),
         (None, Some(removed)) => (FailureKind::WalRemoved, Some(removed.sentence.clone())),
         (None, None) if attempt.is_empty() => (FailureKind::Streaming, failures.streaming.clone()),

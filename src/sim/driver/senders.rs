@@ -28,7 +28,7 @@ fn verdict(host: &Host, before: Option<&SqlFacts>, ctx: &mut Context) -> Option<
     let mut flows = Flows::default();
     daemon.flows.iter().for_each(|flow| flows.update(flow.frame.machine()));
     let (occasion, candidate) = stop_purpose(&flows);
-    // The last byte of simulated WAL stands for the shutdown checkpoint.
+    // The last byte of simulated WAL represents the shutdown checkpoint.
     let checkpoint = Lsn(wal.lsn().0.saturating_sub(1));
     let stage = Stage::Written { timeline: wal.timeline(), checkpoint };
     let (name, client, idle_ms) = match ctx.environment.slow_receiver?.node {

@@ -61,7 +61,7 @@ impl Aged {
     }
 
     /// Returns the prefix of a command that runs as on a separate host. The tablespace's path is on
-    /// `volume`, and the files of the `others` are hidden.
+    /// `volume`. The command cannot see the other nodes' files.
     fn host<'a>(&self, volume: &Path, others: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
         as_postgres("mkdir", &["-p", &text(volume.join("space"))]);
         let mut script =

@@ -48,7 +48,7 @@ async fn wal_of_finished_restore_survives_power_failure() {
     assert_eq!(fs::read_to_string(wal.join("1")).expect("the file exists"), "1\n");
 }
 
-/// On btrfs, the data directory is a subvolume, which has its own device number.
+/// On btrfs, the data directory is a subvolume with a separate device number.
 #[tokio::test]
 async fn move_aside_keeps_volume_and_survives_power_failure() {
     let Some(mut fixture) = Fixture::new() else { return };

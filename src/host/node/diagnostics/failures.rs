@@ -7,7 +7,7 @@ use surus_pure::doctor::failures::{crashed, slots_not_created};
 pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
     let seen = context.seen.borrow();
     let failures = &seen.server.failures;
-    // A replica build replaces the data that failed, and reports its own errors.
+    // A replica build replaces the unusable data. Build errors are reported separately.
     if matches!(seen.phase(), Phase::Building | Phase::Rebuilding) {
         return Vec::new();
     }

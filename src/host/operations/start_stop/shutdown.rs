@@ -173,9 +173,10 @@ impl StopPolicy for Policy<'_> {
 
     fn report_wait(&self, awaited: Option<String>) {
         let mut seen = self.context.seen.borrow_mut();
-        if let Some(whom) = awaited.as_ref().filter(|_| awaited != seen.remarks.shutdown_waits_for)
+        if let Some(client) =
+            awaited.as_ref().filter(|_| awaited != seen.remarks.shutdown_waits_for)
         {
-            tracing::info!("the shutdown is waiting for {whom}");
+            tracing::info!("the shutdown is waiting for {client}");
         }
         seen.remarks.shutdown_waits_for = awaited;
     }

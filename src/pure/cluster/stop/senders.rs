@@ -238,7 +238,7 @@ impl<'a> Stop<'a> {
         };
         let unreachable = self.cluster.members.iter().filter(|(id, _)| facts_of(id).is_none());
         let unreachable = unreachable.map(|(_, it)| it.name.clone()).collect();
-        // Beside a stopping standby, the other members keep receiving WAL from the primary.
+        // While a standby stops, the other members keep receiving WAL from the primary.
         let members = self.cluster.members.iter().filter(|_| self.is_primary);
         let received = members
             .filter_map(|(id, it)| Some((it.name.clone(), standby(facts_of(id))?.position())));

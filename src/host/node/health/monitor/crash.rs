@@ -88,7 +88,7 @@ impl Task for CrashCheck {
     }
 }
 
-/// Reports a crash. `what` continues a sentence whose subject is PostgreSQL.
+/// Reports a crash with the message `PostgreSQL {what}`.
 fn report(context: &NodeContext, what: &str, at: String) {
     let message = format!("PostgreSQL {what}");
     tracing::warn!("{message}");

@@ -214,7 +214,7 @@ impl Wal<'_> {
         paths.iter().try_for_each(|path| self.files().remove(path))
     }
 
-    /// Moves the files that may be moved, and returns those that must be copied. This call blocks.
+    /// Moves the movable files, and returns the names of the files to copy. This call blocks.
     fn move_out(&self, names: &[String], how: &Preservation) -> Result<Vec<String>, Problem> {
         let (files, mut to_copy) = (self.files(), Vec::new());
         for name in names {
