@@ -12,6 +12,7 @@ use crate::node::health::{disk_probe, disk_space, postmaster_probe, restored_dat
 use crate::node::maintenance::{daily_snapshot, log_size};
 use crate::node::slots::logical;
 use crate::node::standby::streaming_check;
+use crate::node::task::detach;
 use crate::node::{NodeContext, task};
 use crate::operations::bootstrap::{self, Mode};
 use surus_pure::operation::Report;
@@ -31,7 +32,7 @@ macro_rules! one_round {
         #[deprecated(note = "the daemon runs this task")]
         pub fn $name(context: &Rc<NodeContext>) {
             let context = context.clone();
-            actix::spawn(async move { task::run_once(&mut <$task>::default(), &context).await });
+            detach(async move { task::run_once(&mut <$task>::default(), &context).await });
         }
     )*};
 }
@@ -54,13 +55,13 @@ one_round! {
 
 /// Runs the HA loop, and the tasks that were part of its housekeeping in 0.4.0.
 pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<SituationChanged>>) {
-    actix::spawn(task::repeat::<CertificateExpiry>(context.clone()));
-    actix::spawn(task::repeat::<history_files::HistoryArchiver>(context.clone()));
-    actix::spawn(task::repeat::<log_size::LogSize>(context.clone()));
-    actix::spawn(task::repeat::<logical::LogicalSlots>(context.clone()));
-    actix::spawn(task::repeat::<pending_wal::RetainedWal>(context.clone()));
-    actix::spawn(task::repeat::<second_primaries::SecondPrimaries>(context.clone()));
-    actix::spawn(task::repeat::<streaming_check::StreamingCheck>(context.clone()));
+    detach(task::repeat::<CertificateExpiry>(context.clone()));
+    detach(task::repeat::<history_files::HistoryArchiver>(context.clone()));
+    detach(task::repeat::<log_size::LogSize>(context.clone()));
+    detach(task::repeat::<logical::LogicalSlots>(context.clone()));
+    detach(task::repeat::<pending_wal::RetainedWal>(context.clone()));
+    detach(task::repeat::<second_primaries::SecondPrimaries>(context.clone()));
+    detach(task::repeat::<streaming_check::StreamingCheck>(context.clone()));
     // The tasks must be waiting before the first housekeeping pass.
     tokio::task::yield_now().await;
     ha_loop::run_cycles(context, node).await;

@@ -152,7 +152,7 @@ pub(crate) fn listing(client: &Client) -> Result<Cluster, Problem> {
 
 /// Converts a response body to its type.
 pub(crate) fn decode<T: DeserializeOwned>(body: Value) -> Result<T, Problem> {
-    serde_json::from_value(body).context("the response has an unexpected format")
+    T::deserialize(&body).context("the response has an unexpected format")
 }
 
 /// Queries all `members` at once, so that the timeouts of lost hosts do not add up.

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, fs, io};
 
+use diffy::DiffOptions;
 use serde_json::{Map, Value};
-use similar::TextDiff;
 
 use crate::ctl::args::{Cluster, EditConfig};
 use crate::ctl::client::{ACTION_WAIT, Client};
@@ -76,8 +76,9 @@ pub fn edit(client: &Client, task: &EditConfig) -> Outcome {
 
 fn unified_diff(before: &Value, after: &Value) -> String {
     let (before, after) = (text(before), text(after));
-    let diff = TextDiff::from_lines(&before, &after);
-    diff.unified_diff().header("", "").to_string().trim_end().to_owned()
+    let mut options = DiffOptions::new();
+    options.set_original_filename("").set_modified_filename("");
+    options.create_patch(&before, &after).to_string().trim_end().to_owned()
 }
 
 fn text(value: &Value) -> String {

@@ -4,6 +4,7 @@ mod text;
 pub(crate) mod untried_methods;
 
 use jiff::Timestamp;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::text::{describe, severity_label};
@@ -88,8 +89,7 @@ fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
 }
 
 fn parse_findings(answer: &Value) -> Result<Vec<Finding>, Problem> {
-    serde_json::from_value(answer["findings"].clone())
-        .context("could not parse the member's findings")
+    Deserialize::deserialize(&answer["findings"]).context("could not parse the member's findings")
 }
 
 /// The offset of a member's wall clock from the local clock.

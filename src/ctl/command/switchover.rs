@@ -1,4 +1,5 @@
 //! `switchover` and `failover`.
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{list, why};
@@ -159,7 +160,7 @@ fn dry_run_path(
 /// the request, so a failure to get them is ignored.
 fn print_findings(client: &Client, path: &str) {
     let Ok(mut body) = why::fetch::<Value>(client, path, "switchover") else { return };
-    let report = body.get_mut("preflight").map(|it| serde_json::from_value::<Report>(it.take()));
+    let report = body.get_mut("preflight").map(|it| Report::deserialize(&it.take()));
     if let Some(Ok(report)) = report {
         report.lines().iter().for_each(|text| line(text));
     }

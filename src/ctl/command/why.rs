@@ -3,6 +3,7 @@ pub(super) mod text;
 
 use std::collections::BTreeMap;
 
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -101,7 +102,7 @@ pub(super) fn fetch<T: DeserializeOwned>(client: &Client, path: &str, what: &str
         .into());
     }
     let invalid = |error| format!("could not read the response to `{what}`: {error}").into();
-    serde_json::from_value(parse(response)?).map_err(invalid)
+    Deserialize::deserialize(&parse(response)?).map_err(invalid)
 }
 
 /// Encodes a value for a query string.

@@ -9,6 +9,7 @@ use super::Consensus;
 use crate::daemon::panics::catch;
 use crate::peer::frame::{Frame, check_peer_message, check_raft_message};
 use crate::peer::{Hello, PeerEvent};
+use serde::Deserialize;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::consensus::io::Input;
 use surus_pure::consensus::message::{Greeting, PeerMessage};
@@ -134,7 +135,7 @@ fn greeting(hello: &Hello, connected: &BTreeMap<String, u64>) -> Option<Greeting
         addr: addrs.next()?,
         aliases: addrs.collect(),
         raft_addr: hello.raft_addr.clone(),
-        standing: serde_json::from_value(hello.state.clone()).unwrap_or_default(),
+        standing: Deserialize::deserialize(&hello.state).unwrap_or_default(),
     })
 }
 

@@ -15,6 +15,7 @@ use crate::node::api::requests;
 use crate::node::flow_actor::FlowActor;
 use crate::node::health::{disk_probe, monitor};
 use crate::node::hooks::callbacks;
+use crate::node::task::detach;
 use crate::node::{NodeContext, config_files, ha_loop, pooler};
 use crate::operations::{inspect, propose};
 use crate::os::systemd::Notifier;
@@ -152,8 +153,8 @@ async fn await_rename(context: &NodeContext, former_name: Option<String>) -> boo
 async fn run_node(built: Built) {
     let Built { context, words, requests } = built;
     let (ended, end) = tokio::sync::oneshot::channel();
-    actix::spawn(monitor::keep_polling(context.clone(), words));
-    actix::spawn(requests::serve_requests(context.clone(), requests));
+    detach(monitor::keep_polling(context.clone(), words));
+    detach(requests::serve_requests(context.clone(), requests));
     tasks::start_for_member(&context);
     context.wake.poll.notify_one();
     if context.config().postgresql.is_none() {

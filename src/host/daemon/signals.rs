@@ -7,6 +7,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::node::NodeContext;
 use crate::node::api::{reload, requests};
+use crate::node::task::detach;
 use crate::os::systemd::{Notifier, watchdog_limit};
 use crate::progress;
 use surus_pure::patroni::health::probe;
@@ -94,10 +95,10 @@ impl Signals {
     pub fn spawn_handlers(self, context: &Rc<NodeContext>, notifier: Rc<Notifier>) {
         notifier.ready();
         if let Some(limit) = watchdog_limit() {
-            actix::spawn(keep_alive(context.clone(), notifier.clone(), limit));
+            detach(keep_alive(context.clone(), notifier.clone(), limit));
         }
-        actix::spawn(handle_reload_signals(context.clone(), self.hangup, notifier.clone()));
-        actix::spawn(handle_stop_signals(context.clone(), self.stop, notifier));
+        detach(handle_reload_signals(context.clone(), self.hangup, notifier.clone()));
+        detach(handle_stop_signals(context.clone(), self.stop, notifier));
     }
 }
 
@@ -121,7 +122,7 @@ async fn handle_stop_signals(context: Rc<NodeContext>, mut stop: Stop, notifier:
         context.wake.cycle.notify_one();
         if is_first {
             let notifier = notifier.clone();
-            actix::spawn(async move {
+            detach(async move {
                 tokio::select! {
                     () = notifier.extend_stop_timeout(EXTEND_INTERVAL, Duration::MAX) => {}
                     () = until_standstill() => {}

@@ -19,6 +19,7 @@ use crate::node::api::requests::serve_proposals;
 use crate::node::state::context::{GuardState, PendingRequests, Wake};
 use crate::node::state::method_history::TriedMethods;
 use crate::node::state::scheduled_restart::ScheduledRestart;
+use crate::node::task::detach;
 use crate::os::fs::create_dirs;
 use crate::os::rng::random_id;
 use crate::postgres::Server;
@@ -139,7 +140,7 @@ pub(super) async fn build_node(
         callbacks: RefCell::new(Callbacks::new(state_dir, run_as)),
         is_over: Cell::new(false),
     });
-    actix::spawn(serve_proposals(Rc::downgrade(&context), proposals));
+    detach(serve_proposals(Rc::downgrade(&context), proposals));
     Ok((Built { context, words, requests }, former_name))
 }
 

@@ -19,7 +19,7 @@ use crate::node::standby::{
     foreign_history, held_replay, recovery, stale_connection, stalled_replay, streaming_check,
     torn_record,
 };
-use crate::node::task::{Task, repeat};
+use crate::node::task::{Task, detach, repeat};
 use crate::operations::guard;
 
 /// Starts the tasks of every node, including a witness.
@@ -28,7 +28,7 @@ pub(super) fn start_for_member(context: &Rc<NodeContext>) {
     start::<daily_snapshot::DailySnapshot>(context);
     start::<disk_space::FreeSpace>(context);
     // This loop waits for events instead of a schedule.
-    actix::spawn(status_log::log_changes(context.clone()));
+    detach(status_log::log_changes(context.clone()));
 }
 
 /// Starts the tasks of a node with PostgreSQL, after its first inspection.
@@ -64,12 +64,12 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<tablespace_probe::TablespaceProbe>(context);
     start::<torn_record::TornRecordCheck>(context);
     // These loops wait for events instead of a schedule.
-    actix::spawn(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
-    actix::spawn(guard::watch_guard(context.clone()));
-    actix::spawn(remote_monitor::watch_remote(context.clone()));
-    actix::spawn(ha_loop::run_cycles(context.clone(), node));
+    detach(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
+    detach(guard::watch_guard(context.clone()));
+    detach(remote_monitor::watch_remote(context.clone()));
+    detach(ha_loop::run_cycles(context.clone(), node));
 }
 
 fn start<T: Task + 'static>(context: &Rc<NodeContext>) {
-    actix::spawn(repeat::<T>(context.clone()));
+    detach(repeat::<T>(context.clone()));
 }

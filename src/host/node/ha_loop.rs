@@ -25,7 +25,7 @@ use crate::node::maintenance::patroni_dynamic_json;
 use crate::node::provision::preflight;
 use crate::node::slots::{logical, physical, synchronized};
 use crate::node::standby::paused_replay;
-use crate::node::task::{Scope, during};
+use crate::node::task::{Scope, detach, during};
 use crate::node::{NodeContext, takeover, watchdog};
 use crate::operations::guard;
 use crate::os::{clock, pulse};
@@ -256,7 +256,7 @@ fn run_scheduled_restart(context: &Rc<NodeContext>) {
     let wanted = restart::of_schedule(&schedule);
     if context.with_snapshot(|snapshot| restart::applies(&wanted, snapshot)) {
         if preflight::is_serving(context) {
-            actix::spawn(check_and_restart(context.clone(), schedule, wanted.timeout_ms));
+            detach(check_and_restart(context.clone(), schedule, wanted.timeout_ms));
         } else {
             request_restart(context, wanted.timeout_ms);
         }

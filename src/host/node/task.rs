@@ -1,7 +1,7 @@
 //! Defines a background task, and the scheduler that runs it and ends its work at a change of role.
 //! `daemon/tasks.rs` lists the tasks.
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
@@ -79,6 +79,13 @@ pub(crate) async fn run_once<T: Task>(task: &mut T, context: &Rc<NodeContext>) {
         Some(Err(problem)) => context.warn_once(&problem.to_string()),
         None => task.withdraw(context),
     }
+}
+
+/// Runs `work` in the background on this thread. Unlike `actix::spawn`, this function does not add
+/// a copy of tokio's task code to the program for each caller.
+pub(crate) fn detach(work: impl Future<Output = ()> + 'static) {
+    let work: Pin<Box<dyn Future<Output = ()>>> = Box::pin(work);
+    actix::spawn(work);
 }
 
 /// Runs `work` for as long as `scope` lasts. Returns `None` if the work could not begin or was

@@ -8,6 +8,7 @@ use crate::guard::watchdog_device::{Watchdog, disarm_stale};
 use crate::guard::{Guard, lead, orphans};
 use crate::node::NodeContext;
 use crate::node::health::peer_monitor;
+use crate::node::task::detach;
 use crate::node::watchdog::open_watchdog;
 use crate::os::clock;
 use crate::os::fs::create_dirs;
@@ -121,7 +122,7 @@ pub(crate) fn start_guard_early(context: &Rc<NodeContext>) {
     let has_no_guard = guarding.process.borrow().is_none() && lock(&guarding.deadline).knows_guard;
     if is_candidate && is_following && has_no_guard {
         let context = context.clone();
-        actix::spawn(async move {
+        detach(async move {
             if ensure_guard(&context).await.is_ok() {
                 lock(&context.guarding.deadline).knows_guard = true;
             }

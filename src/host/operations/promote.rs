@@ -12,6 +12,7 @@ use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
 use crate::node::slots::{logical, physical};
 use crate::node::standby::restore_command::RECOVERY_MAX;
+use crate::node::task::detach;
 use crate::node::{NodeContext, config_files};
 use crate::operations::{guard, start_stop, sync};
 use crate::os::clock;
@@ -110,7 +111,7 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     physical::maintain_slots(context).await;
     callbacks::started(context, Role::Primary);
     let context = context.clone();
-    actix::spawn(async move {
+    detach(async move {
         if let Some(files) = files {
             monitor::pending_restart(&context, &server, &files).await;
         }

@@ -3,6 +3,7 @@
 //! A process is treated as absent only if the kernel reports that it does not exist. Any other read
 //! failure is an error. These functions block for about a millisecond, so call them through
 //! [`blocking`] from a reactor.
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
@@ -32,9 +33,10 @@ const READ_BUFFER_BYTES: usize = 8 << 10;
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    // The box limits the copies of tokio's task code in the binary to one per result type.
-    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
-    tokio::task::spawn_blocking(work).await.context("a blocking task failed")
+    // With the boxes, the program needs only one copy of tokio's task code.
+    let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
+    let result = tokio::task::spawn_blocking(work).await.context("a blocking task failed")?;
+    Ok(*result.downcast().expect("the box contains the result of `work`"))
 }
 
 /// Like [`blocking`], but starts only after all earlier work under `lock` has finished. Use it for

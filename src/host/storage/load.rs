@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use protobuf::Message;
 use raft::eraftpb::{Entry, HardState, Snapshot};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::raft_log::Loaded;
@@ -25,8 +26,8 @@ const REMEDY: &str = "start the version that wrote it; if the log is damaged, mo
 /// # Errors
 /// Returns an error if the record cannot be parsed.
 pub fn founding_record_of(loaded: &Loaded) -> Result<FoundingRecord, Problem> {
-    let Some(stored) = loaded.genesis.clone() else { return Ok(FoundingRecord::default()) };
-    serde_json::from_value(stored)
+    let Some(stored) = &loaded.genesis else { return Ok(FoundingRecord::default()) };
+    FoundingRecord::deserialize(stored)
         .map_err(|error| unreadable("the cluster formation record", &error))
 }
 

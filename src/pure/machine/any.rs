@@ -8,6 +8,7 @@ use std::fmt;
 use std::io;
 use std::rc::Rc;
 
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Effect, FollowsSituation, Input, Journal, Machine, Record};
@@ -335,7 +336,7 @@ pub(super) fn start_at<F: FollowsSituation>(
 /// Resumes the machine that a record describes. Returns `None` if the current flow and chart do not
 /// recognize the record or its state.
 pub fn resume<F: FollowsSituation>(record: Value) -> Option<(Box<dyn AnyMachine>, Vec<AnyEffect>)> {
-    let record: Record<F> = serde_json::from_value(record).ok()?;
+    let record = Record::<F>::deserialize(&record).ok()?;
     record.state()?;
     let (machine, effects) = Machine::resume(record);
     Some((Box::new(machine), untyped(effects)))

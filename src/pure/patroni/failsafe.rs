@@ -4,6 +4,7 @@
 //! Patroni's members send this request without a password. Surus authenticates it like any other
 //! change, because otherwise any client could use it to keep a cluster without a leader. Slot
 //! information travels in the facts, which are sent in both directions (FS-6).
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::Answer;
@@ -92,6 +93,6 @@ pub fn promised(from: RaftId, answer: &Value) -> Result<(Millis, Option<Box<Fact
 
 /// Parses the facts that the member `id` reported about itself.
 fn facts_of(id: RaftId, reported: Option<&Value>) -> Option<Box<Facts>> {
-    let facts = serde_json::from_value::<Facts>(reported?.clone()).ok()?;
+    let facts = Facts::deserialize(reported?).ok()?;
     (facts.raft_id == id).then(|| Box::new(facts))
 }

@@ -6,6 +6,7 @@
 //! a bug are kept in `fuzz/corpus/`.
 use std::io;
 
+use serde::Deserialize;
 use surus_pure::machine::{Flow, Input, Journal, Record};
 
 pub mod arbitrary;
@@ -44,7 +45,7 @@ impl<F: Flow> Journal<F> for Memory {
         let read: Record<F> = serde_json::from_str(&self.0)?;
         assert_eq!(read, record, "a record round-trips");
         let serialized = serde_json::to_value(&input)?;
-        let read: Input<F> = serde_json::from_value(serialized.clone())?;
+        let read = Input::<F>::deserialize(&serialized)?;
         assert_eq!(serde_json::to_value(read)?, serialized, "the record's input round-trips");
         Ok(())
     }

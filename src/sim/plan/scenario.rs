@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_saphyr::Spanned;
 
-use super::Plan;
 use super::cutover::Scheduled;
 use super::environment::Environment;
 use super::long_steps::LongStep;
 use super::revert::Revert;
 use super::schedule::Schedule;
+use super::{Plan, through_json};
 use crate::check::Violation;
 use crate::engine::world::World;
 use crate::fault::Fault;
@@ -55,7 +55,7 @@ struct WrittenCluster {
 #[serde(deny_unknown_fields)]
 struct Moment {
     at_ms: Millis,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "through_json")]
     fault: Option<Fault>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expect: Option<Expect>,

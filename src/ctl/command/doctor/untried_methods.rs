@@ -2,6 +2,7 @@
 //! backup would only be discovered when it is needed.
 use std::collections::BTreeSet;
 
+use serde::Deserialize;
 use serde_json::Value;
 
 use surus_pure::doctor::{Finding, Severity};
@@ -11,7 +12,7 @@ pub type Untried = Option<BTreeSet<String>>;
 
 /// Extracts the untried methods from a member's `GET /doctor` response.
 pub fn untried(answer: &Value) -> Untried {
-    serde_json::from_value(answer["untried_methods"].clone()).ok()
+    Deserialize::deserialize(&answer["untried_methods"]).ok()
 }
 
 /// Returns a finding for the methods that every member lists as untried. There is no finding if a

@@ -15,7 +15,7 @@ use crate::node::config_files;
 use crate::node::diagnostics::host;
 use crate::node::health::remote_monitor;
 use crate::node::provision::preflight;
-use crate::node::task::{Scope, during};
+use crate::node::task::{Scope, detach, during};
 use crate::os::clock;
 use crate::rest::backend::Proposal;
 use crate::rest::handle::{Request, propose_wait_ms};
@@ -52,28 +52,28 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
         }
         Request::Vet { change, reply } => {
             let context = context.clone();
-            actix::spawn(async move {
+            detach(async move {
                 reply.send(validate_change(&context, &change).await).ok();
             });
         }
         Request::Restart { timeout_ms, reply } => {
-            actix::spawn(check_and_restart(context.clone(), timeout_ms, reply));
+            detach(check_and_restart(context.clone(), timeout_ms, reply));
         }
         Request::Reinitialize { force, reinit, reply } => {
             let context = context.clone();
-            actix::spawn(async move {
+            detach(async move {
                 reply.send(check_and_reinitialize(&context, force, reinit).await).ok();
             });
         }
         Request::CheckReinitialize { force, reinit, reply } => {
             let context = context.clone();
-            actix::spawn(async move {
+            detach(async move {
                 reply.send(check_reinitialize(&context, force, &reinit).await).ok();
             });
         }
         Request::CheckPromotion { reply } => {
             let context = context.clone();
-            actix::spawn(async move {
+            detach(async move {
                 reply.send(preflight::for_running(&context, Action::Promotion).await).ok();
             });
         }
@@ -83,7 +83,7 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
         Request::Reload { reply } => {
             // Run in a separate task, because a reload may have to wait for PostgreSQL.
             let context = context.clone();
-            actix::spawn(async move {
+            detach(async move {
                 reply.send(reload::reload(&context).await).ok();
             });
         }
@@ -102,7 +102,7 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
         }
         Request::HostFacts { reply } => {
             let context = context.clone();
-            actix::spawn(async move { host::report_host_facts(&context, reply).await });
+            detach(async move { host::report_host_facts(&context, reply).await });
         }
         Request::Dump { reply } => {
             reply.send(dump(context)).ok();
@@ -145,7 +145,7 @@ pub(crate) async fn serve_proposals(
 
 fn propose(context: &NodeContext, (entry, reply): Proposal) {
     let (consensus, limit) = (context.consensus.clone(), propose_max(context));
-    actix::spawn(async move {
+    detach(async move {
         let decided = propose_until_decided(&consensus, entry);
         let outcome = match tokio::time::timeout(limit, decided).await {
             Ok(outcome) => outcome,
@@ -236,7 +236,7 @@ fn restart(
         reply.send(Err(why)).ok();
         return;
     }
-    actix::spawn(respond_to_slow_start(context.clone(), start_timeout(context, timeout_ms)));
+    detach(respond_to_slow_start(context.clone(), start_timeout(context, timeout_ms)));
     context.seen.borrow_mut().restart_timeout_ms = timeout_ms;
     context.wake.cycle.notify_one();
 }

@@ -3,6 +3,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
+use crate::node::task::detach;
 use crate::operations::start_stop::write_checkpoints;
 use crate::os::clock;
 use crate::progress::RunningStep;
@@ -26,7 +27,7 @@ pub(super) fn attend(context: &Rc<NodeContext>, current: &mut Situation) {
     let has_changed = preparation.phase() != before;
     context.seen.borrow_mut().preparation = preparation;
     if let Some(number) = begun {
-        actix::spawn(run(context.clone(), number, RunningStep::begin(Step::Checkpoint)));
+        detach(run(context.clone(), number, RunningStep::begin(Step::Checkpoint)));
     }
     if before == Some(Phase::Demoting) && view.cluster.failover.is_none() {
         let reason = String::from("its request was deleted or replaced");

@@ -11,6 +11,7 @@ use super::situation;
 use crate::node::NodeContext;
 use crate::node::flow_actor::{FlowActor, SituationChanged};
 use crate::node::provision::preflight;
+use crate::node::task::detach;
 use crate::operations::propose::propose;
 use surus_pure::cluster::rollout::Change;
 use surus_pure::cluster::state::command::Command;
@@ -25,12 +26,12 @@ const SITUATION_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) fn attend(context: &Rc<NodeContext>, current: &mut Situation) {
     let state = &mut context.seen.borrow_mut().rollout;
     if current.rollout.has_work() && !std::mem::replace(&mut state.flow_runs, true) {
-        actix::spawn(run_flow(context.clone()));
+        detach(run_flow(context.clone()));
     }
     let Some(version) = current.rollout.own_turn.filter(|it| *it != state.passed) else { return };
     current.requests.restart = context.asked.requests.borrow().restart;
     if std::mem::replace(&mut state.checked, version) != version {
-        actix::spawn(check_turn(context.clone(), version));
+        detach(check_turn(context.clone(), version));
     }
 }
 

@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use crate::consensus::NodeRequest;
 use crate::node::NodeContext;
 use crate::node::health::second_primary;
+use crate::node::task::detach;
 use crate::os::procfs::blocking;
 use crate::os::{clock, pulse};
 use crate::postgres::client::error::Refusal;
@@ -104,7 +105,7 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
         if result.is_ok() || !context.guarding.has_suspended_since(started) {
             let responded = context.seen.borrow().server.sql.is_some();
             if responded && matches!(result, Err((None, _))) {
-                actix::spawn(crash::report_internal_restart(context.clone()));
+                detach(crash::report_internal_restart(context.clone()));
             }
             record_poll(context, number, result);
             check_consistency(context, &earlier);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::node::standby::foreign_history;
 use crate::node::standby::streaming_check::streams;
+use crate::node::task::detach;
 use crate::node::{NodeContext, config_files};
 use crate::os::clock;
 use crate::postgres::Server;
@@ -144,7 +145,7 @@ fn disable_restore_command(context: &Rc<NodeContext>) {
     seen.archive_bypass.disable_command();
     // Otherwise the next housekeeping pass would rewrite the files.
     seen.versions.applied = seen.versions.dynamic;
-    actix::spawn(reenable_restore_command(context.clone()));
+    detach(reenable_restore_command(context.clone()));
 }
 
 /// Records that the server has exited, so that the next server starts with restore_command.

@@ -2,6 +2,7 @@
 use std::time::Duration;
 
 use actix_web::HttpMessage;
+use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -57,7 +58,7 @@ pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Probl
 pub(super) async fn propose_entry(backend: &Backend, entry: LogEntry) -> Result<Outcome, Problem> {
     if backend.proposals.is_closed() {
         // A program that has started the server with a `Handle` receives only released commands.
-        let command = serde_json::to_value(&entry).and_then(serde_json::from_value);
+        let command = serde_json::to_value(&entry).and_then(|it| Deserialize::deserialize(&it));
         return propose(&backend.handle, command.map_err(|error| error.to_string())?).await;
     }
     let requested = async {

@@ -103,5 +103,5 @@ impl fmt::Display for Outage {
 /// Reads a list of outages. Unknown kinds are skipped, so that later versions can add kinds.
 pub(super) fn known<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Outage>, D::Error> {
     let all = Vec::<Value>::deserialize(from)?;
-    Ok(all.into_iter().filter_map(|it| serde_json::from_value(it).ok()).collect())
+    Ok(all.iter().filter_map(|it| Deserialize::deserialize(it).ok()).collect())
 }

@@ -58,7 +58,7 @@ impl Cause {
     }
 
     pub(crate) fn of_code(code: &str) -> Cause {
-        serde_json::from_value(Value::from(code)).unwrap_or_default()
+        Deserialize::deserialize(&Value::from(code)).unwrap_or_default()
     }
 
     /// Returns true if the primary handed over at an operator's request.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use serde_json::Map;
+use serde_json::{Map, Value};
 
 use crate::cluster::state::additions::StateAdditions;
 use crate::postgres::wal::lsn::Lsn;
@@ -47,8 +47,9 @@ impl<'de> Deserialize<'de> for Timelines {
         let (began, additions): (Map<_, _>, Map<_, _>) =
             entries.partition(|(key, _)| key.starts_with(|c: char| c.is_ascii_digit()));
         Ok(Timelines {
-            began: serde_json::from_value(began.into()).map_err(D::Error::custom)?,
-            state_additions: serde_json::from_value(additions.into()).map_err(D::Error::custom)?,
+            began: Deserialize::deserialize(&Value::from(began)).map_err(D::Error::custom)?,
+            state_additions: Deserialize::deserialize(&Value::from(additions))
+                .map_err(D::Error::custom)?,
         })
     }
 }

@@ -31,7 +31,7 @@ macro_rules! entries {
             }
         }
 
-        fn decode(value: Value) -> serde_json::Result<LogEntry> {
+        fn decode(value: &Value) -> serde_json::Result<LogEntry> {
             let variant = value.as_object().filter(|it| it.len() == 1);
             $(if let Some(payload) = variant.and_then(|it| it.get(stringify!($name))) {
                 return Deserialize::deserialize(payload).map(LogEntry::$name);
@@ -59,7 +59,7 @@ pub struct RecordedEnd {
 
 impl<'de> Deserialize<'de> for LogEntry {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<LogEntry, D::Error> {
-        decode(Value::deserialize(deserializer)?).map_err(D::Error::custom)
+        decode(&Value::deserialize(deserializer)?).map_err(D::Error::custom)
     }
 }
 

@@ -147,7 +147,7 @@ impl Saved {
                     .into(),
             );
         }
-        serde_json::from_value(value).map_err(|_| version_error())
+        Deserialize::deserialize(&value).map_err(|_| version_error())
     }
 
     /// Makes the node `id` the only voter of a new cluster with this state.

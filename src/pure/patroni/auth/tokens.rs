@@ -43,7 +43,7 @@ pub fn prepare_token(
 ) -> Result<(IssuedToken, Issuers), Answer> {
     let refused = |why: serde_json::Error| Answer::new(400, format!("Bad Request: {why}"));
     let TokenRequest { key, role, ttl_s, uses } =
-        serde_json::from_value(request.into()).map_err(refused)?;
+        Deserialize::deserialize(&Value::from(request)).map_err(refused)?;
     let until_s = now_s.saturating_add(ttl_s);
     let token = IssuedToken { key, role, until_s, uses, revoked: false };
     let view = snapshot.view;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Scope, Task};
+use crate::node::task::{Schedule, Scope, Task, detach};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
@@ -119,7 +119,7 @@ pub(super) fn report_exit(context: &Rc<NodeContext>) {
         context.seen.borrow_mut().server.failures.record_crash(format!("PostgreSQL {EXITED}"));
     }
     let (context, at) = (context.clone(), clock::wall());
-    actix::spawn(async move {
+    detach(async move {
         let reason = blocking(move || server.log().reason_since(0)).await.unwrap_or_default();
         if is_crash {
             report(&context, &format!("{EXITED}{reason}"), at);

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::node::NodeContext;
 use crate::node::state::local::HeldWal;
-use crate::node::task::{Schedule, Scope, Task};
+use crate::node::task::{Schedule, Scope, Task, detach};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::failover::wal_end;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -122,7 +122,7 @@ async fn add_unreplayed_wal_within(
         let server = &mut context.seen.borrow_mut().server;
         server.held_wal = Some(wanted.clone());
         server.wal_search = Some((Instant::now() + at_most, search_end));
-        actix::spawn(search(context.clone(), wanted.clone(), sql.replay_lsn, running));
+        detach(search(context.clone(), wanted.clone(), sql.replay_lsn, running));
     }
     // Polls overlap, and the later poll is published. Each therefore waits for the same search.
     let search = context.seen.borrow().server.wal_search.clone();

@@ -91,7 +91,7 @@ impl DataDir<'_> {
         if record["version"] != VERSION {
             return Ok(None);
         }
-        serde_json::from_value(record).context(path.display())
+        Deserialize::deserialize(&record).context(path.display())
     }
 
     /// Returns true if no WAL has been replayed on a restored base backup. This call blocks.
