@@ -17,8 +17,11 @@ use crate::os::account::Account;
 use crate::postgres::{Server, ServerLog};
 use surus_pure::problem::{Problem, ResultExt};
 
-/// `cat` exits with status 1 if a write fails. It is then started again.
-const SCRIPT: &str = "while cat; [ $? = 1 ]; do sleep 1; done";
+/// `cat` exits with status 1 if a write fails. It is then started again. On an XFS file system that
+/// has shut down, `cat` fails before it reads, and would never see the end of the pipe. The relay
+/// then closes the file, so that the file system can be unmounted.
+const SCRIPT: &str =
+    "while cat; [ $? = 1 ]; do [ -e /proc/self/fd/1 ] || exec cat >/dev/null; sleep 1; done";
 /// The capacity of the pipe, which is the default of `fs.pipe-max-size`.
 const PIPE_BYTES: libc::c_int = 1 << 20;
 /// The time that the relay of an exited server is given to write the last messages.
