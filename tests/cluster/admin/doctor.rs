@@ -251,7 +251,9 @@ fn full_disk_is_named_first_through_crash_and_failover() {
     });
     assert_full_disk_is_first(&cluster, other, primary, &disks[primary].0);
     let log = cluster.nodes[primary].log_text();
-    assert!(log.contains("PANIC:  could not write to file"), "{log}");
+    let is_cause =
+        |line: &str| line.contains("PANIC: ") && line.contains("No space left on device");
+    assert!(log.lines().any(is_cause), "{log}");
 }
 
 #[test]
@@ -288,7 +290,10 @@ fn full_raft_disk_stops_daemon_only_when_reserve_is_used_up() {
     });
     let (to, at) = (cluster.nodes[primary].rest(), cluster.nodes[replica].rest());
     let metrics = http::get(&at, "/metrics").unwrap_or_default().1;
-    assert!(metrics.contains("directory=\"raft\"} 0\n"), "{metrics}");
+    let mut lines = metrics.lines().filter(|line| line.starts_with("surus_disk_free_bytes"));
+    let free = lines.find_map(|line| line.split_once("\"raft\"} ")?.1.parse::<u64>().ok());
+    // XFS refuses writes while it still reports some free space.
+    assert!(free.is_some_and(|bytes| bytes < 4 << 20), "{metrics}");
     // The disk is filled again after each change, as a growing table would fill it.
     let mut length = 100_000;
     let mut change_and_fill = || {

@@ -240,7 +240,10 @@ fn full_disk_fails_copy() {
     let Some(lab) = Lab::new() else { return };
     let mut target = lab.node("target");
     let Some(disk) = disk_with_power(&target.home) else { return };
-    leave_free(&disk.mount, 12).expect("fill the disk");
+    leave_free(&disk.mount, 13).expect("fill the disk");
+    // XFS needs free blocks even for the empty file below.
+    let spare = disk.mount.join("spare");
+    target.write(&spare, vec![0; 1 << 20]);
     target.data = disk.mount.join("data");
     target.create_dir(&target.data);
     let primary = lab.primary("primary", Protection::Checksums);
@@ -249,6 +252,7 @@ fn full_disk_fails_copy() {
     assert!(!target.data.join("global/pg_control").exists());
 
     // The copier checks the free space first if the directory has a server's data.
+    target.write(&spare, "");
     target.write(&target.data.join("global/pg_control"), "");
     assert_refused(&target, &request, &["not enough disk space", &directory]);
 }
