@@ -62,7 +62,8 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
     }
     row("First start, until both replicas stream (s)", start_s);
     let costs = cost::while_idle(&Vec::from_iter(sides.iter().map(|side| &side.cluster)));
-    row("Idle memory per node (MiB)", costs.iter().map(|cost| cost.mebibytes.clone()));
+    row("Idle memory per node (MiB)", costs.iter().map(|cost| cost.resident_mib.clone()));
+    row("Of which private (MiB)", costs.iter().map(|cost| cost.private_mib.clone()));
     row("Idle CPU per node (% of a core)", costs.into_iter().map(|cost| cost.percent));
     if arguments.idle {
         return;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::cluster::{self, Cluster, bin_dir, wait_until};
 use super::load::Load;
+use super::memory::Memory;
 use super::process;
 use super::sql::{PASSWORD, Sql};
 
@@ -24,8 +25,10 @@ const CONSUME: &str = "WITH moved AS (INSERT INTO acked SELECT 0, 0 FROM pg_repl
 pub struct Cost {
     /// CPU time, as a percentage of one core.
     pub percent: Vec<f64>,
-    /// Memory, as the proportional set size.
-    pub mebibytes: Vec<f64>,
+    /// The memory that the node would need alone on a host.
+    pub resident_mib: Vec<f64>,
+    /// The anonymous part of that memory.
+    pub private_mib: Vec<f64>,
 }
 
 /// Measures the cost of several idle clusters during the same minute.
@@ -40,10 +43,12 @@ fn during(clusters: &[&Cluster], activity: impl FnOnce()) -> Vec<Cost> {
     let seconds = started.elapsed().as_secs_f64();
     let cost = |(cluster, before): (&&Cluster, Vec<f64>)| {
         let used = cpu_seconds(cluster).into_iter().zip(before);
-        let kib = |k| manager_processes(cluster, k).into_iter().map(pss_kib).sum::<u64>();
+        let measure = |k| Memory::of(&manager_processes(cluster, k));
+        let memory: Vec<Memory> = cluster.numbers().into_iter().map(measure).collect();
         Cost {
             percent: used.map(|(after, before)| 100.0 * (after - before) / seconds).collect(),
-            mebibytes: cluster.numbers().into_iter().map(|k| kib(k) as f64 / 1024.0).collect(),
+            resident_mib: memory.iter().map(Memory::resident_mib).collect(),
+            private_mib: memory.iter().map(Memory::private_mib).collect(),
         }
     };
     clusters.iter().zip(before).map(cost).collect()
@@ -62,9 +67,12 @@ pub fn idle(cluster: &mut Cluster) -> String {
             std::thread::sleep(Duration::from_secs(5));
         }
     });
-    let Cost { percent, mebibytes } = costs.remove(0);
+    let Cost { percent, resident_mib, private_mib } = costs.remove(0);
     let (entries, seconds) = (commit(cluster) - commit_before, IDLE.as_secs());
-    format!("{percent:.2?} % of a core, {mebibytes:.1?} MiB; {entries} log entries in {seconds} s")
+    format!(
+        "{percent:.2?} % of a core, {resident_mib:.1?} MiB resident, {private_mib:.1?} MiB \
+         private; {entries} log entries in {seconds} s"
+    )
 }
 
 /// Measures how close a leader comes to lease expiry while clients write as fast as they can.
@@ -137,12 +145,6 @@ fn cpu_seconds(cluster: &Cluster) -> Vec<f64> {
         .into_iter()
         .map(|k| manager_processes(cluster, k).into_iter().map(of).sum())
         .collect()
-}
-
-fn pss_kib(pid: i32) -> u64 {
-    let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
-    let line = text.lines().find_map(|line| line.strip_prefix("Pss:"));
-    line.and_then(|line| line.trim().trim_end_matches(" kB").trim().parse().ok()).unwrap_or(0)
 }
 
 /// Measures the rebuild of a wiped member against a plain pg_basebackup run before and after it.

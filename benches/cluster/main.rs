@@ -25,6 +25,7 @@ mod growth;
 mod lagging;
 mod latency;
 mod load;
+mod memory;
 mod patroni;
 mod quorum;
 mod restart;
