@@ -194,13 +194,18 @@ impl FakeNode {
 
     /// Sets the upstream that the node's PostgreSQL is meant to stream from.
     pub fn follow(&self, source: &Source) {
+        self.enter_state("following", Node { upstream: Some(source.clone()), ..Node::default() });
+    }
+
+    /// Records that the `node` flow is in `state`.
+    pub(crate) fn enter_state(&self, state: &str, knowledge: Node) {
         let record = Record {
             seq: 1,
             visit: 1,
             from: None,
-            to: "following".into(),
+            to: state.into(),
             cause: String::new(),
-            knowledge: Node { upstream: Some(source.clone()), ..Node::default() },
+            knowledge,
             chart: String::new(),
         };
         self.context.flows.borrow_mut().update(&Machine::resume(record).0);
@@ -210,6 +215,11 @@ impl FakeNode {
     pub fn receive_facts(&self, facts: Facts) {
         let report = (facts.raft_id, ReceivedFacts { facts: facts.into(), heard_at: clock::now() });
         self.update_view(|view| view.facts = [report].into());
+    }
+
+    /// Backdates all reports to the boot of the host, so that they have expired.
+    pub(crate) fn expire_reports(&self) {
+        self.update_view(|view| view.facts.values_mut().for_each(|report| report.heard_at = 0));
     }
 
     /// Adds an empty report from this node itself, which sorts before all other reports.

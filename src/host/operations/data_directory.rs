@@ -401,4 +401,21 @@ mod tests {
             "the next build may not be flushed"
         );
     }
+
+    /// The leader may have failed since its last report (P4).
+    #[actix::test]
+    async fn removal_depends_on_report_age_and_standby_cluster() {
+        let node = FakeNode::new("");
+        let key = "remove_data_directory_on_diverged_timelines";
+        let decide = |what: &str| {
+            evaluate_clearing(&node.context, &WipePermission::Operator { what: what.into() })
+        };
+        make_n2_leader(&node, true);
+        assert_eq!(decide(REINITIALIZE), Clearing::Awaited);
+        node.configure(&json!({"standby_cluster": {"host": "h"}, "postgresql": {key: true}}));
+        assert_eq!(decide(REINITIALIZE), Clearing::Permitted, "n2 is a standby leader");
+        assert_eq!(decide(key), Clearing::Refused, "the key does not apply to a standby cluster");
+        node.expire_reports();
+        assert_eq!(decide(REINITIALIZE), Clearing::Awaited);
+    }
 }

@@ -250,6 +250,26 @@ pub fn write_segment(server: &Server, number: u64) -> String {
     name
 }
 
+/// Writes the state file of a replication slot, and returns the slot's directory.
+#[cfg(test)]
+pub(crate) fn write_slot(
+    server: &Server,
+    name: &str,
+    is_logical: bool,
+    restart: Lsn,
+) -> std::path::PathBuf {
+    // The fields are the magic number, the length without the header, the database and the LSN.
+    let mut state = [0_u8; 200];
+    state[..4].copy_from_slice(&0x0105_1CA1_u32.to_ne_bytes());
+    state[12..16].copy_from_slice(&184_u32.to_ne_bytes());
+    state[80..84].copy_from_slice(&u32::from(is_logical).to_ne_bytes());
+    state[96..104].copy_from_slice(&restart.0.to_ne_bytes());
+    let dir = server.data_dir.join("pg_replslot").join(name);
+    std::fs::create_dir_all(&dir).expect("mkdir");
+    std::fs::write(dir.join("state"), state).expect("written");
+    dir
+}
+
 /// Returns a server whose binaries are the given shell scripts, keyed by name.
 pub fn with_programs(dir: &Path, scripts: &[(&str, &str)]) -> Server {
     scripts.iter().for_each(|(name, script)| install(dir, name, script));

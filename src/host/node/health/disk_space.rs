@@ -164,4 +164,19 @@ mod tests {
         node.context.seen.borrow_mut().server.postmaster_alive = false;
         assert_eq!(host::collect_host_facts(&node.context).await.disks[0].fills, 7);
     }
+
+    /// Slots are dropped when this space is low. /proc stands for a full disk.
+    #[actix::test]
+    async fn wal_space_is_measured_on_disk_of_pg_wal() {
+        let node = FakeNode::new("");
+        let has_space = async || {
+            publish_full_disks(&node.context).await;
+            node.context.seen.borrow().wal_space.map(|space| space.free > 0)
+        };
+        assert_eq!(has_space().await, Some(true));
+        let wal = node.dir.path().join("data/pg_wal");
+        std::fs::remove_dir_all(&wal).expect("pg_wal exists");
+        std::os::unix::fs::symlink("/proc/sys", &wal).expect("a symlink");
+        assert_eq!(has_space().await, Some(false));
+    }
 }

@@ -314,4 +314,20 @@ mod tests {
         assert!(are_renewed(&["n2", "old"]).await, "one slot was dropped");
         assert!(!are_renewed(&["n2"]).await, "no change was needed");
     }
+
+    #[actix::test]
+    async fn slot_rules_receive_lease_tags_and_reports() {
+        for (holder, never_leads) in [(1, false), (2, true)] {
+            let node = FakeNode::new(&format!("tags: {{nofailover: {never_leads}}}\n"));
+            node.lease(holder);
+            node.set_sql_facts(SqlFacts::default());
+            let role = with_node(&node.context, |it| Some((it.holds_lease, it.never_leads)));
+            assert_eq!(role, Some((holder == 1, never_leads)));
+            let counts = || with_node(&node.context, |it| Some((it.heard.len(), it.silent.len())));
+            node.receive_facts(Facts { raft_id: 2, ..Facts::default() });
+            assert_eq!(counts(), Some((1, 0)));
+            node.expire_reports();
+            assert_eq!(counts(), Some((1, 1)));
+        }
+    }
 }

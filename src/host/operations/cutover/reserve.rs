@@ -142,3 +142,77 @@ fn drop_slots(server: &Server, is_invalid: impl Fn(&str) -> bool) -> Result<(), 
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::node::testing::FakeNode;
+    use crate::postgres::testing::{control_data, write_slot};
+    use surus_pure::cluster::cutover::{Job, Restore};
+    use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::facts::sql::{Slot, SqlFacts};
+    use surus_pure::postgres::wal::lsn::Lsn;
+    use surus_pure::postgres::wal::timeline_history::Switch;
+
+    /// Returns the reserve during the undo of a restore. The leader n2 is on timeline 3.
+    fn reserve_during_undo() -> (FakeNode, Server) {
+        let node = FakeNode::new("");
+        node.install_programs();
+        node.lease(2);
+        let cutover = json!({
+            "id": 1, "version": 1, "job": Job::Restore(Restore::default()), "member": "n2",
+            "stage": "switching", "started_at": 0, "timeline": 3, "switches": 1,
+            "reserve": {"member": "n1", "system_identifier": "7"},
+            "needs_follow_up": false, "is_catching_up": false, "outdated": [],
+        });
+        node.update_view(|view| {
+            view.cluster.timelines.record(3, &[Switch { timeline: 1, at: Lsn(7) }]);
+            let mut stored = json!(view.cluster.timelines);
+            stored["cutover"] = cutover;
+            view.cluster.timelines = serde_json::from_value(stored).expect("a valid cutover");
+        });
+        let server = node.context.server().expect("the node has a server");
+        std::fs::create_dir(server.data_dir.join("global")).expect("mkdir");
+        for name in ["global/pg_control", SIGNAL] {
+            std::fs::write(server.data_dir.join(name), "").expect("written");
+        }
+        (node, server)
+    }
+
+    #[actix::test]
+    async fn undo_drops_only_logical_slots_that_leader_may_have() {
+        let (node, server) = reserve_during_undo();
+        let dirs = [("used", true), ("unused", true), ("physical", false)]
+            .map(|(name, is_logical)| write_slot(&server, name, is_logical, Lsn(7)));
+        let slots = vec![Slot { name: "used".into(), ..Slot::default() }];
+        let sql = Some(SqlFacts { slots, ..SqlFacts::default() });
+        node.receive_facts(Facts { raft_id: 2, name: "n2".into(), sql, ..Facts::default() });
+        let remaining = async |part: Part| {
+            park(&node.context, part).await.expect("the data is parked");
+            dirs.each_ref().map(|dir| dir.exists())
+        };
+        assert_eq!(remaining(Part::Keep).await, [true; 3]);
+        assert_eq!(remaining(Part::Release).await, [false, true, true]);
+        node.expire_reports();
+        assert_eq!(remaining(Part::Release).await, [false, false, true]);
+    }
+
+    #[actix::test]
+    async fn history_file_is_removed_unless_reserve_has_reached_its_timeline() {
+        // Each case sets at most one field of the control file to timeline 3.
+        for (field, is_kept) in [("", false), ("TimeLineID: 1", true), ("timeline: 0", true)] {
+            let (node, server) = reserve_during_undo();
+            let on_timeline_3 = field.replace(['0', '1'], "3");
+            node.install(
+                "pg_controldata",
+                &control_data("shut down").replace(field, &on_timeline_3),
+            );
+            let history = server.data_dir.join("pg_wal/00000003.history");
+            std::fs::write(&history, "").expect("written");
+            park(&node.context, Part::Keep).await.expect("the data is parked");
+            assert_eq!(history.exists(), is_kept, "{on_timeline_3}");
+        }
+    }
+}

@@ -147,7 +147,7 @@ pub(super) fn is_segment(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::postgres::testing::{Process, control_data, with_programs};
+    use crate::postgres::testing::{Process, control_data, with_programs, write_slot};
 
     /// This cluster's last checkpoint is at 0/3000060, so recovery starts in the third segment.
     #[tokio::test]
@@ -225,5 +225,28 @@ mod tests {
         let made = fs::File::create(path).and_then(|file| file.set_len(4 << 40));
         made.expect("a sparse file");
         assert!(!server.has_space_for_segment());
+    }
+
+    /// Older segments are moved out of pg_wal. The checkpoint is in the third segment.
+    #[tokio::test]
+    async fn first_needed_segment_covers_every_reader() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let control = control_data("in production");
+        // The fake server reports a wal_keep_size of one segment.
+        let programs = [("pg_controldata", control.as_str()), ("postgres", "echo 16")];
+        let server = with_programs(dir.path(), &programs);
+        let first = async |shared: u32| {
+            let until = |timeline: u32| (timeline == shared).then_some(Lsn(0x400_0000));
+            server.first_needed_segment(until).await.expect("the data is readable")
+        };
+        let segment = |number: u32| Some(format!("{number:024X}"));
+        assert_eq!(first(2).await, None, "the leader lacks the checkpoint");
+        assert_eq!(first(1).await, segment(2));
+        write_slot(&server, "n2", false, Lsn(0x100_0028));
+        assert_eq!(first(1).await, segment(1));
+        let summaries = server.data_dir.join("pg_wal/summaries");
+        fs::create_dir(&summaries).expect("mkdir");
+        fs::write(summaries.join("1.summary"), "").expect("written");
+        assert_eq!(first(1).await, segment(0));
     }
 }

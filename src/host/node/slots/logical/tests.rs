@@ -257,3 +257,21 @@ async fn slot_state_applies_even_if_it_cannot_be_stored() {
     mark_slots_unready(&node.context, &server).await;
     assert_eq!(count_ready(&node.context), 0);
 }
+
+#[actix::test]
+async fn superseded_slot_is_dropped_only_on_managed_standby() {
+    let node = FakeNode::new("");
+    let is_dropped = || synchronization::superseded(&node.context) == ["cdc"];
+    let own = standby(vec![Slot { failover: true, ..at(20) }]);
+    node.set_sql_facts(own.clone());
+    n2_leads(&node);
+    enable_failover(&node);
+    assert!(!is_dropped(), "the slot is permanent");
+    node.configure(&json!({}));
+    assert!(is_dropped());
+    node.set_sql_facts(SqlFacts { in_recovery: false, ..own.clone() });
+    assert!(!is_dropped(), "the server has been promoted");
+    node.set_sql_facts(own);
+    node.update_view(|view| view.cluster.pause = Some(Pause::default()));
+    assert!(!is_dropped(), "the cluster is paused");
+}
