@@ -101,6 +101,7 @@ mod tests {
     use super::*;
     use crate::guard::Guard;
     use crate::node::testing::FakeNode;
+    use surus_pure::cluster::facts::Facts;
 
     fn reported(node: &FakeNode) -> (bool, bool, usize) {
         let facts = node.context.facts(0);
@@ -145,5 +146,17 @@ mod tests {
         let node = FakeNode::new("");
         *node.context.guarding.process.borrow_mut() = Some(Rc::new(Guard::without_process(3, 77)));
         assert_eq!(with_conditions(&node.context, |it| it.guard_deadline), Some(77));
+    }
+
+    #[actix::test]
+    async fn rule_receives_the_lease_and_the_age_of_reports() {
+        let node = FakeNode::new("");
+        let has_outage = || with_conditions(&node.context, |it| it.leader_has_outage());
+        node.receive_facts(Facts { raft_id: 2, disk_hangs: true, ..Facts::default() });
+        assert!(!has_outage(), "there is no leader");
+        node.lease(2);
+        assert!(has_outage());
+        node.expire_reports();
+        assert!(!has_outage());
     }
 }

@@ -34,3 +34,38 @@ fn decide(context: &NodeContext) -> Option<Repair> {
     let members: Vec<_> = context.reports(&view).all().collect();
     repair::report(context, Symptom::HeldReplay { own: context.id, members: &members })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::FakeNode;
+    use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
+    use surus_pure::flow::node::State;
+    use surus_pure::postgres::wal::lsn::Lsn;
+
+    #[actix::test]
+    async fn sessions_are_terminated_only_for_reachable_primary() {
+        let node = FakeNode::new("");
+        node.lease(2);
+        node.configure(&serde_json::json!({"synchronous_mode": true}));
+        node.context.seen.borrow_mut().node_state = Some(State::Following);
+        let own = SqlFacts { in_recovery: true, replay_conflict: true, ..SqlFacts::default() };
+        node.set_sql_facts(own.clone());
+        let receive_reports = || {
+            let sql = Some(SqlFacts::default());
+            node.receive_facts(Facts { raft_id: 2, name: "n2".into(), sql, ..Facts::default() });
+            let facts = node.context.facts(0);
+            node.update_view(|view| view.facts.entry(1).or_default().facts = facts.into());
+        };
+        receive_reports();
+        assert_eq!(decide(&node.context), None, "the grace period of 5 s has just begun");
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        receive_reports();
+        assert!(matches!(decide(&node.context), Some(Repair::EndConflict(_))));
+        // A conflict at a new position would be resolved immediately.
+        node.set_sql_facts(SqlFacts { replay_lsn: Lsn(7), ..own });
+        node.expire_reports();
+        assert_eq!(decide(&node.context), None);
+    }
+}

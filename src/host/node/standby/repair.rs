@@ -38,3 +38,57 @@ pub(crate) fn report(context: &NodeContext, symptom: Symptom) -> Option<Repair> 
     }
     Some(repair)
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::node::testing::FakeNode;
+    use surus_pure::cluster::facts::sql::SqlFacts;
+    use surus_pure::cluster::state::Pause;
+    use surus_pure::flow::node::State;
+    use surus_pure::node::recovery_timeline::Target;
+
+    fn standby(more: &str, server_version: u32) -> FakeNode {
+        let node = FakeNode::new(more);
+        node.set_sql_facts(SqlFacts { in_recovery: true, server_version, ..SqlFacts::default() });
+        node.context.seen.borrow_mut().node_state = Some(State::Following);
+        node
+    }
+
+    fn restarts(node: &FakeNode, symptom: Symptom) -> bool {
+        report(&node.context, symptom);
+        std::mem::take(&mut node.context.asked.requests.borrow_mut().restart)
+    }
+
+    #[actix::test]
+    async fn restart_for_slots_depends_on_pause_failsafe_and_configuration() {
+        let staged =
+            Symptom::StagedSlots { names: &["cdc"], own: 1, others: &[], has_clients: false };
+        let nodes = [(); 4].map(|()| standby("", 160_000));
+        nodes[1].update_view(|view| view.cluster.pause = Some(Pause::default()));
+        nodes[2].update_view(|view| view.lease.failsafe = true);
+        nodes[3].configure(&json!({"slots_copy": "wait"}));
+        assert_eq!(nodes.map(|node| restarts(&node, staged)), [true, false, false, false]);
+    }
+
+    #[actix::test]
+    async fn restart_without_archive_depends_on_version_tags_and_phase() {
+        let cases = [("", 14), ("", 13), ("tags: {nostream: true}\n", 14), ("", 14)];
+        let nodes = cases.map(|(more, major)| standby(more, major * 10_000));
+        nodes[3].context.seen.borrow_mut().node_state = Some(State::Promoting);
+        let restarted = nodes.map(|node| restarts(&node, Symptom::HungRestoreCommand));
+        assert_eq!(restarted, [true, false, false, false]);
+    }
+
+    #[actix::test]
+    async fn restart_for_timeline_is_requested_once_per_copy() {
+        let (node, target) = (standby("", 160_000), Target { timeline: 2, foreign: Vec::new() });
+        let restarted = [7, 7, 8].map(|copy| {
+            node.context.seen.borrow_mut().local_copy.id = copy;
+            restarts(&node, Symptom::TargetTimeline { running: Some(1), target: &target })
+        });
+        assert_eq!(restarted, [true, false, true]);
+    }
+}

@@ -86,3 +86,39 @@ async fn close(context: &NodeContext, stale: &Stale) -> Result<bool, Problem> {
     };
     server.signal_child(pid, rustix::process::Signal::TERM).await.map(|()| true)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::FakeNode;
+    use surus_pure::cluster::facts::Facts;
+    use surus_pure::cluster::facts::sql::SqlFacts;
+    use surus_pure::cluster::state::Pause;
+    use surus_pure::flow::node::State;
+    use surus_pure::operation::Source;
+
+    /// Returns a standby that does not stream, and has a report of the primary n2.
+    fn stalled_standby(upstream: &str) -> FakeNode {
+        let node = FakeNode::new("");
+        node.follow(&Source { member: upstream.into(), ..Source::default() });
+        node.context.seen.borrow_mut().node_state = Some(State::Following);
+        node.set_sql_facts(SqlFacts { in_recovery: true, ..SqlFacts::default() });
+        let sql = Some(SqlFacts::default());
+        node.receive_facts(Facts { raft_id: 2, name: "n2".into(), sql, ..Facts::default() });
+        node
+    }
+
+    #[actix::test]
+    async fn receiver_is_terminated_only_on_managed_standby_with_reachable_upstream() {
+        let nodes = ["n2", "n3", "n2", "n2"].map(stalled_standby);
+        nodes[2].update_view(|view| view.cluster.pause = Some(Pause::default()));
+        nodes[3].context.seen.borrow_mut().node_state = Some(State::Promoting);
+        let (mut checks, mut closed) = (<[ConnectionCheck; 4]>::default(), [0_usize; 4]);
+        // An idle connection gets another 200 ms to deliver WAL.
+        for delay_ms in [0, IDLE_MS, 250] {
+            tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+            (0..4).for_each(|k: usize| closed[k] += checks[k].observe(&nodes[k].context).len());
+        }
+        assert_eq!(closed, [1, 0, 0, 0]);
+    }
+}

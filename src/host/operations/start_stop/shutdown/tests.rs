@@ -10,9 +10,13 @@ use crate::node::testing::FakeNode;
 use crate::operations::promote::restart::restart_with_archive;
 use crate::postgres::Server;
 use crate::postgres::testing::{Process, control_data, server_with_row};
-use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::facts::{FactAdditions, Facts};
 use surus_pure::cluster::stop::StopSignals;
+use surus_pure::cluster::stop::senders::{Client, Moment, Sender, Verdict};
+use surus_pure::flow::node::Node;
+use surus_pure::flow::switchover::Switchover;
+use surus_pure::machine::Machine;
 
 /// In synchronous mode, the commits that the primary acknowledged are already on a standby.
 #[actix::test]
@@ -230,4 +234,57 @@ async fn checkpoint_is_written_before_it_is_reported() {
 async fn long_checkpoint_is_repeated() {
     assert!(checkpoints_of(250, false).await > 1);
     assert_eq!(checkpoints_of(250, true).await, 1, "a stop needs evidence of less work");
+}
+
+/// Returns a primary in `state` whose WAL ends at 100. The replica n2 has WAL up to `received`.
+fn stopping_primary(state: &str, received: u64) -> FakeNode {
+    let node = FakeNode::new("");
+    node.enter_state(state, Node::default());
+    node.context.seen.borrow_mut().shown.role = Role::Primary;
+    let own = SqlFacts { timeline: 1, flush_lsn: Lsn(100), ..SqlFacts::default() };
+    node.set_sql_facts(own.clone());
+    let sql = Some(SqlFacts { in_recovery: true, receive_lsn: Lsn(received), ..own });
+    node.receive_facts(Facts { raft_id: 2, has_postgres: true, sql, ..Facts::default() });
+    node
+}
+
+/// Promises P2 and P10.
+#[actix::test]
+async fn walsender_is_awaited_unless_primary_has_successor() {
+    let is_awaited = |node: &FakeNode| {
+        let at = Moment { stage: Stage::BeforeCheckpoint, elapsed_ms: 900, stage_ms: 900 };
+        let (name, client) = (String::from("lagging"), Client::Replica);
+        let sender = Sender { name, client, is_blocked: true, idle_ms: 0 };
+        Policy::of(&node.context).needs(at.stage).judge(&[sender], at) == [Verdict::Await]
+    };
+    assert!(is_awaited(&stopping_primary("shutting_down", 99)));
+    assert!(!is_awaited(&stopping_primary("leading", 99)), "the server is only restarted");
+    let node = stopping_primary("shutting_down", 100);
+    assert!(!is_awaited(&node));
+    node.context.seen.borrow_mut().shown.role = Role::Replica;
+    assert!(is_awaited(&node), "a standby has no successor");
+
+    let node = stopping_primary("switching_over", 100);
+    assert!(is_awaited(&node), "there is no candidate");
+    let flow = json!({"epoch": 3, "candidate": "n2"});
+    let flow: Switchover = serde_json::from_value(flow).expect("valid knowledge");
+    node.context.flows.borrow_mut().update(&Machine::start(flow).0);
+    assert!(!is_awaited(&node));
+    node.expire_reports();
+    assert!(is_awaited(&node), "the candidate may have failed");
+}
+
+/// A shutdown is escalated if only transfers that are not awaited make progress.
+#[actix::test]
+async fn transfers_are_awaited_until_successor_has_shutdown_checkpoint() {
+    let is_awaited = |node: &FakeNode, timeline: u32| {
+        let control = Control { timeline, checkpoint: Lsn(99), ..Control::default() };
+        Policy::of(&node.context).transfers(&control).streaming
+    };
+    assert!(is_awaited(&stopping_primary("shutting_down", 99), 1));
+    assert!(!is_awaited(&stopping_primary("leading", 99), 1), "the server is only restarted");
+    let node = stopping_primary("shutting_down", 100);
+    assert!(!is_awaited(&node, 1) && is_awaited(&node, 2));
+    node.context.seen.borrow_mut().shown.role = Role::Replica;
+    assert!(is_awaited(&node, 1), "a standby has no successor");
 }
