@@ -241,6 +241,17 @@ mod tests {
         assert_eq!(known, all);
     }
 
+    #[test]
+    fn pooler_password_and_join_token_are_registered() {
+        let text = "scope: s\nname: n\nraft: {data_dir: /d, self_addr: 'h:2'}\n\
+            restapi: {listen: 'h:1'}\n";
+        let config = surus_pure::config::load("f".as_ref(), text, &Default::default());
+        let mut config = config.expect("the configuration is valid");
+        config.pgbouncer.get_or_insert_default().password = Some(Secret("word-1".into()));
+        let token = config.raft.token.insert(JoinToken::new([7; 16], &[], Vec::new())).text();
+        assert_eq!(secrets_of(&config), ["word-1", token.as_str()]);
+    }
+
     /// A backup tool may print the key that it gets from the service's environment.
     #[test]
     fn secrets_of_external_commands_are_registered() {

@@ -204,3 +204,10 @@ fn error_is_reported_until_a_later_attempt_makes_progress() {
     };
     assert_eq!([0, 9, 0].map(reported), ["no route", "", ""]);
 }
+
+/// The health checks for load balancers read the tag from the facts.
+#[actix::test]
+async fn facts_report_noloadbalance_tag() {
+    let reported = |more: &str| FakeNode::new(more).context.facts(0).tags.noloadbalance();
+    assert!(reported("tags: {noloadbalance: true}\n") && !reported(""));
+}
