@@ -165,7 +165,7 @@ mod tests {
         assert_eq!(host::collect_host_facts(&node.context).await.disks[0].fills, 7);
     }
 
-    /// Slots are dropped when this space is low. /proc stands for a full disk.
+    /// Slots are dropped when this space is low. /proc reports no free space.
     #[actix::test]
     async fn wal_space_is_measured_on_disk_of_pg_wal() {
         let node = FakeNode::new("");
