@@ -28,7 +28,8 @@ fn chart_readme_is_up_to_date() {
     let mut text = String::from(
         "# The flows\n\n`UPDATE=1 cargo test --test chart` generates this file from the charts \
          next to it. A chart is a subset of\nXState v5; `surus chart list|check|draw|step` works \
-         on these and on any other file.\n[Concepts](../docs/concepts.md#flows) explains the \
+         on these and on any other file.\n\
+         [Procedures](../docs/reference/procedures.md#notation-of-the-charts) explains the \
          pictures.\n",
     );
     for chart in built_in() {
