@@ -73,9 +73,14 @@ impl Headroom {
         if found.blocks() * BLOCK_BYTES >= found.len() + STEP_BYTES {
             return Ok(());
         }
-        let wanted = found.len() + 2 * STEP_BYTES;
+        // XFS requires free space for the whole range of a call, even for its allocated blocks.
+        let mut offsets = (0..found.len() + 2 * STEP_BYTES).step_by(STEP_BYTES as usize);
+        offsets.try_for_each(|offset| self.allocate_step(offset))
+    }
+
+    fn allocate_step(&self, offset: u64) -> io::Result<()> {
         loop {
-            match fallocate(&self.file, FallocateFlags::KEEP_SIZE, 0, wanted) {
+            match fallocate(&self.file, FallocateFlags::KEEP_SIZE, offset, STEP_BYTES) {
                 Err(Errno::NOSPC | Errno::DQUOT) if shrink(&self.reserve)? => {}
                 result => return Ok(result?),
             }
