@@ -21,12 +21,17 @@ use surus::pure::consensus::recovery::quorum_loss::last_state;
 use surus::pure::consensus::recovery::snapshot_file::Saved;
 use surus::pure::patroni::{cluster, metrics, why};
 use surus::sim::plan::scenario::Scenario;
+use surus_pure::dump::recent::{Logs, Severity};
+use surus_pure::flow::any::resume;
+use surus_pure::patroni::bodies::cluster::Cluster;
+use surus_pure::patroni::bodies::diagnosis::Cause;
+use surus_pure::patroni::bodies::status::Status;
 use tempfile::TempDir;
 
 use crate::consensus::peers::{hello, node_with};
 use crate::ports::free_ports;
 
-const RELEASES: [&str; 6] = ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"];
+const RELEASES: [&str; 7] = ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"];
 const NODES: [&str; 3] = ["n1", "n2", "witness"];
 /// Frame types.
 const HELLO: u8 = 1;
@@ -78,7 +83,7 @@ impl StateDir {
 /// A different digest would split a cluster during its rolling upgrade.
 #[test]
 fn state_has_the_digest_that_its_release_reported() {
-    for release in ["0.2.0", "0.1.0-then-0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"] {
+    for release in ["0.2.0", "0.1.0-then-0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"] {
         let digests = read_json(&sample(release, "digests.json"));
         for node in NODES {
             let state = StateDir::unpack(release, node).replay();
@@ -125,6 +130,38 @@ fn dumps_of_all_releases_can_be_replayed() {
             assert!(is_read && !output.stdout.is_empty(), "{release} {name}: {output:?}");
         }
     }
+}
+
+#[test]
+fn failover_states_of_0_8_0_are_read() {
+    let dir = StateDir::unpack("0.8.0", "failovers");
+    let journal = Journal::read_stopped(&dir.path("journal")).expect("the journal opens");
+    for state in ["failing_over", "failing_over_at_stop"] {
+        let (_, record) = journal["node"].iter().find(|it| it.1["to"] == state).expect("a record");
+        assert!(resume("node", record.clone()).is_some(), "{state}");
+    }
+}
+
+#[test]
+fn dump_of_0_8_0_keeps_the_severity_of_events() {
+    let dump = StateDir::unpack("0.8.0", "n1").dump();
+    let logs: Logs = serde_json::from_value(dump["logs"].clone()).expect("valid logs");
+    assert_eq!(Vec::from_iter(logs.events.into_values()), [Severity::Warning]);
+}
+
+#[test]
+fn apply_delay_of_0_8_0_is_read() {
+    let body = read_json(&sample("0.8.0", "delayed-status.json"));
+    let status: Status = serde_json::from_value(body).expect("a valid body");
+    assert_eq!(status.surus.map(|it| it.apply_delay_ms), Some(3_600_000));
+}
+
+#[test]
+fn diagnosis_of_0_8_0_is_read() {
+    let body = read_json(&sample("0.8.0", "diagnosed-cluster.json"));
+    let body: Cluster = serde_json::from_value(body).expect("a valid body");
+    let diagnosis = body.surus.members["n1"].diagnosis.as_ref().expect("a diagnosis");
+    assert_eq!((diagnosis.cause, diagnosis.needs_operator), (Cause::Retrying, true));
 }
 
 #[test]
@@ -196,10 +233,10 @@ fn cutover_of_0_5_0_is_read_in_every_stage() {
 
 #[test]
 fn entries_that_raise_the_feature_level_are_read() {
-    for release in ["0.6.0", "0.7.0"] {
+    for (release, level) in [("0.6.0", "0.6.0"), ("0.7.0", "0.7.0"), ("0.8.0", "0.7.0")] {
         for node in NODES {
             let state = StateDir::unpack(release, node).replay();
-            assert_eq!(state.feature_level(), release, "{node}");
+            assert_eq!(state.feature_level(), level, "{release} {node}");
         }
     }
 }

@@ -33,3 +33,14 @@ pub(super) fn record() {
         tracing::error!("could not write {}: {error}; disable the service", marker.display());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::state_files::REVERTED;
+
+    /// The marker is empty, so its name is its whole format.
+    #[test]
+    fn marker_of_0_8_0_has_the_same_name() {
+        assert!(crate::testing::golden("0.8.0/markers").join(REVERTED).exists());
+    }
+}

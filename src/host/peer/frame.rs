@@ -218,12 +218,25 @@ mod tests {
 
     #[test]
     fn fault_reports_of_0_7_0_keep_their_facts() {
-        let sample = std::fs::read_to_string(crate::testing::golden("0.7.0/fault-reports.jsonl"));
-        let sample = sample.expect("the file exists");
         let names =
             ["abandoned_switchover", "unclean_stop", "has_outdated_record", "outages", "sqlstate"];
+        assert_reports_keep_facts("0.7.0", &names);
+    }
+
+    #[test]
+    fn fault_reports_of_0_8_0_keep_their_facts() {
+        let mut names = vec!["contradictions"; 2];
+        names.extend(["wal_end", "shutdown_waits_for", "lacks_confirmation"]);
+        names.extend(["failure"; 3]);
+        assert_reports_keep_facts("0.8.0", &names);
+    }
+
+    /// `names` has the name of one fact for each recorded report.
+    fn assert_reports_keep_facts(release: &str, names: &[&str]) {
+        let path = crate::testing::golden(release).join("fault-reports.jsonl");
+        let sample = std::fs::read_to_string(path).expect("the file exists");
         assert_eq!(sample.lines().count(), names.len());
-        for (line, name) in sample.lines().zip(names) {
+        for (line, &name) in sample.lines().zip(names) {
             let Ok(PeerMessage::Facts(facts)) = check_peer_message(line.as_bytes(), 1) else {
                 panic!("not a valid report: {line}");
             };

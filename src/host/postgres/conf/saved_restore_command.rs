@@ -83,6 +83,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn remote_restore_command_of_0_8_0_is_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let sample = crate::testing::golden("0.8.0/markers").join(REMOTE_RESTORE_COMMAND);
+        std::fs::copy(sample, server.data().remote_restore_command_path()).expect("copied");
+        let command = "cp /tmp/golden/archive/%f %p".to_owned();
+        assert_eq!(server.fallback_restore_command(true), Ok(Some(command)));
+        assert_eq!(server.fallback_restore_command(false), Ok(None));
+    }
+
+    #[tokio::test]
     async fn restore_command_of_tool_is_saved_until_next_copy() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());

@@ -80,6 +80,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn fingerprint_of_0_8_0_does_not_unmark_other_data() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        server.data().mark_rewind().expect("marked");
+        let sample = crate::testing::golden("0.8.0/markers").join(REWIND_FINGERPRINT);
+        let path = server.state_dir.join(REWIND_FINGERPRINT);
+        std::fs::copy(sample, &path).expect("copied");
+        server.unmark_unchanged_rewind().await.expect("checked");
+        assert_eq!(server.data().unfinished().expect("readable").as_deref(), Some("rewind"));
+        assert!(!path.exists());
+    }
+
+    #[tokio::test]
     async fn interrupted_rewind_stays_marked_after_any_change() {
         for (script, is_unchanged) in [
             ("touch pg_wal/RECOVERYXLOG pg_wal/surus.disk", true),
