@@ -312,9 +312,10 @@ fn restricted_names_stay_in_their_modules() {
 fn only_listed_modules_spawn_work() {
     let allowed = "api/requests ha_loop ha_loop/preparation ha_loop/rollout health/monitor \
                    health/monitor/crash health/monitor/held_wal health/monitor/postmaster \
-                   standby/restore_command";
-    let spawns =
-        |it: &Source| ["actix::spawn", "tokio::spawn"].iter().any(|n| it.names.contains(*n));
+                   standby/restore_command task";
+    let spawns = |it: &Source| {
+        ["actix::spawn", "tokio::spawn", "detach"].iter().any(|n| it.names.contains(*n))
+    };
     let modules = modules();
     let spawning = modules.iter().filter(|(_, source)| spawns(source));
     let spawning = spawning.filter_map(|(path, _)| path.strip_prefix("host/node/"));
