@@ -11,6 +11,7 @@ pub(crate) enum Cause {
     Fault,
     Quorum,
     LeaseExpiry,
+    Promise,
     /// The `lease_grant` check limits this wait once a member is eligible.
     Election,
     Detachment,
@@ -31,6 +32,7 @@ impl Cause {
             Cause::Fault => "the end of a fault",
             Cause::Quorum => "a majority",
             Cause::LeaseExpiry => "the expiry of the lease",
+            Cause::Promise => "the expiry of a failsafe promise",
             Cause::Election => "an eligible member",
             Cause::Detachment => "a standby that must stop streaming",
             Cause::Shutdown => "a clean shutdown",
@@ -48,7 +50,8 @@ impl Cause {
 #[derive(Debug, Default)]
 pub(crate) struct Account {
     total: BTreeMap<Cause, Millis>,
-    since_fault: BTreeMap<Cause, Millis>,
+    /// The wait and its highest limit. A new lease can have a shorter ttl than the awaited lease.
+    since_fault: BTreeMap<Cause, (Millis, Option<Millis>)>,
     /// The first cause that exceeded its limit, and that limit.
     excess: Option<(Cause, Millis)>,
 }
@@ -62,9 +65,10 @@ impl Account {
     /// Adds `ms` to a cause. Returns true when the first limit of this pause is exceeded.
     pub fn charge(&mut self, cause: Cause, ms: Millis, limit_ms: Option<Millis>) -> bool {
         *self.total.entry(cause).or_default() += ms;
-        let waited = self.since_fault.entry(cause).or_default();
+        let (waited, highest) = self.since_fault.entry(cause).or_default();
         *waited += ms;
-        let exceeded = limit_ms.filter(|limit| *waited > *limit && self.excess.is_none());
+        *highest = limit_ms.max(*highest);
+        let exceeded = highest.filter(|limit| *waited > *limit && self.excess.is_none());
         self.excess = self.excess.or(exceeded.map(|limit| (cause, limit)));
         exceeded.is_some()
     }

@@ -9,7 +9,7 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::eligibility::may_lead;
 use surus_pure::cluster::failover::wal_received::receiver;
-use surus_pure::cluster::state::ClusterState;
+use surus_pure::cluster::state::{ClusterState, FailoverRequest};
 use surus_pure::flow::node::State;
 use surus_pure::postgres::slot::slot_name;
 
@@ -45,7 +45,7 @@ fn limit_ms(world: &World, cause: Cause) -> Option<Millis> {
     let step_ms = plan.step_ms_max();
     match cause {
         Cause::Operator | Cause::Fault | Cause::Quorum | Cause::Election => None,
-        Cause::Shutdown | Cause::Recovery | Cause::Successor => None,
+        Cause::Shutdown | Cause::Recovery | Cause::Successor | Cause::Promise => None,
         // A new arbiter counts the ttl from its election.
         Cause::LeaseExpiry => Some(2 * world.checks.lease_end.ttl_ms + 5_000 + 4 * step_ms),
         Cause::Receiver => Some(2_000 + 2 * step_ms),
@@ -73,10 +73,17 @@ fn cause(world: &World) -> Option<Cause> {
     Some(match reachable.iter().find(|host| host.raft_id == lease.holder) {
         None => Cause::LeaseExpiry,
         Some(holder) if is_impaired(holder, world.ctx.now) => Cause::Fault,
+        Some(holder) if has_promised(world, holder, lease.epoch) => Cause::Promise,
         Some(holder) if !has_valid_lease(world, holder) => Cause::LeaseExpiry,
         Some(_) if primary.is_some() => Cause::Pooler,
         Some(holder) => of_holder(world, state, holder),
     })
+}
+
+/// Returns true while an earlier leader may rely on a failsafe promise of the holder (P1).
+fn has_promised(world: &World, holder: &Host, epoch: u64) -> bool {
+    let promise = world.checks.promises.get(&holder.raft_id);
+    promise.is_some_and(|(it, until)| it.epoch != epoch && holder.local(&world.ctx) < *until)
 }
 
 /// Returns false if the holder no longer renews its lease, as after a release that has failed.
@@ -123,9 +130,13 @@ fn of_holder(world: &World, state: &ClusterState, holder: &Host) -> Cause {
 
 /// Returns true if the request has found a working primary, which is therefore shut down cleanly.
 fn stops_for_request(state: &ClusterState, holder: &Host) -> bool {
-    let running = holder.daemon.as_ref().and_then(|daemon| daemon.node()?.hand_over.as_ref());
-    holder.state() == Some(State::SwitchingOver)
-        && running.map(|(request, _)| request) == state.failover.as_ref()
+    switchover(holder).is_some_and(|(request, _)| Some(request) == state.failover.as_ref())
+}
+
+/// Returns the request and the successor of the switchover that the holder performs.
+fn switchover(holder: &Host) -> Option<&(FailoverRequest, Option<String>)> {
+    let node = holder.daemon.as_ref()?.node()?;
+    node.hand_over.as_ref().filter(|_| holder.state() == Some(State::SwitchingOver))
 }
 
 /// Returns true for a running standby to which the operator has requested a failover.
@@ -142,6 +153,7 @@ fn has_successor(world: &World, state: &ClusterState, holder: &Host, others: &[&
     let Some(cluster) = holder.postgres.cluster() else { return false };
     let all: Vec<Facts> = others.iter().map(|host| facts_of(world, host)).collect();
     let named = state.failover.as_ref().and_then(|request| request.candidate.as_deref());
+    let named = switchover(holder).and_then(|(_, successor)| successor.as_deref()).or(named);
     let end = (cluster.wal.timeline(), cluster.wal.lsn());
     let has_all = |name| receiver(state, |id| all.iter().find(|it| it.raft_id == *id), name, end);
     has_all(named).is_some() && has_all(None).is_some()

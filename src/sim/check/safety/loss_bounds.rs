@@ -48,7 +48,10 @@ pub(crate) fn granted(world: &World, state: &ClusterState, lease: &Lease) -> Opt
     let has_listened = arbiter.leader_heard_at + lease.ttl_ms >= last.at;
     let has_restarted = arbiter.core.last_leader().epoch == 0;
     let (gone, lag_max) = (old_loss(world, last, wal), world.checks.lag_max);
-    (is_next && (has_restarted || has_listened) && gone > lag_max).then(|| {
+    // A restarted arbiter learns the lag only from WAL that still exists.
+    let mut copies = world.hosts.iter().filter_map(|host| host.postgres.cluster());
+    let is_measurable = has_restarted && copies.any(|it| old_loss(world, last, &it.wal) < gone);
+    (is_next && (is_measurable || has_listened) && gone > lag_max).then(|| {
         format!(
             "{name} lacks {gone} bytes of commits that {old} acknowledged more than ttl before its \
              last one, but only {lag_max} are allowed"
