@@ -359,10 +359,11 @@ pub fn situation(context: &NodeContext) -> Situation {
         another_can_lead: view.another_can_lead,
         is_returning: view.is_returning,
     };
+    let silent = sources.silent.clone();
     let mut situation = compute(sources, is_suspended);
     let members: Vec<&Facts> = reported.into_values().collect();
     takeover::restrict(context, &mut situation, &members);
-    confirm_removal(context, &view, &members, &mut situation);
+    confirm_removal(context, &view, &members, &silent, &mut situation);
     situation
 }
 
@@ -371,11 +372,13 @@ fn confirm_removal(
     context: &NodeContext,
     view: &View,
     members: &[&Facts],
+    silent: &[RaftId],
     situation: &mut Situation,
 ) {
     let inquiries = {
         let server = &mut context.seen.borrow_mut().server;
-        server.removals.review(&mut situation.sync.step, &view.cluster, members, server.looks)
+        let step = &mut situation.sync.step;
+        server.removals.review(step, &view.cluster, members, silent, server.looks)
     };
     for inquiry in inquiries {
         match inquiry {

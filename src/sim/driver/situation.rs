@@ -108,9 +108,8 @@ pub(super) fn confirm_removal(
     let had_step = step.is_some();
     let members = basis.heard.iter().filter(|_| had_step).map(|(_, known)| &*known.facts);
     let members: Vec<&Facts> = members.collect();
-    for inquiry in
-        daemon.removals.review(step, daemon.core.cluster(), &members, host.polls.sequence)
-    {
+    let (cluster, polls) = (daemon.core.cluster(), host.polls.sequence);
+    for inquiry in daemon.removals.review(step, cluster, &members, &basis.silent, polls) {
         let event = match inquiry {
             Inquiry::Poll => DaemonEvent::Fresh { round: 0 },
             Inquiry::Report(id) => DaemonEvent::Input(Box::new(Input::AskMember { id })),

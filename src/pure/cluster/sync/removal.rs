@@ -5,7 +5,8 @@
 //! that began after the removal was first due.
 //!
 //! The opposite order occurs when a standby reconnects: the primary sees its stream, but its last
-//! report shows none. The removal then also waits for another report of that standby.
+//! report shows none. The removal then also waits for another report of that standby, until
+//! the last report expires.
 use super::SyncStep;
 use super::candidates::reports_streaming;
 use crate::cluster::RaftId;
@@ -40,12 +41,14 @@ struct Pending {
 
 impl Removals {
     /// Clears `step` if it is a removal that is not confirmed yet. Must be called with every
-    /// computed step, and with the `members` from which it was computed, including this node.
+    /// computed step, and with the `members` from which it was computed, including this node. The
+    /// reports of the `silent` members have expired.
     pub fn review(
         &mut self,
         step: &mut Option<SyncStep>,
         cluster: &ClusterState,
         members: &[&Facts],
+        silent: &[RaftId],
         polls: PollSequence,
     ) -> Vec<Inquiry> {
         let names = removed(step.as_ref(), cluster, members);
@@ -63,7 +66,8 @@ impl Removals {
             *step = None;
             return Vec::new();
         }
-        let now = contradicting(&names, cluster, members);
+        let mut now = contradicting(&names, cluster, members);
+        now.retain(|(id, _)| !silent.contains(id));
         let is_first = pending.doubted.is_none();
         let doubted = pending.doubted.get_or_insert_with(|| now.clone());
         if now.iter().any(|report| doubted.contains(report)) {
@@ -122,6 +126,7 @@ mod tests {
     struct Primary {
         removals: Removals,
         polls: PollSequence,
+        silent: Vec<RaftId>,
     }
 
     impl Primary {
@@ -137,7 +142,8 @@ mod tests {
             let (own, members) = ((LEADER, copy_of(LEADER)), [&a, b]);
             let mut step =
                 a.sql.as_ref().and_then(|sql| next_step(own, &cluster, &dynamic, sql, &members));
-            let inquiries = self.removals.review(&mut step, &cluster, &members, self.polls);
+            let inquiries =
+                self.removals.review(&mut step, &cluster, &members, &self.silent, self.polls);
             (step, inquiries)
         }
     }
@@ -183,6 +189,17 @@ mod tests {
             assert_eq!(primary.step(sql(), &disconnected(1)), (None, Vec::new()));
             assert_eq!(primary.step(sql(), &next_report), (step, Vec::new()));
         }
+    }
+
+    /// Promise P10.
+    #[test]
+    fn wait_for_another_report_ends_when_report_expires() {
+        let (mut primary, sql) = (Primary::default(), || Some(leading("b")));
+        primary.step(sql(), &disconnected(1));
+        primary.poll();
+        assert_eq!(primary.step(sql(), &disconnected(1)), (None, vec![Inquiry::Report(2)]));
+        primary.silent = vec![2];
+        assert_eq!(primary.step(sql(), &disconnected(1)), (published(&[]), Vec::new()));
     }
 
     /// Promise P2.
