@@ -11,7 +11,6 @@ pub(crate) enum Cause {
     Fault,
     Quorum,
     LeaseExpiry,
-    Promise,
     /// The `lease_grant` check limits this wait once a member is eligible.
     Election,
     Detachment,
@@ -32,7 +31,6 @@ impl Cause {
             Cause::Fault => "the end of a fault",
             Cause::Quorum => "a majority",
             Cause::LeaseExpiry => "the expiry of the lease",
-            Cause::Promise => "the expiry of a failsafe promise",
             Cause::Election => "an eligible member",
             Cause::Detachment => "a standby that must stop streaming",
             Cause::Shutdown => "a clean shutdown",

@@ -45,13 +45,19 @@ fn limit_ms(world: &World, cause: Cause) -> Option<Millis> {
     let step_ms = plan.step_ms_max();
     match cause {
         Cause::Operator | Cause::Fault | Cause::Quorum | Cause::Election => None,
-        Cause::Shutdown | Cause::Recovery | Cause::Successor | Cause::Promise => None,
+        Cause::Shutdown | Cause::Recovery | Cause::Successor => None,
         // A new arbiter counts the ttl from its election.
-        Cause::LeaseExpiry => Some(2 * world.checks.lease_end.ttl_ms + 5_000 + 4 * step_ms),
+        Cause::LeaseExpiry => Some(2 * longest_ttl_ms(world) + 5_000 + 4 * step_ms),
         Cause::Receiver => Some(2_000 + 2 * step_ms),
         Cause::Detachment | Cause::RequestedFailover => Some(10_000 + 6 * step_ms),
         Cause::Pooler | Cause::Holder => Some(15_000 + 12 * step_ms),
     }
+}
+
+/// Returns the ttl of the lease, or the longer ttl of a failsafe promise that a member has stored.
+fn longest_ttl_ms(world: &World) -> Millis {
+    let promises = world.hosts.iter().filter_map(|host| host.disk.founding_record.promise);
+    promises.map(|it| it.ttl_ms).fold(world.checks.lease_end.ttl_ms, Millis::max)
 }
 
 /// Returns what clients wait for, or `None` if they can write or the cluster does not exist yet.
@@ -73,17 +79,10 @@ fn cause(world: &World) -> Option<Cause> {
     Some(match reachable.iter().find(|host| host.raft_id == lease.holder) {
         None => Cause::LeaseExpiry,
         Some(holder) if is_impaired(holder, world.ctx.now) => Cause::Fault,
-        Some(holder) if has_promised(world, holder, lease.epoch) => Cause::Promise,
         Some(holder) if !has_valid_lease(world, holder) => Cause::LeaseExpiry,
         Some(_) if primary.is_some() => Cause::Pooler,
         Some(holder) => of_holder(world, state, holder),
     })
-}
-
-/// Returns true while an earlier leader may rely on a failsafe promise of the holder (P1).
-fn has_promised(world: &World, holder: &Host, epoch: u64) -> bool {
-    let promise = world.checks.promises.get(&holder.raft_id);
-    promise.is_some_and(|(it, until)| it.epoch != epoch && holder.local(&world.ctx) < *until)
 }
 
 /// Returns false if the holder no longer renews its lease, as after a release that has failed.
