@@ -275,8 +275,10 @@ impl<'a> Stop<'a> {
             successors = Some(complete(None)).filter(|others| !others.is_empty())?;
         }
         needed.extend(self.ids(|id| {
+            // A replica that is far behind can still be on an earlier timeline.
+            let position = standby(facts_of(id)).map(SqlFacts::position);
             let mut others = successors.iter().filter_map(sql_of);
-            !successors.contains(id) && others.any(|sql| self.lacks_wal_for(*id, position(id), sql))
+            !successors.contains(id) && others.any(|sql| self.lacks_wal_for(*id, position, sql))
         }));
         if !is_written {
             needed.extend(successors);
