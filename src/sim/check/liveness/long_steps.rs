@@ -58,9 +58,11 @@ pub(crate) fn endless_standstill(world: &World) -> Option<String> {
 /// Reports a step that continues beyond the operator's limit.
 pub(crate) fn ignored_limit(world: &mut World) -> Option<String> {
     for step in world.ctx.long_steps.running.iter().filter(|step| step.kind == Kind::Recovery) {
-        // primary_start_timeout applies only to a leader that another member can replace.
+        // primary_start_timeout applies only to a leader that another member can replace. It
+        // begins again when a requested restart has timed out.
         let core = world.hosts[step.node].daemon.as_ref().map(|daemon| &daemon.core);
         let applies = world.holder() == Some(step.node)
+            && world.hosts[step.node].state() != Some(State::Restarting)
             && core.is_some_and(|core| core.another_can_lead() && !core.cluster().is_paused());
         let watch = world.checks.long_steps.get_mut(&step.node).filter(|_| !applies);
         watch.into_iter().for_each(|watch| watch.interrupted_at = world.ctx.now);
