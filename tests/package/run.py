@@ -309,8 +309,8 @@ def test_cargo_install() -> None:
     for fingerprint in root.glob("build/release/.fingerprint/surus-*"):
         shutil.rmtree(fingerprint)
     environment = os.environ | {"CARGO_INSTALL_ROOT": str(root), "CARGO_TARGET_DIR": str(root / "build")}
-    # The packages already contain an optimized build.
-    environment |= {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "0", "CARGO_PROFILE_RELEASE_LTO": "off"}
+    # The packages already contain an optimized build. RUSTFLAGS also overrides the levels of single crates.
+    environment |= {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "0", "RUSTFLAGS": "-C opt-level=0"}
     with tempfile.TemporaryDirectory() as outside:
         subprocess.run(shlex.split(command.replace("URL", ROOT.as_uri())), cwd=outside, env=environment, check=True)
     assert output(root / "bin/surus", "--version") == output(TARGET / "release/surus", "--version")
