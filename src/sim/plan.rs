@@ -11,8 +11,7 @@ pub mod scenario;
 pub mod schedule;
 pub(crate) mod sites;
 
-use serde::de::{DeserializeOwned, Error};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::engine::rng::Rng;
@@ -144,12 +143,6 @@ impl Default for Plan {
     fn default() -> Plan {
         Plan::quiet(1, 3)
     }
-}
-
-/// Deserializes a value from its JSON form. The program would otherwise contain a copy of the YAML
-/// parser for each kind of fault.
-fn through_json<'de, T: DeserializeOwned, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
-    T::deserialize(&serde_json::Value::deserialize(from)?).map_err(D::Error::custom)
 }
 
 impl Plan {

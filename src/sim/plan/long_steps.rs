@@ -3,7 +3,7 @@ use serde::{Deserialize, Serialize};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::progress::Step;
 
-use super::{Plan, through_json};
+use super::Plan;
 use crate::engine::rng::Rng;
 use crate::fault::{Fault, Target};
 
@@ -74,7 +74,6 @@ pub struct LongStep {
 #[serde(deny_unknown_fields)]
 pub struct SecondEvent {
     pub after_ms: Millis,
-    #[serde(deserialize_with = "through_json")]
     pub fault: Fault,
 }
 

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_saphyr::Spanned;
 
+use super::Plan;
 use super::cutover::Scheduled;
 use super::environment::Environment;
 use super::long_steps::LongStep;
 use super::revert::Revert;
 use super::schedule::Schedule;
-use super::{Plan, through_json};
 use crate::check::Violation;
 use crate::engine::world::World;
 use crate::fault::Fault;
@@ -55,7 +55,7 @@ struct WrittenCluster {
 #[serde(deny_unknown_fields)]
 struct Moment {
     at_ms: Millis,
-    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "through_json")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     fault: Option<Fault>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expect: Option<Expect>,
@@ -460,6 +460,15 @@ mod tests {
             let found = heal_at_and_warnings(cluster, "pause: {ms: 20000}");
             assert!(found.0 == heal_at && found.1.contains(expected), "{cluster}: {found:?}");
         }
+    }
+
+    #[test]
+    fn yaml_tag_can_name_fault() {
+        let with = |fault| {
+            let text = format!("{VALID}  - {{at_ms: 20000, fault: {fault}}}\n");
+            Scenario::parse(&text).expect(&text).plan.faults
+        };
+        assert_eq!(with("!freeze {target: n1, ms: 5}"), with("{freeze: {target: n1, ms: 5}}"));
     }
 
     #[test]
