@@ -53,8 +53,8 @@ impl LastLeader {
         let stored = StateAdditions::of(cluster).lease_end.as_ref();
         let stored = stored.and_then(|end| end.observed.position.filter(|_| !end.clean));
         let ends = previous::recorded(cluster).filter_map(|it| it.end).chain(stored);
-        let ends = ends.filter(|(on, _)| *on >= self.current_timeline(cluster));
-        let ends = ends.filter(|(on, _)| self.on == 0 || *on == self.on);
+        let current = self.current_timeline(cluster);
+        let ends = ends.filter(|(on, _)| *on == current || *on > current && self.on == 0);
         ends.map(|(_, at)| at).fold(known, Lsn::max)
     }
 
@@ -102,6 +102,9 @@ mod tests {
         assert_eq!(LastLeader::default().optime(&cluster, &cluster.timelines), Lsn(900));
         let outdated = LastLeader { epoch: 4, on: 2, at: Lsn(100), left: None };
         assert_eq!(outdated.optime(&cluster, &cluster.timelines), Lsn(900));
+        cluster.timelines.record(2, &[Switch { timeline: 1, at: Lsn(50) }]);
+        let predecessor = LastLeader { epoch: 3, on: 1, at: Lsn(50), left: None };
+        assert_eq!(predecessor.optime(&cluster, &cluster.timelines), Lsn(900));
         cluster.timelines.record(3, &[Switch { timeline: 2, at: Lsn(500) }]);
         assert_eq!(LastLeader::default().optime(&cluster, &cluster.timelines), Lsn(0));
     }

@@ -85,9 +85,14 @@ impl LeaderSeen {
         last.optime(cluster, timelines).max(end.map_or(Lsn(0), |(_, at)| at))
     }
 
-    /// Returns true if the last leader's position was lost in a restart of all reachable daemons.
+    /// Returns true if the last leader's position was lost in a restart of all reachable daemons
+    /// that knew it. A member that was cut off may still report the position of an earlier leader.
     pub(super) fn has_no_position(&self, cluster: &ClusterState) -> bool {
-        self.last.epoch == 0 && !self.saw_creation && !self.reports.has_position(cluster.epoch)
+        let is_missing = match self.last.epoch {
+            0 => !self.saw_creation,
+            epoch => epoch < cluster.epoch && Some(self.last.on) < cluster.timelines.newest(),
+        };
+        is_missing && !self.reports.has_position(cluster.epoch)
     }
 
     /// Returns true if the lease holder has the fault of its predecessor, and took over so recently
