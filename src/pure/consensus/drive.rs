@@ -53,6 +53,10 @@ impl Consensus {
         }
         if let Some(group) = self.raft.group() {
             self.agreed.finish_upgrade(group.log());
+            // The arbiter may have replaced uncommitted entries with fewer entries.
+            if let Some((_, last)) = &mut self.returned {
+                *last = group.log().last().0.min(*last);
+            }
         }
         self.watch_arbiter();
         let cluster = self.agreed.cluster();

@@ -75,8 +75,8 @@ pub struct Consensus {
     arbiter: Option<Arbiter>,
     /// The observations that every member retains for the next decision.
     evidence: Evidence,
-    /// The start time of this daemon run and the last Raft log index at that time. `None` if this
-    /// node was not in a cluster before.
+    /// The start time of this daemon run and the Raft log index that it must apply to catch up.
+    /// `None` if this node was not in a cluster before.
     returned: Option<(Millis, u64)>,
     /// Whether this node has halted after it continued a reverted log as the only voter.
     has_forked_log: bool,
