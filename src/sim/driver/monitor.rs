@@ -1,6 +1,9 @@
 //! Polls a node's PostgreSQL and publishes the node's facts after each poll.
 //!
-//! Only one regular poll runs at a time. A slow poll reports the state as of its start.
+//! Only one regular poll runs at a time. A slow poll reports the state as of its start, and answers
+//! all requests that were pending then.
+use std::mem::take;
+
 use super::{consensus, facts, shutdown_watch};
 use crate::check::liveness::contradictions;
 use crate::engine::context::Context;
@@ -58,7 +61,12 @@ pub fn poll_immediately(world: &mut World, at: usize, round: u64) -> bool {
 pub fn end_poll(world: &mut World, at: usize, poll: (u64, u64), sql: Option<SqlFacts>) -> bool {
     world.hosts[at].polls.is_polling = false;
     let daemon = world.hosts[at].daemon.as_mut();
-    let earlier = daemon.map(|it| std::mem::take(&mut it.reports_before_poll)).unwrap_or_default();
+    let (earlier, rounds) = daemon
+        .map(|it| (take(&mut it.reports_before_poll), take(&mut it.other_rounds_of_poll)))
+        .unwrap_or_default();
+    for round in rounds {
+        publish(world, at, (round, poll.1), sql.clone(), &earlier);
+    }
     let is_idle = publish(world, at, poll, sql, &earlier);
     begin_poll(&mut world.hosts[at], &mut world.ctx);
     is_idle
@@ -116,6 +124,7 @@ fn begin_poll(host: &mut Host, ctx: &mut Context) {
     let earlier = reports_before_poll(host, ctx);
     if let Some(daemon) = &mut host.daemon {
         daemon.reports_before_poll = earlier;
+        daemon.other_rounds_of_poll = host.polls.wanted.split_off(&1);
     }
     let takes = ctx.rng.between(0, ctx.plan.look_ms_max);
     ctx.for_daemon(host.at, takes, DaemonEvent::Polled { round, number, sql });

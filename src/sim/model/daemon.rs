@@ -1,5 +1,5 @@
 //! A simulated daemon: its consensus machine, flows and operations. A kill -9 destroys all of them.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::driver::situation_inputs::IdleSituation;
 use surus_pure::chart::Name;
@@ -169,6 +169,8 @@ pub struct Daemon {
     pub(crate) contradictions: Contradictions,
     /// The other members' reports at the beginning of the slow poll that is running.
     pub(crate) reports_before_poll: Vec<Shared<Facts>>,
+    /// The rounds that the slow poll answers in addition to the round of its event.
+    pub(crate) other_rounds_of_poll: BTreeSet<u64>,
     pub(crate) confirmations: Confirmations,
     pub(crate) removals: Removals,
     /// The real time in ms of the last report of a leader that accepted writes, or 0.
@@ -215,6 +217,7 @@ impl Daemon {
             pooler_facts: PoolerFacts::default(),
             contradictions: Contradictions::default(),
             reports_before_poll: Vec::new(),
+            other_rounds_of_poll: BTreeSet::new(),
             confirmations: Confirmations::default(),
             removals: Removals::default(),
             leader_heard_at: 0,

@@ -58,17 +58,20 @@ pub(crate) fn endless_standstill(world: &World) -> Option<String> {
 /// Reports a step that continues beyond the operator's limit.
 pub(crate) fn ignored_limit(world: &mut World) -> Option<String> {
     for step in world.ctx.long_steps.running.iter().filter(|step| step.kind == Kind::Recovery) {
-        // primary_start_timeout applies only to a leader that another member can replace. It
-        // begins again when a requested restart has timed out.
+        // primary_start_timeout applies only to a leader that another member can replace.
         let core = world.hosts[step.node].daemon.as_ref().map(|daemon| &daemon.core);
         let applies = world.holder() == Some(step.node)
-            && world.hosts[step.node].state() != Some(State::Restarting)
             && core.is_some_and(|core| core.another_can_lead() && !core.cluster().is_paused());
-        let watch = world.checks.long_steps.get_mut(&step.node).filter(|_| !applies);
-        watch.into_iter().for_each(|watch| watch.interrupted_at = world.ctx.now);
+        let Some(watch) = world.checks.long_steps.get_mut(&step.node) else { continue };
+        watch.serves_restart |= world.hosts[step.node].state() == Some(State::Restarting);
+        if !applies {
+            watch.interrupted_at = world.ctx.now;
+        }
     }
     world.ctx.long_steps.running.iter().find_map(|step| {
-        let limit_ms = operator_limit_ms(world, step)?;
+        // The timeout begins again when a requested restart has timed out.
+        let restarts = world.checks.long_steps.get(&step.node).is_some_and(|it| it.serves_restart);
+        let limit_ms = operator_limit_ms(world, step)?.saturating_mul(1 + Millis::from(restarts));
         let (name, what) = (&world.hosts[step.node].name, step.kind.step().name());
         is_overdue(world, step, step.began_at, limit_ms)
             .then(|| format!("the {what} of {name} exceeds the operator's limit of {limit_ms} ms"))

@@ -35,8 +35,11 @@ pub(crate) fn granted(world: &World, state: &ClusterState, lease: &Lease) -> Opt
             && dynamic.synchronous_mode == SynchronousMode::Off
             && primary.postgres.cluster()?.clean;
     let (name, old) = (&winner.name, &primary.name);
+    // Between two leases, only a manual promotion starts a timeline. It abandons the later commits.
+    let is_forked = primary.postgres.cluster().is_some_and(|it| it.wal.timeline() < wal.timeline());
     if is_next
         && stopped_cleanly
+        && !is_forked
         && !last.is_in(wal)
         && could_lead_again(world, state, primary, last)
     {
