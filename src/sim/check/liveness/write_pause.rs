@@ -96,7 +96,11 @@ fn facts_of(world: &World, host: &Host) -> Facts {
 
 fn without_lease(world: &World, state: &ClusterState, reachable: &[&Host]) -> Cause {
     let is_due = |host: &&Host| {
-        !is_impaired(host, world.ctx.now) && state.is_to_detach(&facts_of(world, host))
+        let facts = facts_of(world, host);
+        // A new copy does not count for the quorum, so its detachment makes no member eligible.
+        let recorded = state.sync.as_ref().and_then(|sync| sync.copies.get(&host.name));
+        let counts = recorded.is_none_or(|copy| *copy == facts.copy);
+        counts && !is_impaired(host, world.ctx.now) && state.is_to_detach(&facts)
     };
     if reachable.iter().any(is_due) { Cause::Detachment } else { Cause::Election }
 }
