@@ -36,9 +36,11 @@ pub(super) fn holds_everything(
     let leader = position(&sync.leader).filter(|_| !election.leader_runs);
     let leader = leader.filter(|(_, at)| lost_bytes(election, all, &sync.leader, *at) == 0);
     if leader.is_none() && answered < needed {
+        // A rebuilt member does not count even after it has detached, so it is not the cause.
         let streams = |name: &&String| {
-            reported(name)
-                .is_some_and(|(_, facts)| facts.sql.is_some() && !has_detached(sync, facts))
+            reported(name).is_some_and(|(_, facts)| {
+                facts.sql.is_some() && is_recorded_copy(sync, facts) && !has_detached(sync, facts)
+            })
         };
         // Report the candidate itself first if it is still streaming.
         let first = sync.sync_standby.iter().filter(streams).min_by_key(|name| *name != evaluated);
@@ -66,6 +68,11 @@ fn has_detached(sync: &Sync, facts: &Facts) -> bool {
     facts.detached_at >= sync.ended_at
 }
 
+/// Returns false if the member's data directory was replaced after it became synchronous.
+fn is_recorded_copy(sync: &Sync, facts: &Facts) -> bool {
+    sync.copies.get(&facts.name).is_none_or(|copy| *copy == facts.copy)
+}
+
 /// Returns the member's effective position. Returns `None` if its PostgreSQL does not respond, its
 /// data directory was replaced, it may hold more WAL than it reports, or its timeline is unknown.
 fn position(
@@ -75,10 +82,9 @@ fn position(
     facts: &Facts,
 ) -> Option<EffectivePosition> {
     let sql = facts.sql.as_ref().filter(|_| facts.state == PgState::Running)?;
-    let is_same_copy = sync.copies.get(&facts.name).is_none_or(|copy| *copy == facts.copy);
     let (timeline, position) = position_on_leader_history(election, candidate.member, sql)?;
     let at = effective_position(election, candidate.member, timeline, position);
-    at.ok().filter(|_| is_same_copy && !sql.end_is_unknown)
+    at.ok().filter(|_| is_recorded_copy(sync, facts) && !sql.end_is_unknown)
 }
 
 #[cfg(test)]
@@ -96,7 +102,7 @@ mod tests {
     }
 
     /// Evaluates member b, which is at LSN 50, given the facts of a, b and c. The synchronous set
-    /// has leader a and standbys b and c.
+    /// has leader a and standbys b and c, and records the copy ID 0 for c.
     fn evaluate(
         ended_at: u64,
         reported: [Option<Facts>; 3],
@@ -104,7 +110,8 @@ mod tests {
     ) -> Result<(), Ineligible> {
         let (cluster, dynamic) = (ClusterState::default(), Dynamic::default());
         let (leader, sync_standby) = ("a".into(), vec![String::from("b"), String::from("c")]);
-        let sync = Sync { leader, sync_standby, quorum: 1, ended_at, ..Sync::default() };
+        let copies = [(String::from("c"), 0)].into();
+        let sync = Sync { leader, sync_standby, quorum: 1, ended_at, copies, ..Sync::default() };
         let members = ["a", "b", "c"].map(|name| Member { name: name.into(), ..Member::default() });
         let all = [0, 1, 2].map(|at: usize| {
             let fresh = reported[at].as_ref();
@@ -156,6 +163,8 @@ mod tests {
         assert_eq!(evaluated(30, 31), Ok(()));
         assert_eq!((evaluated(30, 29), evaluated(0, 30)), (other, Err(Ineligible::Streams)));
         assert_eq!(evaluated(0, 29), Err(Ineligible::Streams), "both are still streaming");
+        let rebuilt = named("c", 0).map(|facts| Facts { copy: 8, ..facts });
+        assert_eq!(evaluate(end, [None, named("b", 30), rebuilt], false), Err(few.clone()));
         // The last leader has resumed, and is either still writing or has become a standby.
         let with_resumed_leader = |in_recovery| {
             let sql = SqlFacts { in_recovery, timeline: 3, ..SqlFacts::default() };
