@@ -120,11 +120,11 @@ check_file_system() {
 }
 
 check_watchdog() {
-    cargo build --locked --bin surus && tests/watchdog/run.py "$target/debug/surus"
+    cargo program --locked && tests/watchdog/run.py "$target/debug/surus"
 }
 
 check_clones() {
-    install_programs && cargo build --locked --bin surus &&
+    install_programs && cargo program --locked &&
         "$target/lint/bin/python" -B tests/kubernetes/clone.py "$target/debug/surus"
 }
 
@@ -137,7 +137,7 @@ upgrade_from() {
 # Moves a Patroni cluster to Surus, back and to Surus again, with the binary that the tests use.
 migrate() {
     scripts/install-postgresql python3-venv && scripts/install-patroni "$target/patroni" &&
-        cargo nextest run --locked --no-run &&
+        cargo program --locked &&
         "$target/patroni/bin/python" -B tests/patroni/migration/run.py "$target/debug/surus"
 }
 

@@ -250,7 +250,7 @@ def main() -> None:
     os.environ["PATH"] += f":{Path.home()}/.cargo/bin"
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     if not arguments.binary:
-        subprocess.run(["cargo", "build", "--locked", "--bin", "surus"], cwd=ROOT, check=True)
+        subprocess.run(["cargo", "program", "--locked"], cwd=ROOT, check=True)
 
     cluster = Cluster()
     cluster.down()  # An earlier run may have been killed.

@@ -342,7 +342,7 @@ def main():
         raise SystemExit("this environment needs root")
     os.umask(0o022)
     if not arguments.binary:
-        subprocess.run(["cargo", "build", "--locked", "--bin", "surus"], cwd=ROOT, check=True)
+        subprocess.run(["cargo", "program", "--locked"], cwd=ROOT, check=True)
     programs.install()
     programs.build_images(arguments.binary or TARGET / "debug/surus")
     return run_in_namespaces(arguments.command)

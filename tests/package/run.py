@@ -381,7 +381,7 @@ def main() -> None:
 
     binary: Path = arguments.binary or TARGET / ("release/surus" if arguments.release else "debug/surus")
     if not arguments.release and not arguments.binary:
-        subprocess.run(["cargo", "build", "--locked", "--bin", "surus"], cwd=ROOT, check=True)
+        subprocess.run(["cargo", "program", "--locked"], cwd=ROOT, check=True)
     install_tools({"lintian": "lintian"})
     with tempfile.TemporaryDirectory() as directory:
         step("Build the packages and run lintian")
