@@ -12,6 +12,8 @@ use super::facts::contradiction::{Ahead, Contradictions, ObservedCopy};
 use super::facts::sql::SqlFacts;
 use super::facts::{FactAdditions, Facts};
 use super::state::{ClusterState, CopyId};
+use crate::postgres::wal::PAGE_BYTES;
+use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
 /// A member's server at one poll.
@@ -31,12 +33,13 @@ impl<'a> Polled<'a> {
 }
 
 /// Returns the contradictions after the poll `own`. `known` are those before it, and `earlier` are
-/// the other members' reports from before the poll began.
+/// the other members' reports from before the poll began. `segment_bytes` is the WAL segment size.
 pub fn review(
     known: &Contradictions,
     cluster: &ClusterState,
     own: Polled,
     earlier: &[&Facts],
+    segment_bytes: u64,
 ) -> Contradictions {
     if own.copy == 0 {
         return known.clone();
@@ -47,7 +50,8 @@ pub fn review(
     let kept = known.ahead.iter().chain(reported).filter(|it| still_applies(it, cluster, polled));
     let is_primary = !own.sql.in_recovery && cluster.leader() == Some(own.name);
     let epoch = cluster.lease.as_ref().map(|lease| lease.epoch).filter(|_| is_primary);
-    let found = others().filter_map(|standby| ahead_of(own, standby, epoch?));
+    let limit = replay_limit(own.sql.flush_lsn, segment_bytes);
+    let found = others().filter_map(|standby| ahead_of(own, limit, standby, epoch?));
     let mut ahead: Vec<Ahead> = kept.cloned().chain(found).collect();
     ahead.sort_by(|a, b| a.standby.member.cmp(&b.standby.member));
     ahead.dedup_by(|a, b| a.standby.member == b.standby.member);
@@ -70,12 +74,21 @@ fn is_standby_of(primary: &SqlFacts, standby: &SqlFacts) -> bool {
     !primary.in_recovery && standby.in_recovery && is_same_cluster
 }
 
-fn ahead_of(primary: Polled, standby: Polled, epoch: u64) -> Option<Ahead> {
+/// Returns the furthest LSN that a standby can reach with the WAL up to `flushed`.
+///
+/// The replay of a segment switch moves a standby to the end of the segment at once. The primary
+/// still flushes the unused rest of that segment, in whole pages.
+fn replay_limit(flushed: Lsn, segment_bytes: u64) -> Lsn {
+    let segment_end = flushed.0.checked_next_multiple_of(segment_bytes);
+    segment_end.filter(|_| flushed.0.is_multiple_of(PAGE_BYTES)).map_or(flushed, Lsn)
+}
+
+fn ahead_of(primary: Polled, limit: Lsn, standby: Polled, epoch: u64) -> Option<Ahead> {
     let sql = standby.sql;
     // Otherwise the LSNs may belong to an older timeline than the reported one.
     let has_entered = sql.left.is_none_or(|switch| sql.replay_lsn > switch.at);
     let end = if sql.streams_on(sql.timeline) { sql.position() } else { sql.replay_lsn };
-    let is_ahead = (sql.timeline, end) > (primary.sql.timeline, primary.sql.flush_lsn);
+    let is_ahead = (sql.timeline, end) > (primary.sql.timeline, limit);
     let observed = |it: Polled, end| ObservedCopy {
         member: it.name.to_owned(),
         copy: it.copy,

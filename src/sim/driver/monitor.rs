@@ -102,7 +102,9 @@ fn check_consistency(world: &mut World, at: usize, facts: &Facts, earlier: &[Sha
         return;
     };
     let earlier: Vec<&Facts> = earlier.iter().map(|facts| &**facts).collect();
-    let known = consistency::review(&daemon.contradictions, daemon.core.cluster(), own, &earlier);
+    // Simulated WAL has no segments, so every LSN is a segment boundary.
+    let known =
+        consistency::review(&daemon.contradictions, daemon.core.cluster(), own, &earlier, 1);
     let before = std::mem::replace(&mut daemon.contradictions, known.clone());
     let own_entries = known.ahead.iter().filter(|it| it.primary.copy == own.copy);
     for ahead in

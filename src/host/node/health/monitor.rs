@@ -27,6 +27,7 @@ use surus_pure::config::POLL_MS_MAX;
 use surus_pure::consensus::io::Input;
 use surus_pure::postgres::guc::session_options::status_query_timeout_ms;
 use surus_pure::postgres::state::Role;
+use surus_pure::postgres::wal::DEFAULT_SEGMENT_BYTES;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 use surus_pure::view::View;
@@ -127,9 +128,12 @@ fn check_consistency(context: &NodeContext, earlier: &View) {
     let seen = &mut *context.seen.borrow_mut();
     let Some(sql) = &seen.server.sql else { return };
     let own = Polled { name: &view.own_name, copy: seen.local_copy.id, sql };
-    let known = consistency::review(&seen.server.contradictions, &view.cluster, own, &reports);
-    let [before, now] = [&seen.server.contradictions, &known]
-        .map(|known| Contradiction::among(known, own, view.cluster.leader()));
+    // The size matters only at a page boundary, where `reduce_to_position` has read it.
+    let segment_bytes = seen.server.segment_bytes.as_ref().map_or(DEFAULT_SEGMENT_BYTES, |it| it.1);
+    let previous = &seen.server.contradictions;
+    let known = consistency::review(previous, &view.cluster, own, &reports, segment_bytes);
+    let [before, now] =
+        [previous, &known].map(|known| Contradiction::among(known, own, view.cluster.leader()));
     match now.filter(|_| now != before) {
         // This is an ordinary result of a failover, and the comparison with the leader repairs it.
         Some(found @ Contradiction::PastFork(_)) => tracing::info!("{found}"),

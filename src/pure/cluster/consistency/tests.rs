@@ -1,6 +1,6 @@
 use super::*;
 use crate::cluster::state::{Lease, Member, Purpose};
-use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::DEFAULT_SEGMENT_BYTES;
 
 const FORK: Switch = Switch { timeline: 1, at: Lsn(100) };
 
@@ -36,7 +36,8 @@ fn standby(id: u64, timeline: u32, end: u64) -> Facts {
 /// Returns the first report of a daemon that has received `earlier`.
 fn report(leader: u64, mut own: Facts, earlier: &[&Facts]) -> Facts {
     let (cluster, polled) = (led_by(leader), Polled::of(&own).expect("the server responds"));
-    let known = review(&Contradictions::default(), &cluster, polled, earlier);
+    let known =
+        review(&Contradictions::default(), &cluster, polled, earlier, DEFAULT_SEGMENT_BYTES);
     add_to_report(&known, &cluster, &mut own);
     own
 }
@@ -65,6 +66,18 @@ fn being_ahead_of_old_report_or_of_standby_is_harmless() {
     assert!(is_clear(&report(1, primary(1, 2, 500), &[&replica])));
     assert!(is_clear(&report(1, standby(1, 2, 400), &[&replica])), "a standby leader");
     assert!(is_clear(&report(3, primary(1, 1, 90), &[&replica])), "a former primary");
+}
+
+/// A base backup and `archive_timeout` switch the segment. A slow disk needs seconds for its rest.
+#[test]
+fn replay_of_segment_switch_is_not_ahead_of_primary_that_flushes_the_rest() {
+    let is_ahead = |flushed, replayed| {
+        !is_clear(&report(1, primary(1, 2, flushed), &[&standby(2, 2, replayed)]))
+    };
+    assert!(!is_ahead(0x7BC_E000, 0x800_0000));
+    assert!(is_ahead(0x7BC_E000, 0x800_0060), "the standby has a record of the next segment");
+    assert!(is_ahead(0x7BC_E028, 0x800_0000), "the primary has not switched");
+    assert!(is_ahead(0x700_0000, 0x800_0000), "the primary has not begun this segment");
 }
 
 #[test]
