@@ -12,8 +12,8 @@ use super::facts::contradiction::{Ahead, Contradictions, ObservedCopy};
 use super::facts::sql::SqlFacts;
 use super::facts::{FactAdditions, Facts};
 use super::state::{ClusterState, CopyId};
-use crate::postgres::wal::PAGE_BYTES;
 use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::position::replay_limit;
 use crate::postgres::wal::timeline_history::Switch;
 
 /// A member's server at one poll.
@@ -72,15 +72,6 @@ fn passed_fork(cluster: &ClusterState, leader: &Facts, standby: &SqlFacts) -> Op
 fn is_standby_of(primary: &SqlFacts, standby: &SqlFacts) -> bool {
     let is_same_cluster = primary.system_identifier == standby.system_identifier;
     !primary.in_recovery && standby.in_recovery && is_same_cluster
-}
-
-/// Returns the furthest LSN that a standby can reach with the WAL up to `flushed`.
-///
-/// The replay of a segment switch moves a standby to the end of the segment at once. The primary
-/// still flushes the unused rest of that segment, in whole pages.
-fn replay_limit(flushed: Lsn, segment_bytes: u64) -> Lsn {
-    let segment_end = flushed.0.checked_next_multiple_of(segment_bytes);
-    segment_end.filter(|_| flushed.0.is_multiple_of(PAGE_BYTES)).map_or(flushed, Lsn)
 }
 
 fn ahead_of(primary: Polled, limit: Lsn, standby: Polled, epoch: u64) -> Option<Ahead> {

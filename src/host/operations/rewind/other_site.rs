@@ -10,6 +10,7 @@ use crate::postgres::Server;
 use surus_pure::cluster::standby::repair::{is_under_repair, may_be_timeline_of_other_site};
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::position::replay_limit;
 use surus_pure::postgres::wal::timeline_history::{Lineage, timeline_collision};
 use surus_pure::problem::{Problem, problem};
 
@@ -90,7 +91,8 @@ pub(super) async fn collision(
         // A standby is never ahead of its primary. The first query preceded the local position.
         if end > lineage.position {
             let now = server.lineage(&source::replication_remote(context, source).await?).await?;
-            if now.timeline == timeline && end > now.position {
+            let limit = replay_limit(now.position, server.control().await?.wal_segment_bytes);
+            if now.timeline == timeline && end > limit {
                 let at = now.position;
                 return Ok(Some(format!(
                     "the remote writes at {at} on timeline {timeline}, but the local WAL extends to {end}"

@@ -213,6 +213,33 @@ async fn divergence_is_detected_only_against_writable_remote() {
     assert!(diverges("off").await && !diverges("on").await);
 }
 
+/// A remote with a slow disk still flushes the rest of a segment whose switch has been replayed.
+#[actix::test]
+async fn replayed_segment_switch_is_not_ahead_of_remote() {
+    let diverges = async |flushed: &str| {
+        let node = diverged("");
+        node.install(
+            "psql",
+            &format!("printf '7000000000000000007|1|{flushed}|\\n160001\\noff\\n'"),
+        );
+        node.install("pg_controldata", &control_data("in archive recovery"));
+        node.configure(&json!({"standby_cluster": {"host": "10.1.0.1", "port": 5432}}));
+        let replay_lsn = Lsn(0x800_0000);
+        node.set_sql_facts(SqlFacts {
+            in_recovery: true,
+            timeline: 1,
+            replay_lsn,
+            ..SqlFacts::default()
+        });
+        match check_divergence(&node.context, Source::remote("10.1.0.1", 5432, None)).await {
+            Ok(Report::Diverged { yes, .. }) => yes,
+            other => panic!("{other:?}"),
+        }
+    };
+    assert!(diverges("0/7BCE028").await, "the remote has not switched");
+    assert!(!diverges("0/7BCE000").await);
+}
+
 /// Otherwise the members would be rewound to a timeline that the standby leader is about to leave.
 #[actix::test]
 async fn lagging_standby_leader_is_not_compared() {

@@ -54,6 +54,15 @@ impl Reported {
     }
 }
 
+/// Returns the furthest LSN that a standby can reach from a primary that has `flushed` this far.
+///
+/// The replay of a segment switch moves a standby to the end of the segment at once. The primary
+/// still flushes the unused rest of that segment, in whole pages.
+pub fn replay_limit(flushed: Lsn, segment_bytes: u64) -> Lsn {
+    let segment_end = flushed.0.checked_next_multiple_of(segment_bytes);
+    segment_end.filter(|_| flushed.0.is_multiple_of(PAGE_BYTES)).map_or(flushed, Lsn)
+}
+
 /// Reads the WAL of one timeline and its ancestors. Each method returns an error if a file cannot
 /// be read.
 pub struct Reader<'a, S> {
