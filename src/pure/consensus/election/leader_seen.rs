@@ -1,6 +1,7 @@
 //! Tracks what every member knows about the last leader: its position, and how its lease ended.
 use super::holder_reports::HolderReports;
 use crate::cluster::facts::Facts;
+use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::failover::{health, lease_history, wal_end};
@@ -114,6 +115,7 @@ impl LeaderSeen {
             self.wal_end.take_if(|_| facts.is_writable());
         }
         self.observe_standby(ctx, facts);
+        self.observe_primary_by_name(ctx.cluster, facts);
         let Some(sql) = &facts.sql else { return };
         // A leader that writes may do so because of an entry that this node has not applied yet.
         if ctx.cluster.only_follows(ctx.dynamic) && sql.in_recovery {
@@ -161,6 +163,17 @@ impl LeaderSeen {
         }
     }
 
+    /// Takes the leader's position from the writing member that has its name. A daemon that has
+    /// lost its state directory returns under a new ID, and a pause lets its server keep writing.
+    fn observe_primary_by_name(&mut self, cluster: &ClusterState, facts: &Facts) {
+        let is_leader = cluster.epoch == self.last.epoch && cluster.leader() == Some(&facts.name);
+        let sql = facts.sql.as_ref().filter(|sql| is_leader && sql.writes_on(self.last.on));
+        let is_ours = |sql: &&SqlFacts| cluster.system_identifier() == Some(&sql.system_identifier);
+        if let Some(sql) = sql.filter(is_ours) {
+            self.last.at = self.last.at.max(sql.flush_lsn);
+        }
+    }
+
     /// Adopts another member's record if it is newer. This node may have restarted or joined since.
     fn learn(&mut self, theirs: LastLeader) {
         let order = |last: &LastLeader| (last.epoch, last.on, last.at);
@@ -174,7 +187,6 @@ impl LeaderSeen {
 mod tests {
     use super::*;
     use crate::cluster::facts::Phase;
-    use crate::cluster::facts::sql::SqlFacts;
     use crate::cluster::failover::cause::Cause;
     use crate::cluster::state::command::Command;
     use crate::cluster::state::{Lease, Member, Purpose, Status};

@@ -8,7 +8,7 @@ use crate::cluster::facts::sql::{SqlFacts, SqlFailure};
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::state::command::Command;
-use crate::cluster::state::{ClusterState, FailoverRequest, Lease, Purpose, Sync};
+use crate::cluster::state::{ClusterState, FailoverRequest, Initialize, Lease, Purpose, Sync};
 use crate::consensus::context::Example;
 use crate::consensus::election::ending::{Ending, explain};
 use crate::postgres::state::Role;
@@ -143,6 +143,23 @@ fn standbys_give_position_of_paused_primary_without_daemon() {
     assert_eq!(expired(case, None).wait_s(), None);
 }
 
+/// The primary has lost its state directory during a pause, and no standby streams. Promise P2.
+#[test]
+fn primary_under_new_id_gives_its_position() {
+    let wait_s = |name: &str, system_identifier: &str| {
+        let mut case = absent().remembering(&primary_at(500));
+        let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
+        let initialize = Initialize::Done { system_identifier: "7".into() };
+        let paused = ClusterState { lease, initialize, ..case.example.cluster.clone() };
+        let mut returned = Facts { raft_id: 9, name: name.into(), ..primary_at(8 << 20) };
+        returned.sql.as_mut().unwrap().system_identifier = system_identifier.into();
+        case.seen.observe(&Example::of(paused).at(60_000), &returned);
+        expired(case, None).wait_s()
+    };
+    assert_eq!(wait_s("n2", "7"), None, "n1 lags too much");
+    assert_eq!([wait_s("n3", "7"), wait_s("n2", "8")], [Some(0); 2], "it is another server");
+}
+
 #[test]
 fn wait_continues_until_returning_primary_can_be_ranked() {
     let wait_s = |change: &dyn Fn(&mut Facts)| {
@@ -193,8 +210,7 @@ fn clean_stop_binds_until_a_timeline_begins() {
     let mut case = stopped_at(548);
     let (_, decision) = case.decide(1_000);
     let mut command = Command::NobodyEligible { decision };
-    case.example.cluster.initialize =
-        crate::cluster::state::Initialize::Done { system_identifier: String::new() };
+    case.example.cluster.initialize = Initialize::Done { system_identifier: String::new() };
     let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
     let before = ClusterState { lease, ..case.example.cluster.clone() };
     let ending = Ending::of(&before, &release(4, Cause::DaemonStopped, Some(548)).into());
