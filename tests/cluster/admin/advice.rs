@@ -250,10 +250,8 @@ impl Lab {
         let primary = &self.cluster.nodes[self.primary];
         let warnings = primary.log_count("commits wait");
         for k in self.cluster.others(self.primary) {
-            let pid = self.cluster.nodes[k].sql("SELECT pid FROM pg_stat_wal_receiver");
-            self.frozen.push(pid.and_then(|pid| pid.parse().ok()).expect("a WAL receiver"));
+            self.frozen.push(self.cluster.nodes[k].freeze_wal_receiver());
         }
-        self.frozen.iter().for_each(|pid| process::signal(*pid, Signal::STOP));
         assert_eq!(primary.column("INSERT INTO acked VALUES (1)"), None, "the commit waits");
         for command in ["list", "why"] {
             wait_until(command, 30, || shows(command, "commits are blocked"));

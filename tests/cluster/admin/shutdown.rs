@@ -148,9 +148,7 @@ fn planned_stops_do_not_wait_for_frozen_replica() {
         let slots = "SELECT count(restart_lsn) FROM pg_replication_slots";
         wait_until("the slots", 30, || cluster.nodes[other].sql(slots).as_deref() == Some("2"));
         cluster.wait_rows_on_all_nodes(&writers.acked());
-        let receiver = cluster.nodes[frozen].sql("SELECT pid FROM pg_stat_wal_receiver");
-        let receiver: i32 = receiver.and_then(|pid| pid.parse().ok()).expect("a WAL receiver");
-        process::signal(receiver, Signal::STOP);
+        let receiver = cluster.nodes[frozen].freeze_wal_receiver();
         let message = "pg_logical_emit_message(true, 'x', repeat('x', 800))";
         let load = format!("SELECT count({message}) FROM generate_series(1, {rows})");
         (0..10).for_each(|_| assert!(cluster.nodes[old].sql(&load).is_some()));

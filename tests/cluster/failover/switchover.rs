@@ -18,8 +18,7 @@ fn switchover_without_caught_up_standby_loses_no_commit() {
     cluster.make_table();
     let replicas = cluster.others(leader);
     let frozen: Vec<i32> =
-        replicas.iter().map(|k| process_of(&cluster, *k, "walreceiver")).collect();
-    frozen.iter().for_each(|pid| process::signal(*pid, Signal::STOP));
+        replicas.iter().map(|k| cluster.nodes[*k].freeze_wal_receiver()).collect();
     let wrote = cluster.nodes[leader].sql("INSERT INTO acked VALUES (7, 1) RETURNING id");
     assert_eq!(wrote.as_deref(), Some("7"));
     let answer = cluster.request_switchover(leader, Some(replicas[0]));

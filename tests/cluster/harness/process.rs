@@ -54,6 +54,11 @@ pub fn signal(pid: i32, signal: Signal) {
     }
 }
 
+/// Returns true if a signal has stopped the process.
+pub fn is_stopped(pid: i32) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|it| it.contains("\nState:\tT"))
+}
+
 /// Stops the processes that belong to these directories with SIGSTOP, and resumes them after `time`.
 pub fn freeze(dirs: &[&Path], time: Duration) {
     let pids: Vec<i32> = dirs.iter().flat_map(|dir| of(dir)).collect();

@@ -2,7 +2,6 @@
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::sync::process_of;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::process;
 
@@ -17,8 +16,7 @@ fn standby_with_most_received_wal_wins_despite_replay_lag() {
     cluster.pause_replay(late, leader);
     cluster.nodes[leader].sql("INSERT INTO acked VALUES (1, 1)");
     wait_until("the first row on the replaying standby", 10, || rows(&cluster, behind) == "1");
-    let receiver = process_of(&cluster, behind, "walreceiver");
-    process::signal(receiver, Signal::STOP);
+    let receiver = cluster.nodes[behind].freeze_wal_receiver();
     cluster.nodes[leader].sql("INSERT INTO acked SELECT n, 1 FROM generate_series(2, 500) n");
     let end = cluster.nodes[leader]
         .sql("SELECT pg_current_wal_flush_lsn()")

@@ -1,7 +1,6 @@
 //! Tests the replication slot of an absent member.
 use serde_json::json;
 
-use crate::disk::run;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;
 use crate::harness::state_disks::node_disks;
@@ -88,8 +87,7 @@ fn slot_of_stalled_member_is_dropped_before_disk_is_full() {
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
     let leader = cluster.wait_settled(120);
     let (primary, replica) = (&cluster.nodes[leader], &cluster.nodes[cluster.others(leader)[0]]);
-    let receiver = replica.sql("SELECT pid FROM pg_stat_wal_receiver").expect("it streams");
-    run("kill", &["-STOP", &receiver]).expect("the WAL receiver is running");
+    replica.freeze_wal_receiver();
     let started = primary.postmaster();
     // The disk has 600 MB, and each round uses a segment of 16 MB.
     for round in 0..45 {

@@ -176,8 +176,7 @@ fn quorum_commit_fails_over_to_most_advanced_standby() {
     });
 
     let (slow, fast) = (others[0], others[1]);
-    let receiver = process_of(&cluster, slow, "walreceiver");
-    process::signal(receiver, Signal::STOP);
+    let receiver = cluster.nodes[slow].freeze_wal_receiver();
     let writers = cluster.writers();
     wait_until("commits that do not wait for the slower standby", 20, || {
         writers.acked().len() > 20
