@@ -7,7 +7,6 @@ use crate::node::NodeContext;
 use crate::node::standby::repair;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
-use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::recovery::timelines::name;
@@ -85,8 +84,7 @@ async fn find_target(
     let control = server.control_summary().await?;
     let own = control.timeline.max(control.min_recovery_timeline);
     let found = server.histories_from(own, command, timeout).await?;
-    let reader = server.clone();
-    let local_wal = blocking(move || reader.wal().newest_timeline()).await??;
+    let local_wal = server.timeline_reachable_from(control.position()).await?;
     // Read the cluster state last, because a leader may have started a timeline meanwhile.
     Ok(known(context, local_wal.max(own)).map(|known| {
         let target = known.target(own, &found);

@@ -133,6 +133,12 @@ impl Server {
         {
             tracing::warn!(%problem, "could not exclude the abandoned WAL from archiving");
         }
+        if result.is_ok()
+            && has_modified
+            && let Err(problem) = self.remove_abandoned_segments().await
+        {
+            tracing::warn!(%problem, "could not remove the WAL of the abandoned timeline");
+        }
         if uses_syncfs && result.is_ok() {
             result = self.flush().await;
         }

@@ -1,17 +1,16 @@
 //! Sends commands to a running server: promote, reload and checkpoint.
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
 use super::timelines::skip;
-use crate::os::procfs::{blocking, handles_hangup};
+use crate::os::procfs::handles_hangup;
+use crate::postgres::Server;
 use crate::postgres::client::blocked::unless_blocked;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::process::pidfd::ProcessHandle;
-use crate::postgres::{Server, Wal};
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -109,9 +108,7 @@ impl Server {
         if control.state != "in production" {
             return Ok(None);
         }
-        let server = self.clone();
-        let newest = blocking(move || server.wal().newest_timeline()).await??;
-        Ok(Some((newest.max(control.timeline), control.checkpoint)))
+        Ok(Some((self.timeline_reachable_from(control.position()).await?, control.checkpoint)))
     }
 
     /// Makes the next promotion start the timeline that was reserved for this lease, and returns
@@ -271,18 +268,6 @@ impl Server {
         self.postmaster_handle()
             .await?
             .ok_or_else(|| problem!("PostgreSQL is not running on {}", self.data_dir.display()))
-    }
-}
-
-impl Wal<'_> {
-    /// Returns the highest timeline of the segments in pg_wal, or 0 without any. This call blocks.
-    pub(crate) fn newest_timeline(&self) -> Result<u32, Problem> {
-        let segments = self.files().entries(&self.data_dir.join("pg_wal"))?;
-        let timeline = |path: &PathBuf| {
-            let name = path.file_name()?.to_str().filter(|name| name.len() == 24)?;
-            u32::from_str_radix(name.get(..8)?, 16).ok()
-        };
-        Ok(segments.iter().filter_map(timeline).max().unwrap_or(0))
     }
 }
 

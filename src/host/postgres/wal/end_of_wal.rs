@@ -56,8 +56,7 @@ impl Server {
     /// # Errors
     /// Returns an error if pg_wal is unreadable or pg_waldump cannot be run.
     pub async fn end_of_received_wal(&self, replayed: Lsn) -> Result<Lsn, Problem> {
-        let server = self.clone();
-        let found = blocking(move || server.wal().last_segment(u32::MAX)).await??;
+        let found = self.last_own_segment().await?;
         let Some((before, last)) = found.filter(|(_, last)| last.end > replayed) else {
             return Ok(replayed);
         };
@@ -86,8 +85,7 @@ impl Server {
     /// in the control file is outdated shortly after a promotion.
     pub(crate) async fn stored_position(&self) -> Result<(u32, Lsn), Problem> {
         let known = self.control_summary().await?.checkpoint;
-        let server = self.clone();
-        let found = blocking(move || server.wal().last_segment(u32::MAX)).await??;
+        let found = self.last_own_segment().await?;
         let (_, last) = found.ok_or("pg_wal contains no WAL segment")?;
         let files = (last.timeline, last.bytes());
         let contiguous = self.read_wal(files, move |wal| wal.contiguous_end(known, last.end));
@@ -113,14 +111,9 @@ impl Server {
         timeline: u32,
         lsn: Lsn,
     ) -> Result<(u32, Lsn), Problem> {
-        let (server, end) = (self.clone(), self.end_of_received_wal(lsn).await?);
-        let last = blocking(move || server.wal().last_segment(u32::MAX)).await??;
-        let newest = last.map_or(timeline, |(_, last)| last.timeline);
+        let end = self.end_of_received_wal(lsn).await?;
+        let newest = self.timeline_reachable_from((timeline, lsn)).await?;
         let history = self.own_history(newest)?.unwrap_or_default();
-        let follows = history.iter().any(|it| it.timeline == timeline && lsn <= it.at);
-        if newest != timeline && !follows {
-            return Ok((timeline, lsn));
-        }
         Ok((history.iter().find(|it| end <= it.at).map_or(newest, |it| it.timeline), end))
     }
 
@@ -132,10 +125,9 @@ impl Server {
         control: &Control,
         leader: &Lineage,
     ) -> LastRun {
-        let (server, (timeline, checkpoint)) = (self.clone(), control.position());
+        let (timeline, checkpoint) = control.position();
         if run == LastRun::CrashedPrimary
-            && let Ok(Ok(Some((_, last)))) =
-                blocking(move || server.wal().last_segment(u32::MAX)).await
+            && let Ok(Some((_, last))) = self.last_own_segment().await
             && last.timeline == timeline
             && let Ok(end) = self.end_of_received_wal(checkpoint).await
         {
@@ -146,9 +138,19 @@ impl Server {
 
     /// Returns the end of the last segment in pg_wal, or `None` if none has been written.
     pub(crate) async fn end_of_segments(&self) -> Result<Option<Lsn>, Problem> {
-        let server = self.clone();
-        let last = blocking(move || server.wal().last_segment(u32::MAX)).await??;
-        Ok(last.map(|(_, last)| last.end))
+        Ok(self.last_own_segment().await?.map(|(_, last)| last.end))
+    }
+
+    /// Returns the result of [`Wal::last_segment`] without the segments of abandoned timelines.
+    async fn last_own_segment(&self) -> Result<Option<(Lsn, Segment)>, Problem> {
+        let up_to = async |timeline| {
+            let server = self.clone();
+            blocking(move || server.wal().last_segment(timeline)).await?
+        };
+        match up_to(u32::MAX).await? {
+            Some((_, last)) if last.timeline > 1 => up_to(self.own_timeline().await?).await,
+            found => Ok(found),
+        }
     }
 
     /// Returns the end of the WAL up to the end of segment `last`, or `None` if no record starts at

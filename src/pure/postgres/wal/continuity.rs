@@ -1,7 +1,7 @@
 //! Relates WAL segment files to a timeline history: which timeline and file have an LSN.
-use super::file_name;
 use super::lsn::Lsn;
 use super::timeline_history::Switch;
+use super::{Segment, file_name};
 
 /// A timeline, the switches that lead to it, and the size of a segment.
 #[derive(Clone, Copy, Debug)]
@@ -32,4 +32,12 @@ impl<'a> Path<'a> {
     pub fn segment_end(&self, lsn: Lsn) -> Lsn {
         Lsn((lsn.0 - lsn.0 % self.segment_bytes).saturating_add(self.segment_bytes))
     }
+}
+
+/// Returns true if a recovery that has reached `at` on `timeline` can read `segment`, which is on a
+/// newer timeline with this `history`. Any other such segment is left over from an abandoned
+/// timeline, whose ID may have been used again since.
+pub fn can_reach((timeline, at): (u32, Lsn), segment: Segment, history: &[Switch]) -> bool {
+    history.iter().any(|it| it.timeline == timeline && at <= it.at)
+        && history.last().is_some_and(|fork| fork.at < segment.end)
 }

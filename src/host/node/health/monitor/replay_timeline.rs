@@ -7,6 +7,7 @@ use crate::node::NodeContext;
 use crate::node::state::local::Replay;
 use crate::os::procfs::blocking;
 use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
@@ -45,12 +46,18 @@ fn is_past(sql: &SqlFacts, timeline: u32, forks: &[Switch]) -> bool {
     forks.iter().any(|fork| fork.timeline == timeline && fork.at < sql.replay_lsn)
 }
 
-/// Removes the WAL receiver's values from a standby's facts if replay cannot use its WAL.
+/// Removes a timeline and its receive LSN from a standby's facts if replay cannot use that WAL.
 ///
 /// # Errors
-/// Returns an error if the timeline cannot be determined. The facts are then unchanged.
+/// Returns an error if the timeline cannot be determined.
 pub(super) async fn correct(context: &NodeContext, sql: &mut SqlFacts) -> Result<Replay, Problem> {
     let (known, view) = (find(context, sql, &[]).await?, context.view());
+    if known.timeline < sql.timeline && !sql.streams_on(sql.timeline) {
+        // The query has taken the timeline from a file name. A missed switch is detected below.
+        let server = context.server()?;
+        let recorded = server.control_summary().await?.position().0.max(known.timeline);
+        sql.timeline = sql.timeline.min(server.timeline_reachable_from((recorded, Lsn(0))).await?);
+    }
     let mut history = Vec::new();
     if known.timeline < sql.timeline {
         let (server, timeline) = (context.server()?, sql.timeline);

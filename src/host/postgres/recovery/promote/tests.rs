@@ -110,19 +110,6 @@ async fn reload_does_not_kill_starting_server() {
     assert!(is_running && reloading.is_err(), "{reloading:?}");
 }
 
-/// A history file may belong to a timeline that was only reserved.
-#[test]
-fn newest_timeline_is_taken_from_segments() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::example(dir.path());
-    assert_eq!(server.wal().newest_timeline(), Ok(0));
-    let names = ["000000090000000000000007", "0000001A0000000000000001", "00000030.history"];
-    for name in names {
-        std::fs::write(server.data_dir.join("pg_wal").join(name), "").expect("written");
-    }
-    assert_eq!(server.wal().newest_timeline(), Ok(0x1A));
-}
-
 /// The caller's facts may predate a promotion, and the next start would make the primary a standby.
 #[tokio::test]
 async fn reload_leaves_signal_files_unchanged() {
