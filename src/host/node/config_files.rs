@@ -21,7 +21,6 @@ use overrides::{log_overrides, origin_limit, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
 use surus_pure::cluster::slots::logical;
 use surus_pure::cluster::standby::application_name;
-use surus_pure::cluster::standby::choice::with_first;
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::{
     Config, Dynamic, HostPort, PostgresSettings, Postgresql, SynchronousMode,
@@ -300,8 +299,10 @@ fn recovery(
     let name = application_name_at(source, &context.config(), dynamic);
     let passfile = config.pgpass.display().to_string();
     let conninfo = source.map(|source| {
-        let first = context.seen.borrow().first_remote_host.clone().filter(|_| source.is_remote());
-        let host = first.map_or_else(|| source.host.clone(), |it| with_first(&source.host, &it));
+        let host = match source.is_remote() {
+            true => context.seen.borrow().remote_hosts.preference.hosts(&source.host),
+            false => source.host.clone(),
+        };
         let upstream = HostPort { host, port: source.port };
         let has_password = config.replication.password.is_some();
         PrimaryConninfo {

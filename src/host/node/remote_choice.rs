@@ -1,5 +1,7 @@
 //! Polls the hosts of the other site and chooses one, by [`surus_pure::cluster::standby::choice`].
 //! Streaming, comparisons, rewinds and copies all use this choice.
+pub(crate) mod unlisted;
+
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -9,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::node::{NodeContext, source};
 use crate::postgres::Server;
 use surus_pure::cluster::facts::RemoteFacts;
-use surus_pure::cluster::standby::choice;
+use surus_pure::cluster::standby::choice::{self, Preference};
 use surus_pure::cluster::standby::remote::RemoteRelation;
 use surus_pure::config::{HostPort, Postgresql, StandbyCluster};
 use surus_pure::operation::Source;
@@ -17,7 +19,7 @@ use surus_pure::problem::Problem;
 
 /// The time for a poll. It exceeds the timeout of each host's probe, whose error is more precise.
 pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(15);
-/// The time that the remaining hosts are given after a primary of this cluster has responded.
+/// The time that the remaining hosts are given after a conclusive response.
 const GRACE_TIME: Duration = Duration::from_secs(1);
 
 /// The result of a poll.
@@ -26,8 +28,17 @@ pub(crate) struct Choice {
     pub(crate) facts: RemoteFacts,
     /// The name of the chosen host, or `None` if no host responded.
     pub(crate) host: Option<String>,
-    /// True if `primary_conninfo` must list the host first for PostgreSQL to stream from it.
-    pub(crate) must_be_first: bool,
+    /// The hosts with which PostgreSQL streams from the chosen host.
+    pub(crate) preference: Preference,
+}
+
+/// What a standby leader knows before a poll.
+#[derive(Default)]
+pub(crate) struct Known {
+    pub(crate) previous: Option<RemoteFacts>,
+    /// The last timeline of the demoted site in a handover. A standby on that timeline is as
+    /// conclusive as a primary, so that a lost host hardly prolongs the pause of writes.
+    pub(crate) handover_timeline: Option<u32>,
 }
 
 /// Polls the hosts of `section` from this node.
@@ -50,6 +61,17 @@ pub(crate) async fn poll(
     identity: Option<&str>,
     limit: Duration,
 ) -> Choice {
+    poll_with(client, section, identity, limit, &Known::default()).await
+}
+
+/// Like [`poll`], for a standby leader.
+pub(crate) async fn poll_with(
+    client: (&Postgresql, &Server),
+    section: &StandbyCluster,
+    identity: Option<&str>,
+    limit: Duration,
+    known: &Known,
+) -> Choice {
     let (hosts, address) = (section.hosts(), section.address());
     let mut results: Vec<Result<RemoteFacts, String>> =
         hosts.iter().map(|host| Err(format!("no response from {host}"))).collect();
@@ -58,25 +80,27 @@ pub(crate) async fn poll(
         probes.map(|(index, host)| async move { (index, probe(client, host).await) }).collect();
     let mut deadline = Instant::now() + limit;
     while let Ok(Some((index, result))) = timeout_at(deadline, probes.next()).await {
-        let is_primary = |it: &RemoteFacts| {
-            it.accepts_writes == Some(true) && it.relation(identity) == RemoteRelation::Same
+        let is_conclusive = |it: &RemoteFacts| {
+            (it.accepts_writes == Some(true) || Some(it.timeline) == known.handover_timeline)
+                && it.relation(identity) == RemoteRelation::Same
         };
-        if result.as_ref().is_ok_and(is_primary) {
+        if result.as_ref().is_ok_and(is_conclusive) {
             deadline = deadline.min(Instant::now() + GRACE_TIME);
         }
         results[index] = result.map_err(String::from);
     }
     let answers: Vec<RemoteFacts> = results.iter().flatten().cloned().collect();
-    let Some(best) = choice::best(&answers, identity) else {
+    let Some(best) = choice::next(&answers, identity, known.previous.as_ref()) else {
         let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
         let problem = format!("the remote {address} does not respond: {}", errors.join("; "));
         let problems = Vec::from_iter((!errors.is_empty()).then_some(problem));
         let facts = RemoteFacts { address, problems, ..RemoteFacts::default() };
-        return Choice { facts, host: None, must_be_first: false };
+        return Choice { facts, host: None, preference: Preference::Listed };
     };
     let facts = RemoteFacts { address, ..best.clone() };
-    let must_be_first = choice::differs_from_libpq(&answers, best);
-    Choice { host: chosen_host(section, &facts), facts, must_be_first }
+    let host = chosen_host(section, &facts);
+    let preference = host.clone().map(|host| Preference::of(&answers, identity, best, host));
+    Choice { host, facts, preference: preference.unwrap_or_default() }
 }
 
 async fn probe(

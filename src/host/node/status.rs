@@ -45,6 +45,9 @@ fn fill_additions(facts: &mut Facts, seen: &LocalState) {
     if let Some(end) = seen.server.wal_end {
         FactAdditions::of_mut(facts).wal_end = Some(end);
     }
+    if let Some(activity) = &seen.remote_hosts.activity {
+        FactAdditions::of_mut(facts).remote_activity = Some(activity.clone());
+    }
     seen.preparation.describe(facts, clock::now());
     if let Some(step) = crate::progress::current() {
         FactAdditions::of_mut(facts).step = Some(step);

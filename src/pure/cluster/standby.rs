@@ -5,6 +5,7 @@
 //! until the leader has observed that the remote no longer accepts writes, or until the operator
 //! forces the promotion. The leader then records this in the Raft log, and is promoted only
 //! afterwards.
+pub mod activity;
 pub mod application_name;
 pub mod choice;
 pub mod handover;
@@ -29,6 +30,14 @@ fn section(config: Option<&Value>) -> Option<&Value> {
     let section = config?.get("standby_cluster")?;
     Dynamic::from_value(config).standby_cluster?;
     Some(section)
+}
+
+/// Returns true from the request of a demotion until the other site has taken over. A member knows
+/// that from the leader's poll, or from its own `timeline`.
+pub fn is_handing_over(cluster: &ClusterState, timeline: u32) -> bool {
+    let is_last = |token: &Token| token.timeline > 0 && timeline <= token.timeline;
+    let has_token = cluster.handover.as_ref().is_some_and(is_last);
+    cluster.standby.as_ref().is_some_and(|standby| standby.owes_demotion || has_token)
 }
 
 impl ClusterState {
@@ -170,6 +179,7 @@ impl ClusterState {
 
     /// Checks whether a cluster whose `standby_cluster` section was removed may be promoted now.
     /// `leader` and `remote` are the leader's latest facts about itself and about the remote.
+    /// The daemon also considers the remote's standbys, in `activity::check_promotion`.
     ///
     /// # Errors
     /// Returns an error that states the unmet condition and what the operator can do.

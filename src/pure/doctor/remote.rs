@@ -1,6 +1,7 @@
 //! Findings about the other site: the remote of a standby cluster, or `peer_cluster`.
 use super::{Finding, critical, warning};
-use crate::cluster::facts::Facts;
+use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::standby::is_handing_over;
 use crate::cluster::standby::peer::demotion_command;
 use crate::cluster::standby::remote::RemoteRelation;
 use crate::patroni::snapshot::Snapshot;
@@ -17,13 +18,29 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
             "check the other site, the network and standby_cluster; if the site is lost, run \
              `surus ctl promote-cluster`"
         }
-        Some(false) => "wait for the other site's next primary, or finish the handover",
+        Some(false) => remedy_without_primary(snapshot, leader),
         Some(true) => "fix this problem; the remote is polled again automatically",
     };
     poll.problems
         .iter()
         .map(|problem| warning("remote", problem, remedy).of(&leader.name))
         .collect()
+}
+
+/// Returns the remedy while only standbys of the other site respond.
+fn remedy_without_primary(snapshot: &Snapshot, leader: &Facts) -> &'static str {
+    let activity = &FactAdditions::of(leader).remote_activity;
+    let timeline = leader.sql.as_ref().map_or(0, |sql| sql.timeline);
+    if activity.as_ref().is_some_and(|it| it.evidence_of_writes().is_some()) {
+        "list all hosts of the other site in standby_cluster.host and peer_cluster with `surus ctl \
+         edit-config`, and check that this site can connect to them"
+    } else if is_handing_over(&snapshot.view.cluster, timeline) {
+        "promote the other site with the handover token that `surus ctl list` shows; to abandon \
+         the handover, cancel any pending promotion there, and run `surus ctl promote-cluster` here"
+    } else {
+        "run `surus ctl list` on the other site; if it shows a primary, add that host to \
+         standby_cluster.host; if it shows a handover token, promote this cluster with that token"
+    }
 }
 
 fn peer(snapshot: &Snapshot, leader: &Facts) -> Option<Finding> {
@@ -34,7 +51,8 @@ fn peer(snapshot: &Snapshot, leader: &Facts) -> Option<Finding> {
         let text = format!("both this cluster and the other site, {host}, accept writes");
         let remedy = format!(
             "keep clients on one site, and demote the other site, whose own commits are then \
-             discarded; to demote this site, run `{}`",
+             discarded; to demote this site, run `{}`, with --primary-slot-name if the other site \
+             has a slot for this one",
             demotion_command(&peer)
         );
         return Some(critical("two_primary_sites", text, remedy));

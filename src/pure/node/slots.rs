@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::slots::{Orphans, Step, flushed_position, leaders_step, replicas_step};
+use crate::cluster::standby::is_handing_over;
 use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
@@ -114,7 +115,14 @@ impl Node<'_> {
         let members = others.map(|(id, member)| (slot_name(&member.name), is_kept(id, member)));
         let permanent = self.dynamic.permanent_slots.iter().filter(|slot| slot.logical.is_none());
         let permanent = permanent.map(|slot| {
-            let fits = slot.in_standby_cluster.is_none_or(|remote| remote == self.follows_remote());
+            let fits = match slot.in_standby_cluster {
+                None => true,
+                Some(true) => self.follows_remote(),
+                // The other site may still lack the end of this cluster's WAL.
+                Some(false) => {
+                    !self.follows_remote() || is_handing_over(self.cluster, self.sql.timeline)
+                }
+            };
             // A node does not stream from itself.
             (slot.name.clone(), fits && !serves_only_cascading && slot.name != slot_name(own))
         });

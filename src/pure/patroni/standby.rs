@@ -8,6 +8,7 @@ use super::admin::fields::flag;
 use super::bodies::cluster::{Remote, RemoteAnswer};
 use super::snapshot::Snapshot;
 use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::standby::activity::check_promotion;
 use crate::cluster::standby::handover::Token;
 use crate::cluster::standby::remote::{RemoteRelation, relation};
 use crate::cluster::state::Order;
@@ -49,10 +50,7 @@ pub(crate) fn leader<'a>(snapshot: &Snapshot<'a>) -> Option<&'a Facts> {
 pub fn waits_for(snapshot: &Snapshot) -> Option<String> {
     let section =
         snapshot.dynamic.standby_cluster.as_ref().filter(|_| snapshot.dynamic.leaves_standby)?;
-    let leader = leader(snapshot);
-    let (sql, remote) =
-        (leader.and_then(|f| f.sql.as_ref()), leader.and_then(|f| f.remote.as_deref()));
-    let waits = snapshot.view.cluster.may_be_promoted(section, sql, remote).err();
+    let waits = check_promotion(&snapshot.view.cluster, section, leader(snapshot)).err();
     Some(waits.map_or_else(|| "the leader is about to be promoted".into(), String::from))
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod node;
 pub(crate) mod process;
 pub(crate) mod same_data;
 pub(crate) mod sessions;
+pub(crate) mod sites;
 pub(crate) mod sql;
 pub(crate) mod state_disks;
 pub(crate) mod writers;

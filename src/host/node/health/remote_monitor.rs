@@ -8,11 +8,14 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::consensus::Propose;
-use crate::node::remote_choice::{POLL_TIMEOUT, choose, narrowed};
+use crate::node::remote_choice::{Known, POLL_TIMEOUT, narrowed, poll_with, unlisted};
 use crate::node::{NodeContext, source};
 use crate::os::clock;
 use crate::postgres::Server;
-use surus_pure::cluster::facts::RemoteFacts;
+use surus_pure::cluster::facts::{FactAdditions, RemoteFacts};
+use surus_pure::cluster::standby::activity::{Activity, CONFIRMATION_MS, check_promotion};
+use surus_pure::cluster::standby::choice::{Preference, is_standby};
+use surus_pure::cluster::standby::handover::Token;
 use surus_pure::cluster::standby::outage;
 use surus_pure::cluster::standby::remote::{RemoteRelation, SLOT_BUSY_POLLS};
 use surus_pure::cluster::state::command::Command;
@@ -30,7 +33,8 @@ const HEALTHY_INTERVAL: Duration = Duration::from_secs(10);
 const REPLAY_PAUSED: &str = "replay is paused on this node; if PostgreSQL's log reports a parameter that is lower than on \
      the remote, raise it in the dynamic configuration and restart; otherwise resume replay with \
      pg_wal_replay_resume()";
-const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
+/// Interval between polls of the local server while a handover waits only for its replay.
+const REPLAY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The inputs of an inspection. A change triggers the next inspection.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,38 +52,68 @@ fn inspection_target(context: &NodeContext) -> Option<InspectionTarget> {
 
 /// Inspects the remote while this node is a standby leader. Runs until the daemon exits.
 pub async fn watch_remote(context: Rc<NodeContext>) {
-    let mut view = context.view.clone();
-    let mut dynamic = context.dynamic.subscribe();
-    loop {
-        let current_target = inspection_target(&context);
-        let mut streamed = false;
-        let interval = match &current_target {
-            None => {
-                context.seen.borrow_mut().remote = None;
-                IDLE_INTERVAL
-            }
-            Some(duty) => {
-                let facts = inspect_remote(&context, duty).await;
-                let healthy = facts.as_ref().is_none_or(|facts| is_healthy(&context, facts));
-                let outage = facts.as_ref().and_then(|facts| outage_event(&context, duty, facts));
-                record_remote_facts(&context, facts);
-                propose(&context, outage).await;
-                discard_obsolete_demotion(&context).await;
-                streamed = healthy && streams(&context);
-                if healthy {
-                    HEALTHY_INTERVAL
-                } else {
-                    Duration::from_millis(context.dynamic().loop_wait_ms)
-                }
-            }
+    while context.view.has_changed().is_ok() {
+        let target = inspection_target(&context);
+        // A promotion must not wait for an earlier inspection of a lost site.
+        let changed = until(&context, || inspection_target(&context) != target);
+        let Some(target) = &target else {
+            context.seen.borrow_mut().remote = None;
+            context.seen.borrow_mut().remote_hosts = Default::default();
+            changed.await;
+            continue;
         };
-        let wake = tokio::time::Instant::now() + interval;
-        while inspection_target(&context) == current_target && (!streamed || streams(&context)) {
-            tokio::select! {
-                changed = view.changed() => if changed.is_err() { return },
-                _ = dynamic.changed() => {}
-                () = tokio::time::sleep_until(wake) => break,
-            }
+        tokio::select! {
+            () = changed => {}
+            () = inspect_and_wait(&context, target) => {}
+            () = watch_replay(&context) => {}
+        }
+    }
+}
+
+/// Waits until `condition` holds or the daemon exits.
+async fn until(context: &NodeContext, condition: impl Fn() -> bool) {
+    let (mut view, mut dynamic) = (context.view.clone(), context.dynamic.subscribe());
+    while !condition() {
+        tokio::select! {
+            changed = view.changed() => if changed.is_err() { return },
+            _ = dynamic.changed() => {}
+        }
+    }
+}
+
+/// Inspects the remote, and waits until the next inspection is due.
+async fn inspect_and_wait(context: &Rc<NodeContext>, target: &InspectionTarget) {
+    let facts = inspect_remote(context, target).await;
+    let healthy = facts.as_ref().is_none_or(|facts| is_healthy(context, facts));
+    let outage = facts.as_ref().and_then(|facts| outage_event(context, target, facts));
+    record_remote_facts(context, facts);
+    // The restart of a demoted site is no outage, and the entry would delay the promotion.
+    propose(context, outage.filter(|_| awaited_token(context).is_none())).await;
+    discard_obsolete_demotion(context).await;
+    let interval = match context.dynamic() {
+        _ if healthy => HEALTHY_INTERVAL,
+        dynamic if dynamic.leaves_standby => Duration::from_millis(CONFIRMATION_MS),
+        dynamic => Duration::from_millis(dynamic.loop_wait_ms),
+    };
+    let streamed = healthy && streams(context);
+    tokio::time::timeout(interval, until(context, || streamed && !streams(context))).await.ok();
+}
+
+fn awaited_token(context: &NodeContext) -> Option<Token> {
+    context.view().cluster.standby.as_ref()?.order.as_ref()?.token.clone()
+}
+
+/// Polls the local server more often while it replays the end of a demoted site's WAL, because no
+/// site accepts writes meanwhile. Never returns.
+async fn watch_replay(context: &NodeContext) {
+    let Some(token) = awaited_token(context) else { return std::future::pending().await };
+    context.wake.poll.notify_one();
+    loop {
+        tokio::time::sleep(REPLAY_INTERVAL).await;
+        let seen = context.seen.borrow();
+        let sql = seen.server.sql.as_ref().filter(|it| !it.replay_paused && it.apply_delay_ms == 0);
+        if sql.is_some_and(|sql| (sql.replay_lsn..sql.receive_lsn).contains(&token.lsn)) {
+            context.wake.poll.notify_one();
         }
     }
 }
@@ -122,25 +156,109 @@ async fn inspect_remote(
 ) -> Option<RemoteFacts> {
     let server = context.server().ok()?;
     let identity = context.view().cluster.system_identifier().map(str::to_string);
-    let choice = choose(context, &inspection_target.section, POLL_TIMEOUT).await.ok()?;
-    set_first_host(context, choice.host.filter(|_| choice.must_be_first));
+    let (own, section) = (context.postgresql().ok()?, &inspection_target.section);
+    let known = known_before_poll(context);
+    let choice =
+        poll_with((&own, &server), section, identity.as_deref(), POLL_TIMEOUT, &known).await;
     let mut facts = choice.facts;
     facts.config_version = inspection_target.config_version;
-    add_remote_problems(&server, &inspection_target.section, identity.as_deref(), &mut facts).await;
+    add_remote_problems(&server, section, identity.as_deref(), &mut facts).await;
+    let activity = find_activity(context, section, &facts, known.handover_timeline).await;
+    if section.hosts().len() > 1 && is_standby(&facts, identity.as_deref()) {
+        facts.problems.push(describe_standbys(&facts, activity.as_ref()));
+    }
+    facts.slot_busy_looks = slot_busy_count(context, inspection_target.config_version);
+    if !permits_promotion(context, section, &facts, activity.clone()) {
+        prefer(context, &server, section, choice.preference);
+        add_streaming_problems(context, &server, section, &mut facts).await;
+    }
+    // The caller records the facts without yielding, so both are always from the same poll.
+    let hosts = &mut context.seen.borrow_mut().remote_hosts;
+    if std::mem::replace(&mut hosts.activity, activity) != hosts.activity {
+        context.wake.poll.notify_one();
+        context.wake.cycle.notify_one();
+    }
+    Some(facts)
+}
+
+fn known_before_poll(context: &NodeContext) -> Known {
+    let (awaited, seen) = (awaited_token(context).map(|it| it.timeline), context.seen.borrow());
+    let written = seen.server.sql.as_ref().filter(|sql| !sql.in_recovery).map(|sql| sql.timeline);
+    Known { previous: seen.remote.clone(), handover_timeline: awaited.or(written) }
+}
+
+/// Returns what the other site's standbys show, if the poll has found no primary.
+async fn find_activity(
+    context: &NodeContext,
+    section: &StandbyCluster,
+    facts: &RemoteFacts,
+    handover_timeline: Option<u32>,
+) -> Option<Activity> {
+    let found = {
+        let seen = &mut *context.seen.borrow_mut();
+        let own = seen.server.sql.as_ref();
+        // The standbys may be receiving this cluster's own WAL.
+        let is_source = own.is_some_and(|sql| !sql.in_recovery);
+        if is_source || !is_standby(facts, context.view().cluster.system_identifier()) {
+            seen.remote_hosts.watch = Default::default();
+            return None;
+        }
+        let own = own.map(|sql| (sql.timeline, sql.position())).unwrap_or_default();
+        seen.remote_hosts.watch.observe(clock::now(), (facts.timeline, facts.position), own)
+    };
+    // A single host may be a standby on purpose.
+    let is_wanted = section.hosts().len() > 1 || context.dynamic().leaves_standby;
+    let is_known =
+        matches!(context.seen.borrow().remote_hosts.activity, Some(Activity::Primary(_)));
+    let is_early = !is_known && matches!(found, Some(Activity::Unconfirmed | Activity::Sending));
+    if !is_wanted || is_early || handover_timeline == Some(facts.timeline) {
+        return found;
+    }
+    let primary = Box::pin(unlisted::primary(context, section, facts)).await;
+    primary.and_then(|it| it.answered_by).map(Activity::Primary).or(found)
+}
+
+fn describe_standbys(facts: &RemoteFacts, activity: Option<&Activity>) -> String {
+    let finding = match activity.and_then(Activity::evidence_of_writes) {
+        Some(evidence) => format!("the other site accepts writes, but {evidence}"),
+        None => format!("none of the hosts {} accepts writes", facts.address),
+    };
+    format!("{finding}; following the standby {}", facts.answered_by.as_deref().unwrap_or_default())
+}
+
+/// Returns true if the cluster is promoted as soon as this result of a poll is recorded.
+fn permits_promotion(
+    context: &NodeContext,
+    section: &StandbyCluster,
+    facts: &RemoteFacts,
+    activity: Option<Activity>,
+) -> bool {
+    let mut own = context.facts(0);
+    own.remote = Some(Box::new(facts.clone()));
+    FactAdditions::of_mut(&mut own).remote_activity = activity;
+    context.dynamic().leaves_standby
+        && check_promotion(&context.view().cluster, section, Some(&own)).is_ok()
+}
+
+/// Creates a missing slot, and adds the problems with the slot and with replay to `facts`.
+async fn add_streaming_problems(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    section: &StandbyCluster,
+    facts: &mut RemoteFacts,
+) {
     if context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.replay_paused) {
         facts.problems.push(String::from(REPLAY_PAUSED));
     }
-    facts.slot_busy_looks = slot_busy_count(context, inspection_target.config_version);
-    let responds = facts.answered_by.is_some();
-    if responds && facts.relation(identity.as_deref()) != RemoteRelation::Foreign {
-        match ensure_slot(context, &server, &inspection_target.section, &facts).await {
+    if facts.relation(context.view().cluster.system_identifier()) == RemoteRelation::Same {
+        match ensure_slot(context, server, section, facts).await {
             Ok(true) => facts.slot_busy_looks = SLOT_BUSY_POLLS.min(facts.slot_busy_looks + 1),
             Ok(false) => facts.slot_busy_looks = 0,
             Err(problem) => facts.problems.push(problem.into()),
         }
     }
     if facts.slot_is_taken() {
-        let slot = inspection_target.section.primary_slot_name.as_deref().unwrap_or_default();
+        let slot = section.primary_slot_name.as_deref().unwrap_or_default();
         facts.problems.push(format!(
             "slot `{slot}` on the remote {} is in use by another server, possibly a former \
              standby leader whose daemon is not running; streaming without the slot until it is \
@@ -148,14 +266,18 @@ async fn inspect_remote(
             facts.address
         ));
     }
-    Some(facts)
 }
 
-/// Records the host that `primary_conninfo` must list first. Housekeeping applies a change.
-fn set_first_host(context: &NodeContext, host: Option<String>) {
+/// Records the hosts for `primary_conninfo`, and has housekeeping apply them if the file differs.
+fn prefer(context: &NodeContext, server: &Server, section: &StandbyCluster, polled: Preference) {
+    let Some(list) = section.host.as_deref().filter(|list| list.contains(',')) else { return };
+    let written = server.conf_text().ok().flatten().and_then(|it| unlisted::upstream_in(&it)?.host);
     let mut seen = context.seen.borrow_mut();
-    if host.is_some() && seen.first_remote_host != host {
-        (seen.first_remote_host, seen.versions.applied) = (host, None);
+    seen.remote_hosts.preference.update(polled);
+    if written.is_some_and(|hosts| hosts != seen.remote_hosts.preference.hosts(list)) {
+        seen.versions.applied = None;
+        context.wake.housekeeping.set(true);
+        context.wake.cycle.notify_one();
     }
 }
 
@@ -231,11 +353,6 @@ async fn add_remote_problems(
         facts.problems.push(format!(
             "the remote {address} runs PostgreSQL {theirs}, but this node runs {ours}; only the \
              same major version can be followed"
-        ));
-    }
-    if section.hosts().len() > 1 && facts.accepts_writes == Some(false) {
-        facts.problems.push(format!(
-            "none of the hosts {address} accepts writes; PostgreSQL is waiting for a writable host"
         ));
     }
 }

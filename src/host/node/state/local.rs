@@ -28,6 +28,8 @@ use surus_pure::cluster::rewind::Retries;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::cluster::slots::retention::Space;
+use surus_pure::cluster::standby::activity::{Activity, Watch};
+use surus_pure::cluster::standby::choice::Preference;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::cluster::stop::StopSignals;
 use surus_pure::cluster::sync::removal::Removals;
@@ -108,13 +110,20 @@ pub struct LocalState {
     pub(crate) last_restored_commit: Option<String>,
     /// Facts from the remote server's last inspection; `None` unless this node is a standby leader.
     pub remote: Option<RemoteFacts>,
-    /// The remote host that `primary_conninfo` lists first; `None` for the configured order.
-    pub(crate) first_remote_host: Option<String>,
+    pub(crate) remote_hosts: RemoteHosts,
     pub(crate) peer: PeerState,
     /// The repairs of this standby.
     pub(crate) repairs: Repairs,
     /// Notified when housekeeping has applied the configuration to the server.
     pub(crate) housekeeping: Arc<Notify>,
+}
+
+/// What a standby leader knows about the hosts of its remote, besides the chosen host's facts.
+#[derive(Default)]
+pub(crate) struct RemoteHosts {
+    pub(crate) preference: Preference,
+    pub(crate) watch: Watch,
+    pub(crate) activity: Option<Activity>,
 }
 
 /// What this node knows about `peer_cluster`.

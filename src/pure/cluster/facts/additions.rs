@@ -6,6 +6,7 @@ use super::failure::Failure;
 use super::outage::{self, Outage};
 use crate::cluster::progress::StepReport;
 use crate::cluster::slots::retention::Space;
+use crate::cluster::standby::activity::Activity;
 use crate::postgres::wal::lsn::Lsn;
 
 /// The newer part of a member's report. [`FactAdditions::of`] returns it.
@@ -32,6 +33,9 @@ pub struct FactAdditions {
     /// down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wal_end: Option<(u32, Lsn)>,
+    /// What the standbys of the other site show to a standby leader that finds no primary there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remote_activity: Option<Activity>,
     /// The long step that the member is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<StepReport>,

@@ -1,4 +1,5 @@
 use super::*;
+use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::command::Command;
@@ -302,4 +303,21 @@ fn demotion_abandons_all_previously_reserved_timelines() {
         cluster.binds_from
     };
     assert_eq!((demoted(0), demoted(6)), (4, 7));
+}
+
+/// Promise P11.
+#[test]
+fn active_standbys_block_promotion_unless_it_is_forced_or_has_current_token() {
+    let is_allowed = |token: Option<&str>, even_if_remote_writes, timeline| {
+        let (mut cluster, token) = (cluster(), token.and_then(|text| text.parse().ok()));
+        let order = Order { token, even_if_remote_writes };
+        assert_eq!(cluster.apply(12, Command::PromoteCluster { order }), Outcome::Done);
+        let remote = Some(Box::new(RemoteFacts { timeline, ..polled(&cluster, Some(false)) }));
+        let mut leader = Facts { sql: Some(own(100)), remote, ..Facts::default() };
+        FactAdditions::of_mut(&mut leader).remote_activity = Some(activity::Activity::Advancing);
+        let section = cluster.dynamic().standby_cluster.expect("the cluster follows a remote");
+        activity::check_promotion(&cluster, &section, Some(&leader)).is_ok()
+    };
+    assert!(!is_allowed(None, false, 1) && is_allowed(None, true, 1));
+    assert!(is_allowed(Some("771:1:0/10"), false, 1) && !is_allowed(Some("771:1:0/10"), false, 2));
 }

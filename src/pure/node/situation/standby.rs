@@ -2,6 +2,7 @@
 use super::{Demotion, Sources, StandbyStatus};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::RemoteFacts;
+use crate::cluster::standby::activity::check_promotion;
 use crate::cluster::standby::remote::{RemoteRelation, is_behind_remote, relation};
 use crate::config::StandbyCluster;
 use crate::operation::{Remote, Source};
@@ -63,7 +64,6 @@ fn is_demotion_abandoned(
 }
 
 fn may_be_promoted(s: &Sources, section: Option<&StandbyCluster>) -> bool {
-    let own = s.heard.get(&s.own);
-    let (sql, remote) = (own.and_then(|f| f.sql.as_ref()), own.and_then(|f| f.remote.as_deref()));
-    section.is_some_and(|section| s.cluster.may_be_promoted(section, sql, remote).is_ok())
+    let own = s.heard.get(&s.own).copied();
+    section.is_some_and(|section| check_promotion(s.cluster, section, own).is_ok())
 }

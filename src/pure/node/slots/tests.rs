@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::cluster::state::{Lease, Pause, Purpose};
+use crate::cluster::state::{Lease, Pause, Purpose, Standby};
 use crate::config::Tags;
 
 fn slot(name: &str, at: u64) -> Slot {
@@ -197,4 +197,25 @@ fn slot_that_postgresql_maintains_never_expires() {
         Slots::default().orphans(&mut Orphans::default(), &sql, &dynamic, &|_| false, false, 1).1
     };
     assert_eq!([190_000, 180_000].map(|version| expired(version).len()), [0, 1]);
+}
+
+/// Promise P11.
+#[test]
+fn demoted_cluster_keeps_slot_of_other_site_until_it_has_taken_over() {
+    let config =
+        json!({"standby_cluster": {"host": "b"}, "slots": {"b": {"cluster_type": "primary"}}});
+    let dynamic = &Dynamic::from_value(Some(&config));
+    let is_dropped = |owes_demotion, token: &str, timeline| {
+        let standby = Some(Standby { section: json!({}), order: None, owes_demotion });
+        let cluster = &ClusterState { standby, handover: token.parse().ok(), ..Default::default() };
+        let sql = &SqlFacts { timeline, ..sql(true, &[slot("b", 5)]) };
+        let (heard, silent) = (&BTreeMap::new(), &BTreeSet::new());
+        let (holds_lease, never_leads) = (true, false);
+        let node = Node { own: 1, cluster, heard, silent, dynamic, sql, holds_lease, never_leads };
+        node.slots().expect("the node is the leader").idle == ["b"]
+    };
+    assert!(!is_dropped(true, "", 2) && !is_dropped(false, "7:2:0/50", 2));
+    assert!(is_dropped(false, "7:2:0/50", 3), "the WAL of the other site has arrived");
+    assert!(is_dropped(false, "7:0:0/0", 2), "the leader has found the other primary");
+    assert!(is_dropped(false, "", 2), "the cluster has never been a primary cluster");
 }

@@ -56,11 +56,7 @@ async fn writable_remote_host_is_followed_with_slot() {
             .await
             .expect("the remote may be the same cluster");
         assert_eq!(facts.answered_by.as_deref(), Some("10.1.0.2:5432"));
-        assert_eq!(
-            facts.problems.len(),
-            problems,
-            "PostgreSQL waits for a writable host: {facts:?}"
-        );
+        assert_eq!(facts.problems.len(), problems, "a list should contain the primary: {facts:?}");
     }
 }
 

@@ -1,0 +1,66 @@
+//! Finds the primary of the other site if a list of hosts contains only its standbys. The WAL of
+//! those standbys does not show an idle primary.
+use std::time::Duration;
+
+use super::{choose, chosen_host};
+use crate::node::{NodeContext, source};
+use surus_pure::cluster::facts::RemoteFacts;
+use surus_pure::config::{HostPort, StandbyCluster};
+use surus_pure::operation::Source;
+use surus_pure::postgres::conninfo::parse_conninfo;
+use surus_pure::postgres::guc::recovery::setting_in;
+use surus_pure::problem::Problem;
+
+/// The time for the query of the standby, and again for the poll of its upstream.
+const TIMEOUT: Duration = Duration::from_secs(3);
+const RECEIVER_QUERY: &str = "SELECT sender_host, sender_port FROM pg_catalog.pg_stat_wal_receiver";
+/// The rewind user sees nulls in that view, but can read the files in the data directory.
+const FILE_QUERY: &str =
+    "SELECT pg_catalog.encode(pg_catalog.pg_read_binary_file('postgresql.conf'), 'escape')";
+
+/// Returns the facts of the primary from which `standby`, a host of `section`, streams. `None` does
+/// not prove that there is no such primary.
+pub(crate) async fn primary(
+    context: &NodeContext,
+    section: &StandbyCluster,
+    standby: &RemoteFacts,
+) -> Option<RemoteFacts> {
+    let at = Source::remote(&chosen_host(section, standby)?, section.port.unwrap_or(5432), None);
+    let found = tokio::time::timeout(TIMEOUT, upstream(context, &at)).await;
+    let found = found.unwrap_or_else(|_| Err("the query timed out".into()));
+    let warn = |problem: &Problem| {
+        context.warn_once(&format!("could not determine the upstream of {}: {problem}", at.host));
+    };
+    let (upstream, view) = (found.inspect_err(warn).ok()??, context.view());
+    let members = view.cluster.members.values().filter_map(|member| member.host_port());
+    let known: Vec<HostPort> = members.chain(section.hosts()).collect();
+    if upstream.hosts().iter().any(|host| known.iter().any(|it| it.is_same(host))) {
+        return None;
+    }
+    let facts = choose(context, &upstream, TIMEOUT).await.ok()?.facts;
+    let is_source = view.cluster.has_other_primary(&facts) && facts.timeline >= standby.timeline;
+    is_source.then(|| RemoteFacts { address: section.address(), ..facts })
+}
+
+/// Returns the upstream of a standby, or `None` if the standby has no WAL receiver.
+async fn upstream(context: &NodeContext, at: &Source) -> Result<Option<StandbyCluster>, Problem> {
+    let session = source::rewind_session(&context.postgresql()?, at).await?;
+    let rows = session.rows(RECEIVER_QUERY).await?;
+    let Some(row) = rows.first() else { return Ok(None) };
+    Ok(match row.get(0) {
+        Some(host) => Some(section_at(host, row.get(1))),
+        None => session.value(FILE_QUERY).await?.as_deref().and_then(upstream_in),
+    })
+}
+
+/// Returns the hosts and the port of `primary_conninfo` in the text of a configuration file.
+pub(crate) fn upstream_in(conf: &str) -> Option<StandbyCluster> {
+    let pairs = parse_conninfo(&setting_in(conf, "primary_conninfo")?).ok()?;
+    let value = |key: &str| pairs.iter().find(|it| it.0 == key).map(|it| it.1.as_str());
+    Some(section_at(value("host")?, value("port")))
+}
+
+fn section_at(host: &str, port: Option<&str>) -> StandbyCluster {
+    let port = port.and_then(|text| text.parse().ok());
+    StandbyCluster { host: Some(host.into()), port, ..StandbyCluster::default() }
+}

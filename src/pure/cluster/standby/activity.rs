@@ -1,0 +1,144 @@
+//! Decides whether the other site is still active although only standbys of it respond.
+//!
+//! Its primary can be missing from `standby_cluster.host`, or be unreachable from this site. A
+//! demoted site and a site that has lost its primary also consist of standbys, but their WAL ends.
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::Millis;
+use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::state::ClusterState;
+use crate::config::StandbyCluster;
+use crate::postgres::wal::lsn::Lsn;
+use crate::problem::{Problem, problem};
+
+/// The shortest observation that shows that the WAL of the other site has ended.
+pub const CONFIRMATION_MS: Millis = 1_000;
+/// The time without progress after which writing or a transfer of WAL counts as ended.
+const STANDSTILL_MS: Millis = 5_000;
+/// The number of advances that show a primary. A single advance can be a shutdown checkpoint.
+const ADVANCES_MIN: u8 = 2;
+
+/// A timeline and a WAL position.
+type Position = (u32, Lsn);
+
+/// A reason to postpone a promotion although no listed host accepts writes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Activity {
+    /// A listed standby streams from the primary at this address.
+    Primary(String),
+    /// The listed standbys keep receiving WAL.
+    Advancing,
+    /// A listed standby has WAL that this cluster is still receiving.
+    Sending,
+    /// The standbys have not been observed for long enough.
+    Unconfirmed,
+}
+
+impl Activity {
+    /// Describes the evidence that the other site accepts writes, if there is any.
+    pub fn evidence_of_writes(&self) -> Option<String> {
+        match self {
+            Activity::Primary(at) => {
+                Some(format!("its primary {at} is not in standby_cluster.host"))
+            }
+            Activity::Advancing => Some(String::from(
+                "its WAL is advancing, so its primary is unreachable or not in standby_cluster.host",
+            )),
+            Activity::Sending | Activity::Unconfirmed => None,
+        }
+    }
+}
+
+/// The observations of consecutive polls that found only standbys.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Watch {
+    /// The highest position of the other site, and when it was first seen.
+    remote: Option<(Position, Millis)>,
+    advances: u8,
+    /// The position of this cluster's leader, and when it was first seen.
+    own: (Position, Millis),
+}
+
+impl Watch {
+    /// Records a poll, and returns the activity that the positions show.
+    pub fn observe(&mut self, now: Millis, remote: Position, own: Position) -> Option<Activity> {
+        let (end, since) = self.remote.get_or_insert((remote, now));
+        if remote > *end {
+            (*end, *since, self.advances) = (remote, now, self.advances.saturating_add(1));
+        }
+        if own > self.own.0 {
+            self.own = (own, now);
+        }
+        if self.advances >= ADVANCES_MIN && now < *since + STANDSTILL_MS {
+            Some(Activity::Advancing)
+        } else if own < remote && now < self.own.1.max(*since) + STANDSTILL_MS {
+            Some(Activity::Sending)
+        } else {
+            (now < *since + CONFIRMATION_MS).then_some(Activity::Unconfirmed)
+        }
+    }
+}
+
+/// Checks all conditions for the promotion of a cluster whose leader reports `leader`.
+///
+/// # Errors
+/// Returns an error that states the unmet condition and what the operator can do.
+pub fn check_promotion(
+    cluster: &ClusterState,
+    section: &StandbyCluster,
+    leader: Option<&Facts>,
+) -> Result<(), Problem> {
+    let remote = leader.and_then(|facts| facts.remote.as_deref());
+    cluster.may_be_promoted(section, leader.and_then(|facts| facts.sql.as_ref()), remote)?;
+    let order = cluster.standby.as_ref().and_then(|it| it.order.clone()).unwrap_or_default();
+    // A demoted site can write again only on a new timeline.
+    let has_ended = order.token.zip(remote).is_some_and(|(end, it)| it.timeline <= end.timeline);
+    let activity = leader.and_then(|facts| FactAdditions::of(facts).remote_activity.clone());
+    let Some(activity) = activity.filter(|_| !order.even_if_remote_writes && !has_ended) else {
+        return Ok(());
+    };
+    Err(match activity.evidence_of_writes() {
+        Some(evidence) => problem!(
+            "the other site still accepts writes: {evidence}; stop or demote that site first, or \
+             force the promotion with promote-cluster --even-if-remote-writes"
+        ),
+        None if activity == Activity::Sending => problem!(
+            "the standby leader is receiving the remaining WAL of the other site; to discard that \
+             WAL, run promote-cluster --even-if-remote-writes"
+        ),
+        None => "checking that the WAL of the other site has ended".into(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Activity::{Advancing, Sending, Unconfirmed};
+    use super::*;
+
+    /// Returns the result of the last poll. Each poll has its second, and the remote and own LSN.
+    fn after(polls: &[[u64; 3]]) -> Option<Activity> {
+        let (mut watch, mut found) = (Watch::default(), None);
+        for [second, remote, own] in polls {
+            found = watch.observe(1000 * second, (1, Lsn(*remote)), (1, Lsn(*own)));
+        }
+        found
+    }
+
+    #[test]
+    fn only_continuing_wal_shows_a_primary() {
+        assert_eq!(after(&[[0, 5, 5]]), Some(Unconfirmed));
+        assert_eq!(after(&[[0, 5, 5], [1, 5, 5]]), None, "the primary is lost");
+        assert_eq!(after(&[[0, 5, 5], [1, 6, 6]]), Some(Unconfirmed));
+        assert_eq!(after(&[[0, 5, 5], [1, 6, 6], [2, 6, 6]]), None, "a shutdown checkpoint");
+        assert_eq!(after(&[[0, 5, 5], [1, 6, 6], [2, 7, 7], [6, 7, 7]]), Some(Advancing));
+        assert_eq!(after(&[[0, 5, 5], [1, 6, 6], [2, 7, 7], [7, 7, 7]]), None);
+    }
+
+    #[test]
+    fn remaining_wal_is_awaited_only_while_it_arrives() {
+        assert_eq!(after(&[[0, 9, 1], [4, 9, 2], [8, 9, 2]]), Some(Sending));
+        assert_eq!(after(&[[0, 9, 1], [4, 9, 2], [9, 9, 2]]), None);
+        assert_eq!(after(&[[0, 9, 1], [1, 9, 9]]), None);
+    }
+}
