@@ -132,8 +132,8 @@ pub fn start(arguments: &Arguments, program: Program) -> (Side, f64) {
     start_planned(super::plan(arguments).expect("PostgreSQL is installed"), program)
 }
 
-/// Like [`start`], but for a cluster whose files exist.
-pub fn start_planned(mut cluster: Cluster, program: Program) -> (Side, f64) {
+/// Prepares a planned cluster for `program`, and returns its default `ttl` and `loop_wait`.
+pub fn configure(cluster: &mut Cluster, program: Program) -> [Duration; 2] {
     let is_surus = matches!(program, Program::Surus(_));
     let [ttl, loop_wait, retry_timeout] = DEFAULT[usize::from(!is_surus)];
     let dcs = json!({"ttl": ttl, "loop_wait": loop_wait, "retry_timeout": retry_timeout});
@@ -145,8 +145,14 @@ pub fn start_planned(mut cluster: Cluster, program: Program) -> (Side, f64) {
         Program::Surus(Some(binary)) => {
             cluster.nodes.iter_mut().for_each(|node| node.program = binary.into());
         }
-        Program::Patroni(dir) => patroni::convert(&mut cluster, dir),
+        Program::Patroni(dir) => patroni::convert(cluster, dir),
     }
+    [ttl, loop_wait].map(Duration::from_secs)
+}
+
+/// Like [`start`], but for a cluster whose files exist.
+pub fn start_planned(mut cluster: Cluster, program: Program) -> (Side, f64) {
+    let [ttl, loop_wait] = configure(&mut cluster, program);
     let started = Instant::now();
     (0..3).for_each(|k| cluster.start(k));
     let leader = cluster.wait_writable(120);
@@ -154,7 +160,7 @@ pub fn start_planned(mut cluster: Cluster, program: Program) -> (Side, f64) {
     let seconds = started.elapsed().as_secs_f64();
     cluster.wait_settled(120);
     cluster.make_table();
-    let [ttl, loop_wait] = [ttl, loop_wait].map(Duration::from_secs);
+    let is_surus = matches!(program, Program::Surus(_));
     (Side { cluster, is_surus, ttl, loop_wait }, seconds)
 }
 

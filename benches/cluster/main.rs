@@ -22,6 +22,7 @@ mod compare;
 mod cost;
 mod cutover;
 mod growth;
+mod handover;
 mod lagging;
 mod latency;
 mod load;
@@ -86,6 +87,10 @@ struct Arguments {
     /// With --patroni, compare only switchovers with and without a lagging replica
     #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded", "stalls", "restart"])]
     lagging: bool,
+    /// With --patroni, compare only handovers between two sites
+    #[arg(long, requires = "patroni")]
+    #[arg(conflicts_with_all = ["idle", "loaded", "stalls", "restart", "lagging"])]
+    handover: bool,
     /// With --patroni, also measure this binary of an earlier release
     #[arg(long, value_name = "FILE", requires = "patroni")]
     baseline: Option<PathBuf>,
@@ -117,6 +122,7 @@ fn main() {
             (true, _) => stall::run,
             (_, true) => restart::run,
             _ if arguments.lagging => lagging::run,
+            _ if arguments.handover => handover::run,
             _ => compare::run,
         };
         return run(&arguments, dir);
@@ -187,8 +193,14 @@ fn configuration(arguments: &Arguments) -> Value {
 
 /// Creates the files of a cluster without starting it.
 fn plan(arguments: &Arguments) -> Option<Cluster> {
+    plan_at(arguments, vec![String::from("127.0.0.1"); 3])
+}
+
+/// Like [`plan`], with the address of each node.
+fn plan_at(arguments: &Arguments, hosts: Vec<String>) -> Option<Cluster> {
     let (ttl_s, file) = (arguments.ttl.unwrap_or_default(), configuration(arguments));
-    let mut cluster = Cluster::plan(Spec { ttl_s, file, ..Spec::default() })?;
+    let mut cluster =
+        Cluster::plan_at(Spec { ttl_s, file, ..Spec::default() }, hosts, |_| Vec::new())?;
     if let Some(program) = &arguments.program {
         cluster.nodes.iter_mut().for_each(|node| node.program.clone_from(program));
     }

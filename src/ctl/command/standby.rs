@@ -19,6 +19,8 @@ use surus_pure::patroni::bodies::cluster::{Cluster, Remote};
 use surus_pure::patroni::format::units;
 
 const POLL: Duration = Duration::from_millis(500);
+/// The interval between polls while writes may be paused on both sites.
+const HANDOVER_POLL: Duration = Duration::from_millis(20);
 const CHECK: &str = "/check-demotion";
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -55,12 +57,13 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
         return Err("At least --host, --port or --restore-command should be specified".into());
     }
     let old = leader(&body, "demotion").ok();
-    if old.as_ref().is_some_and(|old| old.row.is_standby_leader()) {
+    let is_pending = body.surus.standby.as_ref().is_some_and(|it| it.promotion_waits_for.is_some());
+    if !is_pending && old.as_ref().is_some_and(|old| old.row.is_standby_leader()) {
         return Err("Cluster is already in the required state".into());
     }
     line("Current cluster topology");
     select::print(&scope, &body);
-    if task.host.is_some() && !task.skip_check {
+    if task.host.is_some() && !task.skip_check && !is_pending {
         line(&format!("The other site can take over: {}", check_other_site(client, &body, task)?));
     }
     if task.dry_run {
@@ -85,7 +88,13 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
     check_accepted(client.change("PATCH", "/config", Some(&change))?)?;
     wait_for_outcome(client, &scope, wait, "demoted", |body| {
         let standby = body.surus.standby.clone().unwrap_or_default();
-        let is_done = follows_other_site(body, old.as_ref(), task.host.is_some());
+        if is_pending {
+            let is_canceled = standby.promotion_waits_for.is_none() && leads_standbys(body);
+            return is_canceled.then(|| String::from("The pending promotion is canceled"));
+        }
+        // Writes are paused until the other site has the token. It need not wait for the restart.
+        let is_due = standby.handover_token.is_some() && standby.accepts_writes() == Some(false);
+        let is_done = is_due || follows_other_site(body, old.as_ref(), task.host.is_some());
         is_done.then(|| match standby.accepts_writes() == Some(true) {
             true => successfully("demoted"),
             false => demotion_message(standby.handover_token.as_deref()),
@@ -120,7 +129,7 @@ fn check_other_site(client: &Client, body: &Cluster, task: &DemoteCluster) -> Ou
 }
 
 /// Returns true once the standby leader and the former primary, `old`, follow the other site. They
-/// cannot stream from a list of hosts until that site has been promoted.
+/// may be unable to stream until that site has been promoted.
 fn follows_other_site(body: &Cluster, old: Option<&Member>, has_host: bool) -> bool {
     let Ok(new) = leader(body, "demotion") else { return false };
     let remote_writes = body.surus.standby.as_ref().and_then(Remote::accepts_writes);
@@ -130,10 +139,15 @@ fn follows_other_site(body: &Cluster, old: Option<&Member>, has_host: bool) -> b
         _ => false,
     };
     let is_old = |member: &&Member| old.is_some_and(|old| old.name == member.name);
-    let state = body.surus.members.get(&new.name).and_then(|it| it.node_state.as_deref());
-    let leads = state == Some(State::StandbyLeading.name());
     let old_follows = select::all(body).iter().filter(is_old).all(follows);
-    new.row.is_standby_leader() && leads && follows(&new) && old_follows
+    leads_standbys(body) && follows(&new) && old_follows
+}
+
+/// Returns true if the leader is in service as a standby leader.
+fn leads_standbys(body: &Cluster) -> bool {
+    let Ok(new) = leader(body, "demotion") else { return false };
+    let state = body.surus.members.get(&new.name).and_then(|it| it.node_state.as_deref());
+    new.row.is_standby_leader() && state == Some(State::StandbyLeading.name())
 }
 
 /// Parses a duration: `90`, `90s` or `2min`.
@@ -189,9 +203,9 @@ fn wait_for_outcome(
     done: impl Fn(&Cluster) -> Option<String>,
 ) -> Outcome {
     let (started, mut steps) = (Instant::now(), StepWatch::begin());
-    let mut last_reported = String::new();
+    let (mut last_reported, mut report_at) = (String::new(), started);
     loop {
-        let body = listing(client);
+        let (body, mut interval) = (listing(client), POLL);
         if let Ok(body) = &body {
             if let Some(text) = done(body) {
                 select::print(scope, body);
@@ -200,9 +214,13 @@ fn wait_for_outcome(
             }
             steps.observe(body);
             let waits = waits_for(body);
-            if waits != last_reported {
+            let is_due = Instant::now() >= report_at || steps.time_left(wait).is_zero();
+            if waits != last_reported && is_due {
                 line(&format!("Waiting: {waits}"));
-                last_reported = waits;
+                (last_reported, report_at) = (waits, Instant::now() + POLL);
+            }
+            if body.surus.standby.as_ref().and_then(Remote::accepts_writes) != Some(true) {
+                interval = HANDOVER_POLL;
             }
         }
         if steps.time_left(wait).is_zero() {
@@ -213,7 +231,7 @@ fn wait_for_outcome(
                 wait.unwrap_or(started.elapsed()).as_secs()
             )));
         }
-        thread::sleep(POLL);
+        thread::sleep(interval);
     }
 }
 
