@@ -16,8 +16,8 @@ use crate::node::maintenance::cutover;
 use crate::node::maintenance::{daily_snapshot, log_size};
 use crate::node::slots::{logical, physical};
 use crate::node::standby::{
-    foreign_history, held_replay, recovery, stale_connection, stalled_replay, streaming_check,
-    torn_record,
+    foreign_history, held_replay, recovery, source_check, stale_connection, stalled_replay,
+    streaming_check, torn_record,
 };
 use crate::node::task::{Task, detach, repeat};
 use crate::operations::guard;
@@ -58,6 +58,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<restored_data::SuppliedData>(context);
     start::<second_primaries::SecondPrimaries>(context);
     start::<shutdown_watch::ShutdownWatch>(context);
+    start::<source_check::SourceCheck>(context);
     start::<stale_connection::ConnectionCheck>(context);
     start::<stalled_replay::RemovedWalCheck>(context);
     start::<streaming_check::StreamingCheck>(context);

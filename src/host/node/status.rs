@@ -20,7 +20,7 @@ use surus_pure::cluster::failover::health::report::add_outage;
 use surus_pure::cluster::failover::last_leader::LastLeader;
 use surus_pure::cluster::failover::promotion_progress::has_declined;
 use surus_pure::cluster::slots::retention::retains_old_wal;
-use surus_pure::cluster::state::Purpose;
+use surus_pure::cluster::state::{ClusterState, Purpose};
 use surus_pure::cluster::{Millis, NEVER};
 use surus_pure::flow::cutover::Cutover;
 use surus_pure::flow::node::{Node, State};
@@ -84,6 +84,16 @@ fn add_failure(facts: &mut Facts, seen: &mut LocalState, cluster: Option<&str>) 
     if let Some(error) = error {
         FactAdditions::of_mut(facts).failure = Some(Failure { kind, error });
     }
+}
+
+/// Adds the evidence that a standby cannot follow its source to a finished report.
+fn add_contradictions(facts: &mut Facts, seen: &LocalState, cluster: &ClusterState) {
+    let mut known = seen.server.contradictions.clone();
+    if let Some(fault) = seen.server.failures.source.as_ref().filter(|_| cluster.standby.is_some())
+    {
+        fault.add_to(facts, &mut known);
+    }
+    consistency::add_to_report(&known, cluster, facts);
 }
 
 impl NodeContext {
@@ -162,7 +172,7 @@ impl NodeContext {
         };
         fill_additions(&mut facts, &seen);
         add_failure(&mut facts, &mut seen, self.view().cluster.system_identifier());
-        consistency::add_to_report(&seen.server.contradictions, &self.view().cluster, &mut facts);
+        add_contradictions(&mut facts, &seen, &self.view().cluster);
         facts
     }
 

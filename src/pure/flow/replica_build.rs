@@ -127,6 +127,9 @@ impl Event {
         let (leader, own) = match &situation.lease {
             LeaseStatus::Nobody => (None, false),
             LeaseStatus::Theirs { leader } => (leader.clone(), false),
+            LeaseStatus::Mine { creates: false, .. } if situation.standby.remote.is_some() => {
+                (Some(String::new()), true)
+            }
             // A standby cluster that follows an archive is built like a cluster without a leader.
             LeaseStatus::Mine { .. } if remote().is_none() => (None, true),
             LeaseStatus::Mine { .. } => (Some(String::new()), true),
@@ -207,7 +210,10 @@ impl Implementation<Names, Input<ReplicaBuild>> for ReplicaBuild {
                 nobody_leads && self.permission != WipePermission::OwnLeftovers
             }
             Guard::WorksWithoutLeader => match input {
-                Input::Event(Event::TopologyChanged { leader: None, offers, methods, .. }) => {
+                // A standby leader without an offer follows an archive.
+                Input::Event(Event::TopologyChanged { leader, offers, methods, .. })
+                    if leader.as_ref().is_none_or(|name| name.is_empty() && offers.is_empty()) =>
+                {
                     let sources = self.acceptable(offers, true);
                     let methods = self.effective_methods(methods);
                     !self.reinit.from_leader && usable(&methods, 0, &sources, true).is_some()

@@ -197,9 +197,11 @@ impl Own<'_> {
 }
 
 /// Returns true if another server's data is authoritative: that of the leader or, on a standby
-/// leader, that of the remote.
+/// leader, that of the remote or its backup.
 pub fn may_be_rebuilt(s: &Situation) -> bool {
-    let has_remote = s.standby.remote.as_ref().is_some_and(|remote| remote.source.is_some());
+    let has_remote = s.standby.remote.as_ref().is_some_and(|remote| {
+        remote.source.is_some() || remote.methods.iter().any(|method| method.no_leader)
+    });
     let leads = matches!(s.lease, LeaseStatus::Mine { creates: false, .. });
     another_leads(s) || leads && has_remote && s.standby.demotion == Demotion::Settled
 }

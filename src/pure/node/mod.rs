@@ -18,6 +18,7 @@ pub mod requests;
 pub mod running_flows;
 pub mod situation;
 pub mod slots;
+pub mod source_check;
 pub mod stale_connection;
 pub mod status;
 pub mod tenure;

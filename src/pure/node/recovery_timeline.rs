@@ -13,6 +13,7 @@ use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::standby::remote::remote_lacks_timeline;
 use crate::cluster::state::ClusterState;
 use crate::config::Dynamic;
+use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
 /// A history file as PostgreSQL would read it: from the archive, or else from pg_wal.
@@ -109,6 +110,14 @@ pub fn foreign_before(started: u32, known: Option<&Known>, reserved: u32) -> Ran
     newest.saturating_add(1)..started
 }
 
+/// Returns the newest timeline that contains a standby's WAL up to `end` on timeline `own`, unless
+/// that is the latest one in `found`. PostgreSQL does not start with a target that lacks this WAL.
+pub fn last_reachable((own, end): (u32, Lsn), found: &[History]) -> Option<u32> {
+    let contains = |it: &&History| it.switches.iter().any(|it| it.timeline == own && end <= it.at);
+    let reachable = found.iter().rfind(contains).map_or(own, |history| history.timeline);
+    (reachable < found.last()?.timeline).then_some(reachable)
+}
+
 /// Returns true if `history` follows a timeline beyond the point at which the history of `target`
 /// leaves it, as after the undo of a major upgrade. A running standby that has chosen `history`
 /// stops at that point, because PostgreSQL changes only to a descendant of its choice.
@@ -158,7 +167,6 @@ mod tests {
 
     use super::*;
     use crate::cluster::state::Initialize;
-    use crate::postgres::wal::lsn::Lsn;
 
     fn left(timeline: u32, at: u64) -> Vec<Switch> {
         vec![Switch { timeline, at: Lsn(at) }]

@@ -2,7 +2,7 @@
 use crate::cluster::Millis;
 use crate::cluster::state::{Lease, Purpose};
 use crate::config::{Dynamic, PostgresSettings};
-use crate::operation::WipePermission;
+use crate::operation::{REINITIALIZE, WipePermission};
 use crate::view::View;
 
 /// The maximum time in ms to wait for a newly elected or restarting leader to accept writes.
@@ -52,7 +52,11 @@ impl Clearing {
         };
         let lease = view.cluster.lease.as_ref().filter(|lease| lease.purpose == Purpose::Lead);
         let Some(lease) = lease else { return Clearing::Refused };
-        match another_copy_leads(view, lease, dynamic, now) {
+        // Nothing attests a backup, so only the operator can replace a standby leader's data with it.
+        let restores_backup = view.lease.held
+            && dynamic.standby_cluster.is_some()
+            && matches!(permission, WipePermission::Operator { what } if what == REINITIALIZE);
+        match restores_backup || another_copy_leads(view, lease, dynamic, now) {
             true if is_attested => Clearing::Permitted,
             false if lease.holder != view.own_id => Clearing::Awaited,
             _ => Clearing::Refused,
@@ -127,6 +131,16 @@ mod tests {
             Clearing::of(&permission, &view, &dynamic, 50_001)
         };
         assert_eq!((decision(2), decision(3)), (Clearing::Refused, Clearing::Permitted));
+    }
+
+    #[test]
+    fn leader_that_follows_archive_is_cleared_only_by_reinit() {
+        let config = serde_json::json!({"standby_cluster": {"restore_command": "fetch"}});
+        let (view, dynamic) = (view_with_leader(1, true), Dynamic::from_value(Some(&config)));
+        let decisions = [REINITIALIZE, ON_REWIND_FAILURE].map(|what| {
+            Clearing::of(&WipePermission::Operator { what: what.into() }, &view, &dynamic, 50_001)
+        });
+        assert_eq!(decisions, [Clearing::Permitted, Clearing::Refused]);
     }
 
     #[test]

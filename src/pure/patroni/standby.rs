@@ -70,7 +70,7 @@ pub fn end_of_wal(snapshot: &Snapshot) -> (u32, Lsn) {
     sql.map_or((recorded.timeline, recorded.optime), |sql| (sql.timeline, sql.position()))
 }
 
-/// Checks that the leader can be rebuilt, which requires a remote server to copy from.
+/// Checks that the leader can be rebuilt, which requires a remote server or a backup.
 ///
 /// # Errors
 /// Returns the reason for refusing the request.
@@ -81,7 +81,10 @@ pub fn may_rebuild_leader(snapshot: &Snapshot) -> Result<(), String> {
     let identity = snapshot.view.cluster.system_identifier();
     let responds = relation(section, facts.remote.as_deref(), identity) == RemoteRelation::Same;
     let reason = match () {
-        () if section.host.is_none() => "standby_cluster has no host to copy from",
+        () if section.host.is_none() && lacks_backup_method(snapshot) => {
+            "standby_cluster has no host to copy from, and none of its create_replica_methods has \
+             no_leader"
+        }
         () if snapshot.dynamic.leaves_standby => "the cluster is being promoted",
         () if !snapshot.view.cluster.only_follows(snapshot.dynamic) => {
             "the demotion is in progress"
@@ -90,6 +93,29 @@ pub fn may_rebuild_leader(snapshot: &Snapshot) -> Result<(), String> {
         () => return Ok(()),
     };
     Err(format!("{REFUSAL}: {reason}"))
+}
+
+/// Returns true if this node's replica methods all need a server. A witness does not know them.
+fn lacks_backup_method(snapshot: &Snapshot) -> bool {
+    let (own, section) = (&snapshot.config.postgresql, snapshot.dynamic.standby_cluster.as_ref());
+    own.as_ref().is_some_and(|own| !own.methods(section).iter().any(|method| method.no_leader))
+}
+
+/// Returns the steps that replace the data of the standby leader, and then that of its replicas.
+pub fn advice_to_rebuild_leader(snapshot: &Snapshot) -> String {
+    let section = snapshot.dynamic.standby_cluster.as_ref();
+    let has_host = section.is_some_and(|section| section.host.is_some());
+    let first = match (has_host, may_rebuild_leader(snapshot).is_ok()) {
+        (true, true) => "",
+        (true, false) => "make standby_cluster.host reachable, or remove it to use a backup, then ",
+        (false, true) => "take a new backup on the other site, then ",
+        (false, false) => "give standby_cluster a host or a method with no_leader, then ",
+    };
+    let (scope, name) = (&snapshot.config.scope, snapshot.view.cluster.leader().unwrap_or("NAME"));
+    format!(
+        "{first}run `surus ctl reinit {scope} {name}`, and repeat that for each replica that does \
+         not follow afterwards"
+    )
 }
 
 /// Parses and checks the body of `POST /promote-cluster`.

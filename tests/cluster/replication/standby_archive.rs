@@ -1,6 +1,7 @@
 //! Tests standby clusters that follow only an archive, or that have no way to follow.
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
 use serde_json::{Value, json};
 
@@ -25,6 +26,44 @@ fn code(cluster: &Cluster, path: &str) -> u16 {
 fn state(cluster: &Cluster) -> Value {
     http::get_json(&cluster.nodes[0].rest(), "/cluster").unwrap_or_default()["members"][0]["state"]
         .clone()
+}
+
+fn lose_segment_and_reinitialize(remote_site: &Cluster, local_site: &Cluster, archive: &Path) {
+    let write_segment = |row: u32| {
+        remote_site.nodes[0].column(&format!("INSERT INTO acked VALUES ({row})")).expect("written");
+        remote_site.nodes[0].sql("SELECT pg_switch_wal()").expect("switched");
+    };
+    let next = "SELECT pg_walfile_name(pg_current_wal_insert_lsn())";
+    let lost = remote_site.nodes[0].sql(next).expect("a file name");
+    // archive_command copies the segment into this directory, where restore_command misses it.
+    fs::create_dir(archive.join(&lost)).expect("created");
+    fs::set_permissions(archive.join(&lost), fs::Permissions::from_mode(0o777)).expect("chmod");
+    write_segment(3);
+    write_segment(4);
+    let is_reported = |text: &str| local_site.ctl(0, &["doctor"]).1.contains(text);
+    wait_until("the report of the gap", 90, || problems(local_site).contains(&lost));
+    assert!(is_reported("is missing in the archive"));
+
+    // The standby leader must also start with a timeline in the archive that it cannot reach.
+    let history = archive.join("00000002.history");
+    fs::write(&history, "1\t0/1000000\trestored\n").expect("written");
+    local_site.ctl(0, &["restart", "site-b", "--force"]);
+    wait_until("the report of the fork", 90, || problems(local_site).contains("timeline 2"));
+    assert!(is_reported("data differs"));
+    assert_eq!(code(local_site, "/readiness"), 503);
+    fs::remove_file(history).expect("removed");
+
+    let reinit = ["reinit", "site-b", &local_site.nodes[0].name, "--force", "--wait"];
+    let (status, output) = local_site.ctl(0, &[&reinit[..], &["--method", "basebackup"]].concat());
+    assert!(status != 0 && output.contains("must have no_leader"), "{output}");
+    let (status, output) = local_site.ctl(0, &reinit);
+    assert_eq!((status, local_site.stored(0).len()), (0, 4), "{output}");
+    assert_eq!(problems(local_site), "[]");
+}
+
+fn problems(cluster: &Cluster) -> String {
+    let body = http::get_json(&cluster.nodes[0].rest(), "/cluster").unwrap_or_default();
+    body["surus"]["standby"]["problems"].to_string()
 }
 
 /// Spec: SC-2, SC-5, SC-8, SC-10, SC-30, M-2, EX-93.
@@ -67,6 +106,7 @@ fn standby_cluster_follows_archive_only_and_is_promoted() {
     remote_site.nodes[0].column("INSERT INTO acked VALUES (1), (2)").expect("written");
     remote_site.nodes[0].sql("SELECT pg_switch_wal()").expect("switched");
     wait_until("the rows on the standby site", 30, || local_site.stored(0).len() == 2);
+    lose_segment_and_reinitialize(&remote_site, &local_site, &archive);
     let change = json!({"standby_cluster": null}).to_string();
     let answer = http::patch(&local_site.nodes[0].rest(), "/config", &change).expect("a response");
     assert_eq!(answer.0, 200);

@@ -12,10 +12,11 @@ use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::recovery::timelines::name;
 use crate::postgres::replication::shared_monitor::session_after_poll;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::wal::foreign_history;
-use surus_pure::node::recovery_timeline::{Known, Target, foreign_before};
+use surus_pure::node::recovery_timeline::{Known, Target, foreign_before, last_reachable};
 use surus_pure::node::repair::Symptom;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
@@ -62,12 +63,35 @@ pub(crate) async fn avoid_at_start(
         files.postgresql_conf.get_or_insert_default().push_str("restore_command = ''\n");
     }
     files.arguments.retain(|argument| !argument.starts_with(TARGET_OPTION));
-    if let Some(timeline) = found.ok().flatten().and_then(|(_, target)| target.fixed()) {
+    let fixed = match found {
+        Ok(None) => Box::pin(target_before_fork(context, server, command.as_deref())).await,
+        found => found.ok().flatten().and_then(|(_, target)| target.fixed()),
+    };
+    if let Some(timeline) = fixed {
         tracing::info!("starting PostgreSQL with recovery_target_timeline = {timeline}");
         // On the command line, the value reaches neither a backup nor the next start.
         files.arguments.push(format!("{TARGET_OPTION}{timeline}"));
     }
     collides
+}
+
+/// Returns the target with which a standby cluster's diverged member can start, so that it serves
+/// reads and can be promoted or reinitialized. The archive is read only after a failed start.
+async fn target_before_fork(
+    context: &NodeContext,
+    server: &Server,
+    command: Option<&str>,
+) -> Option<u32> {
+    let phase = context.seen.borrow().phase();
+    let has_failed = context.seen.borrow().server.failures.start.is_some();
+    // A new copy that has diverged is replaced instead.
+    if !has_failed || matches!(phase, Phase::Building | Phase::Initialising) {
+        return None;
+    }
+    context.dynamic().standby_cluster.as_ref()?;
+    let position = server.control_summary().await.ok()?.position();
+    let found = server.histories_from(position.0, command, BACKGROUND_TIMEOUT).await.ok()?;
+    last_reachable(position, &found)
 }
 
 /// Returns the cluster's knowledge and the resulting target, or `None` if the cluster cannot

@@ -5,6 +5,7 @@ pub mod paused_replay;
 pub(crate) mod recovery;
 pub(crate) mod repair;
 pub mod restore_command;
+pub(crate) mod source_check;
 pub(crate) mod stale_connection;
 pub(crate) mod stalled_replay;
 pub mod streaming_check;

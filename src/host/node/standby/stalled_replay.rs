@@ -10,6 +10,7 @@ use crate::postgres::client::session::Session;
 use surus_pure::cluster::Millis;
 use surus_pure::doctor::wal::wal_removed;
 use surus_pure::node::catch_up::{Activity, Stall, divergence_from, segment_in, timeline_at};
+use surus_pure::node::source_check::fault::Reported;
 use surus_pure::operation::Source;
 use surus_pure::postgres::format::process_title::awaited_file;
 use surus_pure::postgres::wal;
@@ -158,6 +159,16 @@ impl Task for RemovedWalCheck {
         *known = finding;
         Ok(())
     }
+}
+
+/// Publishes why this member of a standby cluster cannot follow its source.
+pub(super) fn record_source_fault(context: &NodeContext, found: Option<Reported>) {
+    let known = &mut context.seen.borrow_mut().server.failures.source;
+    let kind = |it: &Reported| std::mem::discriminant(&it.fault);
+    if let Some(new) = found.as_ref().filter(|new| known.as_ref().map(kind) != Some(kind(new))) {
+        tracing::error!("replay cannot continue: {}", new.text);
+    }
+    *known = found;
 }
 
 /// Returns the upstream of a standby in service that is behind and streams nothing.

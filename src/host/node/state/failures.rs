@@ -3,12 +3,13 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::cluster::sync::confirmation::Confirmations;
 use surus_pure::doctor::Finding;
+use surus_pure::node::source_check::fault::Reported;
 
 /// How long PostgreSQL must run after a crash before the crash is forgotten, in ms. A server in a
 /// crash loop can be healthy for a moment after each start.
 pub(crate) const CRASH_MEMORY_MS: Millis = 60_000;
 
-/// The recent failures of the local PostgreSQL. No decision depends on them.
+/// The recent failures of the local PostgreSQL.
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
     /// The error of the last start, until PostgreSQL responds again.
@@ -22,6 +23,8 @@ pub(crate) struct Failures {
     pub streaming: Option<String>,
     /// Set while this replica needs WAL that its upstream has removed.
     pub wal_removed: Option<Finding>,
+    /// Set while this member of a standby cluster cannot follow its source.
+    pub source: Option<Reported>,
     /// Set while a new replica receives no WAL for a reason other than its data.
     pub build_stalled: Option<Finding>,
     /// Set while the archive rejects a history file of this leader.

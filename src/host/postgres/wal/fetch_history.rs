@@ -1,13 +1,16 @@
 //! Reads files from the archive through restore_command, as PostgreSQL does during recovery.
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use tokio::runtime::Handle;
 
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::process::command::Program;
 use crate::postgres::recovery::timelines::name;
 use surus_pure::node::recovery_timeline::History;
+use surus_pure::node::source_check::archive::Answer;
 use surus_pure::postgres::wal::{expand_archive_command, timeline_history};
 use surus_pure::problem::Problem;
 
@@ -17,6 +20,17 @@ const NO_RESTART_POINT: &str = "000000000000000000000000";
 const NOT_FOUND_CODE_MAX: i32 = 125;
 /// Numbers the temporary files, because fetches may overlap.
 static FETCHES: AtomicU64 = AtomicU64::new(0);
+
+/// Removes the temporary file of a fetch that is canceled, for example by a promotion.
+struct Leftover(Option<(Server, PathBuf)>);
+
+impl Drop for Leftover {
+    fn drop(&mut self) {
+        if let (Some((server, path)), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
+            runtime.spawn_blocking(move || server.files().remove(&path));
+        }
+    }
+}
 
 impl Server {
     /// Returns the archive's history file of `timeline`, or `None` if the command does not provide
@@ -49,6 +63,21 @@ impl Server {
         Ok(self.fetch_from_archive(command, segment, timeout, exists).await?.err())
     }
 
+    /// Requests a history file or a segment with the restore `command`, and discards the file.
+    pub(crate) async fn sample_archive(
+        &self,
+        command: &str,
+        file: &str,
+        timeout: Duration,
+    ) -> Answer {
+        let examine: fn(&Server, &Path) -> _ = match timeline_history::file_number(file) {
+            Some(_) => |server, path| server.files().read(path),
+            None => |server, path| server.files().exists(path).map(|it| it.then(String::new)),
+        };
+        let fetched = self.fetch_from_archive(command, file, timeout, examine).await;
+        fetched.map_or_else(Answer::Failed, |it| it.map_or_else(Answer::Missing, Answer::Found))
+    }
+
     /// Fetches `file` to a temporary path, and returns what `examine` finds there. The inner error
     /// is that of a command that does not provide the file.
     async fn fetch_from_archive<T: Send + 'static>(
@@ -65,7 +94,9 @@ impl Server {
         let script = format!("cd \"$1\" && rm -f {path} || exit 126\nshift\n{command}");
         let program = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref());
         let program = program.args(["-c", &script, "sh"]).arg(&self.data_dir).timeout(timeout);
+        let mut leftover = Leftover(Some((self.clone(), self.data_dir.join(&path))));
         let output = program.run_any(&mut |_, _| true).await;
+        leftover.0.take();
         let (server, path) = (self.clone(), self.data_dir.join(path));
         let take = move || {
             let found = examine(&server, &path);

@@ -4,7 +4,7 @@
 //! The other members keep their data until the leader follows the remote again, and are then
 //! compared with it. No member is copied from, or rewound to, a member that may have diverged.
 use super::remote::{RemoteRelation, is_behind_remote};
-use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::facts::{FactAdditions, Facts, Phase};
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{ClusterState, Status};
 use crate::postgres::wal::timeline_history::Switch;
@@ -12,6 +12,10 @@ use crate::postgres::wal::timeline_history::Switch;
 /// Returns true while the data of this standby leader is being rewound or replaced.
 pub fn is_under_repair(leader: &Facts) -> bool {
     matches!(leader.phase, Phase::Rejoining | Phase::Rebuilding | Phase::Building)
+}
+
+fn has_diverged(leader: &Facts) -> bool {
+    FactAdditions::of(leader).contradictions.past_fork.is_some()
 }
 
 /// Returns true if other members may be copied from `member` or rewound to it. The leader must
@@ -22,7 +26,8 @@ pub fn is_source(member: &Facts, leader: &Facts) -> bool {
     let follows = sql.is_some_and(|it| it.apply_delay_ms > 0 || !is_behind_remote(remote, sql));
     let leads = leader.phase == Phase::LeadingStandby && remote.is_some() && follows;
     let streams = member.sql.as_ref().is_some_and(|sql| sql.streams_on(sql.timeline));
-    (leads || leader.is_writable()) && (member.name == leader.name || streams)
+    (leads && !has_diverged(leader) || leader.is_writable())
+        && (member.name == leader.name || streams)
 }
 
 /// Returns true if the other site of a former standby cluster may have a timeline with the same ID
@@ -34,7 +39,8 @@ pub fn may_be_timeline_of_other_site(cluster: &ClusterState, history: &[Switch])
 
 impl ClusterState {
     /// Returns the command that discards the position of this cluster's demotion, once its standby
-    /// leader, which reports `own`, has found that the remote accepts writes.
+    /// leader, which reports `own`, has found that the remote accepts writes or has another
+    /// history. An operator who replaces the leader with a backup also discards the position.
     ///
     /// Commits that the remote lacks are then lost. The position would otherwise prevent the next
     /// promotion, and would move the lease to the members that still have those commits.
@@ -45,7 +51,11 @@ impl ClusterState {
         let remote = own.remote.as_deref().filter(|it| it.config_version == self.config_version)?;
         let is_same = remote.relation(self.system_identifier()) == RemoteRelation::Same;
         let follows = own.phase == Phase::LeadingStandby || is_under_repair(own);
-        (is_recorded && follows && is_same && remote.accepts_writes == Some(true))
+        let restores_backup = own.phase == Phase::Building
+            && self.dynamic().standby_cluster.is_some_and(|section| section.host.is_none());
+        let is_superseded = is_same && remote.accepts_writes == Some(true)
+            || has_position && (has_diverged(own) || restores_backup);
+        (is_recorded && follows && is_superseded)
             .then(|| Command::Demoted { epoch: lease.epoch, shutdown: Status::default() })
     }
 }

@@ -65,12 +65,14 @@ fn check_not_in_cutover(snapshot: &Snapshot) -> Result<(), String> {
 /// Returns why the request cannot be executed, if so. The check runs before anything is stopped.
 fn validation_error(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
     let own = snapshot.config.postgresql.as_ref();
-    let methods = own.map(|own| own.create_replica_methods.as_slice()).unwrap_or_default();
+    let section = snapshot.dynamic.standby_cluster.as_ref();
+    let methods = own.map(|own| own.methods(section)).unwrap_or_default();
     let has_delta = own.is_some_and(|own| own.method(DELTA).is_delta());
     let is_built_in = |name: &str| name == "basebackup" || name == DELTA && has_delta;
     let known = |name: &str| methods.iter().any(|m| m.name == name) || is_built_in(name);
     if let Some(name) = wanted.method.as_deref().filter(|name| !known(name)) {
-        return Some(format!("{name} is not listed in postgresql.create_replica_methods"));
+        let parent = section.map_or("postgresql", |_| "standby_cluster");
+        return Some(format!("{name} is not listed in {parent}.create_replica_methods"));
     }
     let custom = wanted.method.as_deref().is_some_and(|name| name != "basebackup");
     if wanted.from_leader && (custom || wanted.source.is_some()) {
@@ -83,7 +85,13 @@ fn validation_error(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
     if source.is_some_and(|name| snapshot.view.cluster.member_named(name).is_none()) {
         return Some(format!("{} is not a member", source.unwrap_or_default()));
     }
-    if source.is_some() && snapshot.view.cluster.leader() == Some(&snapshot.config.name) {
+    let leads = snapshot.view.cluster.leader() == Some(&snapshot.config.name);
+    let is_backup = |name: &str| methods.iter().any(|it| it.name == name && it.no_leader);
+    let needs_server = wanted.from_leader || !wanted.method.as_deref().is_none_or(is_backup);
+    if leads && needs_server && section.is_some_and(|section| section.host.is_none()) {
+        return Some("standby_cluster has no host, so the method must have no_leader".into());
+    }
+    if source.is_some() && leads {
         return Some("a standby leader is copied only from the remote server".into());
     }
     if source == Some(snapshot.config.name.as_str()) {

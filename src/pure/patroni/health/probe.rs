@@ -20,10 +20,11 @@ pub fn is_making_progress(snapshot: &Snapshot) -> bool {
 
 /// Returns true if this node is ready for clients. A replica is ready if it is streaming and its
 /// lag is within the limit. A leader is always ready, unless it is a standby leader whose remote is
-/// a foreign cluster. Its data then becomes stale, which only this probe reveals.
+/// a foreign cluster or has another history. Its data then becomes stale.
 pub fn readiness(snapshot: &Snapshot, query: &Query) -> bool {
     if snapshot.lease() {
-        return !standby::follows_foreign_cluster(snapshot);
+        let has_diverged = snapshot.in_standby_cluster() && snapshot.is_draining();
+        return !standby::follows_foreign_cluster(snapshot) && !has_diverged;
     }
     let Some(sql) = snapshot.sql().filter(|_| !snapshot.is_draining()) else {
         return false;

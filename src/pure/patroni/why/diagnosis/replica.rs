@@ -7,6 +7,7 @@ use crate::cluster::facts::{BuildProgress, DataDirectory, FactAdditions, Facts, 
 use crate::cluster::slots::cascade::upstream_chain;
 use crate::patroni::bodies::diagnosis::{Cause, Diagnosis, Severity};
 use crate::patroni::snapshot::Snapshot;
+use crate::patroni::standby::advice_to_rebuild_leader;
 use crate::postgres::state::PgState;
 
 /// Returns the last error of a build, unless a later attempt is running.
@@ -56,15 +57,26 @@ pub(super) fn build(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> {
 
 pub(super) fn diverged(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> {
     let (cluster, scope, name) = (&snapshot.view.cluster, &snapshot.config.scope, &facts.name);
-    let is_replica = facts.build.is_none() && cluster.leader() != Some(name.as_str());
-    let found = Contradiction::of(facts, cluster).filter(|_| is_replica)?;
+    let leads = cluster.leader() == Some(name.as_str());
+    let found = Contradiction::of(facts, cluster).filter(|_| facts.build.is_none())?;
     let fault = |remedy: String| Diagnosis::fault(Cause::Diverged, found.to_string(), remedy);
     let new_copy = advice::new_copy(snapshot, facts, "");
     let diagnosis = match (found, advice::of_failure(snapshot, facts, &[Other])) {
+        (Contradiction::PastFork(_), _) if leads && snapshot.in_standby_cluster() => {
+            fault(repair_of_standby_leader(snapshot, facts))
+        }
+        _ if leads => return None,
         (Contradiction::PastFork(_), _) if cluster.is_paused() => fault(format!(
             "copy the rows that you need from {name}, and run `surus ctl resume`; Surus then \
              rewinds or rebuilds the member"
         )),
+        // A standby cluster reports the fork only if no automatic repair has begun.
+        (Contradiction::PastFork(_), failure) if snapshot.in_standby_cluster() => {
+            let remedy = format!(
+                "copy the rows that you need from {name}, and run `surus ctl reinit {scope} {name}`"
+            );
+            Diagnosis { error: failure.and_then(|it| it.error), ..fault(remedy) }
+        }
         (Contradiction::PastFork(_), Some(it)) => Diagnosis { error: it.error, ..fault(it.remedy) },
         (Contradiction::PastFork(_), None) => {
             let remedy = "wait until Surus has rewound or rebuilt the member";
@@ -78,6 +90,22 @@ pub(super) fn diverged(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> 
         (Contradiction::Replaced(_), _) => fault(new_copy),
     };
     Some(diagnosis.rated(Severity::Critical))
+}
+
+fn repair_of_standby_leader(snapshot: &Snapshot, leader: &Facts) -> String {
+    let alternative = match leader.remote.as_ref().and_then(|remote| remote.accepts_writes) {
+        Some(true) => "fix the error in the daemon's log that prevents the automatic rewind",
+        Some(false) => {
+            "if the other site has a primary, add it to standby_cluster.host, and Surus \
+                        repairs all members"
+        }
+        None => {
+            "if a test restore has archived a timeline that the other site does not use, \
+                 remove that timeline from the archive and from pg_wal"
+        }
+    };
+    let rebuild = advice_to_rebuild_leader(snapshot);
+    format!("{alternative}. Otherwise copy the rows that you need, and {rebuild}")
 }
 
 pub(super) fn not_streaming(

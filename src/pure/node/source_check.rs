@@ -1,0 +1,128 @@
+//! Determines why a member of a standby cluster cannot follow its source (P11), and when to check.
+//!
+//! The result is only reported. It deletes nothing, because an archive or another standby may be
+//! the one with the wrong data.
+pub mod archive;
+pub mod fault;
+
+use std::mem::discriminant;
+
+use crate::cluster::Millis;
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::{Lineage, Switch};
+use fault::Fault;
+
+/// The time for which replay must stand still before a check. An automatic rewind begins earlier.
+const STANDSTILL_MS: Millis = 10_000;
+/// Bounds of the interval between checks. The interval grows while the result stays the same,
+/// because object storage charges for each request.
+const INTERVAL_MS_MIN: Millis = 30_000;
+const INTERVAL_MS_MAX: Millis = 300_000;
+
+/// The WAL that a standby has replayed.
+#[derive(Clone, Debug, Default)]
+pub struct Replayed {
+    pub timeline: u32,
+    /// The history of `timeline`, oldest switch first.
+    pub history: Vec<Switch>,
+    pub end: Lsn,
+    /// True if this cluster had `timeline` while it was a primary cluster, as in a rehearsal.
+    pub is_own_timeline: bool,
+}
+
+impl Replayed {
+    /// Returns the point at which replay has left `history`, the history of `timeline`.
+    pub fn passed_fork(&self, timeline: u32, history: &[Switch]) -> Option<Switch> {
+        let open = |timeline| [Switch { timeline, at: Lsn(u64::MAX) }];
+        // A backup may lack the history file of its timeline.
+        let first = self.history.first().map_or(self.timeline, |switch| switch.timeline);
+        let ours = self.history.iter().copied().chain(open(self.timeline));
+        let theirs = history.iter().copied().chain(open(timeline));
+        let pairs = ours.zip(theirs.skip_while(|switch| switch.timeline < first));
+        let mut fork = None;
+        for (own, other) in pairs.take_while(|(own, other)| own.timeline == other.timeline) {
+            fork = Some(Switch { at: own.at.min(other.at), ..own });
+            if own != other {
+                break;
+            }
+        }
+        fork.filter(|fork| fork.at < self.end)
+    }
+
+    /// Compares replay with a server. A standby on an older timeline proves nothing about a
+    /// timeline of the other site, because that standby may be about to be rewound.
+    pub fn compare(&self, source: &Lineage, accepts_writes: bool) -> Option<Fault> {
+        let fork = self.passed_fork(source.timeline, &source.history)?;
+        let is_current = accepts_writes || source.timeline >= self.timeline || self.is_own_timeline;
+        (is_current && source.position > fork.at)
+            .then_some(Fault::Diverged { fork, timeline: source.timeline })
+    }
+}
+
+/// Schedules the checks of one server against one source, and confirms their results.
+#[derive(Debug, Default)]
+pub struct Checks {
+    /// The replay position, and the time at which it was first observed.
+    position: Option<(Lsn, Millis)>,
+    due_at: Millis,
+    /// The time since which the checks have had the same result.
+    unchanged_since: Option<Millis>,
+    /// True if the last check at this position found a fault.
+    is_suspect: bool,
+    confirmed: Option<Fault>,
+    /// A fork after whose discovery replay has continued.
+    outlived: Option<Switch>,
+}
+
+impl Checks {
+    /// Records the replay position, and returns true if a check is due.
+    pub fn observe(&mut self, now: Millis, position: Lsn) -> bool {
+        if self.position.take_if(|(known, _)| *known != position).is_some() {
+            self.is_suspect = false;
+            if let Some(Fault::Diverged { fork, .. }) = self.confirmed.take() {
+                self.outlived = Some(fork);
+            }
+        }
+        let (_, since) = *self.position.get_or_insert((position, now));
+        now >= self.due_at.max(since + STANDSTILL_MS)
+    }
+
+    /// Records the result of a check. `retry_ms` is `wal_retrieve_retry_interval`.
+    ///
+    /// A file may have just arrived, and a request may fail once. Except for a fork, a fault
+    /// therefore counts only if it is found again after PostgreSQL has retried.
+    pub fn record(&mut self, now: Millis, found: Option<Fault>, retry_ms: Millis) {
+        let found = found.map(|fault| match fault {
+            Fault::Diverged { fork, timeline } if self.outlived == Some(fork) => {
+                Fault::TwoBranches { fork, timeline }
+            }
+            fault => fault,
+        });
+        let kind = |fault: &Option<Fault>| fault.as_ref().map(discriminant);
+        let is_certain = matches!(found, None | Some(Fault::Diverged { .. }));
+        let is_repeated = std::mem::replace(&mut self.is_suspect, found.is_some());
+        if !is_certain && !is_repeated {
+            self.due_at = now + STANDSTILL_MS.max(2 * retry_ms);
+            return;
+        }
+        if kind(&found) != kind(&self.confirmed) {
+            self.unchanged_since = None;
+        }
+        let unchanged_ms = now - *self.unchanged_since.get_or_insert(now);
+        self.confirmed = found;
+        self.due_at = now + (unchanged_ms / 10).clamp(INTERVAL_MS_MIN, INTERVAL_MS_MAX);
+    }
+
+    /// Records a check that had no result. The known fault remains.
+    pub fn postpone(&mut self, now: Millis) {
+        self.due_at = now + INTERVAL_MS_MIN;
+    }
+
+    /// Returns the confirmed fault at the current replay position.
+    pub fn fault(&self) -> Option<&Fault> {
+        self.confirmed.as_ref()
+    }
+}
+
+#[cfg(test)]
+mod tests;
