@@ -156,14 +156,16 @@ fn dry_run_path(
     path
 }
 
-/// Prints the preflight findings of the candidates. The daemon repeats the check when it receives
+/// Prints the errors and warnings of a dry run. The daemon repeats the checks when it receives
 /// the request, so a failure to get them is ignored.
 fn print_findings(client: &Client, path: &str) {
     let Ok(mut body) = why::fetch::<Value>(client, path, "switchover") else { return };
     let report = body.get_mut("preflight").map(|it| Report::deserialize(&it.take()));
-    if let Some(Ok(report)) = report {
-        report.lines().iter().for_each(|text| line(text));
-    }
+    let findings = report.and_then(Result::ok).map(|it| it.lines()).unwrap_or_default();
+    findings.iter().for_each(|text| line(text));
+    let warnings = body["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let warnings = warnings.map(|text| format!("warning: {text}"));
+    warnings.filter(|text| !findings.contains(text)).for_each(|text| line(&text));
 }
 
 /// Returns a warning for each member whose pg_rewind would lose its source.

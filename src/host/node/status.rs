@@ -48,10 +48,10 @@ fn fill_additions(facts: &mut Facts, seen: &LocalState) {
     if let Some(activity) = &seen.remote_hosts.activity {
         FactAdditions::of_mut(facts).remote_activity = Some(activity.clone());
     }
-    seen.preparation.describe(facts, clock::now());
     if let Some(step) = crate::progress::current() {
         FactAdditions::of_mut(facts).step = Some(step);
     }
+    seen.preparation.describe(facts, clock::now());
     if let Some(sqlstate) = seen.server.sqlstate.as_ref().filter(|_| facts.sql_failure.is_some()) {
         FactAdditions::of_mut(facts).sqlstate = Some(sqlstate.clone());
     }

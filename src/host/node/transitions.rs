@@ -24,6 +24,7 @@ use surus_pure::flow::switchover::{self, Switchover};
 use surus_pure::machine::Flow;
 use surus_pure::node::requests;
 use surus_pure::node::requests::preparation::Outcome;
+use surus_pure::node::requests::preparation::clients::Verdict;
 use surus_pure::node::status::{self, why_blocked};
 use surus_pure::postgres::state::PgState;
 
@@ -254,6 +255,11 @@ fn record_failure(context: &NodeContext, cause: &str) {
 
 /// Publishes a notice for operators that a scheduled or stalled switchover was dropped.
 fn report_dropped_switchover(context: &NodeContext) {
+    if context.seen.borrow().preparation.clients.verdict() == Some(Verdict::Cancel) {
+        let seen = &mut *context.seen.borrow_mut();
+        seen.remarks.abandoned_switchover = Some((seen.preparation.clients.reason(), clock::now()));
+        return;
+    }
     if context.seen.borrow().preparation.outcome() == Some(Outcome::Stalled) {
         tracing::warn!("switchover cancelled, the primary was not stopped: {CHECKPOINT_STALLED}");
         let notice = (CHECKPOINT_STALLED.to_owned(), clock::now());

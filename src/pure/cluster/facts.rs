@@ -7,6 +7,7 @@ pub mod failure;
 pub mod outage;
 pub mod poll_sequence;
 pub(super) mod pooler;
+pub mod slot_gap;
 pub mod sql;
 
 use serde::{Deserialize, Serialize};

@@ -34,6 +34,8 @@ pub enum Step {
     Sync,
     /// The deletion of a cluster's files.
     Removal,
+    /// The streaming of WAL that the next leader does not retain for the client of a slot.
+    Catchup,
     /// A step that only a later version knows.
     #[serde(other)]
     Unknown,
@@ -54,6 +56,7 @@ impl Step {
             Step::Upgrade => "pg_upgrade",
             Step::Sync => "sync to disk",
             Step::Removal => "removal of the data",
+            Step::Catchup => "catch-up of a slot's client",
             Step::Unknown => "unknown step",
         }
     }

@@ -9,6 +9,7 @@ pub mod retention;
 pub mod synchronization;
 pub mod synchronized;
 pub mod unusable;
+pub mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Builds the responses of `GET /cluster` and `GET /history` from each member's latest known facts.
 use serde_json::{Map, Value, json};
 
-use super::admin::switchover::is_checkpointing;
+use super::admin::switchover::{is_awaiting_clients, is_checkpointing};
 use super::admin::{cutover, pause, rollout};
 use super::bodies::cluster::{
     Cluster, Extension, FailedBootstrap, Lag, LeaderChange as ChangeStep, MemberDetails,
@@ -253,6 +253,7 @@ fn switchover_phase(snapshot: &Snapshot) -> Option<(String, Option<String>)> {
     let step = match (heard.facts.phase, heard.facts.state) {
         (Phase::Promoting, _) => "is promoted",
         (Phase::Demoting, PgState::Running) if is_checkpointing(snapshot) => "writes a checkpoint",
+        (Phase::Demoting, _) if is_awaiting_clients(snapshot) => "waits for the client of a slot",
         (Phase::Demoting, PgState::Running) => "waits until its successor has caught up",
         (Phase::Demoting, PgState::Stopping) => "stops PostgreSQL",
         (Phase::Demoting, _) => "gives the lease back",

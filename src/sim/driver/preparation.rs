@@ -1,4 +1,4 @@
-//! Runs the checkpoint before a planned stop in the background.
+//! Prepares a planned stop: waits for the clients of slots, and runs a background checkpoint.
 use super::long_step::prolong;
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
@@ -6,8 +6,11 @@ use crate::model::daemon::Progress::Again;
 use crate::model::daemon::Work;
 use crate::model::host::Host;
 use crate::plan::long_steps::Kind;
+use surus_pure::cluster::Millis;
 use surus_pure::cluster::progress::{Measure, Progress, Step};
+use surus_pure::cluster::slots::watch::Observation;
 use surus_pure::cluster::stop::is_in_service;
+use surus_pure::consensus::Consensus;
 use surus_pure::node::requests::preparation::Outcome;
 use surus_pure::node::situation::Situation;
 
@@ -16,6 +19,21 @@ pub(crate) const SERIAL: u64 = 0;
 /// The delay before the checkpoint begins. Some released scenarios time a fault within a switchover,
 /// and depend on this value.
 const START_MS: u64 = 10;
+/// The size of a simulated WAL segment, which contains about 40 records.
+const SEGMENT_BYTES: u64 = 4096;
+
+fn observe(core: &Consensus, now: Millis, read: impl FnOnce(&Observation)) {
+    let (own, cluster, dynamic) = (core.id(), core.cluster(), core.dynamic());
+    let reports = &Vec::from_iter(core.reports(now).all());
+    read(&Observation { own, cluster, dynamic, reports, segment_bytes: SEGMENT_BYTES, now });
+}
+
+/// Records the leader's slots. [`attend`] is not called while only WAL positions change.
+pub(super) fn watch_slots(host: &mut Host, ctx: &Context) {
+    let now = host.local(ctx);
+    let Some(daemon) = &mut host.daemon else { return };
+    observe(&daemon.core, now, |seen| daemon.preparation.slots.observe(seen));
+}
 
 /// Withholds the requests that must wait for a checkpoint, and starts that checkpoint. Returns true
 /// if the situation may have been changed.
@@ -27,6 +45,10 @@ pub(super) fn attend(host: &mut Host, ctx: &mut Context, situation: &mut Situati
     let serves = daemon.published.as_ref().is_some_and(|own| is_in_service(own));
     let (preparation, cluster) = (&mut daemon.preparation, daemon.core.cluster());
     let was_active = preparation.is_active();
+    observe(&daemon.core, now, |seen| {
+        preparation.slots.observe(seen);
+        preparation.clients.review(situation, state, seen, false);
+    });
     if let Some(number) = preparation.review(situation, (state, cluster), || serves, now) {
         let (token, wait) = (ctx.next_serial(), START_MS + ctx.rng.between(20, 400));
         let work = Work { requested_at: ctx.now, ..Work::of(token, number, None) };

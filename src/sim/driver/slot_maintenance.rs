@@ -4,12 +4,14 @@
 use std::collections::BTreeMap;
 
 use super::facts::walsenders;
-use super::slot_release;
+use super::{preparation, slot_release};
+use crate::check::liveness::second_site;
 use crate::check::safety::slot_retention::{Round, broken, needs, rules};
 use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::client::Client;
 use crate::model::host::Host;
+use crate::plan::PEER_SLOT;
 use crate::postgres::logical_slots::maintain_logical_slots;
 use crate::postgres::wal::lsn_of;
 use surus_pure::cluster::Millis;
@@ -28,10 +30,13 @@ pub fn maintain_slots(world: &mut World, at: usize) {
         return;
     }
     advance_active_slots(&mut world.hosts[at], &mut world.client, &world.ctx);
+    preparation::watch_slots(&mut world.hosts[at], &world.ctx);
     if world.hosts[at].may_begin_task() {
-        let needs = needs(world, at);
+        let (needs, retained) = (needs(world, at), second_site::retains_wal(world, at));
         let finding = run_round(&mut world.hosts[at], &needs, &mut world.ctx);
         world.checks.record("I-SL", finding);
+        let finding = retained.then(|| second_site::dropped_slot(world, at)).flatten();
+        world.checks.record("P11", finding);
         slot_release::run(world, at);
     }
     maintain_logical_slots(world, at);
@@ -68,8 +73,8 @@ fn run_round(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &mut Context) 
     broken(&rules, slots).map(|what| format!("{}: {what}", host.name))
 }
 
-/// Advances the active slots. They are used by this node's streaming standbys and by the client of
-/// the permanent slots, which reads from the primary half of the time.
+/// Advances the active slots. They are used by this node's streaming standbys, by the other site,
+/// and by the client of the other permanent slots, which reads from the primary half of the time.
 fn advance_active_slots(host: &mut Host, client: &mut Client, ctx: &Context) {
     let streaming = walsenders(&host.postgres, ctx).into_iter();
     let mut has: Vec<(String, Lsn)> =
@@ -79,7 +84,9 @@ fn advance_active_slots(host: &mut Host, client: &mut Client, ctx: &Context) {
     let reads = leads && (ctx.now / CLIENT_PERIOD_MS).is_multiple_of(2);
     let Some(daemon) = host.daemon.as_ref() else { return };
     let Some(cluster) = host.postgres.cluster_mut() else { return };
-    for slot in &daemon.core.dynamic().permanent_slots {
+    let other_site = ctx.handover.stream.filter(|(from, _)| *from == host.at);
+    has.extend(other_site.map(|(_, received)| (PEER_SLOT.into(), received)));
+    for slot in daemon.core.dynamic().permanent_slots.iter().filter(|it| it.name != PEER_SLOT) {
         if reads && cluster.slots.all.contains_key(&slot.name) {
             has.push((slot.name.clone(), lsn_of(end)));
             client.archived = end.checked_sub(1).and_then(|at| Some((at, cluster.wal.id(at)?)));

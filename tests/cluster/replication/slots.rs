@@ -1,7 +1,9 @@
-//! Tests the replication slot of an absent member.
+//! Tests the replication slots of absent members and clients.
+use std::process::{Child, Command};
+
 use serde_json::json;
 
-use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::http;
 use crate::harness::state_disks::node_disks;
 
@@ -101,4 +103,78 @@ fn slot_of_stalled_member_is_dropped_before_disk_is_full() {
     assert!(primary.log_count(&notice) > 0 && list.contains(&notice), "{list}");
     // The frozen WAL receiver still has the state `streaming`, and its WAL is gone.
     cluster.skip_final_check();
+}
+
+/// A pg_receivewal that uses the slot `tool`, and is killed when it is dropped.
+struct Receiver(Child);
+
+impl Receiver {
+    fn start(cluster: &Cluster, k: usize) -> Receiver {
+        let (at, directory) = (cluster.address(k), cluster.root().join("received"));
+        std::fs::create_dir_all(&directory).expect("a directory");
+        let child = Command::new(bin_dir().expect("PostgreSQL").join("pg_receivewal"))
+            .args(["--slot=tool", "--status-interval=1", "--no-loop", "--username=replicator"])
+            .args(["--host", &at.host, "--port", &at.postgresql.to_string(), "--directory"])
+            .arg(directory)
+            .env("PGPASSWORD", "repl-geheim")
+            .spawn();
+        Receiver(child.expect("pg_receivewal starts"))
+    }
+}
+
+impl Drop for Receiver {
+    fn drop(&mut self) {
+        self.0.kill().and_then(|()| self.0.wait()).ok();
+    }
+}
+
+/// The candidate is copied while pg_receivewal is disconnected. Promises P10 and P11.
+#[test]
+fn switchover_waits_for_used_permanent_slot_and_stop_warns_of_unused_slot() {
+    let slots = json!({"tool": {"type": "physical"}, "forgotten": {"type": "physical"}});
+    let file = json!({"bootstrap": {"dcs": {"slots": slots}}});
+    let Some(mut cluster) = Cluster::start_all(Spec { nodes: 2, file, ..Spec::steady() }) else {
+        return;
+    };
+    let leader = cluster.wait_settled(60);
+    let candidate = cluster.others(leader)[0];
+    let write = |k: usize| {
+        cluster.nodes[k].sql("SELECT txid_current(), pg_switch_wal()").expect("writes succeed")
+    };
+    let receive = |k: usize| {
+        let receiver = Receiver::start(&cluster, k);
+        wait_until("the daemon to see pg_receivewal", 30, || {
+            let status = http::get_json(&cluster.nodes[k].rest(), "/patroni").unwrap_or_default();
+            let mut senders = status["replication"].as_array().into_iter().flatten();
+            senders
+                .any(|it| it["application_name"] == "pg_receivewal" && it["state"] == "streaming")
+        });
+        receiver
+    };
+    drop(receive(leader));
+    write(leader);
+    let name = &cluster.nodes[candidate].name;
+    assert_eq!(cluster.ctl(leader, &["reinit", "e2e", name, "--force", "--wait"]).0, 0);
+    wait_until("the dry run to name the slots", 30, || {
+        let (_, text) = cluster.ctl(leader, &["switchover", "--dry-run"]);
+        text.contains("disconnected client of slot \"tool\"") && text.contains("\"forgotten\"")
+    });
+    std::thread::scope(|scope| {
+        let request = scope.spawn(|| cluster.request_switchover(leader, Some(candidate)));
+        wait_until("the wait", 30, || cluster.ctl(leader, &["list"]).1.contains("catch-up"));
+        write(leader);
+        let _receiver = Receiver::start(&cluster, leader);
+        let (code, text) = request.join().expect("the request ends");
+        assert_eq!(code, 200, "{text}");
+    });
+    let _receiver = receive(candidate);
+    cluster.wait_settled(60);
+
+    for k in [leader, candidate] {
+        assert_eq!(cluster.nodes[k].stop(60), Some(0));
+    }
+    let warnings = |k: usize, slot| cluster.nodes[k].log_count(&format!("permanent slot \"{slot}"));
+    let found =
+        [warnings(leader, ""), warnings(candidate, "tool"), warnings(candidate, "forgotten")];
+    assert_eq!(found, [0, 0, 1]);
 }

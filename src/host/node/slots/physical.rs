@@ -49,6 +49,7 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
         context.seen.borrow_mut().server.failures.physical_slots = None;
         return;
     };
+    read_segment_size(context, &server, &sql).await;
     slots.steps.retain(|(name, _)| !context.seen.borrow().released_slots.contains(name));
     for slot in
         slots.kept.iter().filter(|name| sql.slots.iter().any(|s| s.lost && s.name == **name))
@@ -91,6 +92,18 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
                  VACUUM: {problem}"
             ));
         }
+    }
+}
+
+/// Reads the WAL segment size once after each start of a standby, whose slot gaps depend on it.
+async fn read_segment_size(context: &NodeContext, server: &Server, sql: &SqlFacts) {
+    let started = &sql.postmaster_start_time;
+    let is_known = context.seen.borrow().server.segment_bytes.iter().any(|(of, _)| of == started);
+    if sql.in_recovery
+        && !is_known
+        && let Ok(Some(bytes)) = server.segment_bytes().await
+    {
+        context.seen.borrow_mut().server.segment_bytes = Some((started.clone(), bytes));
     }
 }
 

@@ -1,6 +1,8 @@
 //! Stops PostgreSQL, and writes the checkpoint that precedes a planned stop.
 pub(super) mod checkpoints;
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -59,6 +61,9 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
         // The response arrives while the guard is being disarmed.
         propose::ask_candidates(context);
     }
+    if policy.occasion == Occasion::DaemonStop && stopped.by != StoppedBy::Nothing {
+        policy.warn_of_lagging_slots(stopped.checkpoint, stopped.clean && escalation.is_none());
+    }
     restore_command::reset_restore_override(context); // pg_rewind may need the archive next
     let role = role_before_stop(context);
     {
@@ -114,6 +119,8 @@ struct Policy<'a> {
     is_primary: bool,
     /// Whether the server accepted connections. If not, only an escalation is reported.
     was_running: bool,
+    /// The slots whose clients receive all WAL unless the shutdown becomes immediate.
+    served: RefCell<BTreeSet<String>>,
 }
 
 impl Policy<'_> {
@@ -125,7 +132,21 @@ impl Policy<'_> {
         let before = context.seen.borrow().server.sql.clone();
         let limits = StopLimits::of(&context.dynamic(), is_primary);
         let was_running = context.pg_state() == PgState::Running;
-        Policy { context, limits, occasion, candidate, before, is_primary, was_running }
+        let served = RefCell::default();
+        Policy { context, limits, occasion, candidate, before, is_primary, was_running, served }
+    }
+
+    /// Logs the permanent slots whose clients may lack WAL of the stopped server.
+    fn warn_of_lagging_slots(&self, checkpoint: Lsn, has_completed: bool) {
+        let end = self.before.iter().map(SqlFacts::position).fold(checkpoint, Lsn::max);
+        let served = if has_completed { self.served.take() } else { BTreeSet::new() };
+        let view = self.context.view();
+        let others = self.context.reports(&view).others();
+        let is_last = others.iter().all(|facts| facts.leaving || !facts.postmaster_alive);
+        let slots = &self.context.seen.borrow().preparation.slots;
+        for warning in slots.stop_warnings(end, &served, is_last) {
+            tracing::warn!("{warning}");
+        }
     }
 
     /// Publishes a notice, so that the command that caused the stop does not report plain success.
@@ -169,6 +190,13 @@ impl StopPolicy for Policy<'_> {
         let (candidate, before) = (self.candidate.as_deref(), self.before.as_ref());
         let stop = Stop { occasion, is_primary, cluster: &view.cluster, candidate, before };
         stop.needs(|id: &RaftId| reports.get(*id), stage)
+    }
+
+    fn record_slot(&self, name: &str, is_served: bool) {
+        match is_served {
+            true => self.served.borrow_mut().insert(name.to_owned()),
+            false => self.served.borrow_mut().remove(name),
+        };
     }
 
     fn report_wait(&self, awaited: Option<String>) {

@@ -52,6 +52,9 @@ pub(crate) trait StopPolicy {
 
     /// Publishes the clients or the process that the shutdown waits for.
     fn report_wait(&self, _awaited: Option<String>) {}
+
+    /// Records whether a slot's client has received all WAL if its walsender exits now.
+    fn record_slot(&self, _name: &str, _is_served: bool) {}
 }
 
 impl StopPolicy for () {}
@@ -85,6 +88,7 @@ impl Server {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
+        walsenders.slots().for_each(|(name, is_served)| policy.record_slot(name, is_served));
         let watching = self.watch_walsenders(walsenders, &awaits_archiver, policy);
         let ended = async {
             tokio::select! {
@@ -119,6 +123,9 @@ impl Server {
                 }
                 let at = Moment { stage, elapsed_ms: now - started, stage_ms: now - entered };
                 awaited = walsenders.review(&policy.needs(stage), at).await;
+                walsenders
+                    .slots()
+                    .for_each(|(name, is_served)| policy.record_slot(name, is_served));
             }
             let is_reported = !awaited.is_empty() && clock::now() >= entered + REPORTED_WAIT_MS;
             policy.report_wait(is_reported.then(|| awaited.join(" and ")));

@@ -138,11 +138,13 @@ async fn with_reason(
     later.filter(|it| it.code != 200 && it.text.contains(':')).unwrap_or(answer)
 }
 
-/// Cancels a switchover that is scheduled or is still writing its checkpoint.
+/// Cancels a switchover that is scheduled or still waits for a slot or its checkpoint.
 pub async fn delete(handle: &Handle) -> Reply {
-    let is_checkpointing = snapshot(handle, switchover::is_checkpointing);
+    let is_preparing = snapshot(handle, |it| {
+        switchover::is_awaiting_clients(it) || switchover::is_checkpointing(it)
+    });
     let request = snapshot(handle, |snapshot| snapshot.view.cluster.failover.clone());
-    let Some(request) = request.filter(|it| it.scheduled_at.is_some() || is_checkpointing) else {
+    let Some(request) = request.filter(|it| it.scheduled_at.is_some() || is_preparing) else {
         return Reply::text(404, "no switchover is scheduled");
     };
     let kind = if request.scheduled_at.is_some() { "scheduled" } else { "running" };

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use super::contradiction::Contradictions;
 use super::failure::Failure;
 use super::outage::{self, Outage};
+use super::slot_gap::SlotGap;
 use crate::cluster::progress::StepReport;
 use crate::cluster::slots::retention::Space;
 use crate::cluster::standby::activity::Activity;
@@ -39,7 +40,7 @@ pub struct FactAdditions {
     /// The long step that the member is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<StepReport>,
-    /// The clients or the process that the running shutdown waits for, such as `replica "pg2"`.
+    /// The clients or the process that a planned stop waits for, such as `replica "pg2"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shutdown_waits_for: Option<String>,
     /// The symptoms because of which the clients of the running server cannot work.
@@ -60,4 +61,10 @@ pub struct FactAdditions {
     /// Why the member abandoned the last switchover, for an hour after that switchover.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub abandoned_switchover: Option<String>,
+    /// The leader's physical slots whose clients could not continue from this replica.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub slot_gaps: Vec<SlotGap>,
+    /// The permanent slots whose clients this daemon has seen disconnect within `member_slots_ttl`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub disconnected_slots: Vec<String>,
 }

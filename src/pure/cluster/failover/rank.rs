@@ -4,9 +4,12 @@ use std::cmp::Reverse;
 
 use super::backlog::{ReplayCost, streaming_lag};
 use super::eligibility::{Candidate, Election, Ineligible, eligible, lost_wal_rule};
-use crate::cluster::facts::Facts;
+use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::slots::watch::stranded_clients;
 use crate::cluster::state::{ClusterState, Verdict};
 use crate::postgres::wal::lsn::Lsn;
+
+const RETAINS_MORE: &str = "retains the WAL of more physical slots";
 
 /// Returns the winner's ID and a verdict for each member.
 pub fn rank(election: &Election, candidates: &[Candidate]) -> (Option<u64>, Vec<Verdict>) {
@@ -49,22 +52,25 @@ pub fn furthest<'a>(
 }
 
 /// The sort key of a candidate. The criteria, in order, are: named by the operator, no failed
-/// promotion, timeline, WAL position, number of ready logical slots, site, priority, replay
-/// backlog, and having been the primary.
+/// promotion, timeline, WAL position, number of ready logical slots, WAL for the permanent slots
+/// in use, site, priority, replay backlog, WAL for other slots, and having been the primary.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score {
     wanted: bool,
     failed: Reverse<u32>,
-    /// `slots` and `in_site` while a leader with a site is running. They then come first, because
-    /// the candidate receives all WAL before it takes over.
-    planned: Option<(usize, bool)>,
+    /// `slots`, `stranded` and `in_site` while a leader with a site is running. They then come
+    /// first, because the candidate receives all WAL before it takes over.
+    planned: Option<(usize, Reverse<usize>, bool)>,
     timeline: u32,
     position: Lsn,
     slots: usize,
+    stranded: Reverse<usize>,
     /// Whether the member is in the preferred site.
     in_site: bool,
     priority: i64,
     replay: Reverse<ReplayCost>,
+    /// All slot gaps. They rank late, so that a forgotten slot overrides no setting.
+    gaps: Reverse<usize>,
     was_primary: bool,
 }
 
@@ -86,10 +92,12 @@ fn evaluate(
     let slots = candidate.fresh.map_or(0, |facts| facts.logical_slots_ready);
     let failed = candidate.fresh.filter(|_| !election.cluster.only_follows(election.dynamic));
     let failed = Reverse(failed.map_or(0, failed_promotion));
+    let stranded = Reverse(candidate.fresh.map_or(0, stranded_clients));
+    let gaps = Reverse(candidate.fresh.map_or(0, |facts| FactAdditions::of(facts).slot_gaps.len()));
     let wanted = election.wants(candidate.member);
     let site = election.cluster.preferred_site();
     let in_site = site.is_some() && candidate.member.site() == site;
-    let planned = (election.leader_runs && site.is_some()).then_some((slots, in_site));
+    let planned = (election.leader_runs && site.is_some()).then_some((slots, stranded, in_site));
     let was_primary = false;
     Ok(Score {
         wanted,
@@ -98,9 +106,11 @@ fn evaluate(
         timeline,
         position,
         slots,
+        stranded,
         in_site,
         priority,
         replay,
+        gaps,
         was_primary,
     })
 }
@@ -192,9 +202,11 @@ fn reason_for_winning(own: &Score, others: &[(&Score, &str)], site: &str) -> Str
     let criterion = match () {
         () if own.failed != other.failed => format!("because the last promotion of {name} failed"),
         () if own.slots != other.slots => "because it has more logical slots ready".to_owned(),
+        () if own.stranded != other.stranded => format!("because it {RETAINS_MORE}"),
         () if own.in_site != other.in_site => format!("because it is in site {site}"),
         () if own.priority != other.priority => "by failover_priority".to_owned(),
         () if own.replay != other.replay => "because it can finish WAL replay sooner".to_owned(),
+        () if own.gaps != other.gaps => format!("because it {RETAINS_MORE}"),
         () if own.was_primary => "because it was the primary".to_owned(),
         () => "by name".to_owned(),
     };
@@ -219,6 +231,12 @@ fn reason_for_losing(own: &Score, winner: &Score, name: &str, site: &str) -> Str
             "{name} has equally tolerable WAL position and {} logical slots ready, while this node has {}",
             winner.slots, own.slots
         );
+    }
+    let before_gaps = |it: &Score| (it.in_site, it.priority, it.replay);
+    if winner.stranded != own.stranded
+        || before_gaps(winner) == before_gaps(own) && winner.gaps != own.gaps
+    {
+        return format!("ties with {name}, which {RETAINS_MORE}");
     }
     if winner.in_site != own.in_site {
         return format!("ties with {name}, which is preferred because it is in site {site}");

@@ -5,8 +5,9 @@
 use std::fmt;
 
 use super::eligibility::may_lead;
-use crate::cluster::facts::Facts;
+use crate::cluster::facts::slot_gap::SlotClient;
 use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::state::ClusterState;
 use crate::cluster::{Millis, RaftId};
 use crate::postgres::wal::lsn::Lsn;
@@ -210,13 +211,17 @@ impl CandidateWait {
             found.iter().filter_map(|(id, _)| facts_of(id)).map(|it| it.logical_slots_ready);
         let slots = slots.max().unwrap_or(0);
         let sync = cluster.sync.as_ref().filter(|sync| !sync.sync_standby.is_empty());
+        // The leader has waited only for the clients that could not continue from `preferred`.
+        let serves_clients = |facts: &Facts| {
+            FactAdditions::of(facts).slot_gaps.iter().all(|gap| gap.client == SlotClient::Absent)
+        };
         let is_replacement = |(id, name): &(RaftId, &str)| {
             let facts = may_lead(&cluster.members[id], facts_of(id));
             ![preferred, cluster.leader()].contains(&Some(*name))
                 && !cluster.removing.contains_key(id)
                 && cluster.is_in_requested_site(&cluster.members[id])
                 && sync.is_none_or(|sync| sync.sync_standby.iter().any(|it| it == name))
-                && facts.is_ok_and(|facts| facts.logical_slots_ready >= slots)
+                && facts.is_ok_and(|it| it.logical_slots_ready >= slots && serves_clients(it))
         };
         let mut others: Vec<_> = members().filter(is_replacement).collect();
         let site = cluster.current_site();

@@ -1,4 +1,6 @@
 //! Decides what a rolling restart does next: on the lease holder, and on the member in turn.
+use std::cmp::Reverse;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +13,7 @@ use crate::cluster::failover::eligibility::{Candidate, Election};
 use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::schedule::is_stale;
 use crate::cluster::progress::Step as LongStep;
+use crate::cluster::slots::watch::stranded_clients;
 use crate::cluster::state::FailoverRequest;
 use crate::cluster::stop::describe_unclean;
 use crate::cluster::{Millis, RaftId};
@@ -243,8 +246,11 @@ fn successor(
     let best = all.iter().filter(is_eligible).max_by_key(|candidate| {
         candidate.fresh.and_then(|facts| {
             let sql = facts.sql.as_ref()?;
-            let cost = std::cmp::Reverse(ReplayCost::of(facts));
-            Some((sql.apply_delay_ms == 0, facts.failover_priority(), cost, sql.replay_lsn))
+            let cost = Reverse(ReplayCost::of(facts));
+            let (stranded, priority) =
+                (Reverse(stranded_clients(facts)), facts.failover_priority());
+            let gaps = Reverse(FactAdditions::of(facts).slot_gaps.len());
+            Some((sql.apply_delay_ms == 0, stranded, priority, cost, gaps, sql.replay_lsn))
         })
     })?;
     Some((best.id, request_for(&best.member.name)))

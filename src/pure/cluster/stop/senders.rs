@@ -12,7 +12,6 @@ use crate::cluster::failover::wal_received::receiver;
 use crate::cluster::slots::cascade::upstream_chain;
 use crate::cluster::state::ClusterState;
 use crate::cluster::{Millis, RaftId};
-use crate::postgres::slot::slot_name;
 use crate::postgres::wal::lsn::Lsn;
 
 /// The time in which a client that is not needed may confirm the shutdown checkpoint.
@@ -274,29 +273,10 @@ impl<'a> Stop<'a> {
             needed = self.ids(|id| self.cluster.name_of(*id) == self.candidate);
             successors = Some(complete(None)).filter(|others| !others.is_empty())?;
         }
-        needed.extend(self.ids(|id| {
-            // A replica that is far behind can still be on an earlier timeline.
-            let position = standby(facts_of(id)).map(SqlFacts::position);
-            let mut others = successors.iter().filter_map(sql_of);
-            !successors.contains(id) && others.any(|sql| self.lacks_wal_for(*id, position, sql))
-        }));
         if !is_written {
             needed.extend(successors);
         }
         Some(self.with_upstreams(&needed))
-    }
-
-    /// Returns true if this server's slot retains WAL for the member `id` that `successor` may not
-    /// have, for example because the successor was copied recently.
-    fn lacks_wal_for(&self, id: RaftId, position: Option<Lsn>, successor: &SqlFacts) -> bool {
-        let name = slot_name(self.cluster.name_of(id).unwrap_or_default());
-        let retained_from = |sql: &SqlFacts| {
-            let slot = sql.slots.iter().find(|slot| slot.name == name && !slot.lost)?;
-            Some(slot.restart_lsn).filter(|lsn| *lsn > Lsn(0))
-        };
-        let Some(ours) = self.before.and_then(retained_from) else { return false };
-        let theirs = retained_from(successor).unwrap_or(successor.redo_lsn);
-        theirs > ours.max(position.unwrap_or_default())
     }
 
     fn ids(&self, is_wanted: impl Fn(&RaftId) -> bool) -> Vec<RaftId> {

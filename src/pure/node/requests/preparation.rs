@@ -2,12 +2,16 @@
 //!
 //! That checkpoint can take minutes. It runs in the background, so the `node` flow keeps maintaining
 //! the synchronous set, following the leader and accepting a promotion (P10).
+pub mod clients;
+
 use crate::cluster::Millis;
 use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::slots::watch::SlotWatch;
 use crate::cluster::state::ClusterState;
 use crate::cluster::stop::CHECKPOINT_STANDSTILL_MS;
 use crate::flow::node::State;
 use crate::node::situation::{HandOver, Situation};
+use clients::ClientWait;
 
 /// The reason for a planned stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,9 +39,12 @@ struct Run {
     outcome: Option<Outcome>,
 }
 
-/// The background checkpoint of one daemon.
+/// The steps that precede a planned stop in one daemon. The driver passes each situation to
+/// `clients`, and then to [`StopPreparation::review`] for the checkpoint.
 #[derive(Clone, Debug, Default)]
 pub struct StopPreparation {
+    pub slots: SlotWatch,
+    pub clients: ClientWait,
     /// The number of the latest run. The outcome of an earlier run is dropped.
     number: u64,
     run: Option<Run>,
@@ -57,8 +64,7 @@ impl StopPreparation {
         now: Millis,
     ) -> Option<u64> {
         use State::*;
-        let is_primary =
-            matches!(state, Some(Leading | AdjustingSync | RejectingSwitchover | ForgettingRemote));
+        let is_primary = is_primary(state);
         let serves = match state {
             Some(Following | Retargeting | Detaching | Comparing) => true,
             Some(DivergenceUnknown | StandbyLeading) => true,
@@ -74,7 +80,7 @@ impl StopPreparation {
         };
         let known = self.run.take();
         if let Some(run) = &known {
-            keep_candidate(s, run, cluster);
+            keep_candidate(s, run.hand_over.as_ref(), run.outcome.is_some(), cluster);
         }
         let purpose = purpose(s, is_primary).filter(|_| serves && s.local.postmaster_alive)?;
         let is_new = known.is_none();
@@ -123,24 +129,32 @@ impl StopPreparation {
 
     /// Returns true if [`StopPreparation::review`] may have changed the last situation.
     pub fn is_active(&self) -> bool {
-        self.run.is_some()
+        self.run.is_some() || self.clients.is_active()
     }
 
     /// Returns the phase of the request that is waiting. A stop of the daemon has no phase.
     pub fn phase(&self) -> Option<Phase> {
-        match self.running()?.purpose {
+        let Some(run) = self.running() else { return self.clients.phase() };
+        match run.purpose {
             Purpose::Switchover => Some(Phase::Demoting),
             Purpose::Restart => Some(Phase::Restarting),
             Purpose::SiteHandover | Purpose::DaemonStop => None,
         }
     }
 
-    /// Shows the waiting request in the member's report.
+    /// Shows the waiting request and the slot gaps in the member's report.
     pub fn describe(&self, facts: &mut Facts, now: Millis) {
+        self.slots.describe(facts);
+        self.clients.describe(facts, now);
         if let Some((phase, run)) = self.phase().zip(self.running()) {
             (facts.phase, facts.phase_ms) = (phase, now.saturating_sub(run.began));
         }
     }
+}
+
+fn is_primary(state: Option<State>) -> bool {
+    use State::*;
+    matches!(state, Some(Leading | AdjustingSync | RejectingSwitchover | ForgettingRemote))
 }
 
 fn purpose(s: &Situation, is_primary: bool) -> Option<Purpose> {
@@ -159,11 +173,16 @@ fn purpose(s: &Situation, is_primary: bool) -> Option<Purpose> {
 
 /// Keeps an accepted switchover although its schedule has become overdue or its candidate is briefly
 /// unavailable. The `switchover` flow checks the candidate again, but not the synchronous set.
-fn keep_candidate(s: &mut Situation, run: &Run, cluster: &ClusterState) {
-    let Some(accepted) = &run.hand_over else { return };
+fn keep_candidate(
+    s: &mut Situation,
+    accepted: Option<&HandOver>,
+    is_wait_over: bool,
+    cluster: &ClusterState,
+) {
+    let Some(accepted) = accepted else { return };
     let is_lost = |it: &&mut HandOver| it.request == accepted.request && it.candidate.is_none();
     if let Some(current) = s.hand_over.as_mut().filter(is_lost) {
-        let must_be_synchronous = run.outcome.is_some() && accepted.request.leader.is_some();
+        let must_be_synchronous = is_wait_over && accepted.request.leader.is_some();
         let sync = cluster.sync.as_ref().filter(|_| must_be_synchronous);
         let is_allowed = |name: &String| sync.is_none_or(|sync| sync.sync_standby.contains(name));
         current.candidate = accepted.candidate.clone().filter(is_allowed);

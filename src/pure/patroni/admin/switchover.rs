@@ -22,7 +22,9 @@ mod replacement;
 pub mod site;
 
 pub use candidates::has_permanent_obstacle;
-pub use outcome::{is_checkpointing, outcome, step_of_holder, unknown, wait_timeout_s};
+pub use outcome::{
+    is_awaiting_clients, is_checkpointing, outcome, step_of_holder, unknown, wait_timeout_s,
+};
 pub use poolers::requires_drain;
 
 /// The keys of a request. `member` is an older name of `candidate`.

@@ -5,11 +5,13 @@ use serde_json::{Map, Value, json};
 
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::failover::eligibility::{Candidate, Election, Ineligible, eligible};
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::readiness::reported_obstacle;
 use crate::cluster::failover::timelines::Timelines;
+use crate::cluster::slots::watch::stranded_clients;
 use crate::cluster::state::FailoverRequest;
 use crate::patroni::admin::switchover::{self, Action};
 use crate::patroni::format::units::size;
@@ -275,11 +277,14 @@ fn text(body: &Map<String, Value>, key: &str) -> Option<String> {
     body.get(key)?.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
 }
 
+fn facts_of<'a>(snapshot: &'a Snapshot, name: &str) -> Option<&'a Facts> {
+    Some(&snapshot.heard(snapshot.id_of(name)?)?.facts)
+}
+
 /// Describes what a running primary would wait for before it stops for the member `name`.
 fn delay(snapshot: &Snapshot, name: &str) -> Option<String> {
     let primary = snapshot.heard(snapshot.view.cluster.lease.as_ref()?.holder)?;
-    let standby = snapshot.heard(snapshot.id_of(name)?)?;
-    let obstacle = reported_obstacle(&primary.facts, &standby.facts)?.describe(name);
+    let obstacle = reported_obstacle(&primary.facts, facts_of(snapshot, name)?)?.describe(name);
     Some(format!("the primary would wait, and cancel the request if this persists: {obstacle}"))
 }
 
@@ -297,14 +302,21 @@ pub fn dry_run(snapshot: &Snapshot, body: &Map<String, Value>, now_epoch_s: u64)
     // A switchover stays in the leader's site if it can.
     let current = snapshot.view.cluster.current_site();
     let best = possible().min_by_key(|name| {
-        (!switchover::site::contains(snapshot, current, name), Some(name) != first.as_ref())
+        let stranded = facts_of(snapshot, name).map_or(0, stranded_clients);
+        let is_elsewhere = !switchover::site::contains(snapshot, current, name);
+        (stranded, is_elsewhere, Some(name) != first.as_ref())
     });
     let candidate = named.or(best);
     let delayed = candidate.as_deref().filter(|_| result == Ok(None));
+    let mut warnings = Vec::from_iter(delayed.and_then(|name| delay(snapshot, name)));
+    if let Some(facts) = candidate.as_deref().and_then(|name| facts_of(snapshot, name)) {
+        warnings
+            .extend(FactAdditions::of(facts).slot_gaps.iter().map(|it| it.warning(&facts.name)));
+    }
     DryRun {
         accepted: result.is_ok(),
         primary: snapshot.leader().map(str::to_owned),
-        warnings: delayed.and_then(|name| delay(snapshot, name)).into_iter().collect(),
+        warnings,
         candidate,
         scheduled_at: result.clone().ok().flatten(),
         refusal: result.err(),

@@ -11,7 +11,6 @@ use surus_pure::cluster::failover::eligibility::may_lead;
 use surus_pure::cluster::failover::wal_received::receiver;
 use surus_pure::cluster::state::{ClusterState, FailoverRequest};
 use surus_pure::flow::node::State;
-use surus_pure::postgres::slot::slot_name;
 
 use super::lease_grant;
 use crate::check::active_faults::is_impaired;
@@ -69,7 +68,7 @@ fn cause(world: &World) -> Option<Cause> {
         return None;
     }
     let cuts_over = state.cutover().is_some_and(|it| it.is_active());
-    if state.is_paused() || cuts_over || state.standby.is_some() || world.ctx.plan.standby {
+    if state.is_paused() || cuts_over || state.standby.is_some() || world.other_site_writes() {
         return Some(Cause::Operator);
     }
     let Some((_, reachable)) = lease_grant::working_arbiter(world) else {
@@ -119,8 +118,7 @@ fn of_holder(world: &World, state: &ClusterState, holder: &Host) -> Cause {
             holder.state(),
             Some(State::SwitchingOver | State::ShuttingDown | State::SteppingDown)
         );
-        let is_needed = hands_over
-            && (!has_successor(world, state, holder, &others) || risks_new_copy(world, &others));
+        let is_needed = hands_over && !has_successor(world, state, holder, &others);
         return if is_needed { Cause::Successor } else { Cause::Receiver };
     }
     match world.ctx.long_step(holder.at).map(|step| step.kind) {
@@ -160,18 +158,4 @@ fn has_successor(world: &World, state: &ClusterState, holder: &Host, others: &[&
     let end = (cluster.wal.timeline(), cluster.wal.lsn());
     let has_all = |name| receiver(state, |id| all.iter().find(|it| it.raft_id == *id), name, end);
     has_all(named).is_some() && has_all(None).is_some()
-}
-
-/// Returns true if a possible successor does not retain the WAL that the slow replica needs. Ending
-/// the transfer could then cost that replica a new copy.
-fn risks_new_copy(world: &World, others: &[&Host]) -> bool {
-    let slow = world.ctx.environment.slow_receiver.and_then(|it| world.hosts.get(it.node?));
-    let Some(slow) = slow else { return false };
-    let Some(end) = slow.postgres.cluster().map(|it| it.wal.lsn()) else { return false };
-    let name = slot_name(&slow.name);
-    let successors = others.iter().filter(|host| host.at != slow.at);
-    successors.filter_map(|host| facts::sql(host, &world.ctx)).any(|sql| {
-        let slot = sql.slots.iter().find(|slot| slot.name == name && !slot.lost);
-        slot.map_or(sql.redo_lsn, |slot| slot.restart_lsn) > end
-    })
 }

@@ -20,7 +20,9 @@ const QUERY: &str = "SELECT pid, application_name, CASE \
     WHEN pid OPERATOR(pg_catalog.=) ANY (SELECT active_pid FROM pg_catalog.pg_replication_slots \
         WHERE slot_type OPERATOR(pg_catalog.=) 'logical') THEN 'logical' \
     WHEN state OPERATOR(pg_catalog.=) 'backup' THEN 'backup' \
-    WHEN replay_lsn IS NULL AND state OPERATOR(pg_catalog.<>) 'startup' THEN 'receiver' END \
+    WHEN replay_lsn IS NULL AND state OPERATOR(pg_catalog.<>) 'startup' THEN 'receiver' END, \
+    (SELECT slot_name FROM pg_catalog.pg_replication_slots \
+        WHERE active_pid OPERATOR(pg_catalog.=) pid AND NOT temporary LIMIT 1) \
     FROM pg_catalog.pg_stat_replication";
 
 /// The walsenders that were running when a shutdown began.
@@ -55,7 +57,8 @@ impl Server {
                 _ => Client::Replica,
             };
             let name = column(1).unwrap_or_default().to_owned();
-            Walsender::open(postmaster, column(0)?.parse().ok()?, name, client)
+            let walsender = Walsender::open(postmaster, column(0)?.parse().ok()?, name, client)?;
+            Some(Walsender { slot: column(3).map(str::to_owned), ..walsender })
         });
         Some(Walsenders(found.collect()))
     }
@@ -65,6 +68,13 @@ impl Walsenders {
     /// Returns true if all walsenders have exited.
     pub(super) fn is_empty(&self) -> bool {
         self.0.iter().all(|it| it.handle.has_exited())
+    }
+
+    /// Returns each slot in use, and whether an exit of its walsender means that the client has all
+    /// WAL. A walsender that exits with a full socket has lost its connection.
+    pub(super) fn slots(&self) -> impl Iterator<Item = (&str, bool)> {
+        let is_served = |it: &Walsender| !it.is_ended && !it.sender.is_blocked;
+        self.0.iter().filter_map(move |it| Some((it.slot.as_deref()?, is_served(it))))
     }
 
     /// Carries out the verdicts of `needs`, and returns the clients that are awaited.
@@ -96,6 +106,7 @@ impl Walsenders {
 struct Walsender {
     handle: ProcessHandle,
     sender: Sender,
+    slot: Option<String>,
     title: String,
     received: Option<Lsn>,
     /// The last time at which the transfer may have made progress.
@@ -111,6 +122,7 @@ impl Walsender {
         Some(Walsender {
             handle,
             sender,
+            slot: None,
             title: String::new(),
             received: None,
             advanced_at: 0,

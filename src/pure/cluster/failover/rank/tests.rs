@@ -1,5 +1,6 @@
 use super::*;
 use crate::cluster::facts::Phase;
+use crate::cluster::facts::slot_gap::{SlotClient, SlotGap};
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::state::{FailoverRequest, Lease, Member, Purpose, Sync};
@@ -83,6 +84,25 @@ fn more_ready_logical_slots_break_position_tie() {
     assert_eq!(winner(2_000_000, 1), Some(2));
     assert_eq!(winner(2_000_000, 0), Some(1), "priority decides");
     assert_eq!(winner(1_999_999, 1), Some(1), "slots never outweigh a commit");
+}
+
+/// Promise P11.
+#[test]
+fn gap_outweighs_priority_only_if_slot_is_in_use() {
+    let (cluster, dynamic) = (ClusterState::default(), Dynamic::from_value(None));
+    let wins_with_gap = |client, position, priority: i64| {
+        let tags = (&serde_json::json!({"failover_priority": priority})).into();
+        let (a, mut b) = (facts(3, 2_000_000), Facts { tags, ..facts(3, position) });
+        let gap = SlotGap { slot: "site".into(), bytes: 1, client };
+        FactAdditions::of_mut(&mut b).slot_gaps.push(gap);
+        let member = Member::default();
+        let one = |id, fresh| Candidate { id, member: &member, fresh: Some(fresh) };
+        rank(&election(&cluster, &dynamic), &[one(1, &a), one(2, &b)]).0 == Some(2)
+    };
+    assert!(!wins_with_gap(SlotClient::Disconnected, 2_000_000, 9));
+    assert!(wins_with_gap(SlotClient::Connected, 2_000_001, 1), "slots never outweigh a commit");
+    assert!(wins_with_gap(SlotClient::Absent, 2_000_000, 9));
+    assert!(!wins_with_gap(SlotClient::Absent, 2_000_000, 1));
 }
 
 /// After a planned switchover, the old leader and its successor have the same WAL. A successor that

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::*;
+use crate::cluster::facts::slot_gap::SlotGap;
 use crate::cluster::state::{FailoverRequest, Lease, Member, Purpose, Sync};
 use crate::postgres::state::PgState;
 
@@ -144,8 +145,13 @@ fn failed_checkpoint_does_not_skip_the_check() {
 
 #[test]
 fn unnamed_candidate_is_replaced_by_equivalent_member() {
-    let cases: [(Change, bool); 4] = [
+    let add_gap: Change = |it| {
+        let gap = SlotGap { slot: "site".into(), bytes: 1, client: SlotClient::Connected };
+        FactAdditions::of_mut(it.facts(3)).slot_gaps.push(gap);
+    };
+    let cases: [(Change, bool); 5] = [
         (|_| {}, true),
+        (add_gap, false),
         (|it| it.facts(2).logical_slots_ready = 1, false),
         (|it| it.facts(3).tags = (&json!({"nofailover": true})).into(), false),
         (

@@ -2,7 +2,6 @@ use serde_json::json;
 
 use super::Verdict::{Await, Keep};
 use super::*;
-use crate::cluster::facts::sql::Slot;
 use crate::cluster::state::{Member, Sync};
 
 const BEFORE: Stage = Stage::BeforeCheckpoint;
@@ -76,17 +75,6 @@ fn every_client_is_needed_until_successor_has_all_wal() {
     assert_eq!(fixture.needed(Occasion::Switchover, None, WRITTEN), all, "a cutover");
     fixture.cluster.sync = Some(Sync { sync_standby: vec!["n3".into()], ..Sync::default() });
     assert_eq!(fixture.needed(Occasion::DaemonStop, None, WRITTEN), all, "n2 is asynchronous");
-}
-
-#[test]
-fn replica_is_needed_until_it_can_continue_from_successor() {
-    let slot = |lsn| vec![Slot { name: "n3".into(), restart_lsn: Lsn(lsn), ..Slot::default() }];
-    for (ours, theirs, needed) in [(20, 50, ""), (20, 51, "n3"), (60, 60, ""), (0, 51, "")] {
-        let mut fixture = Fixture::new([100, 50]);
-        fixture.own.slots = slot(ours);
-        fixture.sql(2).slots = slot(theirs);
-        assert_eq!(fixture.needed(Occasion::Switchover, Some("n2"), WRITTEN), needed);
-    }
 }
 
 #[test]

@@ -91,6 +91,11 @@ pub fn is_checkpointing(snapshot: &Snapshot) -> bool {
     step_of_holder(snapshot).is_some_and(|it| it.step == Step::Checkpoint)
 }
 
+/// Returns true if the leader is waiting for the clients of slots before a switchover.
+pub fn is_awaiting_clients(snapshot: &Snapshot) -> bool {
+    step_of_holder(snapshot).is_some_and(|it| it.step == Step::Catchup)
+}
+
 /// Names the candidate whose `pre_promote` has just failed.
 fn declined(view: &View, wanted: Option<&str>) -> Option<String> {
     let mut reports = view.facts.values().map(|report| &report.facts);

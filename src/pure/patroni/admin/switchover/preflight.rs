@@ -1,5 +1,6 @@
 //! Selects the members whose hosts are checked before a switchover, and the candidate afterwards.
 use super::{Accepted, verdicts};
+use crate::cluster::slots::watch::stranded_clients;
 use crate::patroni::snapshot::Snapshot;
 
 /// Returns the members that could be promoted under an accepted request, best first. The result is
@@ -18,7 +19,8 @@ pub fn members_to_check(snapshot: &Snapshot, accepted: &Accepted) -> Vec<String>
         let in_site =
             facts.site().is_some() && facts.site() == snapshot.view.cluster.current_site();
         let priority = facts.failover_priority();
-        Some(((facts.logical_slots_ready, in_site, priority, verdict.ok()?), name))
+        let stranded = std::cmp::Reverse(stranded_clients(facts));
+        Some(((facts.logical_slots_ready, stranded, in_site, priority, verdict.ok()?), name))
     });
     let mut ranked: Vec<_> = ranked.collect();
     ranked.sort_by_key(|(rank, _)| std::cmp::Reverse(*rank));
