@@ -36,8 +36,10 @@ pub fn foreign_history(files: &str, place: &str) -> Finding {
         "{place} contains {files}, which is not part of this cluster's history; a restore to the \
          latest timeline would fail or return another server's data"
     );
-    let remedy = "stop the other server from archiving there, remove its history files and WAL \
-                  segments from the archive and from pg_wal, delete its backups, and take a new \
-                  full backup";
+    // A site that returns after its loss finds the timeline that is now in production.
+    let remedy = "if another site has been promoted, remove nothing until one site follows the \
+                  other; otherwise stop the other server from archiving there, remove its history \
+                  files and WAL segments from the archive and from pg_wal, delete its backups, and \
+                  take a new full backup";
     warning("foreign_history", text, remedy)
 }
