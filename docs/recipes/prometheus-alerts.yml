@@ -204,8 +204,10 @@ groups:
           action: Run `surus doctor`, which names the files, and see docs/backup.md.
 
       - alert: SurusBackupOld
-        # Adjust the limit to your schedule. The delay leaves time for the first backup.
-        expr: time() - max by (scope) (surus_last_backup_time_seconds) > 2 * 86400
+        # Adjust the limit to your schedule. The delay leaves time for the first backup. A demoted site takes none.
+        expr: >-
+          time() - max by (scope) (surus_last_backup_time_seconds) > 2 * 86400
+          unless on (scope) patroni_standby_leader == 1
         for: 1h
         labels: {severity: warning}
         annotations:

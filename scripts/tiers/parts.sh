@@ -4,7 +4,7 @@
 readonly PARTS=(
     lint core pg13 pg14 pg15 pg16 pg17 pg18 pg19 exhaustive-sim exhaustive-disk exhaustive-crash differential busy large
     seeds upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 upgrade-0.6.0 upgrade-0.7.0 upgrade-0.8.0
-    patroni package backup kubernetes helm xfs btrfs watchdog soak mutations builds
+    patroni package backup kubernetes helm xfs btrfs watchdog soak soak-sites mutations builds
 )
 declare -rA RELEASES=(
     [0.2.0]=f9640382 [0.4.0]=1d673039 [0.5.0]=3e23f449 [0.6.0]=85f1b9a7 [0.7.0]=80b7bf37 [0.8.0]=c6ce2f59
@@ -57,6 +57,7 @@ run_part() {
         xfs | btrfs) check_file_system "$1" ;;
         watchdog) ! wants qemu || check check_watchdog ;;
         soak) ! wants containers || check check_soak ;;
+        soak-sites) ! wants containers || check check_soak --sites ;;
         mutations)
             install_programs
             check scripts/mutations
@@ -71,7 +72,7 @@ build_release() {
 }
 
 check_soak() {
-    build_release && tests/soak/main.py --binary "$target/release/surus" --seed "$PROPTEST_RNG_SEED"
+    build_release && tests/soak/main.py --binary "$target/release/surus" --seed "$PROPTEST_RNG_SEED" "$@"
 }
 
 # Runs 100,000 seeds that PROPTEST_RNG_SEED selects. Each mode stops at its first failure.

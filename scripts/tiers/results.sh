@@ -13,7 +13,7 @@ test_directories() {
         watchdog) echo tests/{package,watchdog} ;;
         backup) echo packaging tests/{backup,kubernetes,package} ;;
         kubernetes | helm) echo packaging tests/{kubernetes,package} ;;
-        soak) echo packaging tests/{backup,package,soak} ;;
+        soak | soak-sites) echo packaging tests/{backup,package,soak} ;;
         pg19) test_directories pg18 && test_directories backup ;;
         *) echo tests/{cluster,common,durability,fixtures,golden,postgres,scenario} ;;
     esac

@@ -144,6 +144,11 @@ class Cluster(Lab):
         wait_until("the replicas follow and the callback has ended", is_settled, 300)
 
 
+def use_repository(host: Host) -> None:
+    postgresql, key, restore = blocks("Let Surus use the repository")[0].partition("\nrestore:")
+    edit_config(host, r"^postgresql:$", f"{key}{restore}{postgresql}")
+
+
 def set_up(cluster: Cluster) -> None:
     step("Set up pgBackRest")
     install, _, archive, create, restart, back_up, info, schedule = blocks("Set up pgBackRest")
@@ -163,9 +168,8 @@ def set_up(cluster: Cluster) -> None:
         host.run("sudo systemctl stop cron && sudo tee /etc/cron.d/pgbackrest", stdin=schedule)
 
     step("Let Surus use the repository")
-    postgresql, key, restore = blocks("Let Surus use the repository")[0].partition("\nrestore:")
     for host in cluster.members:
-        edit_config(host, r"^postgresql:$", f"{key}{restore}{postgresql}")
+        use_repository(host)
     follow(first, "sudo surus ctl reload main --force")
 
 

@@ -69,9 +69,10 @@ def delete_network_namespace(name: str) -> None:
 class Host:
     """A container with its own files, cgroup and network namespace."""
 
-    def __init__(self, name: str, lab_directory: Path, switch: str) -> None:
+    def __init__(self, name: str, lab_directory: Path, switch: str, addresses: dict[str, str] = ADDRESSES) -> None:
         self.name = name
-        self.address = ADDRESSES[name]
+        self.addresses = addresses
+        self.address = addresses[name]
         self.directory = lab_directory / name
         self.switch = switch
         self.network = f"{switch}-{name}"
@@ -80,7 +81,7 @@ class Host:
     def create(self, disk_megabytes: int | None) -> None:
         for name in ["files/etc", "overlay", "mount"]:
             (self.directory / name).mkdir(parents=True)
-        hosts = "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
+        hosts = "".join(f"{address} {name}\n" for name, address in self.addresses.items())
         (self.directory / "files/etc/hosts").write_text("127.0.0.1 localhost\n" + hosts)
         (self.directory / "files/etc/hostname").write_text(self.name + "\n")
         if disk_megabytes:
@@ -104,6 +105,10 @@ class Host:
         output("ip", "-n", self.network, "link", "set", "eth0", "address", mac, "up")
         output("ip", "-n", self.network, "address", "add", f"{self.address}/24", "dev", "eth0")
         output("ip", "-n", self.network, "link", "set", "lo", "up")
+        # The subnet of a second site is on the same bridge.
+        for subnet in {address.rpartition(".")[0] for address in self.addresses.values()}:
+            if not self.address.startswith(f"{subnet}."):
+                output("ip", "-n", self.network, "route", "add", f"{subnet}.0/24", "dev", "eth0")
 
     def start(self, command: list[str]) -> subprocess.Popen[bytes]:
         """Connects the host and starts the `command` that runs it."""
@@ -188,10 +193,10 @@ class Host:
 class Lab:
     """The hosts, and a namespace with the bridge between them. Labs in different directories are independent."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, addresses: dict[str, str] = ADDRESSES) -> None:
         self.directory = directory.resolve()
         self.switch = "surus-" + hashlib.sha256(bytes(self.directory)).hexdigest()[:8]
-        self.hosts = {name: Host(name, self.directory, self.switch) for name in ADDRESSES}
+        self.hosts = {name: Host(name, self.directory, self.switch, addresses) for name in addresses}
 
     def create(self, tree: Path | None = None) -> None:
         """Creates the directory and the network, but no host. The hosts boot from `tree`, by default the bare tree."""

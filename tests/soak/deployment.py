@@ -2,13 +2,14 @@
 
 import re
 import shutil
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 import root
 import run as backup
 from debian import ROOT, TARGET, suite
-from lab import Host, wait_until
+from lab import Host, Lab, wait_until
 
 # The password of the database user `app`.
 PASSWORD = "soak-test"
@@ -29,6 +30,32 @@ LOGS = {
 }
 
 
+def create_lab(lab: Lab, binary: Path) -> None:
+    """Creates the network, and the files that `install` needs."""
+    lab.create(root.tree(suite(), f"{root.PACKAGES} haproxy pgbouncer"))
+    shared = lab.directory / "shared"
+    shutil.copy(binary, shared / "surus")
+    shutil.copy(ROOT / "docs/surus.service", shared)
+    shutil.copytree(ROOT / "docs/recipes", shared / "recipes")
+
+
+def install(host: Host) -> None:
+    """Boots a new host, and installs Surus."""
+    host.create(None)
+    host.power_on()
+    host.run("sudo sh", stdin=INSTALL)
+
+
+def save_logs(hosts: Iterable[Host], directory: Path) -> None:
+    """Copies the hosts' logs. A host that is off is booted for that, after the other logs are saved."""
+    created = [host for host in hosts if host.directory.exists()]
+    for host in sorted(created, key=lambda host: not host.init_pid()):
+        host.power_on()
+        for name in ["journal"] if host.name == "app" else LOGS:
+            with (directory / f"{host.name}-{name}.log").open("a") as log:
+                log.write(host.attempt(f"sudo {LOGS[name]}").stdout)
+
+
 @dataclass(frozen=True)
 class Leadership:
     primary: str
@@ -46,15 +73,10 @@ class Deployment(backup.Cluster):
         self.shared = self.directory / "shared"
 
     def set_up(self, binary: Path, synchronous_mode: str) -> None:
-        self.create(root.tree(suite(), f"{root.PACKAGES} haproxy pgbouncer"))
+        create_lab(self, binary)
         backup.step("Create the cluster")
-        shutil.copy(binary, self.shared / "surus")
-        shutil.copy(ROOT / "docs/surus.service", self.shared)
-        shutil.copytree(ROOT / "docs/recipes", self.shared / "recipes")
         for host in self.hosts.values():
-            host.create(None)
-            host.power_on()
-            host.run("sudo sh", stdin=INSTALL)
+            install(host)
         self.initialize()
         self.ctl(f"edit-config -s synchronous_mode={synchronous_mode} --force")
         self.sql(f"CREATE USER app PASSWORD '{PASSWORD}'")
@@ -110,11 +132,3 @@ class Deployment(backup.Cluster):
             "a replica is synchronous",
             lambda: any(self.passes(host, path) for path in ("/sync", "/quorum") for host in self.members),
         )
-
-    def save_logs(self, directory: Path) -> None:
-        """Copies the hosts' logs. A host that is off is booted for that, after the other logs are saved."""
-        created = [host for host in self.hosts.values() if host.directory.exists()]
-        for host in sorted(created, key=lambda host: not host.init_pid()):
-            host.power_on()
-            for name in LOGS if host in self.members else ["journal"]:
-                (directory / f"{host.name}-{name}.log").write_text(host.attempt(f"sudo {LOGS[name]}").stdout)

@@ -109,7 +109,7 @@ def connection_storm(deployment: Deployment) -> None:
 def back_up(deployment: Deployment) -> None:
     """Runs one of the scheduled backup jobs on every host, as cron does."""
     schedule = deployment.members[0].run("cat /etc/cron.d/pgbackrest").splitlines()
-    job = random.choice([line.split(maxsplit=6)[6] for line in schedule if line.endswith(" backup")])
+    job = random.choice([line.split(maxsplit=6)[6] for line in schedule if " backup " in line])
     before = deployment.backups()
     outputs = [host.attempt(f"cd / && sudo -u postgres sh -c {shlex.quote(job)}").stdout for host in deployment.members]
     added = deployment.backups() - before

@@ -4,6 +4,9 @@
 Three members run in synchronous mode with the manual's pgBackRest, PgBouncer and HAProxy. Each round performs every
 event once, in random order. The test fails if an acknowledged commit is lost, if an event interrupts a client or
 changes the primary without need, or if `surus doctor` reports a risk at the end.
+
+With --sites, a cluster and its standby cluster go through handovers, rehearsals and failures instead. The test fails if
+a member has the wrong rows or needs a new copy, if both sites or neither accept writes, or if a restore lacks a commit.
 """
 
 import argparse
@@ -21,11 +24,14 @@ from pathlib import Path
 # Both directories have a module `run`, and the test needs that of tests/backup.
 sys.path += [str(Path(__file__).resolve().parents[1] / name) for name in ("backup", "package")]
 
+import site_events
 from clients import Route, Workload
 from debian import ROOT, TARGET
-from deployment import Deployment, Leadership
+from deployment import Deployment, Leadership, save_logs
 from events import EVENTS, Event, Primary
+from lab import Host
 from run import step
+from sites import Sites
 
 LOGS = TARGET / "soak-logs"
 # The time between two events, in which no client may get an error and the primary must keep running.
@@ -132,15 +138,25 @@ def run_events(deployment: Deployment, names: list[str], minutes: float) -> list
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", type=Path, metavar="FILE", help="the program to test (default: a release build)")
+    parser.add_argument("--sites", action="store_true", help="test two sites")
     parser.add_argument(
-        "--minutes", type=float, default=20, metavar="N", help="the duration, but at least one round (default: 20)"
+        "--minutes", type=float, metavar="N", help="the duration, but at least one round (default: 20; 0 with --sites)"
     )
-    parser.add_argument("--mode", choices=["on", "quorum"], default="on", help="synchronous_mode (default: on)")
+    parser.add_argument("--mode", choices=["on", "quorum"], help="synchronous_mode of one site (default: on)")
     parser.add_argument("--seed", type=int, default=random.randrange(2**15), metavar="N", help="orders the events")
-    parser.add_argument(
-        "--only", nargs="+", choices=EVENTS, metavar="EVENT", help=f"perform only these of: {', '.join(EVENTS)}"
-    )
-    return parser.parse_args()
+    events = f"{', '.join(EVENTS)}; with --sites: {', '.join(site_events.EVENTS)}"
+    parser.add_argument("--only", nargs="+", metavar="EVENT", help=f"perform only these of: {events}")
+    parser.add_argument("--keep", action="store_true", help="leave the hosts running until the next run")
+    arguments = parser.parse_args()
+    known = list(site_events.EVENTS if arguments.sites else EVENTS)
+    arguments.only = arguments.only or known
+    if unknown := set(arguments.only) - set(known):
+        parser.error(f"unknown events: {', '.join(sorted(unknown))}")
+    if arguments.sites and arguments.mode:
+        parser.error("two sites always use quorum mode")
+    if arguments.minutes is None:
+        arguments.minutes = 0 if arguments.sites else 20
+    return arguments
 
 
 def main() -> None:
@@ -157,16 +173,25 @@ def main() -> None:
     shutil.rmtree(LOGS, ignore_errors=True)
     LOGS.mkdir(parents=True)
 
-    deployment = Deployment()
-    deployment.down()  # An earlier run may have been killed.
+    binary = arguments.binary or TARGET / "release/surus"
+    lab: Sites | Deployment = Sites() if arguments.sites else Deployment()
+    lab.down()  # An earlier run may have been killed.
     try:
-        deployment.set_up(arguments.binary or TARGET / "release/surus", arguments.mode)
-        failures = run_events(deployment, arguments.only or list(EVENTS), arguments.minutes)
+        if isinstance(lab, Sites):
+            lab.set_up(binary)
+            failures = site_events.run_events(lab, schedule(arguments.only, arguments.minutes))
+        else:
+            lab.set_up(binary, arguments.mode or "on")
+            failures = run_events(lab, arguments.only, arguments.minutes)
     finally:
         try:
-            deployment.save_logs(LOGS)
+            save_logs(lab.hosts.values(), LOGS)
         finally:
-            deployment.down()
+            if arguments.keep:
+                for host in filter(Host.init_pid, lab.hosts.values()):
+                    print(f"Shell on {host.name}: nsenter --all --target={host.init_pid()}")
+            else:
+                lab.down()
     if failures:
         raise SystemExit("\n".join(f"FAILED: {failure}" for failure in failures))
     step("Passed")

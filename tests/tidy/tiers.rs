@@ -73,7 +73,7 @@ fn full_tier_repeats_only_parts_that_have_not_passed_with_this_source() {
     assert_eq!(checkout.full(), (Some(0), failed.map(String::from).to_vec()));
     assert_eq!(checkout.full(), (Some(0), Vec::new()));
     checkout.shell("mkdir docs && touch docs/backup.md");
-    assert_eq!(checkout.full().1, ["lint", "core", "soak", "mutations", "builds"]);
+    assert_eq!(checkout.full().1, ["lint", "core", "soak", "soak-sites", "mutations", "builds"]);
     checkout.shell("mkdir src && touch src/new.rs && scripts/test part core 'test(one)'");
     assert_eq!(checkout.full(), (Some(0), all));
 }
