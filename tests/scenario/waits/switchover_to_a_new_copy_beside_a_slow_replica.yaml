@@ -4,6 +4,7 @@ cluster:
   seed: 7
   heal_at: 90000
   adopts: running
+  write_ms_max: 30
   config: {ttl: 5, loop_wait: 1, retry_timeout: 1}
 environment:
   slow_receiver: {node: 2, at_ms: 12000, ms: 43000}
