@@ -77,6 +77,7 @@ jobs:
           - btrfs
           - watchdog
           - soak
+          - soak-sites
           - mutations
           - builds
     steps:

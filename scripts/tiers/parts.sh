@@ -40,7 +40,7 @@ run_part() {
             SURUS_ALL=1 SURUS_SEED=${SURUS_SEED:-$((10#${SURUS_ROUND:-0}))} \
                 SURUS_SEEDS=$((PROPTEST_RNG_SEED * 300))..$((PROPTEST_RNG_SEED * 300 + 300)) check nextest "$1"
             ;;
-        seeds) check_seeds ;;
+        seeds) check_seeds 1 ;;
         differential | busy | large)
             scripts/install-postgresql iproute2
             check nextest "$1" --run-ignored only
@@ -75,7 +75,7 @@ check_soak() {
     build_release && tests/soak/main.py --binary "$target/release/surus" --seed "$PROPTEST_RNG_SEED" "$@"
 }
 
-# Runs 100,000 seeds that PROPTEST_RNG_SEED selects. Each mode stops at its first failure.
+# Runs one in $1 of the 100,000 seeds that PROPTEST_RNG_SEED selects. Each mode stops at its first failure.
 check_seeds() {
     local faults=kill_daemon,freeze,power_cut,kill_postgres,isolate,switchover mode words
     local first=$((10 ** 10 + PROPTEST_RNG_SEED * 100000))
@@ -93,7 +93,7 @@ check_seeds() {
     for mode in "${modes[@]}"; do
         read -ra words <<<"$mode"
         [ "${words[-1]}" != --corpus ] || words+=("$results/corpus")
-        check "$target/release/surus" sim --seeds "$first..$((first + words[0]))" \
+        check "$target/release/surus" sim --seeds "$first..$((first + words[0] / $1))" \
             --failure "$results/seed-$first.yaml" "${words[@]:1}"
         first=$((first + words[0]))
     done

@@ -1,45 +1,14 @@
-# Records the result of each part of the full tier, with a hash of the files that the part reads.
+# Records the result of each part of the full tier, with the commit on which the part ran.
 # shellcheck shell=bash disable=SC2154 # scripts/test and parts.sh set the variables.
 
-# Prints the directories with the tests of the part $1, or nothing if the part reads every file.
-test_directories() {
-    case $1 in
-        lint | core | mutations) ;;
-        builds) echo tests fuzz packaging .github ;;
-        seeds) echo tests/scenario ;;
-        exhaustive-sim) echo tests/{common,golden,model,scenario,sim} ;;
-        patroni) echo tests/patroni ;;
-        package) echo packaging tests/package ;;
-        watchdog) echo tests/{package,watchdog} ;;
-        backup) echo packaging tests/{backup,kubernetes,package} ;;
-        kubernetes | helm) echo packaging tests/{kubernetes,package} ;;
-        soak | soak-sites) echo packaging tests/{backup,package,soak} ;;
-        pg19) test_directories pg18 && test_directories backup ;;
-        *) echo tests/{cluster,common,durability,fixtures,golden,postgres,scenario} ;;
-    esac
-}
-
-list_files() {
-    git ls-files -z --cached --others --exclude-standard -- "$@"
-}
-
-# Prints the files that the part $1 reads. A page of the manual counts if a test of the part names it.
-inputs() {
-    local directories pages
-    mapfile -t directories < <(test_directories "$1" | tr ' ' '\n')
-    [ ${#directories[@]} -gt 0 ] || { list_files; return; }
-    mapfile -t pages < <(git grep --untracked -IhoE '[a-z-]+\.md"' -- "${directories[@]}" | sed 's|\(.*\)"|docs*/\1|')
-    list_files Cargo.* .cargo .config scripts src tests/features "${pages[@]}" &&
-        list_files docs statecharts "${directories[@]}" ':!*.md'
-}
-
-# Prints a hash of the inputs of the part $1, and of the settings that select its tests.
-source_hash() {
-    local file files
-    files=$(inputs "$1" | sort -zu |
-        while IFS= read -rd '' file; do [ ! -f "$file" ] || printf '%s\0' "$file"; done |
-        xargs -0 sha256sum) || return
-    sha256sum <<<"${SURUS_ROUND:-0} $PROPTEST_RNG_SEED ${SURUS_WITHOUT:-} $files" | cut -c1-16
+# Prints the commit. A suffix identifies uncommitted changes, and the settings that select other tests.
+current_commit() {
+    local commit changes
+    commit=$(git rev-parse --short=8 HEAD) || return
+    changes=$(git diff --binary HEAD && git ls-files -z --others --exclude-standard | xargs -0r sha256sum) || return
+    [ -z "$changes" ] || commit+=+changes-$(sha256sum <<<"$changes" | cut -c1-8)
+    [ "${SURUS_ROUND:-0} $PROPTEST_RNG_SEED" = '0 1' ] || commit+=" round ${SURUS_ROUND:-0} seed $PROPTEST_RNG_SEED"
+    echo "$commit${SURUS_WITHOUT:+ without $SURUS_WITHOUT}"
 }
 
 # Prints the seconds of CPU time that this machine has used. A process's own count would miss
@@ -50,46 +19,56 @@ cpu_seconds() {
 
 # Runs a part. Its result is recorded unless a filter narrows it.
 part() {
-    local hash cpu verdict=passed
+    local commit cpu verdict=passed
     if [ "$filter" != 'all()' ]; then
         run_part "$1"
         return
     fi
-    hash=$(source_hash "$1")
+    commit=$(current_commit)
     cpu=$(cpu_seconds)
     mkdir -p "$results"
-    echo "unfinished 0 0 $hash" >"$results/$1"
+    echo "unfinished 0 0 $commit" >"$results/$1"
     run_part "$1"
     [ ${#failed[@]} -eq 0 ] || verdict=failed
-    echo "$verdict $SECONDS $(($(cpu_seconds) - cpu)) $hash" >"$results/$1"
-}
-
-# Succeeds if the part $1 has passed with its current inputs.
-has_passed() {
-    grep -qsx "passed .* $(source_hash "$1")" "$results/$1"
+    echo "$verdict $SECONDS $(($(cpu_seconds) - cpu)) $commit" >"$results/$1"
 }
 
 status() {
-    local name verdict wall cpu recorded source format='%-18s %-11s %8s %8s  %s\n'
+    local name verdict wall cpu commit format='%-18s %-11s %8s %8s  %s\n'
     # shellcheck disable=SC2059 # The format is a constant.
-    printf "$format" Part Result 'Wall (s)' 'CPU (s)' Source
+    printf "$format" Part Result 'Wall (s)' 'CPU (s)' Commit
     for name in "${PARTS[@]}"; do
-        verdict='not run' wall=- cpu=- source=-
-        if [ -f "$results/$name" ]; then
-            read -r verdict wall cpu recorded <"$results/$name"
-            [ "$recorded" = "$(source_hash "$name")" ] && source=current || source=changed
-        fi
+        verdict='not run' wall=- cpu=- commit=-
+        [ ! -f "$results/$name" ] || read -r verdict wall cpu commit <"$results/$name"
         # shellcheck disable=SC2059
-        printf "$format" "$name" "$verdict" "$wall" "$cpu" "$source"
+        printf "$format" "$name" "$verdict" "$wall" "$cpu" "$commit"
     done
 }
 
-# Each part has its own process, so that a failure or an exit ends only that part.
-full() {
-    local name code=0
+# Runs those of the given parts that have not passed on the current commit. Each part has its own process, so that a
+# failure or an exit ends only that part.
+run_parts() {
+    local name commit code=0
+    commit=$(current_commit) || return
     for name in "${PARTS[@]}"; do
-        has_passed "$name" || scripts/test part "$name" || code=1
+        [[ " $* " == *" $name "* ]] || continue
+        grep -qsx "passed [0-9]* [0-9]* $commit" "$results/$name" || scripts/test part "$name" || code=1
     done
     status
+    return $code
+}
+
+# Tests a fix of a release candidate. The arguments are the parts that the fix affects.
+gate() {
+    local name code=0 newest
+    for name; do is_part "$name" || return 2; done
+    newest=$(printf '%s\n' "${!RELEASES[@]}" | sort -V | tail -n 1)
+    for name in "${PARTS[@]}"; do
+        ! grep -qsv '^passed ' "$results/$name" || set -- "$@" "$name"
+    done
+    .ci/run || code=1
+    scripts/test sample || code=1
+    run_parts package "upgrade-$newest" "$@" || code=1
+    [ $code -eq 0 ] || echo 'FAILED: the gate; see the summaries above'
     return $code
 }

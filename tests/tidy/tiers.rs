@@ -8,6 +8,8 @@ use tempfile::TempDir;
 
 use super::prerequisite::require;
 
+const COMMIT: &str = "git add . && git -c user.name=test -c user.email= commit -qm test";
+
 /// A checkout of the test scripts in which every program that they call does nothing.
 struct Checkout(TempDir);
 
@@ -19,7 +21,7 @@ impl Checkout {
                      scripts/install-conda scripts/install-patroni scripts/install-postgresql \
                      scripts/install-test-programs scripts/mutations tests/package/run.py \
                      scripts/install-postgresql-19 packaging/licenses.py \
-                     scripts/package target/release/surus \
+                     .ci/run scripts/package target/release/surus \
                      tests/backup/run.py tests/kubernetes/run.py tests/soak/main.py \
                      tests/watchdog/run.py target/lint/bin/python \
                      target/conda/actionlint/bin/actionlint target/conda/rust-1.0/bin/cargo \
@@ -29,7 +31,7 @@ impl Checkout {
         let output = checkout.shell(&format!(
             "cp -R '{0}/scripts/test' '{0}/scripts/tiers' scripts && git init --quiet && \
              mkdir fuzz && touch Cargo.lock && echo 'rust-version = \"1.0\"' >Cargo.toml && \
-             printf '%s\\n' bin fuzz target scripts/install-conda >.gitignore",
+             printf '%s\\n' .ci bin fuzz target scripts/install-conda >.gitignore && {COMMIT}",
             super::root().display()
         ));
         assert_eq!(output.0, Some(0));
@@ -53,29 +55,44 @@ impl Checkout {
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// Runs the full tier, and returns its exit code and the parts that it ran.
-    fn full(&self) -> (Option<i32>, Vec<String>) {
-        let (code, output) = self.shell("scripts/test full");
+    /// Runs `scripts/test`, and returns its exit code and the parts that it ran.
+    fn run(&self, arguments: &str) -> (Option<i32>, Vec<String>) {
+        let (code, output) = self.shell(&format!("scripts/test {arguments}"));
         let summaries = output.lines().filter(|line| line.contains("with PROPTEST_RNG_SEED"));
         (code, summaries.filter_map(|line| line.split(' ').next()).map(String::from).collect())
     }
 }
 
 #[test]
-fn full_tier_repeats_only_parts_that_have_not_passed_with_this_source() {
+fn full_tier_repeats_only_parts_that_have_not_passed_on_this_commit() {
     let Some(checkout) = Checkout::new() else { return };
-    checkout.shell(r#"echo '"backup.md"' >tests/soak/reader.py"#);
     checkout.stub("scripts/install-conda", "false");
-    let (code, all) = checkout.full();
+    let (code, all) = checkout.run("full");
     assert_eq!(code, Some(1));
     checkout.stub("scripts/install-conda", "true");
     let failed = ["pg13", "pg14", "pg15", "pg16", "pg17", "pg18", "pg19", "xfs", "btrfs", "builds"];
-    assert_eq!(checkout.full(), (Some(0), failed.map(String::from).to_vec()));
-    assert_eq!(checkout.full(), (Some(0), Vec::new()));
-    checkout.shell("mkdir docs && touch docs/backup.md");
-    assert_eq!(checkout.full().1, ["lint", "core", "soak", "soak-sites", "mutations", "builds"]);
+    assert_eq!(checkout.run("full"), (Some(0), failed.map(String::from).to_vec()));
+    assert_eq!(checkout.run("full"), (Some(0), Vec::new()));
     checkout.shell("mkdir src && touch src/new.rs && scripts/test part core 'test(one)'");
-    assert_eq!(checkout.full(), (Some(0), all));
+    assert_eq!(checkout.run("full"), (Some(0), all));
+}
+
+#[test]
+fn gate_adds_failed_and_affected_parts_and_status_shows_their_commits() {
+    let Some(checkout) = Checkout::new() else { return };
+    let head = || checkout.shell("git rev-parse --short=8 HEAD").1;
+    checkout.stub("scripts/install-conda", "false");
+    assert_eq!(["part soak", "part pg14"].map(|it| checkout.run(it).0), [Some(0), Some(1)]);
+    let candidate = head();
+    checkout.stub("scripts/install-conda", "true");
+    checkout.shell(&format!("touch fix && {COMMIT}"));
+    let parts = ["sample", "pg14", "upgrade-0.8.0", "package", "helm"].map(String::from);
+    assert_eq!(checkout.run("gate helm"), (Some(0), parts.to_vec()));
+    let row = |part: &str| checkout.shell(&format!("scripts/test status | grep '^{part} '")).1;
+    assert!(row("soak").ends_with(&candidate) && row("pg14").ends_with(&head()));
+    assert_eq!(checkout.run("gate hlem"), (Some(2), Vec::new()));
+    checkout.stub(".ci/run", "false");
+    assert_eq!(checkout.run("gate").0, Some(1));
 }
 
 #[test]
