@@ -8,6 +8,7 @@ use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use crate::postgres::recovery::Blocker;
 use surus_pure::cluster::facts::Phase;
+use surus_pure::cluster::standby::repair::outdated_record;
 use surus_pure::config::{Dynamic, Tags};
 use surus_pure::consensus::io::Input;
 use surus_pure::node::archive_bypass::{RUNNING_RESTORE_MS_MAX, Standby};
@@ -28,7 +29,7 @@ pub(crate) fn standby<'a>(tags: &'a Tags, dynamic: &'a Dynamic, phase: Phase) ->
 
 /// Runs one round. Returns true if it requested a restart or made PostgreSQL exit.
 pub(crate) fn maintain_standby(world: &mut World, at: usize) -> bool {
-    discard_obsolete_demotion(world, at);
+    replace_outdated_record(world, at);
     let upstream = world.hosts[at].postgres.server.as_ref().and_then(|server| server.upstream);
     let can_log_in = upstream.is_some_and(|from| {
         let responds = world.hosts.get(from).is_some_and(|host| host.postgres.responds());
@@ -128,10 +129,10 @@ fn report_held_replay(host: &mut Host, ctx: &mut Context) {
     report(host, Symptom::HeldReplay { own, members: &members }, ctx);
 }
 
-fn discard_obsolete_demotion(world: &mut World, at: usize) {
+fn replace_outdated_record(world: &mut World, at: usize) {
     let Some(daemon) = &world.hosts[at].daemon else { return };
     let own = daemon.published.as_ref();
-    if let Some(command) = own.and_then(|own| daemon.core.cluster().obsolete_demotion(own)) {
+    if let Some(command) = own.and_then(|own| outdated_record(daemon.core.cluster(), own)) {
         let input = Box::new(Input::Propose { ticket: 0, command });
         world.ctx.for_daemon(at, 0, DaemonEvent::Input(input));
     }

@@ -18,6 +18,7 @@ use surus_pure::cluster::standby::choice::{Preference, is_standby};
 use surus_pure::cluster::standby::handover::Token;
 use surus_pure::cluster::standby::outage;
 use surus_pure::cluster::standby::remote::{RemoteRelation, SLOT_BUSY_POLLS};
+use surus_pure::cluster::standby::repair::outdated_record;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::config::StandbyCluster;
 use surus_pure::operation::Source;
@@ -89,7 +90,7 @@ async fn inspect_and_wait(context: &Rc<NodeContext>, target: &InspectionTarget) 
     record_remote_facts(context, facts);
     // The restart of a demoted site is no outage, and the entry would delay the promotion.
     propose(context, outage.filter(|_| awaited_token(context).is_none())).await;
-    discard_obsolete_demotion(context).await;
+    replace_outdated_record(context).await;
     let interval = match context.dynamic() {
         _ if healthy => HEALTHY_INTERVAL,
         dynamic if dynamic.leaves_standby => Duration::from_millis(CONFIRMATION_MS),
@@ -281,10 +282,10 @@ fn prefer(context: &NodeContext, server: &Server, section: &StandbyCluster, poll
     }
 }
 
-/// Discards the record of a demotion after the remote has taken over. A failure is retried after
+/// Replaces a record that is outdated since the remote has taken over. A failure is retried after
 /// the next inspection.
-async fn discard_obsolete_demotion(context: &Rc<NodeContext>) {
-    let command = context.view().cluster.obsolete_demotion(&context.facts(0));
+async fn replace_outdated_record(context: &Rc<NodeContext>) {
+    let command = outdated_record(&context.view().cluster, &context.facts(0));
     propose(context, command).await;
 }
 

@@ -3,10 +3,11 @@
 //! The standby leader is rewound to the remote or copied from it, and keeps its lease meanwhile.
 //! The other members keep their data until the leader follows the remote again, and are then
 //! compared with it. No member is copied from, or rewound to, a member that may have diverged.
+use super::is_handing_over;
 use super::remote::{RemoteRelation, is_behind_remote};
 use crate::cluster::facts::{FactAdditions, Facts, Phase};
 use crate::cluster::state::command::Command;
-use crate::cluster::state::{ClusterState, Status};
+use crate::cluster::state::{ClusterState, Status, Sync};
 use crate::postgres::wal::timeline_history::Switch;
 
 /// Returns true while the data of this standby leader is being rewound or replaced.
@@ -35,6 +36,30 @@ pub fn is_source(member: &Facts, leader: &Facts) -> bool {
 /// timeline from before this cluster's promotion.
 pub fn may_be_timeline_of_other_site(cluster: &ClusterState, history: &[Switch]) -> bool {
     history.last().is_some_and(|parent| parent.timeline < cluster.binds_from)
+}
+
+/// Returns the next command with which the standby leader, which reports `own`, replaces a record
+/// from this cluster's time as a primary cluster.
+pub fn outdated_record(cluster: &ClusterState, own: &Facts) -> Option<Command> {
+    cluster.obsolete_demotion(own).or_else(|| outdated_sync_set(cluster, own))
+}
+
+/// Reduces the synchronous set to the standby leader's current data once the other site has taken
+/// over. The set applies again from the next promotion until the primary names its standbys, so it
+/// must not name replaced copies. A listed standby could also never be removed from the cluster.
+fn outdated_sync_set(cluster: &ClusterState, own: &Facts) -> Option<Command> {
+    let (old, sql) = cluster.sync.as_ref().zip(own.sql.as_ref())?;
+    let lease = cluster.lease.as_ref().filter(|lease| lease.holder == own.raft_id)?;
+    let follows = cluster.standby.is_some() && own.phase == Phase::LeadingStandby;
+    let is_same_copy = old.copies.get(&own.name).is_none_or(|copy| *copy == own.copy);
+    let is_alone = old.leader == own.name && old.sync_standby.is_empty();
+    let is_current = is_alone && old.timeline == 0 && is_same_copy;
+    if !follows || is_current || is_handing_over(cluster, sql.timeline) {
+        return None;
+    }
+    let copies = (own.copy != 0).then(|| (own.name.clone(), own.copy)).into_iter().collect();
+    let sync = Some(Sync { leader: own.name.clone(), copies, ..Sync::default() });
+    Some(Command::SetSync { epoch: lease.epoch, sync, expected: Some(cluster.sync_version) })
 }
 
 impl ClusterState {
