@@ -99,6 +99,7 @@ impl Consensus {
                 self.evidence.creation.failed(self.clock.now);
             }
             self.evidence.seen.record_end(self.agreed.ending().map(|it| it.end.clone()));
+            self.evidence.seen.record_handover(self.agreed.cluster());
             if consequence.created {
                 // WAL positions from an earlier creation attempt are meaningless for this cluster.
                 let was_member = self.agreed.cluster().members.contains_key(&own);

@@ -24,6 +24,9 @@ pub struct LeaderSeen {
     /// Whether this daemon has been running since the cluster was created.
     saw_creation: bool,
     wal_end: Option<WalEnd>,
+    /// The end of the other site's WAL, from the request for a promotion with a handover token
+    /// until this cluster has begun its timeline.
+    handed_over_at: Option<Lsn>,
 }
 
 /// The end of the WAL that the holder of one lease has reported after it stopped writing.
@@ -58,6 +61,23 @@ impl LeaderSeen {
         self.applied_end = end;
     }
 
+    /// Remembers the handover token after an applied entry. The entry that promotes the cluster
+    /// discards the token, but the leader can still fail before its first write (P11).
+    pub(crate) fn record_handover(&mut self, cluster: &ClusterState) {
+        self.handed_over_at = match &cluster.standby {
+            Some(standby) => standby.order.as_ref().and_then(|it| Some(it.token.as_ref()?.lsn)),
+            None => self.inherited_position(cluster),
+        };
+    }
+
+    /// Returns the position of the other site while that site has had the last primary.
+    fn inherited_position(&self, cluster: &ClusterState) -> Option<Lsn> {
+        let newest = cluster.timelines.newest().unwrap_or(0).max(self.last.on);
+        let cuts_over = cluster.cutover().is_some_and(|it| it.is_active());
+        let takes_over = cluster.standby.is_none() && newest < cluster.binds_from && !cuts_over;
+        self.handed_over_at.filter(|_| takes_over)
+    }
+
     /// Returns how the last lease ended. This daemon's observations are added, because an earlier
     /// version records none, and the member that ended the lease may have missed reports.
     pub(super) fn lease_end(&self, ctx: &Context) -> Option<LeaseEnd> {
@@ -83,7 +103,8 @@ impl LeaderSeen {
     pub(super) fn optime(&self, cluster: &ClusterState, timelines: &Timelines) -> Lsn {
         let last = self.last_leader(cluster);
         let end = self.wal_end(cluster).filter(|(on, _)| *on >= last.current_timeline(cluster));
-        last.optime(cluster, timelines).max(end.map_or(Lsn(0), |(_, at)| at))
+        let end = end.map(|(_, at)| at).max(self.inherited_position(cluster));
+        last.optime(cluster, timelines).max(end.unwrap_or_default())
     }
 
     /// Returns true if the last leader's position was lost in a restart of all reachable daemons
