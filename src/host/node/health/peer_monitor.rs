@@ -4,15 +4,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::node::remote_choice::choose;
+use crate::node::remote_choice::{choose, unlisted};
 use crate::node::task::{Schedule, Scope, Task};
-use surus_pure::cluster::facts::{Facts, Phase, RemoteFacts};
-use surus_pure::cluster::standby::peer::demotion_command;
+use surus_pure::cluster::standby::peer::{demotion_command, suggests_unlisted_primary};
 use surus_pure::config::StandbyCluster;
 use surus_pure::problem::{Problem, problem};
 
 /// The longest time by which an unreachable peer delays the start of a primary.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The additional time for finding a primary that the list of hosts lacks.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval between polls while this daemon has seen no leader in service.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The number of intervals between the leader's polls.
@@ -35,7 +36,8 @@ impl Task for PeerMonitor {
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         let (is_returning, view) = (is_returning(context), context.view());
-        match view.cluster.peer().filter(|_| is_returning || view.lease.held) {
+        let peer = context.seen.borrow().peer.watched(&view.cluster, view.lease.held);
+        match peer {
             Some(_) if self.skipped > 0 => self.skipped -= 1,
             Some(peer) => {
                 poll(context, &peer).await;
@@ -48,48 +50,45 @@ impl Task for PeerMonitor {
 }
 
 /// Returns true until this daemon has seen a primary or a standby leader of its own cluster.
-pub(crate) fn is_returning(context: &NodeContext) -> bool {
-    if !context.seen.borrow().peer.has_seen_leader {
-        let view = context.view();
-        let serves = |facts: &Facts| facts.is_writable() || facts.phase == Phase::LeadingStandby;
-        let has_leader = context.reports(&view).all().any(serves);
-        context.seen.borrow_mut().peer.has_seen_leader = has_leader;
-    }
-    !context.seen.borrow().peer.has_seen_leader
+fn is_returning(context: &NodeContext) -> bool {
+    let view = context.view();
+    let reports = context.reports(&view);
+    context.seen.borrow_mut().peer.is_returning(reports.all())
 }
 
 /// Polls the peer and publishes the result. Returns true if the peer accepts writes.
 async fn poll(context: &NodeContext, peer: &StandbyCluster) -> bool {
     let Ok(choice) = choose(context, peer, POLL_TIMEOUT).await else { return false };
+    let mut facts = choice.facts;
+    if suggests_unlisted_primary(&context.view().cluster, &facts) {
+        let search = Box::pin(unlisted::primary(context, peer, &facts));
+        let found = tokio::time::timeout(SEARCH_TIMEOUT, search).await;
+        facts = found.ok().flatten().unwrap_or(facts);
+    }
     let (view, state) = (context.view(), &mut context.seen.borrow_mut().peer);
-    let writes = view.cluster.has_other_primary(&choice.facts);
-    if writes && !state.poll.as_ref().is_some_and(|last| view.cluster.has_other_primary(last)) {
+    let writes = view.cluster.has_other_primary(&facts);
+    if writes && !state.peer_writes(&view.cluster) {
         tracing::error!(
             "the other site, {}, accepts writes; to follow it, run `{}`",
             peer.address(),
             demotion_command(peer)
         );
-        state.writable_since.get_or_insert(view.cluster.epoch);
     }
-    // The position is left out, so that the report of an idle cluster does not change.
-    let facts = RemoteFacts { position: Default::default(), ..choice.facts };
-    if state.poll.replace(facts.clone()) != Some(facts) {
+    if state.record(&view.cluster, facts) {
         context.wake.poll.notify_one();
     }
     writes
 }
 
-/// Checks that this node may start to accept writes. The arbiter applies the same rule, but a lease
-/// can outlast a power failure, and an election can precede the first poll.
+/// Checks that this node may start to accept writes.
 ///
 /// # Errors
 /// Returns an error if the other site has taken over, unless the operator has named this node.
 pub(crate) async fn may_become_primary(context: &NodeContext) -> Result<(), Problem> {
-    let peer = context.view().cluster.peer().filter(|_| is_returning(context));
+    is_returning(context);
+    let peer = context.seen.borrow().peer.to_ask_first(&context.view().cluster);
     let Some(peer) = peer else { return Ok(()) };
-    let since = context.seen.borrow().peer.writable_since;
-    let is_named = since.is_some_and(|epoch| context.view().cluster.was_named_after(epoch));
-    if is_named || context.server()?.inspect().await?.running_as_primary {
+    if context.server()?.inspect().await?.running_as_primary {
         return Ok(());
     }
     match poll(context, &peer).await {

@@ -30,6 +30,7 @@ use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::cluster::slots::retention::Space;
 use surus_pure::cluster::standby::activity::{Activity, Watch};
 use surus_pure::cluster::standby::choice::Preference;
+use surus_pure::cluster::standby::peer::PeerState;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::cluster::stop::StopSignals;
 use surus_pure::cluster::sync::removal::Removals;
@@ -124,17 +125,6 @@ pub(crate) struct RemoteHosts {
     pub(crate) preference: Preference,
     pub(crate) watch: Watch,
     pub(crate) activity: Option<Activity>,
-}
-
-/// What this node knows about `peer_cluster`.
-#[derive(Default)]
-pub(crate) struct PeerState {
-    /// True once this daemon has seen a leader of its own cluster in service.
-    pub(crate) has_seen_leader: bool,
-    /// The last poll; `None` unless this node is polling.
-    pub(crate) poll: Option<RemoteFacts>,
-    /// The lease epoch at the first poll that found the peer writable.
-    pub(crate) writable_since: Option<u64>,
 }
 
 /// This node's part in a rolling restart.

@@ -4,7 +4,7 @@
 //! it, and so does every member whose daemon has not seen a leader in service yet. They publish
 //! the result as [`Facts::remote`].
 use super::remote::RemoteRelation;
-use crate::cluster::facts::{Facts, RemoteFacts};
+use crate::cluster::facts::{Facts, Phase, RemoteFacts};
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::{DynamicAdditions, StandbyCluster};
 use crate::patroni::format::units::size;
@@ -70,6 +70,13 @@ impl ClusterState {
             let theirs = poll.timeline;
             return Err(problem!("{host} is on timeline {theirs}, which this cluster never had"));
         };
+        // A site can be rewound only to a primary, so it would never reach the handover token.
+        if shared < poll.position {
+            return Err(problem!(
+                "{host} has diverged from this cluster at {shared}; try again when that site has \
+                 been repaired and streams"
+            ));
+        }
         let (lag, limit) = (end.1.since(shared), self.dynamic().maximum_lag_on_failover);
         if lag > limit {
             let (lag, limit) = (size(lag), size(limit));
@@ -77,6 +84,61 @@ impl ClusterState {
         }
         Ok(format!("{host} is a standby of this cluster and is {} behind", size(lag)))
     }
+}
+
+/// What a daemon has learned about `peer_cluster` since its start.
+#[derive(Debug, Default)]
+pub struct PeerState {
+    /// The last poll; `None` unless this node is polling.
+    pub poll: Option<RemoteFacts>,
+    has_seen_leader: bool,
+    /// The lease epoch at the first poll that found the peer writable.
+    writable_since: Option<u64>,
+}
+
+impl PeerState {
+    /// Returns true until this daemon has seen a primary or a standby leader of its own cluster.
+    pub fn is_returning<'a>(&mut self, mut reports: impl Iterator<Item = &'a Facts>) -> bool {
+        let serves = |facts: &Facts| facts.is_writable() || facts.phase == Phase::LeadingStandby;
+        self.has_seen_leader = self.has_seen_leader || reports.any(serves);
+        !self.has_seen_leader
+    }
+
+    /// Returns the peer if this node must poll it periodically.
+    pub fn watched(&self, cluster: &ClusterState, holds_lease: bool) -> Option<StandbyCluster> {
+        (holds_lease || !self.has_seen_leader).then(|| cluster.peer())?
+    }
+
+    /// Returns the peer if this node must poll it before it starts a primary. The arbiter applies
+    /// the same rule, but a lease can outlast a power failure, and an election can precede the
+    /// first poll. An operator's failover overrides the rule.
+    pub fn to_ask_first(&self, cluster: &ClusterState) -> Option<StandbyCluster> {
+        let is_named = self.writable_since.is_some_and(|epoch| cluster.was_named_after(epoch));
+        cluster.peer().filter(|_| !self.has_seen_leader && !is_named)
+    }
+
+    /// Records a poll. Returns true if this node's report has changed.
+    pub fn record(&mut self, cluster: &ClusterState, poll: RemoteFacts) -> bool {
+        if cluster.has_other_primary(&poll) {
+            self.writable_since.get_or_insert(cluster.epoch);
+        }
+        // The position is left out, so that the report of an idle cluster does not change.
+        let poll = RemoteFacts { position: Lsn::default(), ..poll };
+        self.poll.replace(poll.clone()) != Some(poll)
+    }
+
+    /// Returns true if the last poll has found that the peer accepts writes.
+    pub fn peer_writes(&self, cluster: &ClusterState) -> bool {
+        self.poll.as_ref().is_some_and(|poll| cluster.has_other_primary(poll))
+    }
+}
+
+/// Returns true if `poll` has found a standby on a timeline that this cluster never reached. Its
+/// primary may be missing from `peer_cluster.host`.
+pub fn suggests_unlisted_primary(cluster: &ClusterState, poll: &RemoteFacts) -> bool {
+    let newest = cluster.timelines.newest().unwrap_or(1).max(cluster.status.timeline);
+    let is_same = poll.relation(cluster.system_identifier()) == RemoteRelation::Same;
+    is_same && poll.accepts_writes == Some(false) && poll.timeline > newest
 }
 
 /// Returns the command that makes this cluster follow `peer`.
@@ -120,6 +182,18 @@ mod tests {
             let refusal = check(poll).expect_err("a refusal").to_string();
             assert!(refusal.contains(reason), "{refusal}");
         }
+    }
+
+    #[test]
+    fn only_standby_on_newer_timeline_suggests_unlisted_primary() {
+        let suggests = |(identity, timeline)| {
+            let poll = RemoteFacts::of_primary(identity, timeline);
+            suggests_unlisted_primary(
+                &cluster(),
+                &RemoteFacts { accepts_writes: Some(false), ..poll },
+            )
+        };
+        assert_eq!([("771", 2), ("771", 1), ("772", 2)].map(suggests), [true, false, false]);
     }
 
     /// Spec: HND-2.

@@ -34,7 +34,9 @@ pub fn decide(
         verdicts,
         at: ctx.wall.to_string(),
     };
-    if is_superseded && decision.winner.as_deref() != wanted {
+    // A switchover was requested while this cluster had a primary, so it overrides nothing.
+    let is_failover = ctx.cluster.active_request().is_some_and(|it| it.leader.is_none());
+    if is_superseded && !(is_failover && decision.winner.as_deref() == wanted) {
         (decision.winner, decision.reason) = (None, "peer_cluster accepts writes".into());
         for verdict in decision.verdicts.iter_mut().filter(|it| it.outcome != "refused") {
             verdict.outcome = "eligible".into();
