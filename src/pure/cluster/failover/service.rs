@@ -3,7 +3,8 @@
 //! A server that is starting or recovering from a crash has `primary_start_timeout` to return, as
 //! in Patroni. [`super::health`] has the rule for a server that is up.
 use crate::cluster::Millis;
-use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::facts::{FactAdditions, Facts, Phase};
+use crate::cluster::progress::Step;
 
 /// The time since which a server has been out of service.
 #[derive(Debug, Default)]
@@ -20,12 +21,15 @@ pub(crate) struct Downtime {
 impl Downtime {
     /// Records a report of this node. The downtime ends only when the server has served for `ttl_ms`,
     /// so that a crash loop counts as one outage. It does not include a promotion, a rewind or a
-    /// requested restart, however long they take.
+    /// primary's requested restart, however long they take.
     pub(crate) fn observe(&mut self, now: Millis, ttl_ms: Millis, own: &Facts, follows: bool) {
+        let recovers = FactAdditions::of(own).step.is_some_and(|it| it.step == Step::Recovery);
         let should_serve = match own.phase {
             Phase::Leading | Phase::Recovering | Phase::LeadingStandby => true,
             // A standby leader waits in this phase between its attempts to start.
             Phase::Idle => follows,
+            // The restart flow applies `primary_start_timeout` only to a primary.
+            Phase::Restarting if follows && recovers => true,
             _ => return *self = Downtime::default(),
         };
         self.is_down = should_serve && !own.responds();

@@ -101,7 +101,9 @@ impl Timing {
             self.phases.promoted = self.phases.promoted.or(self.since(ctx.now));
             self.phases.writable = self.since(ctx.now).filter(|_| !waits_for_absent_standbys(sql));
         }
-        if self.phases.writable.is_none() && ctx.now < granted_at + WAIT_MS {
+        // A standby leader does not become writable. A later promotion is no part of this change.
+        let wait_ms = if ctx.cluster.only_follows(ctx.dynamic) { PROMOTION_MS } else { WAIT_MS };
+        if self.phases.writable.is_none() && ctx.now < granted_at + wait_ms {
             return;
         }
         let leader = ctx.name_of(lease.holder).unwrap_or_default().to_owned();
