@@ -139,6 +139,9 @@ pub struct Plan {
 /// The maximum duration of an operation when nothing is slow, in ms.
 pub const OPERATION_MS_MAX: Millis = 25;
 
+/// The permanent slot through which the other site follows this one.
+pub(crate) const PEER_SLOT: &str = "other_site";
+
 impl Default for Plan {
     fn default() -> Plan {
         Plan::quiet(1, 3)
@@ -195,6 +198,17 @@ impl Plan {
     /// Returns true for a node without PostgreSQL.
     pub fn is_witness(&self, node: usize) -> bool {
         node + self.witnesses >= self.nodes
+    }
+
+    /// Returns true if both sites are set up and operated as the manual describes.
+    pub(crate) fn has_peer(&self) -> bool {
+        self.standby && self.config["peer_cluster"].is_object()
+    }
+
+    /// Names the other site as the peer, and declares its slot.
+    pub(crate) fn add_peer(&mut self) {
+        self.config["peer_cluster"] = standby_section();
+        self.config["slots"][PEER_SLOT] = json!({"type": "physical", "cluster_type": "primary"});
     }
 
     /// Returns the longest time in ms for one operation, its Raft log entry and the next poll.

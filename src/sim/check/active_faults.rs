@@ -1,5 +1,6 @@
 //! Detects ongoing disturbances: faults that are still in effect and operator requests that are not
 //! finished. Momentary disturbances are recorded where they occur.
+use super::liveness::second_site;
 use crate::engine::world::World;
 use crate::model::disk::JournalFate;
 use crate::model::host::Host;
@@ -22,7 +23,10 @@ pub fn watch(world: &mut World) {
     // Replicas restart automatically to load copies of logical slots.
     let is_checked = plan.stream_ms_max <= STREAM_MS_MAX && !plan.has_consumer;
     let is_idle = world.ctx.long_steps.running.is_empty();
-    let is_healthy = world.ctx.healed && is_checked && is_idle && world.is_healthy();
+    let is_healthy = world.ctx.healed
+        && is_checked
+        && is_idle
+        && (world.is_healthy() || second_site::follows(world));
     let catches_up = catches_up(world, is_healthy);
     let since = world.checks.calm.well_since.filter(|_| !catches_up).unwrap_or(now);
     world.checks.calm.well_since = is_healthy.then_some(since);
@@ -51,8 +55,16 @@ fn is_disturbed(world: &World) -> bool {
             || holder_is_gone(world);
     let is_lossy = !ctx.healed && ctx.plan.link_profile != FAIR;
     let has_request = world.checks.state.as_ref().is_none_or(has_pending_requests);
-    // A standby cluster also depends on events at the other site.
-    is_hit || is_lossy || has_request || ctx.plan.standby || !network.streams(ctx.now)
+    is_hit || is_lossy || has_request || waits_for_other_site(world) || !network.streams(ctx.now)
+}
+
+/// Returns true while the roles of the sites change, or a standby cluster has no source.
+fn waits_for_other_site(world: &World) -> bool {
+    let has_source = world.other_site_writes() && world.remote.is_available();
+    match world.checks.is_standby_cluster() {
+        true => !has_source || !world.checks.only_follows(),
+        false => world.other_site_writes(),
+    }
 }
 
 /// Returns true if the lease belongs to a node whose state directory was lost. Its PostgreSQL may
@@ -67,7 +79,7 @@ fn has_pending_requests(cluster: &ClusterState) -> bool {
     let changes = cluster.failover.is_some() || !cluster.removing.is_empty();
     let restarts = cluster.rollout.as_ref().is_some_and(|restart| restart.is_active());
     let cuts_over = cluster.cutover().is_some_and(|it| it.is_active() || !it.outdated.is_empty());
-    changes || restarts || cuts_over || cluster.is_paused() || cluster.standby.is_some()
+    changes || restarts || cuts_over || cluster.is_paused()
 }
 
 /// Returns true if this host has a current or pending fault, or an unfinished operator request.

@@ -1,10 +1,11 @@
-//! Checks the promises P1 to P10 after every event. Each check is a separate module.
+//! Checks the promises P1 to P11 after every event. Each check is a separate module.
 //!
 //! The promises are: at most one writer (P1), no loss of acknowledged commits (P2), at most one
 //! initialization (P3), no removal of needed data (P4), every flow ends or reports what it waits
 //! for (P5), no effect before its cause is durable (P6), recovery after faults stop (P7), no
-//! needless harm in a stall (P8), patience with work that advances (P9), and no needless wait of
-//! clients (P10). Codes that start with `I-` name invariants of individual features.
+//! needless harm in a stall (P8), patience with work that advances (P9), no needless wait of
+//! clients (P10), and a ready second site (P11). Codes that start with `I-` name invariants of
+//! individual features.
 //!
 //! A check reads the simulation and returns a description of the violation, or `None`. The state
 //! that checks keep between events is part of the simulation like any other state.
@@ -34,7 +35,7 @@ use surus_pure::consensus::lease::Promise;
 /// A violated promise and a description of the violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The violated rule: `P1` to `P10`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
+    /// The violated rule: `P1` to `P11`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
     /// `I-WD`, `I-ROL`), a rule of the specification (`HA-4`), a scenario expectation or an
     /// assertion.
     pub promise: &'static str,
@@ -150,6 +151,8 @@ pub(crate) struct Watch {
     has_led: bool,
     /// The epoch of the lease when the step began.
     lease: Option<u64>,
+    /// Whether the step began in a standby cluster.
+    began_as_standby: bool,
     /// Whether the step is part of a stop that the operator has requested.
     serves_stop: bool,
     /// Whether the step is a recovery within a restart that the operator has requested.
@@ -162,6 +165,23 @@ impl Checks {
     /// Returns the number of commits that were lost in asynchronous failovers.
     pub fn lost(&self) -> u64 {
         self.lost_commits.len() as u64
+    }
+
+    /// Returns true from the request for a demotion until the Raft log records a promotion.
+    pub(crate) fn is_standby_cluster(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| state.standby.is_some())
+    }
+
+    /// Returns true if the configuration has a `standby_cluster` section.
+    pub(crate) fn has_standby_section(&self) -> bool {
+        let config = self.state.as_ref().and_then(|state| state.config.as_ref());
+        config.is_some_and(|config| config["standby_cluster"].is_object())
+    }
+
+    /// Returns true for a standby cluster in which no demotion or promotion is pending.
+    pub(crate) fn only_follows(&self) -> bool {
+        let standby = self.state.as_ref().and_then(|state| state.standby.as_ref());
+        standby.is_some_and(|it| !it.owes_demotion) && self.has_standby_section()
     }
 
     /// Records a violation. Only the first violation of an event is kept.

@@ -172,18 +172,25 @@ pub fn walsenders(postgres: &Postgres, ctx: &Context) -> Vec<Walsender> {
 }
 
 /// Returns the facts about the other site, which a standby leader publishes while its lease is
-/// valid. Returns `None` on any other node.
+/// valid. A member of a primary cluster publishes its last poll of `peer_cluster`.
 pub fn of_remote(host: &Host, remote: &RemoteSite, ctx: &Context) -> Option<RemoteFacts> {
-    let core = &host.daemon.as_ref()?.core;
-    let address = core.dynamic().standby_cluster.as_ref()?.address();
+    let Daemon { core, peer, .. } = host.daemon.as_ref()?;
+    let Some(section) = &core.dynamic().standby_cluster else { return peer.poll.clone() };
     let lease = core.cluster().lease.as_ref().filter(|lease| lease.purpose == Purpose::Lead)?;
     core.live_lease(host.local(ctx)).filter(|(epoch, _)| *epoch == lease.epoch)?;
-    let config_version = core.cluster().config_version;
+    Some(poll_remote(remote, section.address(), core.cluster().config_version))
+}
+
+pub(super) fn poll_remote(
+    remote: &RemoteSite,
+    address: String,
+    config_version: u64,
+) -> RemoteFacts {
     if !remote.up {
         let problems = vec![String::from("the remote server does not respond")];
-        return Some(RemoteFacts { address, config_version, problems, ..Default::default() });
+        return RemoteFacts { address, config_version, problems, ..Default::default() };
     }
-    Some(RemoteFacts {
+    RemoteFacts {
         address: address.clone(),
         config_version,
         answered_by: Some(address),
@@ -193,7 +200,7 @@ pub fn of_remote(host: &Host, remote: &RemoteSite, ctx: &Context) -> Option<Remo
         server_version: 150_000,
         accepts_writes: Some(remote.writable),
         ..Default::default()
-    })
+    }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ pub(crate) mod facts;
 pub mod flows;
 pub(crate) mod long_step;
 pub(crate) mod monitor;
+pub(crate) mod peer_monitor;
 pub(crate) mod pooler;
 pub(crate) mod preparation;
 pub(crate) mod rest;

@@ -10,6 +10,7 @@ use super::event::{DaemonEvent, Event, HostEvent};
 use super::queue::Queue;
 use super::rng::{Clock, Fingerprint, Rng};
 use crate::fault::Fault;
+use crate::model::handover::Handover;
 use crate::model::long_steps::{LongSteps, Running, Worker};
 use crate::model::power_loss::Outages;
 use crate::model::retention::Retention;
@@ -50,6 +51,7 @@ pub struct Context {
     pub(crate) environment: Environment,
     pub(crate) retention: Retention,
     pub(crate) stalls: Stalls,
+    pub(crate) handover: Handover,
     queue: Queue,
     serial: u64,
     events: u64,
@@ -73,6 +75,7 @@ impl Context {
             environment: Environment::default(),
             retention: Retention::default(),
             stalls: Stalls::default(),
+            handover: Handover::default(),
             queue: Queue::default(),
             serial: 0,
             events: 0,

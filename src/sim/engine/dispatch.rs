@@ -8,7 +8,8 @@ use crate::check::liveness::long_steps;
 use crate::check::safety::{no_needless_harm, patience, watchdog_reset};
 use crate::check::{Violation, per_event, periodic};
 use crate::driver::{
-    consensus, monitor, pooler, slot_maintenance, stale_connection, standby_maintenance, startup,
+    consensus, monitor, peer_monitor, pooler, slot_maintenance, stale_connection,
+    standby_maintenance, startup,
 };
 use crate::fault::Fault;
 use crate::inject::{self, operator, sites};
@@ -123,6 +124,7 @@ fn handle_daemon_event(world: &mut World, node: usize, what: DaemonEvent) -> boo
         DaemonEvent::Input(input) => return consensus::feed(world, node, *input),
         DaemonEvent::Observe => {
             stale_connection::check(world, node);
+            peer_monitor::watch(world, node);
             return monitor::observe(world, node);
         }
         DaemonEvent::Fresh { round } => return monitor::poll(world, node, round),

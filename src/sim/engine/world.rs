@@ -135,6 +135,11 @@ impl World {
         recovery::missing(&self.hosts, self.ctx.now).is_none()
     }
 
+    /// Returns true if there is another site and it accepts writes.
+    pub(crate) fn other_site_writes(&self) -> bool {
+        self.ctx.plan.standby && self.remote.writable
+    }
+
     /// Describes the state of every component, for a failure report.
     pub fn describe_state(&self) -> String {
         self.hosts

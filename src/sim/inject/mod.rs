@@ -1,6 +1,7 @@
 //! Injects faults: applies each fault to the simulation and schedules its end.
 pub mod cutover;
 pub(crate) mod cutover_schedule;
+mod handover;
 mod hosts;
 mod local_sites;
 mod manual_start;

@@ -212,7 +212,7 @@ pub fn check(world: &mut World) {
     if world.checks.disks_lost > 0 || world.checks.mistakes > 0 {
         fail_over(world);
     }
-    if world.checks.mistakes > 0 {
+    if world.checks.mistakes > 0 && !world.ctx.plan.has_peer() {
         promote_cluster(world);
     }
 }

@@ -2,7 +2,9 @@
 //!
 //! In a role swap the operator removes the `standby_cluster` section and the other site follows
 //! this one, until the roles are reversed again. Every command is issued only once, because a late
-//! duplicate would contradict the next command.
+//! duplicate would contradict the next command. With `peer_cluster`, the operator uses the commands
+//! of [`handover`] instead.
+use super::handover;
 use super::operator::{remove_section, write_section};
 use crate::engine::event::Event;
 use crate::engine::world::{REMOTE_WRITE_MS, World, newest};
@@ -20,7 +22,10 @@ const REPAIR_MS_MAX: Millis = 100_000;
 /// Lets the other site's clients write and advances any role swap.
 pub fn remote_writes(world: &mut World) {
     world.remote.write(world.ctx.next_serial());
-    continue_role_swap(world);
+    match world.ctx.plan.has_peer() {
+        true => handover::proceed(world),
+        false => continue_role_swap(world),
+    }
     end_split_brain(world);
     world.ctx.after(REMOTE_WRITE_MS, Event::RemoteWrites);
 }
@@ -52,6 +57,9 @@ pub fn swap_roles(world: &mut World, ms: Millis) {
     let remote = &mut world.remote;
     if world.ctx.healed || remote.change != RoleSwap::None || !remote.writable {
         return;
+    }
+    if world.ctx.plan.has_peer() {
+        return handover::begin(world, world.ctx.now + ms);
     }
     remote.writable = false;
     remote.change = RoleSwap::Leaving(world.ctx.now + ms);
@@ -116,6 +124,9 @@ pub fn hand_over(world: &mut World) {
     if !world.ctx.plan.standby {
         return;
     }
+    if world.ctx.plan.has_peer() {
+        return remote_returns(world);
+    }
     if awaits_repair(world) {
         return world.ctx.after(1000, Event::HandOver);
     }
@@ -146,7 +157,7 @@ fn awaits_repair(world: &mut World) -> bool {
         host.postgres.cluster().is_some_and(|it| !it.wal.is_prefix_of(&world.remote.wal))
     };
     let Some(host) = world.hosts.iter().find(has_diverged) else { return false };
-    if world.ctx.now > world.ctx.plan.heal_at + REPAIR_MS_MAX {
+    if world.ctx.now > world.ctx.plan.heal_at.max(world.ctx.long_steps.busy_at) + REPAIR_MS_MAX {
         world.checks.violate("P7", format!("{} is not on the other site's history", host.name));
     }
     true
@@ -175,7 +186,9 @@ pub fn both_write(world: &mut World) {
     world.remote.by_mistake = true;
     world.checks.mistakes += 1;
     world.client.protect_nothing();
-    write_section(world);
+    if !world.ctx.plan.has_peer() {
+        write_section(world);
+    }
 }
 
 /// Ends the split brain once no local server accepts writes and the local leader follows the other

@@ -14,6 +14,7 @@ use surus_pure::cluster::progress;
 use surus_pure::cluster::rewind::Retries;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::restarts::Restarts;
+use surus_pure::cluster::standby::peer::PeerState;
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::cluster::sync::removal::Removals;
 use surus_pure::cluster::sync::stalled::Confirmations;
@@ -150,6 +151,7 @@ pub struct Daemon {
     #[deprecated(note = "unused")]
     pub restarts: Restarts,
     pub(crate) repairs: Repairs,
+    pub(crate) peer: PeerState,
     pub(crate) preparation: StopPreparation,
     /// The background checkpoint. The visit of its work is the number of its run.
     pub(crate) checkpoint: Option<(Work, progress::Progress)>,
@@ -205,6 +207,7 @@ impl Daemon {
             #[allow(deprecated)]
             restarts: Restarts::default(),
             repairs: Repairs::default(),
+            peer: PeerState::default(),
             preparation: StopPreparation::default(),
             checkpoint: None,
             rewind_retries: Retries::default(),

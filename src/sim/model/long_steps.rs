@@ -19,7 +19,7 @@ pub(crate) struct Running {
     pub node: usize,
     pub kind: Kind,
     pub worker: Worker,
-    /// The node from which the step copies, if it is a member.
+    /// The node from which the step copies, or `REMOTE` for the other site.
     pub source: Option<usize>,
     /// The time at which a flow asked for the operation that began the step.
     pub requested_at: Millis,

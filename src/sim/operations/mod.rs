@@ -20,7 +20,7 @@ mod start_stop;
 mod sync;
 
 use super::check::safety::switchover;
-use super::driver::preparation;
+use super::driver::{peer_monitor, preparation};
 use super::engine::context::Context;
 use super::engine::event::DaemonEvent;
 use super::engine::world::World;
@@ -151,6 +151,10 @@ fn poll_operation(world: &mut World, at: usize, work: &mut Work, operation: Oper
     }
     if matches!(operation, Operation::StopPostgres { .. }) && sync::delays_stop(world, at, work) {
         return Again(sync::POLL_MS);
+    }
+    let arms = matches!(operation, Operation::ArmGuard { .. }) && work.polls == 1;
+    if arms && !peer_monitor::may_become_primary(world, at) {
+        return Progress::failed("the other site accepts writes (peer_cluster)");
     }
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     match operation {

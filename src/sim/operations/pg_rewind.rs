@@ -66,8 +66,8 @@ fn attempt(
     }
     let remote = (world.remote.is_source(source) && world.remote.writable).then_some(REMOTE);
     let Some(from) = responding_source(world, at, source).or(remote) else {
-        let connected = world.ctx.long_step(at).and_then(|step| step.source);
-        return match connected.is_some_and(|from| world.hosts[from].postgres.responds()) {
+        let member = world.ctx.long_step(at).and_then(|step| world.hosts.get(step.source?));
+        return match member.is_some_and(|host| host.postgres.responds()) {
             true => Ok(Again(RETRANSMIT_MS)),
             false => Err(Setback::Blocked("the source does not respond".into())),
         };
@@ -75,7 +75,7 @@ fn attempt(
     if work.polls == 1 {
         return Ok(Again(world.ctx.rng.between(200, 1500)));
     }
-    let step = (Kind::Rewind, Some(from).filter(|from| *from != REMOTE));
+    let step = (Kind::Rewind, Some(from));
     if let Some(progress) = prolong(&mut world.hosts[at], work, step, &mut world.ctx) {
         return Ok(progress);
     }

@@ -69,7 +69,7 @@ pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) 
         let longest = world.ctx.plan.copy_ms_max / u64::from(COPY_POLLS);
         return Again(world.ctx.rng.between(50, longest));
     }
-    let step = (Kind::BaseBackup, Some(from).filter(|from| *from != REMOTE));
+    let step = (Kind::BaseBackup, Some(from));
     if let Some(progress) = prolong(&mut world.hosts[at], work, step, &mut world.ctx) {
         return progress;
     }

@@ -138,7 +138,7 @@ mod tests {
 
     /// The dynamic configuration keys that are not changed here, each with the reason.
     const EXCLUDED: [(&str, &str); 18] = [
-        ("peer_cluster", "the simulated members do not poll a peer"),
+        ("peer_cluster", "a plan with another site sets it from the start"),
         ("pause", "has a separate fault"),
         ("standby_cluster", "has separate faults: `sites_change` and `section_slips`"),
         ("postgresql", "the plan contains the settings of all servers"),

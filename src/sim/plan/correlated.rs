@@ -85,6 +85,10 @@ pub fn plan(seed: u64, wanted: &PlanConstraints) -> Plan {
         }
         plan.faults.push((at, fault));
     }
+    let slips = plan.faults.iter().any(|(_, it)| matches!(it, Fault::SectionSlips { .. }));
+    if plan.standby && !slips {
+        plan.add_peer();
+    }
     plan.faults.sort_by_key(|(at, _)| *at);
     let last = plan.faults.last().map_or(BEGIN, |(at, _)| *at);
     plan.heal_at = last + [1_000, 4_000, 9_000][rng.below(3)];

@@ -103,8 +103,7 @@ pub fn generate(plan: &Plan, kinds: &[String]) -> Vec<LongStep> {
         [] => plan.seed % ONE_IN == ONE_IN - 1,
         kinds => kinds.iter().any(|kind| kind == LONG_STEP_KIND),
     };
-    // The P9 check does not know when the other site makes a step useless.
-    if !is_wanted || plan.standby {
+    if !is_wanted {
         return Vec::new();
     }
     let mut rng = Rng::new(plan.seed ^ 0x1046_57E9);

@@ -35,7 +35,7 @@ impl Plan {
         plan.generate_faults(&mut rng, &wanted.kinds);
         let methods: &[&str] = [&["initdb"][..], &["pitr"], &["pitr", "initdb"]][rng.below(3)];
         plan.methods = methods.iter().map(|name| name.to_string()).collect();
-        if rng.in_thousand(120) {
+        if rng.in_thousand(120) || wanted.kinds.iter().any(|kind| kind == "sites_change") {
             plan.follow_another_site(&mut rng);
         }
         plan.let_standbys_lag();
@@ -48,6 +48,7 @@ impl Plan {
         plan.change_tags();
         plan.pause();
         plan.lose_witnesses();
+        plan.pair_sites();
         if !wanted.kinds.is_empty() {
             plan.change_members();
             plan.restart_rolling();
@@ -212,6 +213,27 @@ impl Plan {
                 };
                 self.faults.push((at, fault));
             }
+            self.heal_at = self.heal_at.max(at + ms);
+        }
+    }
+
+    /// Gives two in three standby clusters a peer, unless their section is removed by mistake. A
+    /// third of those lose the power of all hosts during a role swap.
+    fn pair_sites(&mut self) {
+        let mut rng = Rng::new(self.seed ^ 0x9EE2_517E);
+        let slips = self.faults.iter().any(|(_, it)| matches!(it, Fault::SectionSlips { .. }));
+        if !self.standby || slips || rng.below(3) == 0 {
+            return;
+        }
+        self.add_peer();
+        let swap = self.faults.iter().find_map(|(at, fault)| match fault {
+            Fault::SitesChange { ms } => Some(at + rng.between(ms / 2, *ms)),
+            _ => None,
+        });
+        let Some(at) = swap.filter(|_| rng.below(3) == 0) else { return };
+        for node in 0..self.nodes {
+            let ms = rng.between(500, 2 * self.ttl_ms);
+            self.faults.push((at, Fault::PowerCut { target: Target::Node(node), ms }));
             self.heal_at = self.heal_at.max(at + ms);
         }
     }

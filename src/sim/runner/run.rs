@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::coverage::{CoveragePoint, CoveredStep};
 use crate::check::Violation;
-use crate::check::liveness::recovery;
+use crate::check::liveness::{recovery, second_site};
 use crate::engine::world::World;
 use crate::inject::cutover_schedule::Operator;
 use crate::inject::revert::Reverting;
@@ -210,11 +210,13 @@ fn run_to_completion(
         step(world)?;
     }
     let healed_at = world.ctx.now;
-    let calm_since = |world: &World| healed_at.max(world.ctx.long_steps.busy_at);
+    let calm_since =
+        |world: &World| healed_at.max(world.ctx.long_steps.busy_at).max(world.ctx.handover.busy_at);
     let mut healthy_since = None;
     while world.ctx.now < calm_since(world) + RECOVERY_MS_MAX {
         let watch_is_done = step(world)?;
-        if !world.is_healthy() || !world.ctx.long_steps.running.is_empty() {
+        let is_busy = !world.ctx.long_steps.running.is_empty() || second_site::is_pending(world);
+        if !world.is_healthy() || is_busy {
             healthy_since = None;
         } else if world.ctx.now >= *healthy_since.get_or_insert(world.ctx.now) + HEALTHY_MS
             && watch_is_done

@@ -57,7 +57,7 @@ fn can_release(world: &World, leader: &Host) -> bool {
     let may_wait = leader.disk.stuck || is_strict && !has_streaming_standbys;
     let leads = daemon.core.live_lease(leader.local(&world.ctx)).is_some();
     let mut operations = daemon.flows.iter().filter_map(|flow| flow.work.as_ref());
-    if may_wait || !leads || world.ctx.plan.standby || operations.any(|it| now < it.hangs_until) {
+    if may_wait || !leads || operations.any(|it| now < it.hangs_until) {
         return false;
     }
     let (reachable, group) = (connected_peers::of(world, leader), daemon.core.group());

@@ -66,7 +66,8 @@ fn term(host: &Host) -> Option<u64> {
 fn is_checked(world: &World, state: &ClusterState) -> bool {
     let is_free = state.lease.is_none() && state.system_identifier().is_some();
     let is_lossy = !world.ctx.healed && world.ctx.plan.link_profile.lost > 0;
-    is_free && !is_lossy && !state.is_paused() && !world.ctx.plan.standby
+    let is_superseded = state.standby.is_none() && world.other_site_writes();
+    is_free && !is_lossy && !state.is_paused() && !is_superseded
 }
 
 #[cfg(test)]

@@ -88,7 +88,11 @@ pub(crate) fn delayed_bystander(world: &mut World) -> Option<String> {
 
 fn bystander(world: &World) -> Option<String> {
     let ctx = &world.ctx;
-    let leader = world.leader().filter(|_| ctx.healed && !ctx.long_steps.running.is_empty())?;
+    if !ctx.healed || ctx.long_steps.running.is_empty() {
+        return None;
+    }
+    let follows = |at: &usize| world.checks.only_follows() && streams(&world.hosts[*at], ctx.now);
+    let leader = world.leader().or_else(|| world.holder().filter(follows))?;
     let cuts_over = world.checks.state.as_ref()?.cutover().is_some_and(|it| it.is_active());
     if cuts_over
         || ctx.long_step(leader).is_some()

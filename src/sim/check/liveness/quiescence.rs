@@ -1,5 +1,5 @@
 //! Checks P5 for livelock: a flow that loops forever never finishes, although each of its steps
-//! does. In a settled cluster every node is leading or following, and only the leader has a guard.
+//! does. In a settled cluster every node is leading or following, and only a primary has a guard.
 //! A leftover guard would stop the next server on its host.
 use crate::engine::world::World;
 use crate::model::host::Host;
@@ -12,12 +12,13 @@ pub fn first_busy_node(world: &World) -> Option<String> {
     let state = checks.state.as_ref().filter(|_| checks.calm.is_settled(world.ctx.now))?;
     let holder = state.lease.as_ref()?.holder;
     let mut hosts = world.hosts.iter().filter(|host| !host.member.witness);
-    hosts.find_map(|host| busy_reason(host, holder))
+    let leading = if state.standby.is_some() { State::StandbyLeading } else { State::Leading };
+    hosts.find_map(|host| busy_reason(host, holder, leading))
 }
 
-fn busy_reason(host: &Host, holder: RaftId) -> Option<String> {
+fn busy_reason(host: &Host, holder: RaftId, leading: State) -> Option<String> {
     let (name, leads) = (&host.name, host.raft_id == holder);
-    let expected = if leads { State::Leading } else { State::Following };
+    let expected = if leads { leading } else { State::Following };
     let actual = host.state().map_or("no state", State::name);
     if host.state() != Some(expected) {
         return Some(format!(
@@ -27,7 +28,7 @@ fn busy_reason(host: &Host, holder: RaftId) -> Option<String> {
     if !leads && host.postgres.server.as_ref().is_some_and(|it| it.recovery.lacks_archive) {
         return Some(format!("{name} is following but its restore_command is still disabled"));
     }
-    let is_left_over = host.guard.process.is_some() && !leads;
+    let is_left_over = host.guard.process.is_some() && expected != State::Leading;
     is_left_over.then(|| format!("{name} is following but has a leftover guard"))
 }
 

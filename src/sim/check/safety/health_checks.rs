@@ -44,8 +44,9 @@ pub fn fails_health_check(world: &World) -> Option<String> {
     let state = world.checks.state.as_ref().filter(|_| is_due)?;
     let holder = state.lease.as_ref()?.holder;
     let mut hosts = world.hosts.iter().filter(|host| !host.member.witness);
+    let leader = if state.standby.is_some() { "/standby-leader" } else { "/primary" };
     hosts.find_map(|host| {
-        let path = if host.raft_id == holder { "/primary" } else { "/replica" };
+        let path = if host.raft_id == holder { leader } else { "/replica" };
         let code = status(host, path, host.local(&world.ctx)).filter(|code| *code != 200)?;
         Some(format!(
             "{} responds to GET {path} with {code} although the cluster is healthy",

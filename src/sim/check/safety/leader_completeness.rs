@@ -88,7 +88,7 @@ fn is_checked(world: &World, cluster: &ClusterState) -> bool {
         host.postgres.is_manually_promoted() || world.ctx.now < host.guard.waking_until
     };
     let may_lose_commits = cluster.failover.is_some() || world.checks.disks_lost > 0;
-    let follows = world.ctx.plan.standby || cluster.standby.is_some();
+    let follows = cluster.standby.is_some();
     let keeps_lease = cluster.is_paused() || cluster.failsafe.is_some();
     let is_exempt =
         may_lose_commits || follows || keeps_lease || world.hosts.iter().any(writes_concurrently);

@@ -13,6 +13,7 @@ use crate::engine::world::World;
 use crate::model::disk::JournalFate;
 use crate::model::host::Host;
 use crate::model::long_steps::{Running, Worker};
+use crate::model::remote_site::REMOTE;
 use crate::plan::long_steps::Kind;
 use crate::postgres::blocking;
 
@@ -76,7 +77,8 @@ fn first_watch(world: &World, step: &Running) -> Watch {
     let serves_stop = world.hosts[step.node].state() == Some(State::ShuttingDown)
         || step.kind == Kind::Checkpoint
             && world.hosts[step.node].daemon.as_ref().is_some_and(|it| it.requests.stop);
-    Watch { lease: world.checks.lease, serves_stop, orders: orders(world), ..Watch::default() }
+    let (lease, began_as_standby) = (world.checks.lease, world.checks.is_standby_cluster());
+    Watch { lease, began_as_standby, serves_stop, orders: orders(world), ..Watch::default() }
 }
 
 fn orders(world: &World) -> (Option<FailoverRequest>, Option<u64>) {
@@ -190,9 +192,11 @@ fn is_useless(world: &World, step: &Running, watch: &Watch) -> bool {
     }
 }
 
-/// Returns true if the member has got the lease during the step, so that clients wait for it.
+/// Returns true if the member has got the lease during the step, or if its cluster was promoted.
+/// Clients then wait for the member.
 fn is_elected(world: &World, step: &Running, watch: &Watch) -> bool {
-    world.holder() == Some(step.node) && watch.lease != world.checks.lease
+    let is_promoted = watch.began_as_standby && !world.checks.is_standby_cluster();
+    world.holder() == Some(step.node) && (watch.lease != world.checks.lease || is_promoted)
 }
 
 /// Returns true if the operator has requested a failover from this leader, which accepts no writes.
@@ -205,13 +209,21 @@ fn is_replaced(host: &Host, watch: &Watch) -> bool {
 fn cannot_follow(world: &World, host: &Host) -> bool {
     let Some(ours) = host.postgres.cluster() else { return true };
     let theirs = world.leader().and_then(|at| world.hosts[at].postgres.cluster());
-    let has_diverged = theirs.is_some_and(|theirs| !ours.wal.is_prefix_of(&theirs.wal));
+    let remote = world.checks.is_standby_cluster().then_some(&world.remote.wal);
+    let theirs = theirs.map(|theirs| &theirs.wal).or(remote);
+    let has_diverged = theirs.is_some_and(|theirs| !ours.wal.is_prefix_of(theirs));
     !world.is_of_this_cluster(host) || has_diverged || ours.unripe
 }
 
 /// Returns true if the source of a copy is unavailable, or has been replaced as the leader.
 fn has_lost_source(world: &World, step: &Running, watch: &Watch) -> bool {
     let Some(from) = step.source else { return false };
+    if from == REMOTE {
+        let remote = &world.remote;
+        let serves = remote.is_available() && (remote.writable || step.kind != Kind::Rewind);
+        // Only the leader of a cluster that remains a standby cluster copies the other site.
+        return !serves || !world.checks.only_follows() || watch.lease != world.checks.lease;
+    }
     // A base backup can be resumed, but pg_rewind must outlast a network outage.
     let is_connected = step.kind == Kind::Rewind || world.network.reaches(step.node, from);
     let responds = world.hosts[from].postgres.responds() && is_connected;

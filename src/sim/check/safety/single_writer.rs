@@ -28,8 +28,16 @@ pub fn single_writer(world: &World) -> Option<String> {
 /// the other site can be queried.
 pub fn single_writing_site(world: &World) -> Option<String> {
     let remote = &world.remote;
-    let writes = remote.is_available() && remote.writable && !remote.by_mistake;
-    if !world.ctx.plan.standby || !writes {
+    let writes = world.other_site_writes() && remote.is_available() && !remote.by_mistake;
+    // An operator's failover makes a returning site a second primary.
+    let is_forced = |epoch| {
+        world
+            .checks
+            .failovers
+            .union(&world.checks.requested_failovers)
+            .any(|(after, _)| *after >= epoch)
+    };
+    if !writes || world.ctx.handover.takeover.is_some_and(is_forced) {
         return None;
     }
     let writer = world.hosts.iter().find(|host| world.may_commit(host))?;

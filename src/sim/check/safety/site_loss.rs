@@ -12,7 +12,7 @@ use surus_pure::view::LocalView;
 /// does not apply if commits were lost with a disk or by the operator, or in a standby cluster.
 pub(crate) fn loses_commit(world: &World, site: &str) -> Option<String> {
     let checks = &world.checks;
-    if checks.disks_lost + checks.mistakes > 0 || world.ctx.plan.standby {
+    if checks.disks_lost + checks.mistakes > 0 || world.checks.is_standby_cluster() {
         return None;
     }
     let claimant = world.hosts.iter().find(|host| claims_to_keep_commits(world, host, site))?;

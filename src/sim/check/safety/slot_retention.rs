@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::engine::world::World;
 use crate::model::host::Host;
+use crate::plan::PEER_SLOT;
 use crate::postgres::slots::Slots;
 use crate::postgres::wal::lsn_of;
 use surus_pure::cluster::Millis;
@@ -65,7 +66,10 @@ pub fn needs(world: &World, at: usize) -> BTreeMap<String, Lsn> {
         }
     }
     let archived = world.client.archived.filter(|(index, id)| ours.wal.has(*index, *id));
-    for slot in &daemon.core.dynamic().permanent_slots {
+    if world.ctx.plan.has_peer() && world.remote.wal.is_prefix_of(&ours.wal) {
+        needs.insert(PEER_SLOT.into(), world.remote.wal.lsn());
+    }
+    for slot in daemon.core.dynamic().permanent_slots.iter().filter(|it| it.name != PEER_SLOT) {
         needs.extend(archived.map(|(index, _)| (slot.name.clone(), lsn_of(index + 1))));
     }
     needs
@@ -81,7 +85,7 @@ pub fn rules(round: &Round<'_>, unclaimed: &mut BTreeMap<String, Millis>) -> Vec
     }
     let names: BTreeSet<&String> = round.slots.all.keys().chain(clients.keys()).collect();
     let mut rules = Vec::new();
-    for name in names {
+    for name in names.into_iter().filter(|name| !is_for_other_role(&round.node, name)) {
         let ttl_ms = round.node.dynamic.member_slots_ttl_ms;
         let is_expired = unclaimed.get(name).is_some_and(|since| round.now >= since + ttl_ms);
         let of = match is_expired {
@@ -186,10 +190,16 @@ fn clients(node: &Node<'_>) -> BTreeMap<String, bool> {
     }
     let own = slot_name(node.cluster.name_of(node.own).unwrap_or_default());
     let permanent = node.dynamic.permanent_slots.iter().filter(|slot| {
-        slot.logical.is_none() && slot.in_standby_cluster.is_none() && slot.name != own
+        slot.logical.is_none() && !is_for_other_role(node, &slot.name) && slot.name != own
     });
     clients.extend(permanent.map(|slot| (slot.name.clone(), true)));
     clients
+}
+
+/// Returns true if the slot's `cluster_type` is not the cluster's role. P11 covers such a slot.
+fn is_for_other_role(node: &Node<'_>, name: &str) -> bool {
+    let other = Some(node.dynamic.standby_cluster.is_none());
+    node.dynamic.permanent_slots.iter().any(|it| it.name == name && it.in_standby_cluster == other)
 }
 
 /// Records since when each slot has been unclaimed, meaning that no member has its name or the

@@ -42,7 +42,7 @@ pub fn proposed(world: &World, at: usize, command: &Command) -> Option<String> {
 fn is_exempt(world: &World, epoch: u64) -> bool {
     let lost = world.checks.disks_lost > 0 || !world.checks.reinitialized.is_empty();
     let lease = newest(&world.hosts).and_then(|core| core.cluster().lease.as_ref());
-    lost || world.ctx.plan.standby || lease.is_none_or(|lease| lease.epoch != epoch)
+    lost || world.checks.is_standby_cluster() || lease.is_none_or(|lease| lease.epoch != epoch)
 }
 
 /// Checks I-SW-3 at each poll of an operation; `polls` is the count so far. In a switchover,

@@ -9,8 +9,7 @@ pub fn begins(world: &mut World, at: usize, timeline: u32) {
     let host = &world.hosts[at];
     let reserved = host.postgres.server.as_ref().map_or(0, |server| server.next_timeline);
     let has_overslept = world.ctx.now < host.guard.waking_until && timeline > reserved;
-    let is_checked =
-        !world.ctx.plan.standby && !host.postgres.is_manually_promoted() && !has_overslept;
+    let is_checked = !host.postgres.is_manually_promoted() && !has_overslept;
     let Some(cluster) = host.postgres.cluster().filter(|_| is_checked) else { return };
     let is_first = world.checks.timelines.insert((cluster.system_identifier, timeline));
     if !is_first {

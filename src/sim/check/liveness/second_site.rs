@@ -1,0 +1,136 @@
+//! Checks P11 for two sites that are operated as the manual describes. Every member of a standby
+//! cluster follows the other site, and a planned handover ends with every commit. The other site's
+//! slot exists for as long as that site needs it. `single_writer` detects two writable sites.
+use super::recovery::{RECOVERY_MS_MAX, streams};
+use crate::engine::world::World;
+use crate::model::handover::FOREVER;
+use crate::model::host::Host;
+use crate::model::remote_site::{REMOTE, RoleSwap};
+use crate::plan::PEER_SLOT;
+use crate::postgres::slots::Slot;
+use crate::postgres::wal::RECORD_BYTES;
+
+/// Returns true until the last handover of the run has ended.
+pub(crate) fn is_pending(world: &World) -> bool {
+    world.ctx.plan.has_peer() && world.remote.change != RoleSwap::Away(FOREVER)
+}
+
+/// Returns true for a standby cluster in which every member receives the other site's WAL.
+pub(crate) fn follows(world: &World) -> bool {
+    let leader = || world.hosts[world.holder()?].postgres.server.as_ref()?.upstream;
+    world.checks.only_follows() && leader() == Some(REMOTE) && straggler(world).is_none()
+}
+
+fn straggler(world: &World) -> Option<&Host> {
+    world.hosts.iter().filter(|host| !host.member.witness).find(|host| {
+        let copy = host.postgres.cluster().filter(|_| streams(host, world.ctx.now));
+        copy.is_none_or(|copy| !copy.wal.is_prefix_of(&world.remote.wal))
+    })
+}
+
+/// Reports a stage of a role swap that does not end although all faults have ended.
+pub(crate) fn overdue(world: &World) -> Option<String> {
+    let ctx = &world.ctx;
+    let since = ctx.faulted_at.max(ctx.long_steps.busy_at).max(ctx.handover.stage_began_at);
+    if !ctx.healed || ctx.now < since + RECOVERY_MS_MAX || !is_pending(world) {
+        return None;
+    }
+    let what = match world.remote.change {
+        RoleSwap::None => {
+            let name = straggler(world).map_or("the cluster", |host| &host.name);
+            format!("{name} does not follow the other site")
+        }
+        RoleSwap::Leaving(_) => "the handover to this site has not ended".into(),
+        RoleSwap::Away(until) if ctx.now < until + RECOVERY_MS_MAX => return None,
+        RoleSwap::Away(_) => "the other site cannot follow this site".into(),
+        RoleSwap::Returning => "the handover to the other site has not ended".into(),
+    };
+    Some(format!("{RECOVERY_MS_MAX} ms after the last fault, {what}"))
+}
+
+/// Checks the first primary after a handover to this site. If the leader has failed since the Raft
+/// log recorded the promotion, the limits of P2 apply.
+pub(crate) fn this_site_lacks_commits(world: &World, primary: &Host) -> Option<String> {
+    let (checks, theirs) = (&world.checks, &world.remote.wal);
+    let promoted_in = world.ctx.handover.standby_epoch;
+    let is_forced = checks.failovers.iter().any(|(after, _)| *after >= promoted_in);
+    let is_lossless = checks.epoch == promoted_in
+        || checks.synchronous_epochs.contains(&promoted_in)
+            && checks.synchronous_epochs.contains(&checks.epoch);
+    let limit = if is_lossless { 0 } else { checks.lag_max };
+    // The last record is the shutdown checkpoint.
+    let missing =
+        theirs.len().saturating_sub(1 + theirs.common(&primary.postgres.cluster()?.wal)) as u64;
+    (missing * RECORD_BYTES > limit && !is_forced).then(|| {
+        format!("{} takes over without the last {missing} commits of the other site", primary.name)
+    })
+}
+
+/// Checks that the other site has every acknowledged commit when it has reached the token.
+pub(crate) fn other_site_lacks_commits(world: &World) -> Option<String> {
+    let lost = world.client.commits.iter().find(|commit| !commit.is_in(&world.remote.wal))?;
+    Some(format!("the other site has reached the handover token, but lacks {lost}"))
+}
+
+fn slot_of(host: &Host) -> Option<&Slot> {
+    host.postgres.cluster()?.slots.all.get(PEER_SLOT)
+}
+
+/// Returns true if the slot of a possible leader retains WAL that the other site needs in order to
+/// take over.
+pub(crate) fn retains_wal(world: &World, at: usize) -> bool {
+    let (host, theirs) = (&world.hosts[at], &world.remote.wal);
+    let has_more = host.postgres.cluster().is_some_and(|ours| ours.wal.len() > theirs.len());
+    let is_needed = world.remote.change == RoleSwap::Returning && !host.member.tags.nofailover();
+    is_needed && has_more && slot_of(host).is_some_and(|slot| slot.restart_lsn <= theirs.lsn())
+}
+
+/// Checks a node after a round of slot maintenance that began while [`retains_wal`] was true.
+pub(crate) fn dropped_slot(world: &World, at: usize) -> Option<String> {
+    let host = &world.hosts[at];
+    slot_of(host)
+        .is_none()
+        .then(|| format!("{} drops the slot that the other site still needs", host.name))
+}
+
+/// Reports a slot that retains WAL for a site that has long been the primary.
+pub(crate) fn leftover_slot(world: &World) -> Option<String> {
+    let is_due = world.checks.is_standby_cluster() && world.checks.calm.is_settled(world.ctx.now);
+    let host = world.hosts.iter().find(|host| is_due && slot_of(host).is_some())?;
+    Some(format!("{} keeps the slot of the other site, which has taken over", host.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::safety::unique_timeline;
+    use crate::plan::{Plan, standby_section};
+    use crate::testing::{run, run_until};
+
+    /// Returns a standby cluster that settles at about 30 s, and is promoted at about 40 s.
+    fn paired_sites(until: u64) -> (World, usize) {
+        let mut plan = Plan { heal_at: 10_000, ..Plan::quiet(4, 3) };
+        plan.config["standby_cluster"] = standby_section();
+        plan.read_config();
+        plan.add_peer();
+        run(plan, until)
+    }
+
+    #[test]
+    fn cluster_is_checked_before_and_after_its_promotion() {
+        let (mut world, leader) = paired_sites(37_000);
+        assert!(follows(&world) && world.checks.calm.is_settled(world.ctx.now));
+        run_until(&mut world, 65_000);
+        assert!(world.is_healthy() && world.checks.calm.is_settled(world.ctx.now));
+        unique_timeline::begins(&mut world, leader, 2);
+        assert!(world.checks.end_event().is_err());
+    }
+
+    #[test]
+    fn member_that_does_not_follow_is_reported() {
+        let (mut world, _) = paired_sites(12_000);
+        assert_eq!(overdue(&world), None);
+        world.ctx.now += RECOVERY_MS_MAX;
+        assert!(overdue(&world).is_some_and(|what| what.contains("n0 does not follow")));
+    }
+}
