@@ -1,0 +1,20 @@
+scenario: >-
+  All hosts lose power after the primary has released its lease for a switchover. The other site
+  takes over. The pending request does not override peer_cluster.
+cluster:
+  seed: 1
+  look_ms_max: 300
+  config:
+    ttl: 3
+    loop_wait: 1
+    retry_timeout: 1
+    standby_cluster: {host: elsewhere, port: 5432}
+    peer_cluster: {host: elsewhere, port: 5432}
+    slots: {other_site: {type: physical, cluster_type: primary}}
+story:
+- {at_ms: 20000, fault: {sites_change: {ms: 30000}}}
+- {at_ms: 30000, fault: switchover}
+- {at_ms: 31897, fault: {power_cut: {target: n0, ms: 500}}}
+- {at_ms: 31897, fault: {power_cut: {target: n1, ms: 500}}}
+- {at_ms: 31897, fault: {power_cut: {target: n2, ms: 500}}}
+- {at_ms: 45000, expect: {leader: none}}
