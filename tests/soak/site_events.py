@@ -38,6 +38,14 @@ def wait_for_row(hosts: Iterable[Host], row: int) -> None:
         wait_for(f"{host.name} has row {row}", partial(has_row, host))
 
 
+def wait_for_advice(site: Site, *words: str) -> None:
+    def is_given() -> bool:
+        report = site.any_host().attempt("sudo surus doctor").stdout
+        return all(word in report for word in words)
+
+    wait_for(f"doctor on {site.scope} mentions {words}", is_given)
+
+
 def read_rows(host: Host, last: int) -> set[int]:
     return set(map(int, host.run(psql(f"SELECT number FROM ledger WHERE number <= {last}")).split()))
 
@@ -74,13 +82,16 @@ def run_backup_job(sites: Sites) -> None:
 def rehearse(sites: Sites, ledger: Ledger) -> None:
     a, b = sites.a, sites.b
     steps = commands(STANDBY, "Rehearse the loss of a site")
-    remove_peer, disable_jobs, detach, show_command, promote, demote, enable_jobs, name_peer = steps
+    remove_peer, disable_jobs, detach, show_command, keep_wal, promote, demote, free_wal, enable_jobs, name_peer = steps
     sites.follow(a, remove_peer)
     for host in b.members:
         follow(host, disable_jobs)
     sites.follow(b, detach)
     wait_for("site B is detached", lambda: all(host.run(show_command) == "/bin/true" for host in b.members))
+    # pg_rewind reads the WAL from the last checkpoint before the promotion, which is then in an earlier segment.
+    a.sql("SELECT pg_switch_wal()")
     start = ledger.commit(a)
+    sites.follow(b, keep_wal)
     sites.follow(b, promote)
     wait_for_row(b.members, ledger.commit(b))
     timeline = b.sql("SELECT pg_walfile_name(pg_current_wal_lsn())")[:8]
@@ -91,6 +102,7 @@ def rehearse(sites: Sites, ledger: Ledger) -> None:
     sites.follow(b, demote)
     ledger.discarded.update(ledger.since(b, start))
     sites.wait_until_healthy()
+    sites.follow(b, free_wal)
     sites.follow(b, ARCHIVE)
     for host in b.members:
         follow(host, enable_jobs)
@@ -188,9 +200,8 @@ def replace_host(sites: Sites, ledger: Ledger, site: Site) -> None:
     checklist = commands(MEMBERS, "Checklist for a new or moved host")
     peer, source = (re.sub(r"host=\S+", f"host={site.addresses}", command) for command in checklist)
     if site is sites.a:
-        host = sites.b.any_host()
-        wait_for("doctor names the list", lambda: "standby_cluster.host" in host.attempt("sudo surus doctor").stdout)
-        follow(host, f"{peer}\n{source}")
+        wait_for_advice(sites.b, new.address, "standby_cluster.host")
+        follow(sites.b.any_host(), f"{peer}\n{source}")
         run_backup_job(sites)
     else:
         follow(sites.a.any_host(), peer)
@@ -237,9 +248,8 @@ def lose_site_a(sites: Sites, ledger: Ledger) -> None:
     ledger.commit(b)
     run_backup_job(sites)
     power_on(a)
-    host = a.any_host()
-    wait_for("doctor recommends the demotion", lambda: "demote-cluster" in host.attempt("sudo surus doctor").stdout)
-    follow(host, demote)
+    wait_for_advice(a, "demote-cluster")
+    follow(a.any_host(), demote)
 
 
 def lose_site_b(sites: Sites, ledger: Ledger) -> None:
