@@ -71,7 +71,10 @@ impl ClientWait {
             Vec::from_iter(all.iter().filter(|(_, gap)| test(gap.client)).cloned())
         };
         let blocks = |client: SlotClient| is_switchover && client.is_protected();
-        let awaited = with(&|it| blocks(it) || (is_switchover || is_stop) && it.is_streaming());
+        // A disconnected client is not awaited if the election can choose a member with its WAL.
+        let has_choice = successors.iter().any(|it| stranded_clients(it) == 0);
+        let is_awaited = |it: SlotClient| it.is_streaming() || it.is_protected() && !has_choice;
+        let awaited = with(&|it| (is_switchover || is_stop) && is_awaited(it));
         let began = self.wait.as_ref().map_or(seen.now, |it| it.began);
         let (verdict, gaps) = match with(&blocks) {
             _ if !awaited.is_empty() && !is_hurried && seen.now < began + WAIT_MS => {

@@ -57,7 +57,8 @@ fn wait_depends_on_request_and_client_and_has_limit() {
         (&switchover, SlotClient::Member, [Wait, Proceed]),
         (&switchover, Absent, [Proceed; 2]),
         (&serving(true), Connected, [Wait, Proceed]),
-        (&serving(true), Disconnected, [Proceed; 2]),
+        (&serving(true), Disconnected, [Wait, Proceed]),
+        (&serving(true), Absent, [Proceed; 2]),
         (&failover, Connected, [Proceed; 2]),
     ] {
         for state in [State::Leading, State::StandbyLeading] {
