@@ -13,7 +13,9 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         return Vec::from_iter(peer(snapshot, leader));
     }
     let Some(poll) = leader.remote.as_deref() else { return Vec::new() };
+    let has_host = snapshot.dynamic.standby_cluster.as_ref().is_some_and(|it| it.host.is_some());
     let remedy = match poll.accepts_writes {
+        None if !has_host => "fix this problem; the archive is checked again automatically",
         None => {
             "check the other site, the network and standby_cluster; if the site is lost, run \
              `surus ctl promote-cluster`"

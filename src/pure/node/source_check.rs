@@ -8,6 +8,7 @@ pub mod fault;
 use std::mem::discriminant;
 
 use crate::cluster::Millis;
+use crate::cluster::state::ClusterState;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::{Lineage, Switch};
 use fault::Fault;
@@ -26,11 +27,24 @@ pub struct Replayed {
     /// The history of `timeline`, oldest switch first.
     pub history: Vec<Switch>,
     pub end: Lsn,
-    /// True if this cluster had `timeline` while it was a primary cluster, as in a rehearsal.
-    pub is_own_timeline: bool,
+    /// The switch since which this cluster itself has written the WAL, as in a rehearsal.
+    pub promotion: Option<Switch>,
 }
 
 impl Replayed {
+    pub fn new(cluster: &ClusterState, timeline: u32, history: Vec<Switch>, end: Lsn) -> Replayed {
+        let is_own = |switch: &Switch| {
+            cluster
+                .history
+                .iter()
+                .any(|row| (row.timeline, row.lsn) == (switch.timeline, switch.at))
+        };
+        let first = history.iter().copied().rev().take_while(is_own).last();
+        // After a failover with a loss, the old timeline continues with this cluster's own WAL.
+        let promotion = first.filter(|first| cluster.losses.iter().all(|loss| loss.left != *first));
+        Replayed { timeline, history, end, promotion }
+    }
+
     /// Returns the point at which replay has left `history`, the history of `timeline`.
     pub fn passed_fork(&self, timeline: u32, history: &[Switch]) -> Option<Switch> {
         let open = |timeline| [Switch { timeline, at: Lsn(u64::MAX) }];
@@ -53,7 +67,8 @@ impl Replayed {
     /// timeline of the other site, because that standby may be about to be rewound.
     pub fn compare(&self, source: &Lineage, accepts_writes: bool) -> Option<Fault> {
         let fork = self.passed_fork(source.timeline, &source.history)?;
-        let is_current = accepts_writes || source.timeline >= self.timeline || self.is_own_timeline;
+        let is_current =
+            accepts_writes || source.timeline >= self.timeline || self.promotion == Some(fork);
         (is_current && source.position > fork.at)
             .then_some(Fault::Diverged { fork, timeline: source.timeline })
     }
@@ -67,8 +82,8 @@ pub struct Checks {
     due_at: Millis,
     /// The time since which the checks have had the same result.
     unchanged_since: Option<Millis>,
-    /// True if the last check at this position found a fault.
-    is_suspect: bool,
+    /// The result of the last check at this position.
+    suspected: Option<Fault>,
     confirmed: Option<Fault>,
     /// A fork after whose discovery replay has continued.
     outlived: Option<Switch>,
@@ -78,7 +93,7 @@ impl Checks {
     /// Records the replay position, and returns true if a check is due.
     pub fn observe(&mut self, now: Millis, position: Lsn) -> bool {
         if self.position.take_if(|(known, _)| *known != position).is_some() {
-            self.is_suspect = false;
+            self.suspected = None;
             if let Some(Fault::Diverged { fork, .. }) = self.confirmed.take() {
                 self.outlived = Some(fork);
             }
@@ -100,7 +115,12 @@ impl Checks {
         });
         let kind = |fault: &Option<Fault>| fault.as_ref().map(discriminant);
         let is_certain = matches!(found, None | Some(Fault::Diverged { .. }));
-        let is_repeated = std::mem::replace(&mut self.is_suspect, found.is_some());
+        let is_repeated = match (&self.suspected, &found) {
+            // The output of the command may contain the time.
+            (Some(Fault::Unreadable(_)), Some(Fault::Unreadable(_))) => true,
+            (suspected, found) => suspected == found,
+        };
+        self.suspected.clone_from(&found);
         if !is_certain && !is_repeated {
             self.due_at = now + STANDSTILL_MS.max(2 * retry_ms);
             return;

@@ -189,9 +189,7 @@ async fn replayed(context: &NodeContext, end: Lsn) -> Result<Replayed, Problem> 
     let server = context.server()?;
     let timeline = server.replay_timeline().await?;
     let history = blocking(move || server.own_history(timeline)).await??.unwrap_or_default();
-    let began = context.view().cluster.timelines.began(timeline);
-    let is_own_timeline = began.is_some() && began.as_ref() == history.last();
-    Ok(Replayed { timeline, history, end, is_own_timeline })
+    Ok(Replayed::new(&context.view().cluster, timeline, history, end))
 }
 
 /// The state and the effective settings of a running recovery.

@@ -76,10 +76,12 @@ impl ClusterState {
         let remote = own.remote.as_deref().filter(|it| it.config_version == self.config_version)?;
         let is_same = remote.relation(self.system_identifier()) == RemoteRelation::Same;
         let follows = own.phase == Phase::LeadingStandby || is_under_repair(own);
+        let has_demotion_point =
+            own.sql.as_ref().is_some_and(|sql| self.check_demotion_point_replayed(sql).is_ok());
         let restores_backup = own.phase == Phase::Building
             && self.dynamic().standby_cluster.is_some_and(|section| section.host.is_none());
         let is_superseded = is_same && remote.accepts_writes == Some(true)
-            || has_position && (has_diverged(own) || restores_backup);
+            || has_position && (has_diverged(own) && has_demotion_point || restores_backup);
         (is_recorded && follows && is_superseded)
             .then(|| Command::Demoted { epoch: lease.epoch, shutdown: Status::default() })
     }
@@ -124,6 +126,10 @@ mod tests {
         let stuck = standby("a", Phase::LeadingStandby, false);
         assert_eq!(sources(&stuck), [false; 3], "equal timeline IDs prove nothing");
         let remote = Some(Box::default());
+        let mut diverged = Facts { remote: remote.clone(), ..stuck.clone() };
+        FactAdditions::of_mut(&mut diverged).contradictions.past_fork =
+            Some(Switch { timeline: 1, at: Default::default() });
+        assert_eq!(sources(&diverged), [false; 3], "the archive has another history");
         assert_eq!(sources(&Facts { remote, ..stuck }), [true, true, false], "the remote is down");
     }
 }

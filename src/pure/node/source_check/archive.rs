@@ -158,23 +158,13 @@ impl Survey {
         if self.has_any(&[0, 1], own.end, |lsn| file_name(next, lsn, size))? {
             return Ok(Some(Fault::MissingHistory { missing: next, timeline: next }));
         }
-        if !own.is_own_timeline || newest != own.timeline {
-            return Ok(None);
-        }
-        let is_shared = own.timeline == 1 || self.history(own.timeline)?.is_some();
-        for &fork in own.history.iter().rev().take(MISSING_HISTORIES_MAX as usize) {
-            let timeline = fork.timeline;
-            if self.has_any(&LATER, fork.at, |lsn| file_name(timeline, lsn, size))? {
-                return Ok(Some(match is_shared {
-                    true => Fault::TwoBranches { fork, timeline },
-                    false => Fault::Diverged { fork, timeline },
-                }));
-            }
-            if is_shared || self.history(timeline)?.is_some() {
-                break;
-            }
-        }
-        Ok(None)
+        let Some(fork) = own.promotion.filter(|_| newest == own.timeline) else { return Ok(None) };
+        let (timeline, is_shared) = (fork.timeline, self.history(own.timeline)?.is_some());
+        let continues = self.has_any(&LATER, fork.at, |lsn| file_name(timeline, lsn, size))?;
+        Ok(continues.then_some(match is_shared {
+            true => Fault::TwoBranches { fork, timeline },
+            false => Fault::Diverged { fork, timeline },
+        }))
     }
 
     /// A working archive has the last replayed segment, or an earlier one if archiving lags.

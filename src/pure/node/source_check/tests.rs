@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 
 use super::archive::{Answer, Awaited, Request, Survey};
 use super::*;
+use crate::cluster::state::HistoryRow;
 use crate::postgres::wal::file_name;
 
 const SIZE: u64 = 16 << 20;
@@ -11,7 +12,7 @@ const FORK: Switch = Switch { timeline: 1, at: Lsn(3 * SIZE) };
 fn standby(timeline: u32) -> Survey {
     let (history, end) = (Vec::from_iter((timeline > 1).then_some(FORK)), Lsn(5 * SIZE));
     Survey {
-        replayed: Replayed { timeline, history, end, is_own_timeline: false },
+        replayed: Replayed { timeline, history, end, promotion: None },
         awaited: Awaited { at: end, is_partial: false },
         segment_bytes: SIZE,
         fixed_target: None,
@@ -35,7 +36,7 @@ fn examine(mut survey: Survey, segments: &[(u32, u64)], forks: &[(u32, u64)]) ->
         let answer = files.remove(&name).map_or(Answer::Missing("absent".into()), Answer::Found);
         survey.answers.insert(name, answer);
     }
-    assert!(survey.answers.len() <= 20 || survey.replayed.is_own_timeline);
+    assert!(survey.answers.len() <= 20 || survey.replayed.promotion.is_some());
     survey.conclude().expect("no request remains")
 }
 
@@ -66,13 +67,23 @@ fn unreachable_timeline_is_found() {
 fn rehearsal_is_found_when_parent_timeline_continues() {
     let rehearsed = |segments: &[(u32, u64)], forks: &[(u32, u64)]| {
         let mut survey = standby(2);
-        survey.replayed.is_own_timeline = true;
+        survey.replayed.promotion = Some(FORK);
         examine(survey, segments, forks)
     };
     let (fork, timeline) = (FORK, 1);
     assert_eq!(rehearsed(&[(1, 4)], &[]), Some(Fault::Diverged { fork, timeline }));
     assert_eq!(rehearsed(&[(1, 4)], &[(2, 3)]), Some(Fault::TwoBranches { fork, timeline }));
     assert_eq!(rehearsed(&[(1, 3), (2, 4)], &[(2, 3)]), None, "a handover");
+}
+
+#[test]
+fn timeline_of_other_site_is_no_promotion_of_this_cluster() {
+    let (mut cluster, own) = (ClusterState::default(), Switch { timeline: 2, at: Lsn(4 * SIZE) });
+    cluster.timelines.record(3, &[FORK, own]);
+    let (timestamp, new_leader, reason) = Default::default();
+    cluster.history.push(HistoryRow { timeline: 2, lsn: own.at, timestamp, new_leader, reason });
+    assert_eq!(Replayed::new(&cluster, 2, vec![FORK], own.at).promotion, None);
+    assert_eq!(Replayed::new(&cluster, 3, vec![FORK, own], own.at).promotion, Some(own));
 }
 
 #[test]
@@ -104,7 +115,7 @@ fn server_proves_divergence_only_beyond_fork() {
     assert_eq!(Replayed { end: FORK.at, ..old }.compare(&source(2, 4), true), None);
     assert_eq!(new.compare(&source(1, 4), false), None, "the source will be rewound");
     assert!(new.compare(&source(1, 4), true).is_some());
-    let own = Replayed { is_own_timeline: true, ..new };
+    let own = Replayed { promotion: Some(FORK), ..new };
     assert!(own.compare(&source(1, 4), false).is_some());
     assert_eq!(own.compare(&source(1, 3), false), None, "the other site lags in a handover");
 }
@@ -130,6 +141,8 @@ fn checks_need_standstill_and_become_rare() {
 fn fault_is_confirmed_after_retry_and_ends_with_progress() {
     let (mut checks, fault) = (Checks::default(), Fault::UnusableSegment(segment(1, 5)));
     checks.observe(0, Lsn(1));
+    // A slow restore of a long record proceeds from segment to segment at one replay position.
+    checks.record(5_000, Some(Fault::UnusableSegment(segment(1, 4))), 0);
     checks.record(10_000, Some(fault.clone()), 60_000);
     assert!(checks.fault().is_none() && !checks.observe(100_000, Lsn(1)));
     checks.record(130_000, Some(fault.clone()), 60_000);
