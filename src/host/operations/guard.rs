@@ -110,17 +110,24 @@ async fn ensure_guard(context: &Rc<NodeContext>) -> Result<Rc<Guard>, Problem> {
     Ok(guard)
 }
 
-/// Starts a disarmed guard on a candidate as soon as a switchover is requested, so that clients do
-/// not wait for that process to start. A failure is ignored, because arming starts the guard too.
+/// Starts a disarmed guard as soon as a switchover or the promotion of the cluster is requested, so
+/// that clients do not wait for that process to start. A failure is ignored, because arming starts
+/// the guard too.
 pub(crate) fn start_guard_early(context: &Rc<NodeContext>) {
     let view = context.view();
-    let Some(request) = &view.cluster.failover else { return };
-    let is_candidate = request.candidate.as_ref().is_none_or(|name| *name == view.own_name);
-    let is_following = context.seen.borrow().node_state == Some(State::Following);
+    let is_candidate = match (context.seen.borrow().node_state, &view.cluster.failover) {
+        (Some(State::Following), Some(request)) => {
+            request.candidate.as_ref().is_none_or(|name| *name == view.own_name)
+        }
+        (Some(State::StandbyLeading), _) => {
+            view.cluster.standby.iter().any(|it| it.order.is_some())
+        }
+        _ => false,
+    };
     let guarding = &context.guarding;
     // A start clears `knows_guard` until it succeeds, so a failed start is not repeated here.
     let has_no_guard = guarding.process.borrow().is_none() && lock(&guarding.deadline).knows_guard;
-    if is_candidate && is_following && has_no_guard {
+    if is_candidate && has_no_guard {
         let context = context.clone();
         detach(async move {
             if ensure_guard(&context).await.is_ok() {

@@ -132,6 +132,10 @@ fn streams(context: &NodeContext) -> bool {
     state == Some("streaming")
 }
 
+fn writes(context: &NodeContext) -> bool {
+    context.seen.borrow().server.sql.as_ref().is_some_and(|sql| !sql.in_recovery)
+}
+
 fn record_remote_facts(context: &NodeContext, facts: Option<RemoteFacts>) {
     let before = context.seen.borrow_mut().remote.take();
     if let Some(facts) = &facts {
@@ -165,11 +169,14 @@ async fn inspect_remote(
     facts.config_version = inspection_target.config_version;
     add_remote_problems(&server, section, identity.as_deref(), &mut facts).await;
     let activity = find_activity(context, section, &facts, known.handover_timeline).await;
-    if section.hosts().len() > 1 && is_standby(&facts, identity.as_deref()) {
+    let lacks_primary = section.hosts().len() > 1 && is_standby(&facts, identity.as_deref());
+    if lacks_primary {
         facts.problems.push(describe_standbys(&facts, activity.as_ref()));
     }
     facts.slot_busy_looks = slot_busy_count(context, inspection_target.config_version);
-    if !permits_promotion(context, section, &facts, activity.clone()) {
+    // A handover or a switchover has no primary for a moment, and its standbys have no new WAL.
+    let is_brief = lacks_primary && (activity == Some(Activity::Unconfirmed) || writes(context));
+    if !is_brief && !permits_promotion(context, section, &facts, activity.clone()) {
         prefer(context, &server, section, choice.preference);
         add_streaming_problems(context, &server, section, &mut facts).await;
     }
@@ -195,15 +202,14 @@ async fn find_activity(
     facts: &RemoteFacts,
     handover_timeline: Option<u32>,
 ) -> Option<Activity> {
+    // The standbys may be receiving this cluster's own WAL.
+    if writes(context) || !is_standby(facts, context.view().cluster.system_identifier()) {
+        context.seen.borrow_mut().remote_hosts.watch = Default::default();
+        return None;
+    }
     let found = {
         let seen = &mut *context.seen.borrow_mut();
         let own = seen.server.sql.as_ref();
-        // The standbys may be receiving this cluster's own WAL.
-        let is_source = own.is_some_and(|sql| !sql.in_recovery);
-        if is_source || !is_standby(facts, context.view().cluster.system_identifier()) {
-            seen.remote_hosts.watch = Default::default();
-            return None;
-        }
         let own = own.map(|sql| (sql.timeline, sql.position())).unwrap_or_default();
         seen.remote_hosts.watch.observe(clock::now(), (facts.timeline, facts.position), own)
     };
@@ -224,7 +230,10 @@ fn describe_standbys(facts: &RemoteFacts, activity: Option<&Activity>) -> String
         Some(evidence) => format!("the other site accepts writes, but {evidence}"),
         None => format!("none of the hosts {} accepts writes", facts.address),
     };
-    format!("{finding}; following the standby {}", facts.answered_by.as_deref().unwrap_or_default())
+    format!(
+        "{finding}; the standby {} has the most WAL",
+        facts.answered_by.as_deref().unwrap_or_default()
+    )
 }
 
 /// Returns true if the cluster is promoted as soon as this result of a poll is recorded.
