@@ -52,7 +52,7 @@ impl Clearing {
         };
         let lease = view.cluster.lease.as_ref().filter(|lease| lease.purpose == Purpose::Lead);
         let Some(lease) = lease else { return Clearing::Refused };
-        // Nothing attests a backup, so only the operator can replace a standby leader's data with it.
+        // Nothing attests a backup, so only the operator can replace a standby leader with one.
         let restores_backup = view.lease.held
             && dynamic.standby_cluster.is_some()
             && matches!(permission, WipePermission::Operator { what } if what == REINITIALIZE);
