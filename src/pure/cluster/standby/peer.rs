@@ -5,6 +5,7 @@
 //! the result as [`Facts::remote`].
 use super::remote::RemoteRelation;
 use crate::cluster::facts::{Facts, Phase, RemoteFacts};
+use crate::cluster::failover::previous::follows_planned_end;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::{DynamicAdditions, StandbyCluster};
 use crate::patroni::format::units::size;
@@ -13,6 +14,8 @@ use crate::problem::{Problem, problem};
 
 /// The reason of a decision whose winner the operator has named. It is stored in the Raft log.
 pub(crate) const NAMED_BY_OPERATOR: &str = "named by the operator";
+/// The reason of a decision that has no winner because the other site has taken over.
+pub(crate) const PEER_WRITES: &str = "peer_cluster accepts writes";
 
 impl ClusterState {
     /// Returns the address of `peer_cluster`, or `None` if it is not set or this is a standby
@@ -114,6 +117,7 @@ impl PeerState {
     /// first poll. An operator's failover overrides the rule.
     pub fn to_ask_first(&self, cluster: &ClusterState) -> Option<StandbyCluster> {
         let is_named = self.writable_since.is_some_and(|epoch| cluster.was_named_after(epoch));
+        let is_named = is_named && !is_switchover(cluster);
         cluster.peer().filter(|_| !self.has_seen_leader && !is_named)
     }
 
@@ -131,6 +135,14 @@ impl PeerState {
     pub fn peer_writes(&self, cluster: &ClusterState) -> bool {
         self.poll.as_ref().is_some_and(|poll| cluster.has_other_primary(poll))
     }
+}
+
+/// Returns true if the last primary has handed its lease over. A returning member can apply such a
+/// grant after its first poll, although the request preceded the loss of the site.
+fn is_switchover(cluster: &ClusterState) -> bool {
+    let was_refused = |it: &Decision| it.epoch == cluster.epoch && it.reason == PEER_WRITES;
+    let decisions = &cluster.decisions;
+    decisions.last().is_some_and(follows_planned_end) && !decisions.iter().any(was_refused)
 }
 
 /// Returns true if `poll` has found a standby on a timeline that this cluster never reached. Its

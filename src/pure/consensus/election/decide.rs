@@ -8,7 +8,7 @@ use crate::cluster::failover::backlog::streaming_lag;
 use crate::cluster::failover::eligibility::{Candidate, Election, eligible};
 use crate::cluster::failover::rank::{rank, rank_after};
 use crate::cluster::failover::timelines::Timelines;
-use crate::cluster::standby::peer::NAMED_BY_OPERATOR;
+use crate::cluster::standby::peer::{NAMED_BY_OPERATOR, PEER_WRITES};
 use crate::cluster::state::lease_end::LeaseEnd;
 use crate::cluster::state::{Decision, Verdict};
 use crate::consensus::context::Context;
@@ -37,7 +37,7 @@ pub fn decide(
     // A switchover was requested while this cluster had a primary, so it overrides nothing.
     let is_failover = ctx.cluster.active_request().is_some_and(|it| it.leader.is_none());
     if is_superseded && !(is_failover && decision.winner.as_deref() == wanted) {
-        (decision.winner, decision.reason) = (None, "peer_cluster accepts writes".into());
+        (decision.winner, decision.reason) = (None, PEER_WRITES.into());
         for verdict in decision.verdicts.iter_mut().filter(|it| it.outcome != "refused") {
             verdict.outcome = "eligible".into();
             verdict.rule = "is not promoted while peer_cluster accepts writes".into();
