@@ -157,6 +157,7 @@ fn switchover_waits_for_used_permanent_slot_and_stop_warns_of_unused_slot() {
     assert_eq!(cluster.ctl(leader, &["reinit", "e2e", name, "--force", "--wait"]).0, 0);
     wait_until("the dry run to name the slots", 30, || {
         let (_, text) = cluster.ctl(leader, &["switchover", "--dry-run"]);
+        let text = Vec::from_iter(text.split_whitespace()).join(" ");
         text.contains("disconnected client of slot \"tool\"") && text.contains("\"forgotten\"")
     });
     std::thread::scope(|scope| {
