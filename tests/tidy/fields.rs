@@ -7,9 +7,10 @@ use super::source::{Modules, is_within, modules, parse};
 
 /// Fields that only methods of the configuration read.
 const READ_BY_METHODS: &[&str] = &[
-    "restore_args",   // restore::method
-    "restore_method", // restore::method
-    "spare_methods",  // Postgresql::method
+    "create_replica_methods", // Postgresql::methods
+    "restore_args",           // restore::method
+    "restore_method",         // restore::method
+    "spare_methods",          // Postgresql::method
 ];
 
 /// Returns the public fields in `pure/config` that no other module mentions, sorted by name.

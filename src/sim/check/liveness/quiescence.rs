@@ -49,6 +49,6 @@ mod tests {
         assert!(first_busy_node(&world).is_some());
         world.hosts[next].guard.process = None;
         let holder = world.hosts[next].raft_id;
-        assert!(busy_reason(&world.hosts[leader], holder).is_some());
+        assert!(busy_reason(&world.hosts[leader], holder, State::Leading).is_some());
     }
 }
