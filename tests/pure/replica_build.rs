@@ -492,7 +492,7 @@ fn standby_leader_copies_from_remote_primary() {
         }
     };
     assert_eq!(topology(Some("r")), (Some(String::new()), true, 1));
-    assert_eq!(topology(None), (None, false, 0));
+    assert_eq!(topology(None), (Some(String::new()), false, 0), "reinit may replace its data");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 scenario: >-
   A failover in the other site loses WAL that this site has received. That site refuses its
   demotion, because this site can be rewound only to a primary.
+source: promise P11
 cluster:
   config:
     ttl: 3

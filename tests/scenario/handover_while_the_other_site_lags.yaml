@@ -1,6 +1,7 @@
 scenario: >-
   The other site misses the end of the WAL when this site is demoted. Its slot remains until it has
   taken over, and no member needs a new copy.
+source: promise P11
 cluster:
   seed: 4
   write_ms_max: 30

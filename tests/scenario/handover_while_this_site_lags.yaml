@@ -1,6 +1,7 @@
 scenario: >-
   This site lacks the end of the WAL when the other site is demoted. The promotion waits for the
   token.
+source: promise P11
 cluster:
   config:
     ttl: 3

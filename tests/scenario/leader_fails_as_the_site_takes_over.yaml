@@ -1,6 +1,7 @@
 scenario: >-
   The standby leader fails between the recorded promotion and its first write. No member that lags
   behind the handover token replaces it.
+source: promise P11
 cluster:
   config:
     ttl: 3

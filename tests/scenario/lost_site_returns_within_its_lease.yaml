@@ -1,6 +1,7 @@
 scenario: >-
   All hosts lose power, and the other site takes over. The lease outlasts the reboot, but its holder
   polls peer_cluster and starts no primary.
+source: promise P11
 cluster:
   seed: 1
   config:

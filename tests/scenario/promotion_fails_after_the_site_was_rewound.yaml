@@ -1,6 +1,7 @@
 scenario: >-
   All members are rewound after the other site has taken over. In the next handover, PostgreSQL
   crashes during the promotion. The synchronous set must not name only the replaced copies.
+source: promise P11
 cluster:
   config:
     ttl: 3

@@ -1,6 +1,7 @@
 scenario: >-
   All hosts lose power just after the grant of a switchover, and the other site takes over. The
   successor applies that grant after its reboot. Only a later failover overrides peer_cluster.
+source: promise P11
 cluster:
   seed: 53
   look_ms_max: 300

@@ -1,6 +1,7 @@
 scenario: >-
   All hosts lose power after the primary has released its lease for a switchover. The other site
   takes over. The pending request does not override peer_cluster.
+source: promise P11
 cluster:
   seed: 1
   look_ms_max: 300

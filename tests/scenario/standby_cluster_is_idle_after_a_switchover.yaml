@@ -1,6 +1,7 @@
 scenario: >-
   The arbiter does not wait for a new standby leader to accept writes before it records the phases
   of the change.
+source: promise P11
 cluster:
   seed: 4
   heal_at: 70000

@@ -1,6 +1,7 @@
 scenario: >-
   The standby leader writes a long restartpoint before a requested restart. The promotion of the
   cluster does not wait for it.
+source: promise P9
 cluster:
   heal_at: 40000
   config:

@@ -1,6 +1,7 @@
 scenario: >-
   A diverged standby leader shuts down slowly for its rewind. A reinitialization discards the data,
   so it may end that shutdown.
+source: promise P9
 cluster:
   heal_at: 40000
   config:

@@ -1,6 +1,7 @@
 scenario: >-
   The recovery after a requested restart of the standby leader exceeds primary_start_timeout.
   Another member takes over and follows the other site.
+source: promise P9
 cluster:
   heal_at: 16000
   config:

@@ -138,7 +138,7 @@ fn is_requested(host: &Host, step: &Running, watch: &Watch) -> bool {
     let Some(requests) = host.daemon.as_ref().map(|daemon| &daemon.requests) else { return false };
     let stops = requests.stop && !watch.serves_stop;
     match step.kind {
-        Kind::Shutdown => requests.reinitialize && host.state() == Some(State::Rebuilding),
+        Kind::Shutdown => host.state() == Some(State::Rebuilding),
         Kind::Checkpoint => stops || requests.reinitialize,
         _ => stops || requests.restart || requests.reinitialize || requests.cancel_build,
     }
