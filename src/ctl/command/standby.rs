@@ -92,9 +92,7 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
             let is_canceled = standby.promotion_waits_for.is_none() && leads_standbys(body);
             return is_canceled.then(|| String::from("The pending promotion is canceled"));
         }
-        // Writes are paused until the other site has the token. It need not wait for the restart.
-        let is_due = standby.handover_token.is_some() && standby.accepts_writes() == Some(false);
-        let is_done = is_due || follows_other_site(body, old.as_ref(), task.host.is_some());
+        let is_done = follows_other_site(body, old.as_ref(), task.host.is_some());
         is_done.then(|| match standby.accepts_writes() == Some(true) {
             true => successfully("demoted"),
             false => demotion_message(standby.handover_token.as_deref()),
@@ -238,7 +236,14 @@ fn wait_for_outcome(
 /// Returns the wait condition that the cluster reports, or else the role and state of each member.
 fn waits_for(body: &Cluster) -> String {
     let standby = body.surus.standby.clone().unwrap_or_default();
-    if let Some(why) = standby.promotion_waits_for.or(standby.problems.into_iter().next()) {
+    // Writes are paused until the other site has the token, and a restart can take long.
+    let token = standby.handover_token.as_ref().filter(|_| standby.accepts_writes() == Some(false));
+    let restart = token.map(|token| {
+        format!("the leader is restarting; the other site can already be promoted with {token}")
+    });
+    if let Some(why) =
+        standby.promotion_waits_for.or(restart).or(standby.problems.into_iter().next())
+    {
         return why;
     }
     let states = body.members.iter().map(|it| format!("{} is {} ({})", it.name, it.role, it.state));
