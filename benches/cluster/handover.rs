@@ -1,8 +1,11 @@
 //! Measures the write pause of a planned handover between two sites of three nodes.
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Instant;
+
+use surus_pure::cluster::standby::handover::Token;
 
 use super::Arguments;
 use super::cluster::{Cluster, wait_until};
@@ -14,11 +17,13 @@ use super::writers::Writers;
 pub fn run(arguments: &Arguments, peer_dir: &Path) {
     let programs = compare::programs(arguments, peer_dir);
     compare::header(arguments, programs.len());
-    let pauses = programs.into_iter().map(|program| measure(arguments, program));
-    compare::row("Handover to the other site, write pause (s)", pauses);
+    let pauses = programs.into_iter().map(|program| measure(arguments, program).into());
+    let (in_turn, overlapping): (Vec<_>, Vec<_>) = pauses.unzip::<Vec<f64>, Vec<f64>, _, _>();
+    compare::row("Promotion after `demote-cluster` has returned, write pause (s)", in_turn);
+    compare::row("Promotion as soon as the token is shown, write pause (s)", overlapping);
 }
 
-fn measure(arguments: &Arguments, program: Program) -> Vec<f64> {
+fn measure(arguments: &Arguments, program: Program) -> [Vec<f64>; 2] {
     let plan =
         || super::plan_at(arguments, sites::loopback_hosts(3)).expect("PostgreSQL is installed");
     let (mut primary, mut standby) = (plan(), plan());
@@ -27,27 +32,35 @@ fn measure(arguments: &Arguments, program: Program) -> Vec<f64> {
     let (mut primary, loop_wait) = (side.cluster, side.loop_wait);
     compare::configure(&mut standby, program);
     (0..3).for_each(|k| standby.start(k));
-    let mut pauses = Vec::new();
-    for run in 0..arguments.runs {
+    let mut pauses = [Vec::new(), Vec::new()];
+    // Patroni has no token, so its runs count for both rows.
+    let rows = if side.is_surus { 2 } else { 1 };
+    for (row, run) in (0..rows).flat_map(|row| (0..arguments.runs).map(move |run| (row, run))) {
         let status = "SELECT status FROM pg_stat_wal_receiver";
         wait_until("the standby cluster to stream", 180, || {
             standby.nodes.iter().all(|node| node.sql(status).as_deref() == Some("streaming"))
         });
         sleep(loop_wait.mul_f64(2.0 + run as f64 / arguments.runs as f64));
-        pauses.push(hand_over(&primary, &standby, program));
+        pauses[row].push(hand_over(&primary, &standby, program, row == 1));
         std::mem::swap(&mut primary, &mut standby);
     }
-    pauses
+    [pauses[0].clone(), pauses[rows - 1].clone()]
 }
 
 /// Runs both commands as a script would, and returns the write pause in seconds.
-fn hand_over(from: &Cluster, to: &Cluster, program: Program) -> f64 {
+fn hand_over(from: &Cluster, to: &Cluster, program: Program, overlaps: bool) -> f64 {
     let first = from.stored(from.leader()).last().map_or(1, |last| last + 1);
     let writers = Writers::start_at(&[from.addresses(), to.addresses()].concat(), first);
     wait_until("some writes", 20, || writers.acked().len() > 100);
-    let output = control(from, program, &sites::demotion(to));
-    let token = sites::token(&output).map(|token| format!(" --token {token}")).unwrap_or_default();
-    control(to, program, &format!("promote-cluster --force{token}"));
+    let mut demotion = control(from, program, &sites::demotion(to));
+    let output = BufReader::new(demotion.stdout.take().expect("a pipe"));
+    let token_in = |line: String| line.split(' ').find_map(|word| word.parse::<Token>().ok());
+    let mut tokens = output.lines().map_while(Result::ok).filter_map(token_in);
+    let token = if overlaps { tokens.next() } else { tokens.by_ref().last() };
+    let token = token.map(|token| format!(" --token {token}")).unwrap_or_default();
+    let promotion = control(to, program, &format!("promote-cluster --force{token}"));
+    assert!(promotion.wait_with_output().expect("the command ends").status.success());
+    assert!(demotion.wait().expect("the command ends").success());
     let after = Instant::now();
     wait_until("writes afterwards", 120, || writers.acked_since(after) > 100);
     let log = writers.stop();
@@ -55,15 +68,13 @@ fn hand_over(from: &Cluster, to: &Cluster, program: Program) -> f64 {
     log.longest_gap().as_secs_f64()
 }
 
-/// Runs `surus ctl` or `patronictl`, and returns its output.
-fn control(site: &Cluster, program: Program, arguments: &str) -> String {
+/// Starts `surus ctl` or `patronictl`.
+fn control(site: &Cluster, program: Program, arguments: &str) -> Child {
     let (path, subcommand) = match program {
         Program::Patroni(dir) => (dir.join("patronictl"), None),
         Program::Surus(_) => (site.nodes[0].program.clone(), Some("ctl")),
     };
     let mut command = Command::new(path);
     command.args(subcommand).arg("-c").arg(site.nodes[0].config()).args(arguments.split(' '));
-    let output = command.output().expect("the command runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    command.stdout(Stdio::piped()).spawn().expect("the command runs")
 }

@@ -19,7 +19,7 @@ use surus_pure::patroni::bodies::cluster::{Cluster, Remote};
 use surus_pure::patroni::format::units;
 
 const POLL: Duration = Duration::from_millis(500);
-/// The interval between polls while writes may be paused on both sites.
+/// The shortest interval between polls while writes may be paused on both sites.
 const HANDOVER_POLL: Duration = Duration::from_millis(20);
 const CHECK: &str = "/check-demotion";
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
@@ -203,6 +203,7 @@ fn wait_for_outcome(
     let (started, mut steps) = (Instant::now(), StepWatch::begin());
     let (mut last_reported, mut report_at) = (String::new(), started);
     loop {
+        let asked_at = Instant::now();
         let (body, mut interval) = (listing(client), POLL);
         if let Ok(body) = &body {
             if let Some(text) = done(body) {
@@ -212,13 +213,16 @@ fn wait_for_outcome(
             }
             steps.observe(body);
             let waits = waits_for(body);
-            let is_due = Instant::now() >= report_at || steps.time_left(wait).is_zero();
+            let has_token = body.surus.standby.iter().any(|it| it.handover_token.is_some());
+            let is_due =
+                has_token || Instant::now() >= report_at || steps.time_left(wait).is_zero();
             if waits != last_reported && is_due {
                 line(&format!("Waiting: {waits}"));
                 (last_reported, report_at) = (waits, Instant::now() + POLL);
             }
             if body.surus.standby.as_ref().and_then(Remote::accepts_writes) != Some(true) {
-                interval = HANDOVER_POLL;
+                // The polls must not keep a slow host from its work.
+                interval = (3 * asked_at.elapsed()).clamp(HANDOVER_POLL, POLL);
             }
         }
         if steps.time_left(wait).is_zero() {

@@ -33,6 +33,7 @@ use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::schedule::is_stale;
 use surus_pure::cluster::sync::removal::Inquiry;
+use surus_pure::config::Dynamic;
 use surus_pure::consensus::io::Input;
 use surus_pure::doctor::preflight::Action;
 use surus_pure::node::lease_in_pause::Leadership;
@@ -166,7 +167,7 @@ pub fn refresh_dynamic(context: &Rc<NodeContext>) {
     if context.seen.borrow().versions.dynamic == version {
         return;
     }
-    context.seen.borrow_mut().versions.dynamic = version;
+    let previous = std::mem::replace(&mut context.seen.borrow_mut().versions.dynamic, version);
     context.seen.borrow_mut().adoption.plan = None;
     let mut dynamic = view.cluster.dynamic();
     if context.config().refuses_commands {
@@ -174,6 +175,12 @@ pub fn refresh_dynamic(context: &Rc<NodeContext>) {
     }
     for warning in &dynamic.warnings {
         tracing::warn!("dynamic configuration: {warning}");
+    }
+    // The request for a promotion changes no file, and a reload would prolong the pause of writes.
+    let is_request = dynamic.leaves_standby
+        && *context.dynamic() == Dynamic { leaves_standby: false, ..dynamic.clone() };
+    if is_request && previous.is_some() && context.seen.borrow().versions.applied == previous {
+        context.seen.borrow_mut().versions.applied = version;
     }
     let resumes = context.dynamic().pause && !dynamic.pause;
     context.dynamic.send_replace(Arc::new(dynamic));
