@@ -6,6 +6,7 @@ mod queue;
 pub(crate) mod rate_limit;
 pub(crate) mod recent;
 pub mod redact;
+pub(crate) mod warn_once;
 
 use std::io::{self, Write};
 use std::path::Path;

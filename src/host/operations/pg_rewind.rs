@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::rewind::{ensure_loss_reported, timeline_collision};
+use crate::log::warn_once::OrUnknown;
 use crate::node::archive::pending_wal;
 use crate::node::health::remote_monitor;
 use crate::node::provision::free_space;
@@ -191,7 +192,9 @@ async fn check_fork_segment(
         return Ok(());
     };
     let segment = fork_segment(lineage, fork.at, control.wal_segment_bytes.max(1));
-    if !server.has_removed(remote, &segment).await? {
+    // Without an answer, the rewind is still the only way to keep the data.
+    let is_removed = server.has_removed(remote, &segment).await;
+    if is_removed.or_unknown("check whether the source has the WAL for a rewind") != Some(true) {
         return Ok(());
     }
     let missing = problem!(

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::guard::deadline::lock;
+use crate::log::warn_once::OrUnknown;
 use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
 use crate::node::slots::{logical, physical};
@@ -246,10 +247,11 @@ async fn exit_cause(
     server: &Server,
     reserved: u32,
 ) -> Result<Option<Obstacle>, Problem> {
-    if server.exited_on_new_timeline(reserved).await.unwrap_or(false) {
+    let action = "determine why PostgreSQL exited";
+    if server.exited_on_new_timeline(reserved).await.or_unknown(action) == Some(true) {
         return Ok(Some(Obstacle::ExitedOnNewTimeline));
     }
-    if !server.exited_in_archive_recovery().await.unwrap_or(false) {
+    if server.exited_in_archive_recovery().await.or_unknown(action) != Some(true) {
         return Ok(None);
     }
     let needs_archive = config_files::needs_former_archive(context, server).await?;

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::propose::propose;
+use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::node::health::{monitor, remote_monitor};
 use crate::node::provision::free_space;
@@ -98,7 +99,9 @@ pub async fn check_divergence(
 /// overwrites that state in the control file, and any later start may run on other data.
 pub(super) async fn remember_crashed_primary(context: &NodeContext, start_as: &StartAs) {
     let found = match (start_as, context.server()) {
-        (StartAs::Standby { source: None }, Ok(server)) => server.inspect().await.ok(),
+        (StartAs::Standby { source: None }, Ok(server)) => {
+            server.inspect().await.or_unknown("check whether the primary has crashed")
+        }
         _ => None,
     };
     let control = found.filter(|found| found.backup_label.is_none()).and_then(|it| it.control);

@@ -5,6 +5,7 @@ mod shutdown;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::node::archive::pending_wal;
 use crate::node::diagnostics::adoption;
 use crate::node::health::{monitor, shutdown_watch};
@@ -351,7 +352,7 @@ async fn started(
         monitor::pending_restart(context, server, &files).await;
     }
     monitor::poll(context, 0).await;
-    let control = server.control().await.unwrap_or_default();
+    let control = server.control().await.or_unknown("read the control file").unwrap_or_default();
     Ok(Report::At { timeline: control.timeline, lsn: control.checkpoint })
 }
 

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use crate::log::warn_once::OrUnknown;
 use surus_pure::config::{BinNames, Secret};
 use surus_pure::postgres::guc::session_options::tool_options;
 use surus_pure::postgres::version::{MANAGED, Version};
@@ -200,7 +201,7 @@ impl Server {
     pub async fn allows(&self, path: &Path, flag: &str) -> Option<bool> {
         let test = Program::new("test", &self.state_dir, self.run_as.as_ref());
         let result = test.arg(flag).arg(path).timeout(TOOL_TIMEOUT).run_any(&mut |_, _| true).await;
-        match result.ok()?.code {
+        match result.or_unknown(format_args!("check the access to {}", path.display()))?.code {
             0 => Some(true),
             1 => Some(false),
             _ => None,

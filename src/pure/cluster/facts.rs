@@ -1,6 +1,7 @@
 //! The facts that a node reports about itself. They are soft state that is sent by gossip and never
 //! stored in the Raft log.
 mod additions;
+pub mod candidacy;
 pub mod contradiction;
 mod data_directory;
 pub mod failure;

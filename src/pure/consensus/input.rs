@@ -14,7 +14,8 @@ use super::raft::entry::Admission;
 use super::raft::reverted;
 use super::raft::unknown_entry::Unknown;
 use super::{Consensus, context_of};
-use crate::cluster::facts::Facts;
+use crate::cluster::facts::candidacy::Candidacy;
+use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::state::Member;
 use crate::cluster::state::command::Outcome;
 use crate::cluster::state::log_entry::LogEntry;
@@ -120,6 +121,11 @@ impl Consensus {
         facts.last_leader = self.evidence.seen.last_leader(self.agreed.cluster());
         let (now, ttl_ms) = (self.clock.now, context_of!(self).ttl_ms());
         facts.lacks_quorum = now >= self.raft.quorum_at().max(self.gossip.started_at) + ttl_ms;
+        if let Some(group) = self.raft.group().filter(|_| facts.lacks_quorum) {
+            let ((index, term), voters) = (group.log().last(), group.voters().to_vec());
+            FactAdditions::of_mut(&mut facts).candidacy =
+                Some(Candidacy { voters, log_end: (term, index) });
+        }
         self.requests.annotate(&mut facts);
         // The leader must learn of a stop before PostgreSQL stops, to replace a synchronous standby.
         let is_leaving = facts.leaving || self.requests.is_leaving();

@@ -1,5 +1,5 @@
 //! Findings about individual members, derived from the facts that they report.
-use super::{Finding, critical, diagnosed, disk, warning};
+use super::{Finding, critical, diagnosed, disk, wal, warning};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
@@ -18,15 +18,14 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let (mut found, record) = (Vec::new(), snapshot.view.cluster.cutover());
     let members = snapshot.view.cluster.members.iter().filter(|(_, member)| !member.witness);
     for (&id, member) in members {
+        let last = snapshot.view.facts.get(&id);
+        found.extend(last.and_then(|last| wal::unarchived(member, &last.facts)));
         let is_reachable = snapshot.is_connected(id) || snapshot.is_relayed(id);
         let member_findings = match snapshot.heard(id).filter(|_| is_reachable) {
             // The finding about the cutover explains why this server is out of service.
             Some(_) if record.is_some_and(|it| it.parks(&member.name)) => continue,
             Some(heard) => of_facts(snapshot, &heard.facts),
-            None => {
-                let last = snapshot.view.facts.get(&id);
-                Vec::from_iter(last.and_then(|last| disk::last_reported(&last.facts)))
-            }
+            None => Vec::from_iter(last.and_then(|last| disk::last_reported(&last.facts))),
         };
         let all = member_findings.into_iter().chain(diagnose(snapshot, id).map(diagnosed));
         found.extend(all.map(|finding| finding.of(&member.name)));

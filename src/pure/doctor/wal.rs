@@ -1,6 +1,8 @@
-//! Findings about missing WAL and timeline history files. Only the affected node can detect them.
+//! Findings about missing WAL and timeline history files.
 use super::{Finding, diagnosed, warning};
 use crate::cluster::facts::failure::FailureKind;
+use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::state::Member;
 use crate::config::Config;
 use crate::patroni::why::diagnosis::of_error;
 
@@ -42,4 +44,24 @@ pub fn foreign_history(files: &str, place: &str) -> Finding {
                   files and WAL segments from the archive and from pg_wal, delete its backups, and \
                   take a new full backup";
     warning("foreign_history", text, remedy)
+}
+
+/// Reports the segments that only `member` would archive. Its `last` report counts even after it has
+/// expired, because the gap lasts while the host is down.
+pub(super) fn unarchived(member: &Member, last: &Facts) -> Option<Finding> {
+    let ((first, count), name) = (FactAdditions::of(last).unarchived_wal.as_ref()?, &member.name);
+    let host = member.host_port().map(|it| format!(" on host {}", it.host)).unwrap_or_default();
+    let segments = match count {
+        1 => format!("WAL segment {first}"),
+        _ => format!("{count} WAL segments, beginning with {first}"),
+    };
+    let text = format!(
+        "{name}{host} stopped as the primary and has not archived {segments}; a restore cannot pass \
+         a gap in the archive"
+    );
+    let remedy = format!(
+        "make sure that Surus runs on {name} and that archiving works there (see \"The archive after \
+         a failover\" in backup.md); if that host is lost, take a new backup"
+    );
+    Some(warning("wal_not_archived", text, remedy).of(name))
 }

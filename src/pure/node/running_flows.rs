@@ -153,6 +153,11 @@ impl Flows {
     }
 }
 
+/// Returns true if the `node` flow has entered its state directly from `leading`.
+pub fn has_just_left_leading(flows: &Flows) -> bool {
+    flows.node_came_from() == Some(node::State::Leading)
+}
+
 /// Returns true while the leader stops immediately for the candidate of a failover request.
 pub fn is_failing_over(flows: &Flows) -> bool {
     let release = flows.demote.as_ref().and_then(|(_, demote)| demote.release.as_ref());

@@ -1,4 +1,5 @@
 //! WAL file names, segment headers and records, and archive command expansion.
+pub mod archived;
 pub mod continuity;
 pub mod empty_segment;
 pub mod local;

@@ -2,6 +2,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::node::task::{Schedule, Scope, Task, during};
 use crate::os::clock;
@@ -223,6 +224,29 @@ fn is_on(mode: String) -> bool {
     ["on", "always", "true", "yes", "1"].contains(&mode.to_lowercase().as_str())
 }
 
+/// Tells the other members which segments are retained or are waiting in a stopped primary's pg_wal.
+pub(crate) async fn report_unarchived(context: &NodeContext, server: &Server) {
+    let is_running = || context.seen.borrow().server.postmaster_alive;
+    let (reader, was_running) = (server.clone(), is_running());
+    let list = move || -> Result<Vec<String>, Problem> {
+        let mut names = reader.preserved_files()?;
+        if !was_running && !reader.files().exists(&reader.data_dir.join("standby.signal"))? {
+            names.extend(reader.wal().waiting_for_archive()?);
+        }
+        names.retain(|name| !name.contains('.'));
+        Ok(names)
+    };
+    let found = blocking(list).await.and_then(|found| found);
+    let Some(mut segments) = found.or_unknown("list the unarchived WAL") else { return };
+    // Status files can remain from a time when archive_mode was on.
+    if !segments.is_empty() && configured_archive(context, server).await == Ok(Archiving::Off) {
+        segments.clear();
+    }
+    if is_running() == was_running {
+        context.report_unarchived(&segments);
+    }
+}
+
 /// Archives the WAL that was retained.
 #[derive(Default)]
 pub(crate) struct RetainedWal {
@@ -246,6 +270,7 @@ impl Task for RetainedWal {
             return Ok(());
         }
         let archived = self.archive(context, &context.server()?).await;
+        report_unarchived(context, &context.server()?).await;
         self.due_at = clock::now() + RETRY_INTERVAL_MS;
         archived.context("could not archive retained WAL")
     }

@@ -1,5 +1,6 @@
 //! Checks for valid setting changes that require something this host lacks: a library, certificate
 //! files or memory. A running server would continue, but every node's next start would fail.
+use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::conf::preload_libraries::LIBRARY_PATH;
@@ -35,7 +36,11 @@ pub(super) async fn check_requirements(
             (Some((_, named)), None) => server.missing_library(name, named).await,
             (Some((_, named)), Some((_, path))) => server.missing_library_in(path, name, named),
             (None, Some((_, path))) => {
-                let named = server.configured(name).await.unwrap_or_default();
+                let named = server
+                    .configured(name)
+                    .await
+                    .or_unknown(format_args!("read {name}"))
+                    .unwrap_or_default();
                 server.missing_library_in(path, name, &named)
             }
         };

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::node::remote_choice::{choose, unlisted};
 use crate::node::task::{Schedule, Scope, Task};
@@ -58,7 +59,8 @@ fn is_returning(context: &NodeContext) -> bool {
 
 /// Polls the peer and publishes the result. Returns true if the peer accepts writes.
 async fn poll(context: &NodeContext, peer: &StandbyCluster) -> bool {
-    let Ok(choice) = choose(context, peer, POLL_TIMEOUT).await else { return false };
+    let choice = choose(context, peer, POLL_TIMEOUT).await;
+    let Some(choice) = choice.or_unknown("poll the other site") else { return false };
     let mut facts = choice.facts;
     if suggests_unlisted_primary(&context.view().cluster, &facts) {
         let search = Box::pin(unlisted::primary(context, peer, &facts));

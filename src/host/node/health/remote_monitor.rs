@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::consensus::Propose;
+use crate::log::warn_once::OrUnknown;
 use crate::node::remote_choice::{Known, POLL_TIMEOUT, narrowed, poll_with, unlisted};
 use crate::node::{NodeContext, source};
 use crate::os::clock;
@@ -344,7 +345,11 @@ async fn add_remote_problems(
         return;
     }
     let theirs = facts.server_version / 10_000;
-    let ours = server.major().await.ok().filter(|ours| *ours != theirs);
+    let ours = server
+        .major()
+        .await
+        .or_unknown("read the PostgreSQL version")
+        .filter(|ours| *ours != theirs);
     if facts.relation(identity) == RemoteRelation::Foreign {
         let own = identity.unwrap_or_default();
         let remedy = match ours.filter(|ours| *ours < theirs) {

@@ -1,6 +1,7 @@
 //! Runs the operator's `before_stop` script before a requested stop.
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use surus_pure::flow::node::State;
@@ -16,7 +17,8 @@ pub async fn run(context: &NodeContext, server: &Server, mode: StopMode) {
     // Until the cluster exists there are no clients to prepare for a stop.
     let exists = context.view().cluster.system_identifier().is_some();
     let Some(command) = context.settings().before_stop.filter(|_| exists) else { return };
-    let Ok(Some(postmaster)) = server.postmaster_handle().await else { return };
+    let found = server.postmaster_handle().await.or_unknown("find the postmaster for before_stop");
+    let Some(postmaster) = found.flatten() else { return };
     // A reinitialization is also a requested stop, although the old data needs no clean shutdown.
     let is_requested =
         mode == StopMode::Fast || context.seen.borrow().node_state == Some(State::Rebuilding);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{choose, chosen_host};
+use crate::log::warn_once::OrUnknown;
 use crate::node::{NodeContext, source};
 use surus_pure::cluster::facts::RemoteFacts;
 use surus_pure::config::{HostPort, StandbyCluster};
@@ -37,7 +38,7 @@ pub(crate) async fn primary(
     if upstream.hosts().iter().any(|host| known.iter().any(|it| it.is_same(host))) {
         return None;
     }
-    let facts = choose(context, &upstream, TIMEOUT).await.ok()?.facts;
+    let facts = choose(context, &upstream, TIMEOUT).await.or_unknown("poll the upstream")?.facts;
     let is_source = view.cluster.has_other_primary(&facts) && facts.timeline >= standby.timeline;
     is_source.then(|| RemoteFacts { address: section.address(), ..facts })
 }

@@ -2,6 +2,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::node::health::monitor;
 use crate::node::slots::logical;
@@ -101,7 +102,7 @@ async fn read_segment_size(context: &NodeContext, server: &Server, sql: &SqlFact
     let is_known = context.seen.borrow().server.segment_bytes.iter().any(|(of, _)| of == started);
     if sql.in_recovery
         && !is_known
-        && let Ok(Some(bytes)) = server.segment_bytes().await
+        && let Some(Some(bytes)) = server.segment_bytes().await.or_unknown("read the segment size")
     {
         context.seen.borrow_mut().server.segment_bytes = Some((started.clone(), bytes));
     }

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::node::standby::repair;
 use crate::node::task::{Schedule, Scope, Task};
@@ -89,9 +90,9 @@ async fn target_before_fork(
         return None;
     }
     context.dynamic().standby_cluster.as_ref()?;
-    let position = server.control_summary().await.ok()?.position();
-    let found = server.histories_from(position.0, command, BACKGROUND_TIMEOUT).await.ok()?;
-    last_reachable(position, &found)
+    let position = server.control_summary().await.or_unknown("read the control file")?.position();
+    let found = server.histories_from(position.0, command, BACKGROUND_TIMEOUT).await;
+    last_reachable(position, &found.or_unknown("check the timeline history files")?)
 }
 
 /// Returns the cluster's knowledge and the resulting target, or `None` if the cluster cannot
@@ -203,7 +204,8 @@ async fn check(
         true => row.get(1).filter(|command| !command.is_empty()).map(str::to_owned),
         false => context.configured_restore_command(),
     };
-    let found = find_target(context, &server, command.as_deref(), BACKGROUND_TIMEOUT).await?;
+    let found = find_target(context, &server, command.as_deref(), BACKGROUND_TIMEOUT).await;
+    let found = found.or_unknown("check the timeline history files").flatten();
     let Some((_, target)) = found.filter(|(known, _)| known.is_confirmed) else { return Ok(None) };
     let (new, failures) = (finding(&target), &mut context.seen.borrow_mut().server.failures);
     new.iter().filter(|_| new != failures.foreign_history).for_each(log);

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::node::standby::foreign_history;
 use crate::node::standby::streaming_check::streams;
 use crate::node::task::detach;
@@ -58,7 +59,8 @@ pub async fn start(
     let first_error = tokio::select! {
         started = server.start(files, RECOVERY_MAX, ready) => {
             let Err(problem) = started else { return Ok(true) };
-            if !server.exited_in_archive_recovery().await.unwrap_or(false) {
+            let in_recovery = server.exited_in_archive_recovery().await;
+            if in_recovery.or_unknown("determine why PostgreSQL exited") != Some(true) {
                 return Err(problem);
             }
             Some(problem)

@@ -2,6 +2,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::node::{NodeContext, remote_choice, source};
 use crate::os::clock;
@@ -56,7 +57,14 @@ impl ReplayWatch {
     ) -> Option<(Obstacle, Millis)> {
         let server = context.server().ok()?;
         if self.segment_bytes.is_none() {
-            self.segment_bytes = Some(server.control().await.ok()?.wal_segment_bytes.max(1));
+            self.segment_bytes = Some(
+                server
+                    .control()
+                    .await
+                    .or_unknown("read the control file")?
+                    .wal_segment_bytes
+                    .max(1),
+            );
         }
         let segment_bytes = self.segment_bytes?;
         let title = server.startup_activity().await.unwrap_or_default();
@@ -118,7 +126,10 @@ async fn diagnose(
         }
     }
     let segment = wal::file_name(timeline_at(&upstream, start), start, segment_bytes);
-    match server.has_removed(&remote, &segment).await? {
+    let is_removed = server.has_removed(&remote, &segment).await;
+    let action = format!("check whether {} has WAL segment {segment}", source.member);
+    is_removed.as_ref().or_unknown(&action);
+    match is_removed.map_err(|cause| problem!("could not {action}: {cause}"))? {
         true => Ok(Obstacle::Removed(segment)),
         false => Err(problem!(
             "recovery is waiting for WAL segment {segment}; see {}",

@@ -315,6 +315,12 @@ impl NodeContext {
         }
     }
 
+    /// Reports the `segments` that no running archiver is going to archive.
+    pub(crate) fn report_unarchived(&self, segments: &[String]) {
+        let first = segments.iter().min().cloned();
+        self.seen.borrow_mut().remarks.unarchived_wal = first.map(|first| (first, segments.len()));
+    }
+
     /// Reports `state` as PostgreSQL's state until the returned value is dropped.
     pub fn override_state(self: &Rc<Self>, state: PgState) -> StateOverride {
         let number = random_id();

@@ -8,11 +8,11 @@ use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
 use crate::log::rate_limit::LogRateLimiter;
+use crate::log::warn_once::Warnings;
 use crate::node::state::adoption::Adoption;
 use crate::node::state::expiry_warnings::ExpiryWarnings;
 use crate::node::state::failures::Failures;
 use crate::node::state::notices::Notices;
-use crate::node::state::warn_once::Warnings;
 use crate::postgres::conf::validate::Verdict;
 use crate::postgres::datadir::copy_id::SecondPrimary;
 use crate::postgres::provision::progress::CopyProgress;

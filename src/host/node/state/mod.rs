@@ -7,4 +7,3 @@ pub mod local;
 pub mod method_history;
 pub mod notices;
 pub mod scheduled_restart;
-pub(crate) mod warn_once;

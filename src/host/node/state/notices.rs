@@ -29,6 +29,8 @@ pub struct Notices {
     pub(crate) full_disk: Option<String>,
     /// The notice about a backup that the operator restored here, until the cluster has a leader.
     pub(crate) restored_backup: Option<String>,
+    /// The value of [`FactAdditions::unarchived_wal`].
+    pub(super) unarchived_wal: Option<(String, usize)>,
 }
 
 impl Notices {
@@ -63,6 +65,9 @@ impl Notices {
 
     /// Adds the events that other members act on to a finished report.
     pub(crate) fn add_events(&self, facts: &mut Facts, now: Millis) {
+        if let Some(segments) = &self.unarchived_wal {
+            FactAdditions::of_mut(facts).unarchived_wal = Some(segments.clone());
+        }
         if let Some(whom) = &self.shutdown_waits_for {
             FactAdditions::of_mut(facts).shutdown_waits_for = Some(whom.clone());
         }

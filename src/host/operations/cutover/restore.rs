@@ -83,7 +83,7 @@ pub(crate) async fn while_space_remains(
     };
     // If a process cannot be ended here, the deletion of the restored data reports that.
     server.kill_bootstrap_method().await.ok();
-    if server.postmaster_handle().await.is_ok_and(|handle| handle.is_some()) {
+    if !matches!(server.postmaster_handle().await, Ok(None)) {
         start_stop::stop(context, StopMode::Immediate).await.ok();
     }
     let state_dir = context.config().raft.data_dir.clone();

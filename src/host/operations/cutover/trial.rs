@@ -2,6 +2,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use surus_pure::cluster::progress::{Measure, Step};
 use surus_pure::doctor::preflight::{Action, Obstacle, Report};
 use surus_pure::operation::StopMode;
@@ -27,7 +28,7 @@ pub(super) async fn check_rules(context: &NodeContext, server: &Server) -> Resul
         return Ok(());
     };
     let rules = hba_rules::invalid_at_next_start(&session, &context.settings()).await;
-    rules.unwrap_or_default().first().map_or(Ok(()), |rule| {
+    rules.or_unknown("check pg_hba.conf").unwrap_or_default().first().map_or(Ok(()), |rule| {
         Err(problem!("this member's pg_hba.conf is invalid at line {}: {}", rule.line, rule.error))
     })
 }

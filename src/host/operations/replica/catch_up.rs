@@ -176,7 +176,7 @@ async fn is_inaccessible(
     let leads = |source: &Source| context.view().cluster.leader() == Some(source.member.as_str());
     let Some(source) = upstream.filter(|it| it.is_remote() || leads(it)) else { return false };
     let Ok(source) = remote_choice::resolve(context, source.clone()).await else { return true };
-    let Ok(remote) = source::replication_remote(context, &source).await else { return false };
+    let Ok(remote) = source::replication_remote(context, &source).await else { return true };
     server.probe(&remote).await.is_err()
 }
 

@@ -2,22 +2,57 @@
 //! [`surus_pure::cluster::failover::lost_wal`].
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::os::clock;
 use crate::postgres::Server;
-use surus_pure::cluster::failover::lost_wal::Evidence;
+use surus_pure::cluster::failover::lost_wal::{Evidence, behind_archive};
 use surus_pure::consensus::io::Input;
+use surus_pure::node::running_flows::has_just_left_leading;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The interval at which a member is asked for its report.
 const ASK_INTERVAL: Duration = Duration::from_millis(20);
+/// The longest time for which the archive delays a start.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Compares the WAL of the stopped primary with the members' reports. This normally reads one page,
-/// however long the crash recovery will take.
+/// Compares the WAL of the stopped primary with the members' reports and with the archive. An
+/// archive that cannot be read does not prevent the start.
 ///
 /// # Errors
 /// Returns an error if WAL is missing or cannot be read.
 pub(super) async fn check(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+    check_reports(context, server).await?;
+    if !Evidence::of(&context.view()).leads() || has_just_led(context) {
+        return Ok(());
+    }
+    let search = Box::pin(later_archived_file(context, server));
+    let found = tokio::time::timeout(ARCHIVE_TIMEOUT, search).await;
+    let found = found.unwrap_or_else(|_| Err("restore_command timed out".into()));
+    let later = found.or_unknown("check whether the archive has later WAL").flatten();
+    later.map_or(Ok(()), |file| Err(behind_archive(&file)))
+}
+
+/// Returns true if this daemon restarts a primary that it has seen in service until now. No snapshot
+/// can have been restored in between, so the clients need not wait for the archive (P10).
+fn has_just_led(context: &NodeContext) -> bool {
+    has_just_left_leading(&context.flows.borrow()) && context.seen.borrow().called.role.is_some()
+}
+
+async fn later_archived_file(
+    context: &NodeContext,
+    server: &Server,
+) -> Result<Option<String>, Problem> {
+    let command = match context.configured_restore_command() {
+        None => server.saved_restore_command()?.or(server.restore_command_in_files().await?),
+        configured => configured,
+    };
+    let Some(command) = command else { return Ok(None) };
+    server.later_archived_file(&command, ARCHIVE_TIMEOUT).await
+}
+
+/// This normally reads one page, however long the crash recovery will take.
+async fn check_reports(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     if !Evidence::of(&context.view()).applies() {
         return Ok(());
     }

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
+use crate::node::archive::pending_wal;
 use crate::node::hooks::{before_stop, callbacks};
 use crate::node::standby::restore_command;
 use crate::operations::{propose, sync};
@@ -76,6 +78,9 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     if role == Role::Primary {
         context.seen.borrow_mut().shown.role = Role::Demoted;
     }
+    if policy.occasion == Occasion::DaemonStop {
+        Box::pin(pending_wal::report_unarchived(context, &server)).await;
+    }
     if !stopped.clean {
         if mode == StopMode::Fast && stopped.by != StoppedBy::Nothing {
             policy.report_unclean_stop(escalation, stopped.timeline != 0);
@@ -83,7 +88,10 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
             policy.report_unclean_stop(Some("a failover request ended the wait".into()), true);
         }
         let end = if hands_over {
-            server.end_of_received_wal(stopped.checkpoint).await.ok()
+            server
+                .end_of_received_wal(stopped.checkpoint)
+                .await
+                .or_unknown("find the end of the WAL")
         } else {
             None
         };

@@ -9,6 +9,7 @@ mod record;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::log::warn_once::OrUnknown;
 use crate::os::procfs::{self, blocking};
 use crate::postgres::conf::files::without_missing_includes;
 use crate::postgres::{Conf, DataDir, Server, Wal};
@@ -188,7 +189,8 @@ impl Server {
     pub async fn startup_activity(&self) -> Option<String> {
         let server = self.clone();
         let scan = move || server.postmaster().place(None)?.processes();
-        let running = blocking(scan).await.and_then(|found| found).ok()?;
+        let running =
+            blocking(scan).await.and_then(|found| found).or_unknown("find the startup process")?;
         running
             .iter()
             .find_map(|one| process_title::startup_activity(&one.title))

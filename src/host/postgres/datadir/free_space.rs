@@ -272,13 +272,13 @@ async fn measure(to: &Connection, query: &str) -> Vec<SimpleQueryRow> {
         session.run(&format!("SET statement_timeout = {}", SIZE_QUERY_TIMEOUT.as_millis())).await?;
         session.rows(query).await
     };
-    match tokio::time::timeout(SIZE_QUERY_TIMEOUT, ask).await {
-        Ok(Ok(rows)) => rows,
-        Ok(Err(problem)) => {
+    let rows = tokio::time::timeout(SIZE_QUERY_TIMEOUT, ask).await;
+    match rows.unwrap_or_else(|_| Err("the query timed out".into())) {
+        Ok(rows) => rows,
+        Err(problem) => {
             tracing::info!(%problem, "could not query the size of the source server");
             Vec::new()
         }
-        Err(_) => Vec::new(),
     }
 }
 

@@ -1,8 +1,10 @@
 //! Detects that a restore or an upgrade is about to fill a disk. Neither knows in advance how much
 //! space it needs.
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use surus_pure::problem::Problem;
 
 use super::remove::STAGING;
@@ -38,16 +40,22 @@ impl Server {
     }
 
     /// Returns the least free space, and its directory. The work creates and moves directories, so
-    /// one that cannot be queried is left to the next check.
+    /// a missing one is no failure. A failed query is repeated by the next check.
     fn fullest_dir(&self) -> Option<(u64, PathBuf)> {
         let mut dirs = Vec::new();
         for root in [self.data_dir.clone(), self.data_dir.join(STAGING)] {
-            let tablespaces = self.files().entries(&root.join("pg_tblspc")).unwrap_or_default();
+            let tablespaces = self.files().entries(&root.join("pg_tblspc"));
+            let tablespaces = tablespaces.or_unknown("watch the free space of the tablespaces");
             let wal = root.join("pg_wal");
-            dirs.extend([root, wal].into_iter().chain(tablespaces));
+            dirs.extend([root, wal].into_iter().chain(tablespaces.unwrap_or_default()));
         }
         let measure = |dir: PathBuf| {
-            let space = self.files().disk_space(&dir).ok()?;
+            let space = match self.files().disk_space(&dir) {
+                Err(error) if error.kind() == ErrorKind::NotFound => return None,
+                space => {
+                    space.or_unknown(format_args!("watch the free space in {}", dir.display()))?
+                }
+            };
             (space.size > 0).then_some((space.free, dir))
         };
         dirs.into_iter().filter_map(measure).min()

@@ -11,6 +11,7 @@ use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -170,7 +171,8 @@ impl Watch {
         server: &Server,
         policy: &impl StopPolicy,
     ) -> Result<Measure, Problem> {
-        let control = server.control().await.unwrap_or_default();
+        let control =
+            server.control().await.or_unknown("read the control file").unwrap_or_default();
         let awaited = control.clean().then(|| policy.transfers(&control));
         let received = policy.needs(stage_of(&control)).received;
         let server = server.clone();

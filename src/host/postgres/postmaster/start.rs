@@ -14,6 +14,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 
 use super::server_log::CURRENT_LOGFILES;
+use crate::log::warn_once::OrUnknown;
 use crate::os::environment::{clean_environment, remove_libpq_overrides};
 use crate::os::procfs::{self, blocking};
 use crate::postgres::client::error::Refusal;
@@ -291,7 +292,11 @@ impl Server {
             // The server is up. A refused login is reported by the operation that needs it.
             Err(Refusal::Denied(_)) if ready == Ready::Accepting => true,
             // Hot standby also checks logins, so the control file tells whether recovery ended.
-            Err(Refusal::Denied(_)) => self.control().await.is_ok_and(|at| at.out_of_recovery()),
+            Err(Refusal::Denied(_)) => self
+                .control()
+                .await
+                .or_unknown("read the control file")
+                .is_some_and(|at| at.out_of_recovery()),
             Err(Refusal::NotThere(_) | Refusal::Failed(_)) => false,
             Ok(_) if ready == Ready::Accepting => true,
             Ok(session) => {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use super::shutdown_stall::StopPolicy;
+use crate::log::warn_once::OrUnknown;
 use crate::os::procfs::{self, blocking};
 use crate::postgres::datadir::inspect::{Presence, is_there};
 use crate::postgres::process::backends::is_server;
@@ -96,7 +97,12 @@ impl Server {
             }
         }
         // If the cluster is broken there is no state to report, but the stop has succeeded.
-        let control = self.control_summary().await.unwrap_or_default();
+        let control = match self.control_summary().await {
+            Err(_) if by == StoppedBy::Nothing => Control::default(),
+            control => {
+                control.or_unknown("check whether the shutdown was clean").unwrap_or_default()
+            }
+        };
         let (timeline, checkpoint) = (control.timeline, control.checkpoint);
         Ok((Stopped { timeline, checkpoint, clean: control.clean(), by }, escalation))
     }

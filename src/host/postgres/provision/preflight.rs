@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::needs::Needs;
 use super::tablespaces::{mapped, waldir_of};
+use crate::log::warn_once::OrUnknown;
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
 use crate::postgres::conf::preload_libraries::{DEFAULT_LIBRARY_PATH, LIBRARY_PATH};
@@ -102,7 +103,7 @@ impl Server {
             let arguments = ["-C", "lc_time", "-D", "/", "--config_file=/dev/null"];
             let program = self.tool("postgres").args(arguments).arg(format!("--lc_time={locale}"));
             let output = program.timeout(TOOL_TIMEOUT).run_any(&mut |_, _| true).await;
-            output.ok().map(|output| output.code)
+            output.or_unknown("check the locales").map(|output| output.code)
         };
         !BUILT_IN_LOCALES.contains(&locale)
             && exit_code(locale).await == Some(1)

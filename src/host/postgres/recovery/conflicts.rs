@@ -6,6 +6,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::postgres::Server;
 use surus_pure::node::held_replay::Sessions;
 use surus_pure::problem::Problem;
@@ -78,7 +79,8 @@ impl Server {
             // Transactions that started after the wait began do not block it. The exception is a
             // buffer pin, which new readers can keep taking.
             let seconds = if polls < 2 * WAITING_POLLS_MAX { WAITING_POLLS_MAX - 1 } else { 0 };
-            let terminated = session.value(&terminate_query(seconds)).await.ok().flatten();
+            let terminated = session.value(&terminate_query(seconds)).await;
+            let terminated = terminated.or_unknown("end the sessions that block replay").flatten();
             if let Some(terminated) = terminated.filter(|terminated| terminated != "0") {
                 tracing::warn!(
                     event,

@@ -9,6 +9,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::os::activity::transferred_bytes;
 use crate::os::procfs::{blocking, read};
 use crate::postgres::Server;
@@ -82,7 +83,7 @@ impl Recovery {
     async fn replay_by_title(&self, server: &Server, title: &str) -> Option<(Lsn, Lsn)> {
         segment_in(title, DEFAULT_SEGMENT_BYTES)?;
         if self.goal.get().is_none() {
-            let control = server.control().await.ok()?;
+            let control = server.control().await.or_unknown("read the control file")?;
             let end = match control.min_recovery_end {
                 Lsn(0) => server.end_of_segments().await.ok()??,
                 consistent => consistent,

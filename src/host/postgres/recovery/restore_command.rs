@@ -5,6 +5,7 @@
 //! remedy is a restart. During promotion, it also exits if an archived file has the wrong size.
 use std::time::{Duration, Instant};
 
+use crate::log::warn_once::OrUnknown;
 use crate::os::procfs::{blocking, parent, pids, read, start_ticks};
 use crate::postgres::{Postmaster, Server};
 use surus_pure::cluster::failover::promotion_progress::has_begun;
@@ -100,7 +101,8 @@ impl Server {
             tokio::time::sleep(POLL_INTERVAL).await;
             let server = self.clone();
             let child = blocking(move || find(&server)).await;
-            since = match (child.and_then(|found| found).ok().flatten(), since) {
+            let child = child.and_then(|found| found).or_unknown("check for a hanging command");
+            since = match (child.flatten(), since) {
                 (Some(run), Some((known, started))) if run == known => {
                     if started.elapsed() >= timeout {
                         return run.0;

@@ -13,26 +13,37 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs pg_receivewal in a directory with a partial file of segment `$1`, from which it resumes.
 /// The file has an invalid size, so pg_receivewal exits at the first WAL data and writes nothing.
-const REQUEST_SCRIPT: &str = r#"dir=$(mktemp -d) || exit
+/// The directory is in `$4` if the temporary directory is unusable.
+const REQUEST_SCRIPT: &str = r#"segment=$1 dir=
 trap 'rm -rf -- "$dir"' EXIT
-printf x > "$dir/$1.partial" || exit
+prepare() { dir=$(mktemp -d "$1/surus-request.XXXXXX") && printf x > "$dir/$segment.partial"; }
+prepare "${TMPDIR:-/tmp}" 2>/dev/null || { rm -rf -- "$dir"; prepare "$4"; } || exit 126
 "$2" --no-loop --no-password --directory="$dir" --dbname="$3""#;
 
 impl Server {
     /// Returns true if the server at `from` reports that it cannot send `segment`. Returns false if
-    /// it sends the segment or the request fails for another reason.
+    /// it sends the segment.
+    ///
+    /// # Errors
+    /// Returns an error if the request fails for another reason.
     pub(crate) async fn has_removed(&self, from: &Remote, segment: &str) -> Result<bool, Problem> {
         self.write_passfile(&from.passfile).await?;
         let mut program = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref())
             .args(["-c", REQUEST_SCRIPT, "request", segment])
             .arg(self.program("pg_receivewal"))
             .arg(&from.conninfo)
+            .arg(&self.state_dir)
             .timeout(REQUEST_TIMEOUT);
         if let Some((name, path)) = self.passfile_env(&from.passfile) {
             program = program.env(name, path);
         }
         let output = program.run_any(&mut |_, _| true).await?;
-        Ok(output.tail.iter().any(|line| names_segment(line, segment)))
+        let is_removed = output.tail.iter().any(|line| names_segment(line, segment));
+        let is_sent = output.tail.iter().any(|line| line.contains(".partial"));
+        match output.code {
+            0 | 1 if is_removed || is_sent => Ok(is_removed),
+            _ => Err(output.failure("pg_receivewal")),
+        }
     }
 }
 
@@ -53,15 +64,15 @@ mod tests {
         for (message, is_removed) in [
             (
                 "ERROR:  requested WAL segment 000000020000000000000003 has already been removed",
-                true,
+                Some(true),
             ),
-            ("write-ahead log file \"000000010000000000000003.partial\" has 1 byte", false),
-            ("FATAL:  password authentication failed", false),
+            ("write-ahead log file \"000000010000000000000003.partial\" has 1 byte", Some(false)),
+            ("FATAL:  password authentication failed", None),
         ] {
             let dir = tempfile::tempdir().expect("a directory");
             let script = format!("echo '{message}' >&2; exit 1");
             let server = with_programs(dir.path(), &[("pg_receivewal", script.as_str())]);
-            assert_eq!(server.has_removed(&Remote::default(), segment).await, Ok(is_removed));
+            assert_eq!(server.has_removed(&Remote::default(), segment).await.ok(), is_removed);
         }
     }
 }

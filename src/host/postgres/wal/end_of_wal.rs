@@ -142,7 +142,7 @@ impl Server {
     }
 
     /// Returns the result of [`Wal::last_segment`] without the segments of abandoned timelines.
-    async fn last_own_segment(&self) -> Result<Option<(Lsn, Segment)>, Problem> {
+    pub(super) async fn last_own_segment(&self) -> Result<Option<(Lsn, Segment)>, Problem> {
         let up_to = async |timeline| {
             let server = self.clone();
             blocking(move || server.wal().last_segment(timeline)).await?

@@ -11,8 +11,10 @@ use crate::postgres::process::command::Program;
 use crate::postgres::recovery::timelines::name;
 use surus_pure::node::recovery_timeline::History;
 use surus_pure::node::source_check::archive::Answer;
-use surus_pure::postgres::wal::{expand_archive_command, timeline_history};
-use surus_pure::problem::Problem;
+use surus_pure::postgres::wal::archived::{Archived, compare};
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::{Segment, expand_archive_command, file_name, timeline_history};
+use surus_pure::problem::{Problem, problem};
 
 /// The value that PostgreSQL substitutes for `%r` before it knows a restartpoint.
 const NO_RESTART_POINT: &str = "000000000000000000000000";
@@ -78,6 +80,49 @@ impl Server {
         fetched.map_or_else(Answer::Failed, |it| it.map_or_else(Answer::Missing, Answer::Found))
     }
 
+    /// Returns an archived file that shows later WAL on this stopped server's timeline. That is the
+    /// last local segment, the next one, or the history of a timeline that has forked later.
+    ///
+    /// # Errors
+    /// Returns an error if the restore `command` gives no answer, or if the archive has the WAL of
+    /// another history.
+    pub(crate) async fn later_archived_file(
+        &self,
+        command: &str,
+        timeout: Duration,
+    ) -> Result<Option<String>, Problem> {
+        let identifier = self.control_summary().await?.system_identifier;
+        let (_, last) = self.last_own_segment().await?.ok_or("pg_wal contains no WAL segment")?;
+        let next = Segment { begin: last.end, end: Lsn(last.end.0 + last.bytes()), ..last };
+        for segment in [last, next] {
+            let file = file_name(segment.timeline, segment.begin, segment.bytes());
+            let identifier = identifier.clone();
+            let examine = move |server: &Server, path: &Path| {
+                let fetched = path.file_name().unwrap_or_default().to_string_lossy();
+                compare(&server.wal(), segment, &fetched, &identifier).map(Some)
+            };
+            match self.fetch_from_archive(command, &file, timeout, examine).await? {
+                Ok(Archived::Later) => return Ok(Some(file)),
+                Ok(Archived::Conflicting) => {
+                    return Err(problem!("the archived segment {file} belongs to another history"));
+                }
+                Ok(Archived::Contained) | Err(_) => {}
+            }
+        }
+        let child = last.timeline + 1;
+        let Some(text) = self.fetch_history(command, child, timeout).await? else {
+            return Ok(None);
+        };
+        let (switches, (timeline, end)) =
+            (timeline_history::parse(&text)?, self.stored_position().await?);
+        // The replay of a segment switch moves a server to the end of that segment.
+        let is_later = |at: Lsn| at > end && at != last.end;
+        Ok(switches
+            .iter()
+            .any(|it| it.timeline == timeline && is_later(it.at))
+            .then(|| name(child)))
+    }
+
     /// Fetches `file` to a temporary path, and returns what `examine` finds there. The inner error
     /// is that of a command that does not provide the file.
     async fn fetch_from_archive<T: Send + 'static>(
@@ -85,7 +130,7 @@ impl Server {
         command: &str,
         file: &str,
         timeout: Duration,
-        examine: fn(&Server, &Path) -> Result<Option<T>, Problem>,
+        examine: impl FnOnce(&Server, &Path) -> Result<Option<T>, Problem> + Send + 'static,
     ) -> Result<Result<T, Problem>, Problem> {
         // PostgreSQL removes files with this prefix after a crash.
         let path = format!("pg_wal/xlogtemp.fetched{}", FETCHES.fetch_add(1, Ordering::Relaxed));

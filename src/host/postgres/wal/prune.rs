@@ -8,6 +8,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::log::warn_once::OrUnknown;
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
 use crate::postgres::datadir::remove::remove_durably;
@@ -99,7 +100,8 @@ impl Server {
     /// would crash PostgreSQL. Returns true if the free space is unknown. This call blocks.
     pub fn has_space_for_segment(&self) -> bool {
         let (files, dir) = (self.files(), self.data_dir.join("pg_wal"));
-        let Ok(space) = files.disk_space(&dir) else { return true };
+        let space = files.disk_space(&dir).or_unknown("determine the free space in pg_wal");
+        let Some(space) = space else { return true };
         let all = files.entries(&dir).unwrap_or_default();
         let segment = all.iter().find(|path| is_segment(name_of(path)));
         let metadata = segment.and_then(|path| files.at(path, || fs::metadata(path)).ok());

@@ -1,6 +1,7 @@
 //! The facts that the released `Facts` cannot get as fields.
 use serde::{Deserialize, Serialize};
 
+use super::candidacy::Candidacy;
 use super::contradiction::Contradictions;
 use super::failure::Failure;
 use super::outage::{self, Outage};
@@ -67,4 +68,10 @@ pub struct FactAdditions {
     /// The permanent slots whose clients this daemon has seen disconnect within `member_slots_ttl`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub disconnected_slots: Vec<String>,
+    /// The member's prospects in a Raft election, while it has had no quorum for `ttl`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub candidacy: Option<Candidacy>,
+    /// The first segment that a stopped or former primary has not archived, and their number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unarchived_wal: Option<(String, usize)>,
 }

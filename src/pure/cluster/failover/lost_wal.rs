@@ -50,6 +50,15 @@ impl Written {
     }
 }
 
+/// Returns the reason why a primary must not start if the archived `file` shows later WAL.
+pub fn behind_archive(file: &str) -> Problem {
+    problem!(
+        "refusing to start as the primary: {file} in the WAL archive shows later WAL than the data \
+         directory has; the host may have been restored from a snapshot; the next primary replays \
+         the archive and begins a new timeline; if the cluster is paused, run `surus ctl resume`"
+    )
+}
+
 /// What a lease holder knows when it is about to start or promote its server.
 pub struct Evidence<'a> {
     pub own: RaftId,
@@ -63,6 +72,11 @@ impl Evidence<'_> {
     /// Returns false if no other member can have better data, so that any data may be started.
     pub fn applies(&self) -> bool {
         self.successors().next().is_some()
+    }
+
+    /// Returns false while the cluster is created, when no election can follow a refused start.
+    pub fn leads(&self) -> bool {
+        self.cluster.lease.as_ref().is_some_and(|it| it.purpose == Purpose::Lead)
     }
 
     /// Returns the members to ask for a report before the start. Only a daemon that has just
@@ -117,8 +131,7 @@ impl Evidence<'_> {
 
     /// Returns the other members with PostgreSQL. There are none while the cluster is created.
     fn successors(&self) -> impl Iterator<Item = RaftId> {
-        let leads = self.cluster.lease.as_ref().is_some_and(|it| it.purpose == Purpose::Lead);
-        let members = self.cluster.members.iter();
+        let (leads, members) = (self.leads(), self.cluster.members.iter());
         members.filter(move |(id, it)| leads && **id != self.own && !it.witness).map(|(id, _)| *id)
     }
 }

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use super::diagnosis::diagnose;
 use super::promotion::{Contest, phrase};
 use crate::cluster::RaftId;
-use crate::cluster::facts::{DataDirectory, Facts};
+use crate::cluster::facts::candidacy::is_deadlocked;
+use crate::cluster::facts::{DataDirectory, FactAdditions, Facts};
 use crate::cluster::failover::eligibility::{Candidate, Ineligible, lost_wal_rule};
 use crate::cluster::standby::peer::demotion_command;
 use crate::cluster::state::{ClusterState, Decision};
@@ -161,6 +162,17 @@ fn uninitialized(snapshot: &Snapshot) -> Outage {
 /// Explains the loss of the quorum. A primary may still be running, in failsafe mode or in a pause.
 pub(crate) fn no_quorum(snapshot: &Snapshot) -> Outage {
     let (cluster, voters) = (&snapshot.view.cluster, &snapshot.view.raft.voters);
+    let candidacy =
+        |id: &RaftId| Some((*id, FactAdditions::of(facts(snapshot, *id)?).candidacy.as_ref()?));
+    let all: Option<_> = cluster.members.keys().map(candidacy).collect();
+    if all.is_some_and(|all| is_deadlocked(&all)) {
+        let text = "no quorum: all members respond, but none can become the arbiter, because their \
+                    Raft states are from different times, as after a restore of all hosts";
+        let remedy = "follow \"Restore all hosts from snapshots\" in disaster-recovery.md: stop all \
+                      daemons, run `surus recover` on the member with the most data and start it, \
+                      then run `surus rejoin` on each other member and start it";
+        return Outage::new(OutageKind::NoQuorum, text, remedy);
+    }
     let missing = voters.iter().filter(|id| !snapshot.is_responsive(**id));
     let mut missing: Vec<&str> = missing.filter_map(|id| cluster.name_of(*id)).collect();
     missing.sort_unstable();

@@ -18,7 +18,7 @@ use crate::problem::Problem;
 /// `xlp_rem_len`.
 const CONTINUES_RECORD: u16 = 1;
 const FLAGS_AT: usize = 2;
-const ADDRESS_AT: usize = 8;
+pub(super) const ADDRESS_AT: usize = 8;
 const REMAINING_AT: usize = 16;
 
 /// The segment files of one server.
