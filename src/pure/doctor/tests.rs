@@ -2,6 +2,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::cluster::facts::candidacy::Candidacy;
 use crate::cluster::facts::sql::{Slot, SqlFacts, SqlFailure, Walsender};
 use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
 use crate::cluster::slots::retention::Space;
@@ -406,4 +407,31 @@ fn hba_rules_blocking_standbys_are_reported() {
     let reported = found(&made);
     assert_eq!(reported.len(), 1, "{reported:?}");
     assert_eq!(reported[0].sentence, "postgresql.pg_hba locks standbys out (b): no rule matches");
+}
+
+#[test]
+fn recovery_is_advised_only_if_no_member_can_become_arbiter() {
+    let is_advised = |states: &[(&[u64], u64)]| {
+        let mut made = fixture();
+        (made.view.cluster.lease, made.view.raft.quorum_at) = (None, 0);
+        for (id, (voters, index)) in (1..).zip(states) {
+            let candidacy = Candidacy { voters: voters.to_vec(), log_end: (1, *index) };
+            FactAdditions::of_mut(made.facts(id)).candidacy = Some(candidacy);
+        }
+        found(&made).iter().any(|it| it.remedy.contains("`surus recover`"))
+    };
+    assert!(is_advised(&[(&[2, 3], 5), (&[1, 3], 7), (&[1, 2], 9)]));
+    assert!(is_advised(&[(&[1, 2, 3], 5), (&[1, 3], 7), (&[1, 2], 9)]), "the voter is behind");
+    assert!(!is_advised(&[(&[1, 2, 3], 8), (&[1, 3], 7), (&[1, 2], 9)]));
+    assert!(!is_advised(&[(&[2, 3], 5), (&[1, 3], 7)]), "one state is unknown");
+}
+
+#[test]
+fn unarchived_wal_is_reported_after_its_member_has_stopped() {
+    let mut made = fixture();
+    FactAdditions::of_mut(made.facts(2)).unarchived_wal = Some(("A".into(), 2));
+    made.view.facts.get_mut(&2).expect("the member has facts").heard_at = 0;
+    made.view.raft.peers[0].connected = false;
+    let finding = found(&made).into_iter().find(|it| it.id == "wal_not_archived");
+    assert_eq!(finding.and_then(|it| it.member).as_deref(), Some("n2"));
 }
