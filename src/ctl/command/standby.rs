@@ -16,7 +16,9 @@ use crate::ctl::steps::StepWatch;
 use crate::ctl::{Outcome, Stop, prompt};
 use surus_pure::flow::node::State;
 use surus_pure::patroni::bodies::cluster::{Cluster, Remote};
+use surus_pure::patroni::bodies::diagnosis::Cause;
 use surus_pure::patroni::format::units;
+use surus_pure::patroni::standby::loss_warning;
 
 const POLL: Duration = Duration::from_millis(500);
 /// The shortest interval between polls while writes may be paused on both sites.
@@ -34,6 +36,10 @@ pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
     }
     line("Current cluster topology");
     select::print(&scope, &body);
+    let diagnosis = body.surus.members.get(&now.name).and_then(|it| it.diagnosis.as_ref());
+    if let Some(found) = diagnosis.filter(|it| it.cause == Cause::Diverged) {
+        line(&format!("Warning: {}", loss_warning(&now.name, &found.description)));
+    }
     if !task.force {
         if task.even_if_remote_writes {
             line("If the remote primary still accepts writes, both clusters will accept writes.");

@@ -60,6 +60,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<shutdown_watch::ShutdownWatch>(context);
     start::<source_check::SourceCheck>(context);
     start::<stale_connection::ConnectionCheck>(context);
+    start::<stalled_replay::HistoryCheck>(context);
     start::<stalled_replay::RemovedWalCheck>(context);
     start::<streaming_check::StreamingCheck>(context);
     start::<tablespace_probe::TablespaceProbe>(context);

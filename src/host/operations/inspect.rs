@@ -116,7 +116,7 @@ async fn add_received_wal(context: &NodeContext, server: &Server, data: &mut Dat
     if let DataDirectory::Present { timeline, lsn, was_primary: false, clean: false, .. } = data
         && !has_primary
     {
-        let search = server.received_position(*timeline, *lsn);
+        let search = server.stored_position();
         let found = tokio::time::timeout(WAL_SEARCH_MAX, search).await;
         match found.unwrap_or_else(|_| Err(Problem::from("the search timed out"))) {
             Ok(end) => (*timeline, *lsn) = end.max((*timeline, *lsn)),

@@ -1,4 +1,5 @@
 //! Compares the local WAL with a source's timeline history.
+mod delayed;
 mod other_site;
 
 use std::rc::Rc;
@@ -13,7 +14,8 @@ use crate::node::remote_choice::narrowed;
 use crate::node::source;
 use crate::os::clock;
 use crate::postgres::Server;
-use surus_pure::cluster::divergence::{Counterpart, decide};
+use surus_pure::cluster::divergence::{Collision, Counterpart, Verdict, decide};
+use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
@@ -22,7 +24,7 @@ use surus_pure::node::recovery::{is_ready, may_rejoin};
 use surus_pure::operation::{Report, Source, StartAs};
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::postgres::wal::timeline_history::{Divergence, Lineage, Switch};
+use surus_pure::postgres::wal::timeline_history::{Divergence, Lineage, Switch, passed_fork};
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::View;
 
@@ -64,7 +66,7 @@ pub async fn check_divergence(
     let ours = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.timeline);
     wait_for_standby_leader(context, &source, (lineage.timeline, ours))?;
     let local = server.local_wal(&lineage, replayed(context, &lineage).await?).await?;
-    let collision = timeline_collision(context, &server, (&source, &lineage)).await?;
+    let collision = collision(context, &server, (&source, &lineage), false).await?.evidence();
     let (is_another, view) = (collision.is_some(), context.view());
     let named = |name| context.reports(&view).named(name);
     let (report, leader) = (named(&source.member), view.cluster.leader().and_then(named));
@@ -80,6 +82,10 @@ pub async fn check_divergence(
         true => tracing::info!("the local WAL has diverged from the leader's history: {because}"),
         false => tracing::debug!("the local WAL is part of the leader's history: {because}"),
     }
+    let keeps_delay =
+        delayed::keep_delay(context, &server, (&remote, &lineage), &local, divergence.yes);
+    let skips_restartpoint = Box::pin(keeps_delay).await? && !is_another;
+    context.seen.borrow_mut().server.skips_restartpoint = skips_restartpoint;
     // A crashed primary that can follow without a rewind is the evidence that nothing was lost.
     let crashed_on = context.seen.borrow_mut().server.crashed_on.take().filter(|_| !divergence.yes);
     if (divergence.yes || crashed_on.is_some()) && !follows && !source.is_remote() {
@@ -116,52 +122,78 @@ fn publish_blocked_upstream(context: &NodeContext, source: &Source, found: &Dive
     context.seen.borrow_mut().remarks.set_blocked_upstream(upstream);
 }
 
-/// Describes a timeline ID collision: the local timeline differs from a timeline with the same ID
-/// that the source is or was on. A standby cluster has its own checks, because its leader may have
-/// everything that this node wrote as a primary.
+/// Describes the timeline ID collision that forbids pg_rewind, if there is one.
+///
+/// # Errors
+/// Returns an error if that is unknown.
 pub(super) async fn timeline_collision(
     context: &Rc<NodeContext>,
     server: &Server,
     (source, lineage): (&Source, &Lineage),
 ) -> Result<Option<String>, Problem> {
-    let follows = source.is_remote() || context.dynamic().standby_cluster.is_some();
-    let found = server.timeline_collision(lineage).await?;
-    if found.is_some() {
-        return Ok(found);
+    let verdict = collision(context, server, (source, lineage), true).await?;
+    if verdict != Verdict::Unknown {
+        return Ok(verdict.evidence());
     }
-    if follows {
-        return other_site::collision(context, server, (source, lineage)).await;
+    match source::rewind_session(&context.postgresql()?, source).await {
+        // pg_rewind uses the same login, so it fails before it changes anything.
+        Err(refusal) if !refusal.is_transient() => Ok(None),
+        Err(refusal) => Err(refusal.into()),
+        Ok(_) => Err("could not compare the WAL with the source; see the daemon's log".into()),
     }
-    let mut other = other_timeline(context, server, source).await?;
-    if other.is_none() {
-        other = other_site::former_collision(context, server, (source, lineage)).await?;
-    }
-    if other.is_some() {
-        return Ok(other);
-    }
-    let (view, own, led_on) = (context.view(), context.config(), context.flows.borrow().led_on());
-    let has_led =
-        |on: u32, history: &[Switch]| view.cluster.has_led(&own.name, history, on == led_on);
-    let second_primary_conflict = server.was_second_primary(lineage, has_led).await?;
-    let is_other =
-        second_primary_conflict.is_some() && writes_on(context, server, (source, lineage)).await?;
-    Ok(second_primary_conflict.filter(|_| is_other))
 }
 
-/// Describes how the local timeline differs from the source's second-primary timeline of that ID.
-async fn other_timeline(
-    context: &NodeContext,
+/// Collects the observations for [`Collision::verdict`].
+async fn collision(
+    context: &Rc<NodeContext>,
     server: &Server,
-    source: &Source,
-) -> Result<Option<String>, Problem> {
-    let view = context.view();
-    let beside_on = reported_sql(&view, source).map_or(0, |sql| sql.beside_on);
-    if beside_on == 0 {
-        return Ok(None);
+    (source, lineage): (&Source, &Lineage),
+    is_rewinding: bool,
+) -> Result<Verdict<String>, Problem> {
+    let (view, control) = (context.view(), server.control().await?);
+    // The control file of a running standby dates from its last restartpoint.
+    let running = context.seen.borrow().server.sql.as_ref().map(|it| (it.timeline, it.replay_lsn));
+    let (timeline, end) = control.position().max(running.unwrap_or_default());
+    let lineage = &match source.is_remote() && end > lineage.position {
+        true => server.lineage(&source::replication_remote(context, source).await?).await?,
+        false => lineage.clone(),
+    };
+    let (own, led_on) = (context.config(), context.flows.borrow().led_on());
+    let has_led =
+        |on: u32, history: &[Switch]| view.cluster.has_led(&own.name, history, on == led_on);
+    let concurrent_writes = server.was_second_primary(lineage, has_led).await?;
+    let source_writes = source.is_remote()
+        || concurrent_writes.is_some() && writes_on(context, server, (source, lineage)).await?;
+    let (history, copy) = (server.own_history(timeline)?, context.seen.borrow().local_copy.id);
+    let mut known = context.seen.borrow().server.contradictions.clone();
+    // A stopped server is not polled, so it has not adopted the latest findings.
+    let report = context.reports(&view).named(&source.member);
+    known
+        .ahead
+        .extend(report.iter().flat_map(|it| FactAdditions::of(it).contradictions.ahead.clone()));
+    let is_disputed = is_rewinding && known.disputes(copy, timeline);
+    let observed = Collision {
+        cluster: &view.cluster,
+        in_standby_cluster: context.dynamic().standby_cluster.is_some(),
+        source,
+        lineage,
+        source_beside_on: reported_sql(&view, source).map_or(0, |sql| sql.beside_on),
+        source_writes,
+        timeline,
+        history: history.as_deref(),
+        end,
+        segment_bytes: control.wal_segment_bytes,
+        concurrent_writes,
+        is_disputed,
+    };
+    let same_wal = match observed.needs_wal() {
+        true => other_site::compare_wal(context, server, (source, lineage), timeline).await,
+        false => Ok(None),
+    };
+    if let Err(problem) = &same_wal {
+        context.warn_once(&format!("could not compare the WAL with the source: {problem}"));
     }
-    let timeline = server.control().await?.position().0;
-    let history = server.own_history(timeline)?.unwrap_or_default();
-    Ok(view.cluster.timeline_collision(&source.member, beside_on, (timeline, &history)))
+    Ok(observed.verdict(&same_wal))
 }
 
 /// Returns true if the source writes on this timeline. Otherwise it received it from this node.
@@ -264,7 +296,9 @@ async fn try_report_loss(
 async fn replayed(context: &NodeContext, source: &Lineage) -> Result<Option<(u32, Lsn)>, Problem> {
     let sql = context.seen.borrow().server.sql.clone().filter(|sql| sql.in_recovery);
     let Some(sql) = sql else { return Ok(None) };
-    let replay = monitor::replay_timeline::find(context, &sql, &source.history).await?;
+    let theirs = (source.timeline, source.history.as_slice());
+    let is_past = |timeline| passed_fork((timeline, &[]), sql.replay_lsn, theirs).is_some();
+    let replay = monitor::replay_timeline::find(context, &sql, is_past).await?;
     Ok(Some((replay.timeline, sql.replay_lsn)))
 }
 

@@ -6,15 +6,17 @@
 //! delay of a report or a poll can make a healthy standby appear to be ahead.
 //!
 //! The check deletes nothing, because the primary may be the one with the wrong data.
+use std::cmp::Reverse;
 use std::fmt;
 
-use super::facts::contradiction::{Ahead, Contradictions, ObservedCopy};
+use super::divergence::Verdict;
+use super::facts::contradiction::{Ahead, Contradictions, ObservedCopy, Stage, Stuck};
 use super::facts::sql::SqlFacts;
 use super::facts::{FactAdditions, Facts};
 use super::state::{ClusterState, CopyId};
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::position::replay_limit;
-use crate::postgres::wal::timeline_history::Switch;
+use crate::postgres::wal::timeline_history::{Switch, passed_fork};
 
 /// A member's server at one poll.
 #[derive(Clone, Copy)]
@@ -51,22 +53,49 @@ pub fn review(
     let is_primary = !own.sql.in_recovery && cluster.leader() == Some(own.name);
     let epoch = cluster.lease.as_ref().map(|lease| lease.epoch).filter(|_| is_primary);
     let limit = replay_limit(own.sql.flush_lsn, segment_bytes);
-    let found = others().filter_map(|standby| ahead_of(own, limit, standby, epoch?));
+    let found = earlier.iter().filter_map(|standby| ahead_of(own, limit, standby, epoch?));
     let mut ahead: Vec<Ahead> = kept.cloned().chain(found).collect();
-    ahead.sort_by(|a, b| a.standby.member.cmp(&b.standby.member));
-    ahead.dedup_by(|a, b| a.standby.member == b.standby.member);
-    let leader = earlier.iter().find(|facts| cluster.leader() == Some(facts.name.as_str()));
-    Contradictions { past_fork: leader.and_then(|it| passed_fork(cluster, it, own.sql)), ahead }
+    let leader = cluster.leader().and_then(polled).filter(|it| !it.sql.in_recovery);
+    for entry in &mut ahead {
+        entry.stage = entry.stage.max(leader.and_then(|leader| stage_under(leader.name, entry)));
+    }
+    ahead.sort_by_key(|it| (it.standby.member.clone(), Reverse(it.stage)));
+    ahead.dedup_by_key(|it| (it.standby.member.clone(), it.stage == Some(Stage::Replaced)));
+    let past_fork = match leader.filter(|it| is_standby_of(it.sql, own.sql)) {
+        Some(leader) if !known.is_timeline_unknown => {
+            fork_from_leader(cluster, leader.sql, own.sql)
+        }
+        _ if !own.sql.in_recovery || cluster.standby.is_some() => None,
+        // The finding must outlast the primary, because the next election reads it.
+        _ => known
+            .past_fork
+            .filter(|it| it.timeline == own.sql.timeline && it.at < own.sql.replay_lsn),
+    };
+    let stuck = known.stuck.filter(|it| own.sql.in_recovery && it.at == own.sql.replay_lsn);
+    Contradictions { past_fork, ahead, stuck, is_timeline_unknown: known.is_timeline_unknown }
 }
 
-/// Returns the point at which the replay of `standby` has left the history of a writable `leader`.
-fn passed_fork(cluster: &ClusterState, leader: &Facts, standby: &SqlFacts) -> Option<Switch> {
-    let primary = leader.sql.as_ref().filter(|primary| is_standby_of(primary, standby))?;
-    let timelines = (standby.timeline < primary.timeline)
-        .then(|| leader.as_leader(0).timelines(cluster))
-        .filter(|timelines| timelines.newest() == Some(primary.timeline))?;
-    let (timeline, at) = timelines.shared_position(standby.timeline, standby.replay_lsn)?;
-    (at < standby.replay_lsn).then_some(Switch { timeline, at })
+/// Returns the stage that `entry` has reached at least once the member `leader` accepts writes.
+fn stage_under(leader: &str, entry: &Ahead) -> Option<Stage> {
+    let stage = if leader == entry.standby.member { Stage::Replaced } else { Stage::Written };
+    (leader != entry.primary.member).then_some(stage)
+}
+
+/// Returns the point at which the replay of `standby` has left the history of `leader`.
+pub fn fork_from_leader(
+    cluster: &ClusterState,
+    leader: &SqlFacts,
+    standby: &SqlFacts,
+) -> Option<Switch> {
+    if standby.timeline >= leader.timeline {
+        return None;
+    }
+    // The newest switch may be unrecorded, and a standby cluster records none of its remote.
+    let left = leader.left.or(cluster.timelines.began(leader.timeline))?;
+    let [ours, mut theirs] =
+        [standby.timeline, left.timeline].map(|it| cluster.timelines.history_of(it));
+    theirs.push(left);
+    passed_fork((standby.timeline, &ours), standby.replay_lsn, (leader.timeline, &theirs))
 }
 
 fn is_standby_of(primary: &SqlFacts, standby: &SqlFacts) -> bool {
@@ -74,12 +103,16 @@ fn is_standby_of(primary: &SqlFacts, standby: &SqlFacts) -> bool {
     !primary.in_recovery && standby.in_recovery && is_same_cluster
 }
 
-fn ahead_of(primary: Polled, limit: Lsn, standby: Polled, epoch: u64) -> Option<Ahead> {
+fn ahead_of(primary: Polled, limit: Lsn, report: &Facts, epoch: u64) -> Option<Ahead> {
+    let standby = Polled::of(report)?;
     let sql = standby.sql;
+    let differs =
+        stuck(report).is_some_and(|it| it.differs) && sql.timeline == primary.sql.timeline;
     // Otherwise the LSNs may belong to an older timeline than the reported one.
     let has_entered = sql.left.is_none_or(|switch| sql.replay_lsn > switch.at);
-    let end = if sql.streams_on(sql.timeline) { sql.position() } else { sql.replay_lsn };
-    let is_ahead = (sql.timeline, end) > (primary.sql.timeline, limit);
+    let end =
+        if sql.streams_on(sql.timeline) && !differs { sql.position() } else { sql.replay_lsn };
+    let is_ahead = differs || (sql.timeline, end) > (primary.sql.timeline, limit);
     let observed = |it: Polled, end| ObservedCopy {
         member: it.name.to_owned(),
         copy: it.copy,
@@ -90,6 +123,7 @@ fn ahead_of(primary: Polled, limit: Lsn, standby: Polled, epoch: u64) -> Option<
         standby: observed(standby, end),
         primary: observed(primary, primary.sql.flush_lsn),
         epoch,
+        stage: differs.then_some(Stage::Written),
     })
 }
 
@@ -108,7 +142,11 @@ fn still_applies<'a>(
         && match polled(&ahead.standby.member) {
             // The next primary may have that timeline. If not, the timeline histories show it.
             _ if ahead.standby.timeline != ahead.primary.timeline => {
-                cluster.lease.as_ref().is_some_and(|lease| lease.epoch == ahead.epoch)
+                cluster.lease.as_ref().is_none_or(|lease| lease.epoch == ahead.epoch)
+            }
+            // The operator may also return to the former primary's data.
+            _ if ahead.stage == Some(Stage::Replaced) => {
+                exists(&ahead.primary) && cluster.leader() != Some(&ahead.primary.member)
             }
             Some(standby) if !standby.sql.in_recovery => exists(&ahead.primary),
             standby => standby.is_none_or(|it| it.sql.replay_lsn <= ahead.standby.end),
@@ -123,13 +161,14 @@ pub enum Contradiction<'a> {
     Ahead(&'a Ahead),
     /// The member was the primary of this entry, and the standby has replaced it.
     Replaced(&'a Ahead),
+    /// The source's WAL does not continue the record that the member replayed up to this LSN.
+    OtherWal(Lsn),
 }
 
 impl<'a> Contradiction<'a> {
     /// Returns the contradiction that a running standby reports about itself.
     pub fn of(facts: &'a Facts, cluster: &ClusterState) -> Option<Contradiction<'a>> {
-        let known = &FactAdditions::of(facts).contradictions;
-        Contradiction::among(known, Polled::of(facts)?, cluster.leader())
+        verdict(facts, cluster.leader(), &[]).evidence()
     }
 
     /// Returns the entry of `known` that applies to `member`, if `member` is a standby.
@@ -139,23 +178,64 @@ impl<'a> Contradiction<'a> {
         leader: Option<&str>,
     ) -> Option<Contradiction<'a>> {
         let is_member = |it: &ObservedCopy| it.member == member.name && it.copy == member.copy;
-        let ahead = known.ahead.iter().find_map(|it| match leader == Some(&it.standby.member) {
-            true => is_member(&it.primary).then_some(Contradiction::Replaced(it)),
-            false => is_member(&it.standby).then_some(Contradiction::Ahead(it)),
+        let ahead = known.ahead.iter().find_map(|it| {
+            match it.stage == Some(Stage::Replaced) || leader == Some(&it.standby.member) {
+                true => is_member(&it.primary).then_some(Contradiction::Replaced(it)),
+                false => is_member(&it.standby).then_some(Contradiction::Ahead(it)),
+            }
         });
-        known.past_fork.map(Contradiction::PastFork).or(ahead).filter(|_| member.sql.in_recovery)
+        let other = known.stuck.filter(|it| it.differs).map(|it| Contradiction::OtherWal(it.at));
+        known
+            .past_fork
+            .map(Contradiction::PastFork)
+            .or(ahead)
+            .or(other)
+            .filter(|_| member.sql.in_recovery)
     }
 }
 
-/// Returns true if one of `reports` shows that the data of `member` is not that of `leader`.
-pub(crate) fn is_contradicted(member: &Facts, leader: &str, reports: &[&Facts]) -> bool {
-    let mut about = reports.iter().filter(|it| it.name == member.name || it.name == leader);
-    Polled::of(member).is_some_and(|member| {
-        about.any(|report| {
-            let known = &FactAdditions::of(report).contradictions;
-            Contradiction::among(known, member, Some(leader)).is_some()
-        })
-    })
+/// Returns the verdict on the history of `member`. The member repeats the findings of `leader` after
+/// its next poll. Until then, they count only if the leader's report is among `reports`.
+pub(crate) fn verdict<'a>(
+    member: &'a Facts,
+    leader: Option<&str>,
+    reports: &[&'a Facts],
+) -> Verdict<Contradiction<'a>> {
+    let Some(sql) = &member.sql else { return Verdict::Unknown };
+    let polled = Polled { name: &member.name, copy: member.copy, sql };
+    let known = |report: &'a Facts| &FactAdditions::of(report).contradictions;
+    let of_leader = reports.iter().copied().filter(|it| leader == Some(&it.name));
+    let mut reports = std::iter::once(member).chain(of_leader);
+    match reports.find_map(|report| Contradiction::among(known(report), polled, leader)) {
+        Some(found) => Verdict::Diverged(found),
+        None if stuck(member).is_some() || known(member).is_timeline_unknown => Verdict::Unknown,
+        None => Verdict::Same,
+    }
+}
+
+/// Returns where the replay of a running standby rejects its WAL, if it does.
+pub(crate) fn stuck(member: &Facts) -> Option<Stuck> {
+    FactAdditions::of(member).contradictions.stuck.filter(|_| member.sql.is_some())
+}
+
+/// Returns true if the member has diverged or cannot replay its WAL.
+pub(crate) fn is_unfit(member: &Facts, cluster: &ClusterState) -> bool {
+    Contradiction::of(member, cluster).is_some() || stuck(member).is_some()
+}
+
+/// Returns true if the member's WAL position does not show which of the leader's commits it has.
+pub(crate) fn has_misleading_position(member: &Facts, cluster: &ClusterState) -> bool {
+    match Contradiction::of(member, cluster) {
+        Some(Contradiction::Ahead(it)) => it.stage != Some(Stage::Idle),
+        Some(Contradiction::PastFork(_)) | None => stuck(member).is_some(),
+        Some(_) => true,
+    }
+}
+
+/// Returns true if the member may be promoted only by a failover request that names it.
+pub(crate) fn must_be_named(member: &Facts, cluster: &ClusterState) -> bool {
+    has_misleading_position(member, cluster)
+        || matches!(Contradiction::of(member, cluster), Some(Contradiction::PastFork(_)))
 }
 
 /// Adds `known` to a finished report, with a notice for the member list.
@@ -176,8 +256,19 @@ impl fmt::Display for Contradiction<'_> {
                 "it has replayed WAL after {at} on timeline {timeline} that is not in the \
                  primary's history"
             ),
+            Contradiction::OtherWal(at) => {
+                write!(f, "the primary's WAL does not continue what it has replayed up to {at}")
+            }
             Contradiction::Ahead(ahead) | Contradiction::Replaced(ahead) => {
                 let Ahead { standby, primary, .. } = ahead;
+                if (standby.timeline, standby.end) <= (primary.timeline, primary.end) {
+                    let ObservedCopy { member, end, .. } = standby;
+                    return write!(
+                        f,
+                        "{member} and {} have different WAL before {end}",
+                        primary.member
+                    );
+                }
                 write!(
                     f,
                     "{} had WAL up to {} on timeline {} while {} accepted writes at {} on timeline {}",

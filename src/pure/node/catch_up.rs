@@ -69,6 +69,33 @@ impl Completion {
     }
 }
 
+/// Detects a replay that rejects WAL which the standby has received.
+#[derive(Debug, Default)]
+pub struct Rejections {
+    position: Option<Lsn>,
+    first_at: Option<Millis>,
+}
+
+impl Rejections {
+    /// This covers one retry at the default `wal_retrieve_retry_interval`, which repairs a record
+    /// that was damaged only locally.
+    const CONFIRMATION_MS: Millis = 5_500;
+
+    /// Records a poll. Returns true if replay stands before received WAL without being held back.
+    pub fn is_suspect(&mut self, sql: &SqlFacts) -> bool {
+        let is_held_back = sql.replay_paused || sql.replay_conflict || sql.apply_delay_ms > 0;
+        let position = Some(sql.replay_lsn).filter(|at| sql.position() > *at && !is_held_back);
+        let stands = std::mem::replace(&mut self.position, position) == position;
+        self.first_at.take_if(|_| !stands);
+        stands && position.is_some()
+    }
+
+    /// Records that recovery has found no valid record. Returns true once that is confirmed.
+    pub fn confirm(&mut self, now: Millis) -> bool {
+        now >= *self.first_at.get_or_insert(now) + Self::CONFIRMATION_MS
+    }
+}
+
 /// What the startup process is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {

@@ -47,6 +47,8 @@ pub enum Symptom<'a> {
     Fork(Option<(Fork, bool)>),
     /// [`Repair::BeginTimeline`] has been carried out.
     TimelineBegun(Fork),
+    /// A delayed replica has WAL beyond a fork, and the files that make its next start avoid it.
+    AbandonedWal,
     /// The fixed target timeline with which the server was started, if any, and the right target.
     TargetTimeline { running: Option<u32>, target: &'a Target },
     /// The copies of logical slots that the next start installs. `others` are the reports of the
@@ -71,6 +73,8 @@ pub enum Repair {
 #[derive(Debug, Default)]
 pub struct Repairs {
     forks: ForkWatch,
+    /// The PID of the startup process that would replay abandoned WAL.
+    misdirected: Option<u32>,
     need: Need,
     /// The copy, the right target and the running target of the last restart for a timeline.
     retargeted: Option<(CopyId, u32, Option<u32>)>,
@@ -107,6 +111,13 @@ impl Repairs {
                 let is_managed = phase == Phase::Following && !is_paused;
                 self.release_replay(standby, own.copied().filter(|_| is_managed), members)
             }
+            Symptom::AbandonedWal => {
+                self.misdirected = Some(sql.recovery_pid);
+                None
+            }
+            Symptom::Fork(_) if self.misdirected == Some(sql.recovery_pid) => {
+                self.avoid_abandoned_wal(standby, is_paused)
+            }
             Symptom::Fork(found) => {
                 let fork = match found.filter(|_| waits_at.is_some()) {
                     Some((fork, true)) => self.forks.observe_long_record(fork, copy),
@@ -141,6 +152,23 @@ impl Repairs {
                 is_due.then(|| self.install_slots(standby, names, has_clients))
             }
         }
+    }
+
+    /// A restart would also end a pause of replay, with which the operator holds back a mistake.
+    fn avoid_abandoned_wal(
+        &mut self,
+        standby: Standby,
+        is_paused: bool,
+    ) -> Option<(Repair, String)> {
+        let problem = "this delayed replica has WAL that a failover abandoned";
+        if is_paused || standby.sql.replay_paused {
+            let remedy =
+                "to keep its delay, end the pause or restart it before it replays that WAL";
+            return Some((Repair::Postpone, format!("{problem}; {remedy}")));
+        }
+        self.misdirected
+            .take_if(|_| matches!(standby.phase, Phase::Following | Phase::LeadingStandby))?;
+        Some(restart(&format!("{problem}; restarting PostgreSQL so that it skips that WAL")))
     }
 
     /// `own` is this standby's report, or `None` if it must be left alone.
@@ -280,6 +308,17 @@ mod tests {
             assert_eq!(decide(json!({"pause": true}), |_| ()), None, "{symptom:?}");
             assert_eq!(decide(json!({}), |it| it.phase = Phase::Promoting), None, "{symptom:?}");
         }
+    }
+
+    #[test]
+    fn delayed_replica_with_abandoned_wal_is_restarted_once_after_pause() {
+        let repairs = &mut Repairs::default();
+        decide(repairs, json!({}), |_| (), Symptom::AbandonedWal);
+        let round = |pause| decide(repairs, json!({"pause": pause}), |_| (), Symptom::Fork(None));
+        assert_eq!(
+            [true, false, false].map(round),
+            [Some(Repair::Postpone), Some(Repair::Restart), None]
+        );
     }
 
     /// Returns the repairs at 0 s and 5 s of a standby in `sql` whose primary has no standby.

@@ -9,8 +9,9 @@ use crate::cluster::Millis;
 use crate::cluster::facts::Phase;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::CopyId;
+use crate::postgres::wal::local::LocalWal;
 use crate::postgres::wal::lsn::Lsn;
-use crate::postgres::wal::timeline_history::Switch;
+use crate::postgres::wal::timeline_history::{LastRun, Lineage, Switch, divergence};
 
 /// The time that PostgreSQL is given to abandon the record without help, which it does if the
 /// record ends within a segment. This covers two retries at the default
@@ -27,6 +28,15 @@ pub struct Fork {
 }
 
 impl Fork {
+    /// Returns the switch at which a standby must leave its timeline to follow `source`, unless it
+    /// has diverged.
+    pub fn ahead_of(local: &LocalWal, source: &Lineage) -> Option<Fork> {
+        let switch = source.history.iter().find(|it| it.timeline == local.timeline)?;
+        let can_follow = matches!(local.end, LastRun::Standby { .. })
+            && !divergence(local.timeline, local.history.as_deref(), local.end, source).yes;
+        Fork::at(switch.at, source.timeline, &source.history).filter(|_| can_follow)
+    }
+
     /// Returns the switch at `position` in `history`, the history of `timeline`.
     pub fn at(position: Lsn, timeline: u32, history: &[Switch]) -> Option<Fork> {
         let switch = *history.iter().find(|switch| switch.at == position)?;

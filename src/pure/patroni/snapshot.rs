@@ -2,7 +2,7 @@
 use serde_json::{Map, Value};
 
 use super::format::strip_output;
-use crate::cluster::consistency::Contradiction;
+use crate::cluster::consistency::is_unfit;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{FactAdditions, Facts, Phase};
 use crate::cluster::failover::lease_history;
@@ -144,7 +144,7 @@ impl<'a> Snapshot<'a> {
         let restarts = cluster.rollout.as_ref().is_some_and(|it| it.drains(self.view.own_id));
         (restarts || cluster.drains_for_restore(name)) && self.leader().is_some()
             || cluster.withheld(name).is_some()
-            || self.facts().is_some_and(|facts| Contradiction::of(facts, cluster).is_some())
+            || self.facts().is_some_and(|facts| is_unfit(facts, cluster))
     }
 
     /// Returns why a cutover keeps this member from leading, as a phrase that follows its name.
@@ -197,8 +197,7 @@ impl<'a> Snapshot<'a> {
     /// Also returns `None` if the standby's data differs from the leader's.
     pub(crate) fn lag(&self, standby: &Facts, position: Lsn) -> Option<u64> {
         let cluster = &self.view.cluster;
-        let standby =
-            standby.sql.as_ref().filter(|_| Contradiction::of(standby, cluster).is_none())?;
+        let standby = standby.sql.as_ref().filter(|_| !is_unfit(standby, cluster))?;
         let is_known = match &cluster.lease {
             Some(lease) => {
                 self.heard(lease.holder).is_some_and(|it| valid_sql_facts(&it.facts).is_some())

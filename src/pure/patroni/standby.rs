@@ -7,6 +7,7 @@ use super::Answer;
 use super::admin::fields::flag;
 use super::bodies::cluster::{Remote, RemoteAnswer};
 use super::snapshot::Snapshot;
+use crate::cluster::consistency::Contradiction;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::standby::activity::check_promotion;
 use crate::cluster::standby::handover::Token;
@@ -116,6 +117,20 @@ pub fn advice_to_rebuild_leader(snapshot: &Snapshot) -> String {
         "{first}run `surus ctl reinit {scope} {name}`, and repeat that for each replica that does \
          not follow afterwards"
     )
+}
+
+/// Describes the loss in the promotion of a standby `leader`, which has diverged for this `reason`.
+pub fn loss_warning(leader: &str, reason: &str) -> String {
+    format!(
+        "standby leader {leader} has diverged, so the promotion loses all later commits of the \
+         other site, and keeps changes that the other site does not have ({reason})"
+    )
+}
+
+/// Returns the [`loss_warning`] that applies to a promotion now, if any.
+pub fn promotion_loss(snapshot: &Snapshot) -> Option<String> {
+    let facts = leader(snapshot)?;
+    Some(loss_warning(&facts.name, &Contradiction::of(facts, &snapshot.view.cluster)?.to_string()))
 }
 
 /// Parses and checks the body of `POST /promote-cluster`.

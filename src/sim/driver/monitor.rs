@@ -14,6 +14,7 @@ use crate::model::host::Host;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::consistency::{self, Polled};
 use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::facts::contradiction::Stage;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::failover::health::{Conditions, Symptom};
 use surus_pure::config::POLL_MS_MAX;
@@ -98,13 +99,21 @@ fn reports_before_poll(host: &Host, ctx: &Context) -> Vec<Shared<Facts>> {
 
 /// Compares a new poll with the reports from before it.
 fn check_consistency(world: &mut World, at: usize, facts: &Facts, earlier: &[Shared<Facts>]) {
-    let Some((daemon, own)) = world.hosts[at].daemon.as_mut().zip(Polled::of(facts)) else {
+    let Some((daemon, own)) = world.hosts[at].daemon.as_ref().zip(Polled::of(facts)) else {
         return;
     };
     let earlier: Vec<&Facts> = earlier.iter().map(|facts| &**facts).collect();
     // Simulated WAL has no segments, so every LSN is a segment boundary.
-    let known =
+    let mut known =
         consistency::review(&daemon.contradictions, daemon.core.cluster(), own, &earlier, 1);
+    let wal_of =
+        |name: &str| Some(&world.hosts.iter().find(|it| it.name == name)?.postgres.cluster()?.wal);
+    for entry in known.undecided(own.name).filter(|_| !own.sql.in_recovery) {
+        let both = wal_of(own.name).zip(wal_of(&entry.standby.member));
+        let is_idle = both.is_some_and(|(ours, theirs)| ours.is_prefix_of(theirs));
+        entry.stage = Some(if is_idle { Stage::Idle } else { Stage::Written });
+    }
+    let Some(daemon) = &mut world.hosts[at].daemon else { return };
     let before = std::mem::replace(&mut daemon.contradictions, known.clone());
     let own_entries = known.ahead.iter().filter(|it| it.primary.copy == own.copy);
     for ahead in

@@ -83,7 +83,7 @@ fn attempt(
         return Err(Setback::Final("the source has no data".into()));
     };
     let copy = world.ctx.next_serial();
-    let mixes = conflicting_history(world, at, from, &source.lineage()).is_some();
+    let mixes = conflicting_history(world, at, from, &source.lineage(), true).is_some();
     let Some(ours) = world.hosts[at].postgres.cluster_mut() else {
         return Err(Setback::Final("there is no data to rewind".into()));
     };

@@ -10,19 +10,17 @@ use crate::model::remote_site::REMOTE;
 use crate::postgres::data_directory::Cluster;
 use crate::postgres::replication::{copy_of, responding_source};
 use crate::postgres::wal::{RECORD_BYTES, Wal};
-use surus_pure::cluster::divergence::{Counterpart, decide};
+use surus_pure::cluster::divergence::{Collision, Counterpart, decide};
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
-use surus_pure::cluster::standby::repair::{is_under_repair, may_be_timeline_of_other_site};
+use surus_pure::cluster::standby::repair::is_under_repair;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
 use surus_pure::node::recovery::may_rejoin;
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::wal::local::LocalWal;
-use surus_pure::postgres::wal::timeline_history::{
-    LastRun, Lineage, concurrent_writes, timeline_collision,
-};
+use surus_pure::postgres::wal::timeline_history::{LastRun, Lineage, concurrent_writes};
 
 pub fn await_leader(world: &World, at: usize, work: &Work, source: &Source) -> Progress {
     let host = &world.hosts[at];
@@ -64,7 +62,7 @@ pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progre
     }
     let local =
         LocalWal { timeline: ours.wal.timeline(), history: Some(mine), end: ours.last_run() };
-    let collision = conflicting_history(world, at, from, &lineage);
+    let collision = conflicting_history(world, at, from, &lineage, false);
     let is_conflicting = collision.is_some();
     let (report, leader) = (report_of(host, Some(&source.member)), report_of(host, None));
     let counterpart = match from {
@@ -106,42 +104,39 @@ fn leader_lacks(world: &World, at: usize, timelines: (u32, u32)) -> bool {
 }
 
 /// Describes the conflict if the source is or was on a different timeline with the same ID as the
-/// local one. In a standby cluster, having been a primary on that timeline is not a conflict,
-/// because the standby leader may have all WAL that this node wrote.
+/// local one.
 pub(super) fn conflicting_history(
     world: &World,
     at: usize,
     from: usize,
     theirs: &Lineage,
+    is_rewinding: bool,
 ) -> Option<String> {
     let host = &world.hosts[at];
     let ours = host.postgres.cluster()?;
     let (timeline, way) = (ours.wal.timeline(), ours.wal.history());
-    let found = timeline_collision(timeline, Some(&way), theirs);
-    if found.is_some() {
-        return found;
-    }
-    if from == REMOTE || follows_remote(host) {
-        return has_other_wal(ours, &copy_of(world, from)?).then(|| "the WAL differs".into());
-    }
-    let (source, cluster) = (&world.hosts[from], host.daemon.as_ref()?.core.cluster());
-    let other = cluster.timeline_collision(
-        &source.name,
-        facts::second_primary_timeline(source),
-        (timeline, &way),
-    );
-    if other.is_some() {
-        return other;
-    }
-    if may_be_timeline_of_other_site(cluster, &way) && has_other_wal(ours, &copy_of(world, from)?) {
-        return Some("the WAL differs".into());
-    }
-    let shown = sql(source, &world.ctx);
-    let is_other = shown.is_some_and(|sql| sql.writes_on(theirs.timeline));
+    let (daemon, member) = (host.daemon.as_ref()?, world.hosts.get(from));
+    let named = |it: &Host| Source { member: it.name.clone(), ..Source::default() };
+    let writes = |it: &Host| sql(it, &world.ctx).is_some_and(|sql| sql.writes_on(theirs.timeline));
     let was_second_primary = host.disk.beside == Some((ours.copy, timeline));
     let left = if was_second_primary { LastRun::CrashedPrimary } else { ours.last_run() };
     let by_hand = facts::second_primary_timeline(host) == timeline;
-    concurrent_writes(timeline, left, by_hand, theirs).filter(|_| is_other)
+    let observed = Collision {
+        cluster: daemon.core.cluster(),
+        in_standby_cluster: follows_remote(host),
+        source: &member.map_or_else(|| Source::remote("remote", 5432, None), named),
+        lineage: theirs,
+        source_beside_on: member.map_or(0, facts::second_primary_timeline),
+        source_writes: member.is_none_or(writes),
+        timeline,
+        history: Some(&way),
+        end: ours.wal.lsn(),
+        segment_bytes: 1,
+        concurrent_writes: concurrent_writes(timeline, left, by_hand, theirs),
+        is_disputed: is_rewinding && daemon.contradictions.disputes(ours.copy, timeline),
+    };
+    let compared = copy_of(world, from).filter(|_| observed.needs_wal());
+    observed.verdict(&Ok(compared.map(|theirs| !has_other_wal(ours, &theirs)))).evidence()
 }
 
 /// Returns true if the first record of the local timeline differs from the record that the source

@@ -86,3 +86,47 @@ fn delayed_replica_takes_over_with_every_row() {
     assert_eq!(cluster.wait_writable(60), second);
     assert_eq!(rows(&cluster, second), "1000");
 }
+
+/// A rewind would apply every commit. Replay waits before the fork if it holds back an earlier
+/// commit. Otherwise it passes the fork, and waits at the first abandoned commit.
+#[test]
+fn delayed_replica_with_abandoned_wal_keeps_its_delay() {
+    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let mut old = cluster.wait_settled(30);
+    let [delayed, mut next] = [0, 1].map(|nth| cluster.others(old)[nth]);
+    cluster.edit(delayed, &json!({"tags": {"nofailover": true}}));
+    for holds_commit in [true, false] {
+        let before = rows(&cluster, old);
+        delay_replay(&cluster, delayed, &before);
+        if holds_commit {
+            write_and_replicate(&cluster, old);
+        }
+        let name = &cluster.nodes[next].name;
+        let sender =
+            format!("SELECT pid FROM pg_stat_replication WHERE application_name = '{name}'");
+        let sender = cluster.nodes[old].sql(&sender).and_then(|pid| pid.parse().ok());
+        process::signal(sender.expect("the successor streams"), Signal::STOP);
+        cluster.nodes[old].sql("INSERT INTO acked VALUES (0, 0)");
+        wait_until("the WAL on the delayed replica", 30, || {
+            let end = cluster.nodes[old].sql("SELECT pg_current_wal_flush_lsn()");
+            cluster.nodes[delayed].sql("SELECT pg_last_wal_receive_lsn()") == end
+        });
+        let started = "SELECT pg_postmaster_start_time()";
+        let first_start = cluster.nodes[delayed].sql(started);
+        cluster.nodes[old].kill();
+        assert_eq!(cluster.wait_writable(60), next);
+        cluster.nodes[next].sql("INSERT INTO acked VALUES (1, 1)");
+        wait_until("the restart", 60, || cluster.nodes[delayed].sql(started) > first_start);
+        assert_eq!(rows(&cluster, delayed), before);
+        cluster.edit(
+            delayed,
+            &json!({"postgresql": {"recovery_conf": {"recovery_min_apply_delay": 0}}}),
+        );
+        cluster.nodes[delayed].signal(Signal::HUP);
+        cluster.start(old);
+        cluster.wait_same_rows();
+        cluster.wait_settled(60);
+        assert!(!cluster.nodes[delayed].log().contains("rewinding"));
+        (old, next) = (next, old);
+    }
+}

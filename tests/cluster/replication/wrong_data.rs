@@ -178,7 +178,13 @@ fn replica_ahead_of_primary_keeps_its_data_and_can_take_over() {
     wait_diverged(&cluster, replica);
     ctl(&cluster, primary, &["resume", "--wait"]);
 
+    insert(&cluster, primary, 1);
+    wait_until("the refusal of a switchover", 30, || {
+        cluster.ctl(primary, &["switchover", "--dry-run"]).1.contains("diverged")
+    });
     follow(&cluster, replica, &wait_diverged(&cluster, replica), "--force");
+    let why = http::get_json(&cluster.nodes[replica].rest(), "/why").unwrap_or_default();
+    assert_eq!(why["last_change"]["loss"]["status"], "unknown", "{why}");
     assert_eq!(cluster.leader(), replica);
     assert!(wait_diverged(&cluster, primary).contains("move its data directory"));
     let node = &mut cluster.nodes[primary];

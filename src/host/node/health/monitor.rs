@@ -87,12 +87,7 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
         let mut result = query(context).await;
         if let Ok(sql) = &mut result {
             held_wal::add_unreplayed_wal(context, sql).await;
-            if sql.in_recovery {
-                match replay_timeline::correct(context, sql).await {
-                    Ok(replay) => context.seen.borrow_mut().server.replay = Some(replay),
-                    Err(problem) => tracing::debug!(%problem, "could not find the replay timeline"),
-                }
-            }
+            correct_timeline(context, sql).await;
             sql.beside_on = second_primary::second_primary_timeline(context).await;
             sql.left = timeline_switch(context, sql).await;
             // The first part of a record does not advance the position, but is progress.
@@ -122,6 +117,21 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
     }
 }
 
+/// Corrects the timeline in a standby's facts, or records that it is unknown.
+async fn correct_timeline(context: &NodeContext, sql: &mut SqlFacts) {
+    let found =
+        if sql.in_recovery { Some(replay_timeline::correct(context, sql).await) } else { None };
+    context.seen.borrow_mut().server.contradictions.is_timeline_unknown =
+        matches!(found, Some(Err(_)));
+    match found {
+        Some(Ok(replay)) => context.seen.borrow_mut().server.replay = Some(replay),
+        Some(Err(problem)) => {
+            context.warn_of_failed_query(&format!("could not find the replay timeline: {problem}"))
+        }
+        None => {}
+    }
+}
+
 /// Compares the last poll with the reports in `earlier`, which is a view from before that poll.
 fn check_consistency(context: &NodeContext, earlier: &View) {
     let (view, reports) = (context.view(), context.reports(earlier).others());
@@ -134,7 +144,7 @@ fn check_consistency(context: &NodeContext, earlier: &View) {
     let known = consistency::review(previous, &view.cluster, own, &reports, segment_bytes);
     let [before, now] =
         [previous, &known].map(|known| Contradiction::among(known, own, view.cluster.leader()));
-    match now.filter(|_| now != before) {
+    match now.filter(|now| before.is_none_or(|it| it.to_string() != now.to_string())) {
         // This is an ordinary result of a failover, and the comparison with the leader repairs it.
         Some(found @ Contradiction::PastFork(_)) => tracing::info!("{found}"),
         Some(found) => tracing::error!("{found}; run `surus doctor`"),

@@ -9,14 +9,18 @@ use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::contradiction::{Stage, Stuck};
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::doctor::wal::wal_removed;
-use surus_pure::node::catch_up::{Activity, Stall, divergence_from, segment_in, timeline_at};
+use surus_pure::node::catch_up::{
+    Activity, Rejections, Stall, divergence_from, segment_in, timeline_at,
+};
 use surus_pure::node::source_check::fault::Reported;
 use surus_pure::operation::Source;
 use surus_pure::postgres::format::process_title::awaited_file;
 use surus_pure::postgres::wal;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Duration of a stall after which the upstream is queried, and the interval between the queries.
@@ -25,6 +29,11 @@ const DIAGNOSIS_INTERVAL_MS: Millis = 10_000;
 const REPLAY_QUERY: &str = "SELECT pg_catalog.pg_last_wal_replay_lsn(), \
     wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream') \
     FROM pg_catalog.pg_stat_activity WHERE backend_type = 'startup'";
+
+/// Returns the replay LSN while recovery sleeps because no source had a valid next record.
+const REJECTION_QUERY: &str = "SELECT pg_catalog.pg_last_wal_replay_lsn() \
+    FROM pg_catalog.pg_stat_get_activity(NULL) \
+    WHERE backend_type = 'startup' AND wait_event = 'RecoveryRetrieveRetryInterval'";
 
 /// The cause of a stall.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -170,6 +179,77 @@ impl Task for RemovedWalCheck {
         *known = finding;
         Ok(())
     }
+}
+
+/// Collects the evidence for [`surus_pure::cluster::consistency`] that a poll does not provide.
+#[derive(Default)]
+pub(crate) struct HistoryCheck {
+    rejections: Rejections,
+}
+
+impl Task for HistoryCheck {
+    const SCOPE: Scope = Scope::Always;
+
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(POLL_INTERVAL)
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let Some(sql) = context.seen.borrow().server.sql.clone() else { return Ok(()) };
+        match sql.in_recovery {
+            true => self.check_replay(context, &sql).await.context("could not check WAL replay"),
+            false => {
+                check_commits(context, &sql).await.context("could not search the WAL for commits")
+            }
+        }
+    }
+}
+
+impl HistoryCheck {
+    async fn check_replay(&mut self, context: &NodeContext, sql: &SqlFacts) -> Result<(), Problem> {
+        let is_known = context.seen.borrow().server.contradictions.stuck.is_some();
+        if !self.rejections.is_suspect(sql) || is_known {
+            return Ok(());
+        }
+        let (server, at) = (context.server()?, sql.replay_lsn);
+        let rows = server.session("Surus replay").await?.rows(REJECTION_QUERY).await?;
+        let is_rejected = rows.first().and_then(|row| row.get(0)?.parse().ok()) == Some(at);
+        // At a timeline switch, the received WAL may be abandoned.
+        if !is_rejected
+            || server.fork_at(at).await?.is_some()
+            || !self.rejections.confirm(clock::now())
+        {
+            return Ok(());
+        }
+        let files = (sql.timeline, server.control().await?.wal_segment_bytes);
+        // The WAL receiver has overwritten the segment from its start with the source's WAL.
+        let differs = server.read_wal(files, move |wal| wal.ends_record(at)).await? == Some(false);
+        tracing::error!("PostgreSQL cannot replay the WAL after {at}; run `surus doctor`");
+        context.seen.borrow_mut().server.contradictions.stuck = Some(Stuck { at, differs });
+        context.wake.poll.notify_one();
+        Ok(())
+    }
+}
+
+/// Records whether a primary that is behind a standby has committed anything since its start.
+async fn check_commits(context: &NodeContext, sql: &SqlFacts) -> Result<(), Problem> {
+    let config = context.config();
+    if context.seen.borrow_mut().server.contradictions.undecided(&config.name).count() == 0 {
+        return Ok(());
+    }
+    let server = context.server()?;
+    let search = async {
+        // Only the checkpoint of a shutdown or a crash recovery is its own redo point.
+        let is_from_start = server.control().await?.checkpoint == sql.redo_lsn;
+        Ok::<_, Problem>(is_from_start && server.wal_from(sql.timeline, sql.redo_lsn).await?.1 == 0)
+    };
+    let is_idle = search.await;
+    let stage = if is_idle == Ok(true) { Stage::Idle } else { Stage::Written };
+    for entry in context.seen.borrow_mut().server.contradictions.undecided(&config.name) {
+        entry.stage = Some(stage);
+    }
+    context.wake.poll.notify_one();
+    is_idle.map(drop)
 }
 
 /// Publishes why this member of a standby cluster cannot follow its source.

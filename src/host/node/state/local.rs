@@ -190,6 +190,8 @@ pub struct Observed {
     pub(crate) replay: Option<Replay>,
     /// The evidence that a standby does not have the primary's data.
     pub(crate) contradictions: Contradictions,
+    /// True if the stop for a rejoin must discard the changes that were replayed only in memory.
+    pub(crate) skips_restartpoint: bool,
     /// Progress of a standby's WAL reception.
     pub(crate) reception: Reception,
     /// Progress of the standbys, as a primary sees it.

@@ -44,6 +44,9 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     if !context.is_isolated() {
         before_stop::run(context, &server, mode).await;
     }
+    let discards = std::mem::take(&mut context.seen.borrow_mut().server.skips_restartpoint);
+    let rejoins = context.seen.borrow().node_state == Some(State::Rejoining);
+    let mode = if discards && rejoins { StopMode::Immediate } else { mode };
     // Do not set the state earlier, because the server is in service until this point.
     // The stop between two attempts to start does not change the state.
     let (doing, rest) = match context.pg_state() {

@@ -5,6 +5,7 @@
 //! need a superuser. tokio-postgres cannot open such a connection, so psql is used. psql supports
 //! every authentication method and TLS setting of the WAL receiver, and ships in the same package
 //! as pg_basebackup.
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::postgres::client::session::identifier;
@@ -13,9 +14,10 @@ use crate::postgres::provision::basebackup::Remote;
 use crate::postgres::provision::initdb::script_dsn;
 use crate::postgres::{Connection, Server};
 use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::failover::lost_wal::crashed_run;
 use surus_pure::config::{HostPort, PgUser};
 use surus_pure::postgres::conninfo::pgpass;
-use surus_pure::postgres::wal::local::{LocalWal, has_interrupted_crash_recovery, last_run};
+use surus_pure::postgres::wal::local::{LocalWal, last_run};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::{
     self, Divergence, LastRun, Lineage, Switch, divergence,
@@ -41,12 +43,33 @@ impl Server {
         let output = self.psql_command(from, "IDENTIFY_SYSTEM").run().await?.stdout;
         let mut lineage = parse_identify_system(&output)?;
         if lineage.timeline > 1 {
-            let query = format!("TIMELINE_HISTORY {}", lineage.timeline);
-            let output = self.psql_command(from, &query).run().await?.stdout;
-            let (_, text) = output.split_once('|').ok_or("the timeline history is empty")?;
-            lineage.history = timeline_history::parse(text)?;
+            lineage.history =
+                timeline_history::parse(&self.history_text(from, lineage.timeline).await?)?;
         }
         Ok(lineage)
+    }
+
+    async fn history_text(&self, from: &Remote, timeline: u32) -> Result<String, Problem> {
+        let output = self.psql_command(from, &format!("TIMELINE_HISTORY {timeline}")).run().await?;
+        let (_, text) = output.stdout.split_once('|').ok_or("the timeline history is empty")?;
+        Ok(format!("{}\n", text.trim_end()))
+    }
+
+    /// Copies the missing history files of `timelines` to pg_wal, as a WAL receiver does. The oldest
+    /// is written last, so that PostgreSQL finds all of them or none.
+    pub(crate) async fn copy_histories(
+        &self,
+        from: &Remote,
+        timelines: RangeInclusive<u32>,
+    ) -> Result<(), Problem> {
+        for timeline in timelines.rev() {
+            let file = self.data_dir.join(format!("pg_wal/{timeline:08X}.history"));
+            if !self.files().exists(&file)? {
+                let (server, text) = (self.clone(), self.history_text(from, timeline).await?);
+                self.held.changing(move || server.files().write(&file, &text)).await??;
+            }
+        }
+        Ok(())
     }
 
     /// Queries the identity and version of the server at `from`, and whether it accepts writes.
@@ -132,13 +155,19 @@ impl Server {
             ));
         }
         let (is_backup, mut observed) = (found.backup_label.is_some(), replayed.map(|it| it.1));
-        if has_interrupted_crash_recovery(&control) && !is_backup {
-            // Without a result, the data counts as that of a crashed primary.
-            observed = self.end_of_received_wal(control.checkpoint).await.ok();
-        }
         let timeline = control.position().0.max(replayed.map_or(0, |it| it.0));
-        let end = last_run(&control, is_backup, observed);
-        let end = self.bound_crashed_run(end, &control, leader).await;
+        let mut stored = None;
+        if last_run(&control, is_backup, None) == LastRun::CrashedPrimary {
+            // Without a result, pg_rewind determines whether the crashed primary has diverged.
+            let log =
+                |it: &Problem| tracing::warn!("could not find the end of the local WAL: {it}");
+            stored = self.stored_position().await.inspect_err(log).ok();
+            observed = stored.map(|(_, end)| end);
+        }
+        let end = match (last_run(&control, is_backup, observed), stored) {
+            (LastRun::CrashedPrimary, Some(end)) if end.0 == timeline => crashed_run(end, leader),
+            (run, _) => run,
+        };
         Ok(LocalWal { timeline, history: self.own_history(timeline)?, end })
     }
 

@@ -6,11 +6,8 @@ use std::time::Duration;
 use crate::os::procfs::blocking;
 use crate::postgres::process::command::{Program, quoted};
 use crate::postgres::{Server, TOOL_TIMEOUT, Wal};
-use surus_pure::cluster::failover::lost_wal::crashed_run;
-use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::position::Segments;
-use surus_pure::postgres::wal::timeline_history::{LastRun, Lineage};
 use surus_pure::postgres::wal::{self, HEAD_BYTES, Segment};
 use surus_pure::problem::{Problem, problem};
 
@@ -84,17 +81,23 @@ impl Server {
     /// Returns the timeline and the end of the WAL of a server that is not writing. The timeline
     /// in the control file is outdated shortly after a promotion.
     pub(crate) async fn stored_position(&self) -> Result<(u32, Lsn), Problem> {
-        let known = self.control_summary().await?.checkpoint;
+        let control = self.control_summary().await?;
+        let known = control.position().1;
         let found = self.last_own_segment().await?;
         let (_, last) = found.ok_or("pg_wal contains no WAL segment")?;
         let files = (last.timeline, last.bytes());
         let contiguous = self.read_wal(files, move |wal| wal.contiguous_end(known, last.end));
-        if last.end <= known || contiguous.await? < last.end {
+        // A standby's WAL ends at a gap.
+        let is_standby = control.min_recovery_end > Lsn(0);
+        if !is_standby && (last.end <= known || contiguous.await? < last.end) {
             return Err(problem!("pg_wal lacks a segment after the checkpoint at {known}"));
         }
         let end = self.end_of_received_wal(known).await?;
-        let end = self.read_wal(files, move |wal| wal.complete_end(end));
-        Ok((last.timeline, end.await?))
+        self.read_wal(files, move |wal| {
+            let end = wal.complete_end(end)?;
+            Ok((wal.path.timeline_at(Lsn(end.0.saturating_sub(1))), end))
+        })
+        .await
     }
 
     /// Returns the size of the segments in pg_wal, or `None` if none has been written.
@@ -102,38 +105,6 @@ impl Server {
         let server = self.clone();
         let last = blocking(move || server.wal().last_segment(u32::MAX)).await??;
         Ok(last.map(|(_, last)| last.bytes()))
-    }
-
-    /// Returns the timeline and the end of the WAL on a stopped standby with this position in its
-    /// control file. That file can still name an earlier timeline after a failover.
-    pub(crate) async fn received_position(
-        &self,
-        timeline: u32,
-        lsn: Lsn,
-    ) -> Result<(u32, Lsn), Problem> {
-        let end = self.end_of_received_wal(lsn).await?;
-        let newest = self.timeline_reachable_from((timeline, lsn)).await?;
-        let history = self.own_history(newest)?.unwrap_or_default();
-        Ok((history.iter().find(|it| end <= it.at).map_or(newest, |it| it.timeline), end))
-    }
-
-    /// Applies [`crashed_run`] to a crashed primary. Any other `run` is returned unchanged, and so is
-    /// one whose WAL cannot be read or continues on a newer timeline.
-    pub(crate) async fn bound_crashed_run(
-        &self,
-        run: LastRun,
-        control: &Control,
-        leader: &Lineage,
-    ) -> LastRun {
-        let (timeline, checkpoint) = control.position();
-        if run == LastRun::CrashedPrimary
-            && let Ok(Some((_, last))) = self.last_own_segment().await
-            && last.timeline == timeline
-            && let Ok(end) = self.end_of_received_wal(checkpoint).await
-        {
-            return crashed_run((timeline, end.max(last.begin)), leader);
-        }
-        run
     }
 
     /// Returns the end of the last segment in pg_wal, or `None` if none has been written.

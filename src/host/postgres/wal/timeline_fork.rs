@@ -35,6 +35,21 @@ impl Server {
         .await
     }
 
+    /// Returns true if the old timeline continues after `fork`, and the new one has no segment that
+    /// PostgreSQL would prefer.
+    pub(crate) async fn would_pass(&self, fork: Fork) -> Result<bool, Problem> {
+        let (old, bytes) = (fork.switch, self.control().await?.wal_segment_bytes);
+        if self.files().exists(&self.wal().segment_path(fork.next, old.at, bytes))?
+            || !self.read_wal((old.timeline, bytes), move |wal| wal.has_record_at(old.at)).await?
+        {
+            return Ok(false);
+        }
+        // The bytes may be left over in a recycled file.
+        let end = self.end_of_received_wal(old.at).await;
+        let log = |problem: &Problem| tracing::warn!("assuming WAL after {}: {problem}", old.at);
+        Ok(!end.inspect_err(log).is_ok_and(|end| end <= old.at))
+    }
+
     /// Creates the first segment of the fork's new timeline, unless it exists. Like `XLogFileCopy`
     /// in PostgreSQL, this copies the old timeline's segment up to the switch point and fills the
     /// rest with zeros. No existing file is changed, so PostgreSQL may be running.

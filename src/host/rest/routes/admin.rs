@@ -236,8 +236,16 @@ pub async fn promote_cluster(handle: &Handle, body: Body<'_>) -> Reply {
         Ok(order) => order,
         Err(answer) => return answer.into(),
     };
+    let loss = snapshot(handle, standby::promotion_loss);
     match propose(handle, Command::PromoteCluster { order }).await {
-        Ok(Outcome::Done) => Reply::text(202, "promotion of the cluster requested"),
+        Ok(Outcome::Done) => {
+            let mut text = String::from("promotion of the cluster requested");
+            if let Some(loss) = loss {
+                tracing::warn!("{loss}");
+                text += &format!("; {loss}");
+            }
+            Reply::text(202, text)
+        }
         Ok(Outcome::Refused(why)) => Reply::text(409, why),
         Err(why) => Reply::text(503, why),
     }

@@ -84,8 +84,8 @@ fn replay_of_segment_switch_is_not_ahead_of_primary_that_flushes_the_rest() {
 fn standby_ahead_of_primary_stays_contradicted_when_primary_passes_it() {
     let replica = standby(2, 2, 500);
     let leader = report(1, primary(1, 2, 400), &[&replica]);
-    assert!(is_contradicted(&replica, "n1", &[&leader, &replica]));
-    assert!(!is_contradicted(&standby(3, 2, 400), "n1", &[&leader, &replica]));
+    assert!(matches!(verdict(&replica, Some("n1"), &[&leader]), Verdict::Diverged(_)));
+    assert_eq!(verdict(&standby(3, 2, 400), Some("n1"), &[&leader]), Verdict::Same);
 
     let replica = report(1, replica, &[&leader]);
     assert!(matches!(Contradiction::of(&replica, &led_by(1)), Some(Contradiction::Ahead(_))));
@@ -106,4 +106,53 @@ fn primary_that_was_behind_is_contradicted_after_failover() {
     let former = report(2, standby(1, 1, 80), &[&promoted]);
     assert!(matches!(Contradiction::of(&former, &led_by(2)), Some(Contradiction::Replaced(_))));
     assert!(is_clear(&report(2, Facts { copy: 9, ..standby(1, 2, 200) }, &[&promoted])));
+}
+
+#[test]
+fn standby_may_replace_reverted_primary_until_that_commits() {
+    let at_stage = |stage| {
+        let mut leader = report(1, primary(1, 1, 60), &[&standby(2, 1, 100)]);
+        FactAdditions::of_mut(&mut leader)
+            .contradictions
+            .undecided("n1")
+            .for_each(|it| it.stage = stage);
+        leader
+    };
+    let [found, idle, written] = [None, Some(Stage::Idle), Some(Stage::Written)].map(at_stage);
+    let is_refused = |leader, earlier: &[&Facts]| {
+        must_be_named(&report(leader, standby(2, 1, 100), earlier), &led_by(leader))
+    };
+    assert!(is_refused(1, &[&found]) && !is_refused(1, &[&found, &idle]));
+    assert!(is_refused(1, &[&idle, &written]));
+    assert!(is_refused(3, &[&idle, &primary(3, 2, 200)]), "another member has taken over");
+}
+
+#[test]
+fn findings_outlast_the_primary() {
+    let cluster = ClusterState { lease: None, ..led_by(1) };
+    let leader = report(1, primary(1, 1, 60), &[&standby(2, 1, 100)]);
+    let promoted = report(2, primary(2, 2, 200), &[&leader]);
+    for mut own in [standby(1, 1, 80), standby(3, 1, 108)] {
+        let before = report(2, own.clone(), &[&promoted]);
+        let known = &FactAdditions::of(&before).contradictions;
+        assert!(known.disputes(own.copy, 1) && !known.disputes(own.copy, 2));
+        let polled = Polled::of(&before).expect("the server responds");
+        add_to_report(
+            &review(known, &cluster, polled, &[&standby(2, 2, 300)], 1),
+            &cluster,
+            &mut own,
+        );
+        assert!(must_be_named(&own, &cluster), "{}", own.name);
+    }
+}
+
+#[test]
+fn unknown_timeline_is_no_divergence() {
+    let (mut own, cluster) = (standby(2, 1, 108), led_by(1));
+    let known = Contradictions { is_timeline_unknown: true, ..Contradictions::default() };
+    let polled = Polled::of(&own).expect("the server responds");
+    let known = review(&known, &cluster, polled, &[&primary(1, 2, 900)], 1);
+    add_to_report(&known, &cluster, &mut own);
+    assert_eq!(verdict(&own, Some("n1"), &[]), Verdict::Unknown);
+    assert!(!must_be_named(&own, &cluster));
 }

@@ -16,15 +16,43 @@ pub struct Contradictions {
     /// longer show the contradiction once the primary has written enough.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ahead: Vec<Ahead>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stuck: Option<Stuck>,
+    /// True if the timeline of this member's replay could not be determined.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_timeline_unknown: bool,
 }
 
-/// A standby that had more WAL than the writable primary.
+/// A replay that rejects the WAL that this member has received after `at`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stuck {
+    pub at: Lsn,
+    /// True if no record of the source ends at `at`. Otherwise the WAL may only be damaged.
+    pub differs: bool,
+}
+
+/// What has followed the discovery of an [`Ahead`]. A later stage supersedes an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stage {
+    /// The primary has committed nothing since its start, so the standby may still replace it.
+    Idle,
+    /// The primary may have commits that the standby lacks.
+    Written,
+    /// The standby has been promoted, so its history is now the cluster's.
+    Replaced,
+}
+
+/// A standby that had WAL that the writable primary lacked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ahead {
     pub standby: ObservedCopy,
     pub primary: ObservedCopy,
     /// The epoch of the primary's lease.
     pub epoch: u64,
+    /// `None` until the primary has examined its WAL, and from version 0.8.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<Stage>,
 }
 
 /// A member's data directory, and the end of its WAL at that time.
@@ -38,6 +66,23 @@ pub struct ObservedCopy {
 
 impl Contradictions {
     pub fn is_empty(&self) -> bool {
-        self.past_fork.is_none() && self.ahead.is_empty()
+        *self == Contradictions::default()
+    }
+
+    /// Returns the entries whose stage depends on whether the member `primary` has committed.
+    pub fn undecided(&mut self, primary: &str) -> impl Iterator<Item = &mut Ahead> {
+        let is_open =
+            move |it: &&mut Ahead| it.primary.member == primary && it.stage <= Some(Stage::Idle);
+        self.ahead.iter_mut().filter(is_open)
+    }
+
+    /// Returns true if the WAL of `copy` on `timeline` may differ from the leader's before the
+    /// switch point. After a takeover, that applies to the former primary's standbys too.
+    pub fn disputes(&self, copy: CopyId, timeline: u32) -> bool {
+        self.stuck.is_some()
+            || self.ahead.iter().any(|it| {
+                [it.standby.timeline, it.primary.timeline] == [timeline; 2]
+                    && (it.standby.copy == copy) != (it.stage == Some(Stage::Replaced))
+            })
     }
 }

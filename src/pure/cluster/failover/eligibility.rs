@@ -12,6 +12,7 @@
 
 use super::last_leader::LastLeader;
 use super::timelines::Timelines;
+use crate::cluster::consistency::must_be_named;
 use crate::cluster::facts::outage::Component;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::state::{ClusterState, FailoverRequest, Member, Sync};
@@ -194,7 +195,9 @@ pub fn eligible(
     if shares_timeline(election, candidate.member, facts) {
         return Err(Ineligible::SharesTimeline);
     }
-    if has_timeline_collision(election, candidate.member, facts) {
+    if has_timeline_collision(election, candidate.member, facts)
+        || has_other_history(election, candidate.member, facts)
+    {
         return Err(Ineligible::WroteBeside);
     }
     let (timeline, position) = reported_position(election, candidate.member, facts)?;
@@ -227,6 +230,12 @@ fn has_timeline_collision(election: &Election, member: &Member, facts: &Facts) -
     let has_same_history =
         sql.is_some_and(|sql| election.timelines.began(sql.timeline) == sql.left);
     has_same_history && !election.is_chosen_by_operator(member) && !election.is_standby_cluster()
+}
+
+/// A standby cluster needs a leader for its repair, so any of its members may be elected.
+fn has_other_history(election: &Election, member: &Member, facts: &Facts) -> bool {
+    let is_exempt = election.wants(member) && election.forced || election.is_standby_cluster();
+    !is_exempt && must_be_named(facts, election.cluster)
 }
 
 fn check_same_cluster(election: &Election, facts: &Facts) -> Result<(), Ineligible> {

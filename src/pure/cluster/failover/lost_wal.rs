@@ -3,6 +3,7 @@
 //! A primary reports and sends only flushed WAL, so no crash leaves it behind such a position. A
 //! primary that is behind one must not continue its timeline, because it would write different
 //! records at LSNs that its standbys already have. It also no longer has every commit (P2).
+use crate::cluster::consistency::has_misleading_position;
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::state::{ClusterState, Purpose};
 use crate::cluster::{Millis, RaftId};
@@ -149,6 +150,7 @@ pub fn crashed_run((timeline, end): (u32, Lsn), leader: &Lineage) -> LastRun {
 /// Returns a position up to which a standby of this cluster has received WAL from a leader.
 pub(super) fn standby_position(cluster: &ClusterState, facts: &Facts) -> Option<(u32, Lsn)> {
     let (identifier, position) = match (&facts.sql, &facts.data) {
+        _ if has_misleading_position(facts, cluster) => return None,
         (Some(sql), _) if sql.in_recovery && !sql.wrote_without_lease() => {
             (&sql.system_identifier, (sql.timeline, sql.position()))
         }

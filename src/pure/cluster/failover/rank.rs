@@ -4,11 +4,14 @@ use std::cmp::Reverse;
 
 use super::backlog::{ReplayCost, streaming_lag};
 use super::eligibility::{Candidate, Election, Ineligible, eligible, lost_wal_rule};
+use crate::cluster::consistency::is_unfit;
 use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::slots::watch::stranded_clients;
 use crate::cluster::state::{ClusterState, Verdict};
 use crate::postgres::wal::lsn::Lsn;
 
+/// The input of a verdict on a member whose position does not show which commits it has.
+pub(crate) const OTHER_HISTORY: &str = " history=diverged";
 const RETAINS_MORE: &str = "retains the WAL of more physical slots";
 
 /// Returns the winner's ID and a verdict for each member.
@@ -162,10 +165,12 @@ fn verdict(
         }
         Ok(score) => {
             let site = cluster.preferred_site().unwrap_or_default();
-            let inputs = format!(
+            let mut inputs = format!(
                 "timeline={} position={} slots={} priority={}",
                 score.timeline, score.position, score.slots, score.priority
             );
+            inputs
+                .extend(candidate.fresh.filter(|it| is_unfit(it, cluster)).map(|_| OTHER_HISTORY));
             match best.filter(|(_, winner)| winner.id != candidate.id) {
                 Some((ahead, winner)) => {
                     ("eligible", reason_for_losing(score, ahead, &winner.member.name, site), inputs)

@@ -136,6 +136,11 @@ impl Timelines {
         self.switch_points(history[0].timeline).into_iter().rev().chain(history).collect()
     }
 
+    /// Returns the recorded history of `timeline`, oldest switch first.
+    pub(crate) fn history_of(&self, timeline: u32) -> Vec<Switch> {
+        self.switch_points(timeline).into_iter().rev().collect()
+    }
+
     /// Returns the recorded switch points in the history of `timeline`, newest first.
     fn switch_points(&self, timeline: u32) -> Vec<Switch> {
         let before = |switch: &Switch| {

@@ -1,7 +1,8 @@
 //! Lists the members that could be synchronous standbys, in order of preference.
 use std::cmp::Reverse;
 
-use crate::cluster::consistency::is_contradicted;
+use crate::cluster::consistency::{Contradiction, stuck, verdict};
+use crate::cluster::facts::contradiction::Stage;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::backlog::{ReplayCost, SMALL_BYTES};
@@ -29,8 +30,13 @@ pub(super) fn able(
         .filter(|f| !f.tags.nosync() && !sql.has_duplicate_standby_name(&f.name))
         .filter_map(|f| Some((*f, sender_of(&f.name, sql)?)))
         .filter(|(f, sender)| !may_have_gap(f, sender, sql))
-        // A current standby stays eligible, because it may have commits that the leader has lost.
-        .filter(|(f, sender)| is_synchronous(sender) || !is_contradicted(f, leader, members))
+        .filter(|(f, sender)| match verdict(f, Some(leader), members).evidence() {
+            // A current standby stays while it may replace a leader that has lost commits.
+            Some(Contradiction::Ahead(it)) => {
+                is_synchronous(sender) && it.stage <= Some(Stage::Idle)
+            }
+            found => found.is_none() && stuck(f).is_none(),
+        })
         .collect();
     let direct = |(f, _): &&(&Facts, &Walsender)| !has_an_upstream(f, &streaming, members);
     let acknowledged = |sender: &Walsender| sender.acknowledged_lsn(&sql.synchronous_commit);
@@ -168,7 +174,7 @@ mod tests {
 
     /// Such a standby would confirm commits that it cannot replay.
     #[test]
-    fn standby_with_other_data_is_not_newly_chosen() {
+    fn standby_with_other_data_is_not_chosen() {
         let state = String::from("streaming");
         let replication_state = Some(state.clone());
         let sql = Some(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
@@ -181,7 +187,7 @@ mod tests {
             let sql = SqlFacts { replication, ..SqlFacts::default() };
             able("a", &Dynamic::default(), &sql, &[&b]).len()
         };
-        assert_eq!((found("async"), found("sync")), (0, 1));
+        assert_eq!((found("async"), found("sync")), (0, 0));
     }
 
     /// Either server could acknowledge a commit, so the member could become the leader without it.

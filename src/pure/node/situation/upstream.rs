@@ -3,7 +3,7 @@ use std::cmp::Ordering;
 use std::iter;
 
 use super::{LeaseStatus, Sources, TIMELINE_IS_CHANGING};
-use crate::cluster::consistency::Contradiction;
+use crate::cluster::consistency::{fork_from_leader, is_unfit};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::progress::Step;
@@ -147,13 +147,8 @@ fn leader<'a>(s: &'a Sources, lease: &LeaseStatus) -> Option<&'a Facts> {
 pub(super) fn timeline_diverged_from(s: &Sources, lease: &LeaseStatus) -> Option<u32> {
     let newest = timeline_behind_since(s, lease).filter(|it| *it != TIMELINE_IS_CHANGING)?;
     let own = s.heard.get(&s.own)?.sql.as_ref()?;
-    let leader = leader(s, lease)?;
-    let timelines = leader.as_leader(0).timelines(s.cluster);
-    let at = (own.timeline, own.replay_lsn);
-    let is_past = timelines.shared_position(at.0, at.1).is_some_and(|kept| kept != at);
-    // A standby cluster does not record the timelines of its remote.
-    let lead = leader.sql.as_ref()?;
-    let is_past = is_past || lead.left.is_some_and(|it| it.timeline == at.0 && it.at < at.1);
+    let lead = leader(s, lease)?.sql.as_ref()?;
+    let is_past = fork_from_leader(s.cluster, lead, own).is_some();
     (is_past || may_collide(s, own, lead)).then_some(newest)
 }
 
@@ -182,7 +177,7 @@ pub(super) fn clone_offers(
         .values()
         .filter(|f| f.raft_id != s.own && f.state == PgState::Running)
         .filter(|f| s.fresh(f.raft_id).is_some())
-        .filter(|f| leader != Some(f.name.as_str()) && Contradiction::of(f, s.cluster).is_none())
+        .filter(|f| leader != Some(f.name.as_str()) && !is_unfit(f, s.cluster))
         .filter_map(|f| {
             let sql = f.sql.as_ref().filter(|sql| sql.in_recovery)?;
             // A copy of a replica that can no longer follow the leader could not follow it either.

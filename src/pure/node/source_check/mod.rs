@@ -10,7 +10,7 @@ use std::mem::discriminant;
 use crate::cluster::Millis;
 use crate::cluster::state::ClusterState;
 use crate::postgres::wal::lsn::Lsn;
-use crate::postgres::wal::timeline_history::{Lineage, Switch};
+use crate::postgres::wal::timeline_history::{Lineage, Switch, passed_fork};
 use fault::Fault;
 
 /// The time for which replay must stand still before a check. An automatic rewind begins earlier.
@@ -47,20 +47,7 @@ impl Replayed {
 
     /// Returns the point at which replay has left `history`, the history of `timeline`.
     pub fn passed_fork(&self, timeline: u32, history: &[Switch]) -> Option<Switch> {
-        let open = |timeline| [Switch { timeline, at: Lsn(u64::MAX) }];
-        // A backup may lack the history file of its timeline.
-        let first = self.history.first().map_or(self.timeline, |switch| switch.timeline);
-        let ours = self.history.iter().copied().chain(open(self.timeline));
-        let theirs = history.iter().copied().chain(open(timeline));
-        let pairs = ours.zip(theirs.skip_while(|switch| switch.timeline < first));
-        let mut fork = None;
-        for (own, other) in pairs.take_while(|(own, other)| own.timeline == other.timeline) {
-            fork = Some(Switch { at: own.at.min(other.at), ..own });
-            if own != other {
-                break;
-            }
-        }
-        fork.filter(|fork| fork.at < self.end)
+        passed_fork((self.timeline, &self.history), self.end, (timeline, history))
     }
 
     /// Compares replay with a server. A standby on an older timeline proves nothing about a

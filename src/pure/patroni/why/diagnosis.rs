@@ -7,6 +7,7 @@ mod replica;
 pub(crate) use self::advice::of_error;
 pub use self::replica::build_error;
 pub(crate) use self::replica::source_runs;
+use crate::cluster::consistency::stuck;
 use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::facts::outage::{Component, Symptom};
 use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
@@ -48,6 +49,7 @@ pub(crate) fn diagnose(snapshot: &Snapshot, id: RaftId) -> Option<Diagnosis> {
         false => RULES.iter().find_map(|rule| rule(snapshot, facts))?,
     };
     let FactAdditions { step, failure, .. } = FactAdditions::of(facts);
+    let step = step.filter(|_| stuck(facts).is_none());
     if let Some(step) = step.filter(|step| step.is_long() && found.error.is_none()) {
         found.description += &format!("; {}", step.text());
         let is_cause = found.cause == Cause::NotRunning && !found.needs_operator

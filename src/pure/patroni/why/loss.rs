@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::{Found, Loss};
 use crate::cluster::failover::previous::Previous;
+use crate::cluster::failover::rank::OTHER_HISTORY;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::patroni::format::units::size;
 use crate::postgres::wal::timeline_history::Switch;
@@ -55,7 +56,10 @@ pub(crate) fn of(cluster: &ClusterState, index: usize, old: &Previous) -> DataLo
     let lacked = left.zip(old.end).filter(|(left, (timeline, _))| left.timeline == *timeline);
     let lacked = lacked.map(|(left, (_, end))| end.since(left.at));
     let bytes = known.map(|loss| loss.bytes).max(lacked).filter(|bytes| *bytes > 0);
-    let found = known.and_then(|loss| loss.found.as_ref());
+    let has_diverged =
+        decision.verdicts.iter().any(|it| it.member == new && it.inputs.contains(OTHER_HISTORY));
+    // The count begins at the switch point, but the histories may differ before it.
+    let found = known.and_then(|loss| loss.found.as_ref()).filter(|_| !has_diverged);
     let counted = found.filter(|found| found.member == *name).map(|found| found.commits);
     let is_synchronous = decision.previous().is_some_and(|it| it.synchronous);
     let is_switchover = old.cause.is_handover() && old.cause != Cause::Failover;
@@ -63,8 +67,13 @@ pub(crate) fn of(cluster: &ClusterState, index: usize, old: &Previous) -> DataLo
     let (status, description) = match (counted, left) {
         (Some(0), _) => none(format!("the WAL of {name} has no commit that {new} lacks")),
         _ if old.standby => none("a standby cluster accepts no writes".into()),
+        _ if has_diverged => (
+            Certainty::Unknown,
+            format!("unknown: {new} had diverged, and lacks all that {name} committed since"),
+        ),
         _ if is_synchronous && !old.clean => {
-            let text = format!("no synchronous commit: {new} was a synchronous standby");
+            let mut text = format!("no synchronous commit: {new} was a synchronous standby");
+            text.extend(counted.map(|count| format!(", but lacks {count} of {name}'s commits")));
             (Certainty::None, text)
         }
         (Some(commits), Some(Switch { timeline, at })) => {

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::cluster::RaftId;
+use crate::cluster::consistency::must_be_named;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::failover::eligibility::{Candidate, Election, Ineligible, eligible};
@@ -155,14 +156,16 @@ impl<'a> Contest<'a> {
         let named = self.candidates.iter().rev().filter_map(|candidate| {
             let name = candidate.member.name.as_str();
             let election = self.election(candidate, Some(name));
-            Some((eligible(&election, &self.candidates, candidate).ok()?, name))
+            let has_history = !must_be_named(candidate.fresh?, election.cluster);
+            Some(((has_history, eligible(&election, &self.candidates, candidate).ok()?), name))
         });
         named.max_by_key(|(position, _)| *position).map(|(_, name)| name)
     }
 
     /// Returns the bytes of the last primary's known WAL that the candidate lacks.
     pub(super) fn lag(&self, candidate: &Candidate) -> Option<u64> {
-        let sql = valid_sql_facts(candidate.fresh?)?;
+        let facts = candidate.fresh.filter(|it| !must_be_named(it, &self.snapshot.view.cluster))?;
+        let sql = valid_sql_facts(facts)?;
         let optime = Some(self.election(candidate, None).optime).filter(|at| *at > Lsn(0))?;
         let (_, shared) = self.timelines.shared_position(sql.timeline, sql.position())?;
         Some(optime.since(shared))

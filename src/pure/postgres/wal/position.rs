@@ -115,6 +115,21 @@ impl<S: Segments> Reader<'_, S> {
         }))
     }
 
+    /// Returns whether a record ends at `lsn`. Returns `None` at the end of an existing segment,
+    /// because a segment switch extends to there.
+    pub fn ends_record(&self, lsn: Lsn) -> Result<Option<bool>, Problem> {
+        let last = Lsn(lsn.0.saturating_sub(1));
+        if lsn.0.is_multiple_of(self.path.segment_bytes) {
+            let first = self.page(lsn.0.saturating_sub(self.path.segment_bytes) / PAGE_BYTES)?;
+            return Ok(first.is_none().then_some(false));
+        }
+        let Some(page) = self.page(last.0 / PAGE_BYTES)? else { return Ok(Some(false)) };
+        Ok(Some(match page.continued_end().filter(|end| *end > last) {
+            Some(end) => end == lsn,
+            None => page.start_of_record_beyond(last) != page.start_of_record_beyond(lsn),
+        }))
+    }
+
     /// Returns the end of the last record that is complete in the WAL before `written`. Returns
     /// `written` itself unless the pages show that it is inside a record.
     pub fn complete_end(&self, written: Lsn) -> Result<Lsn, Problem> {

@@ -139,6 +139,25 @@ pub fn concurrent_writes(
     })
 }
 
+/// Returns the point at which WAL that extends to `end` on `ours` has left the history `theirs`.
+/// Each is a timeline with its switches, oldest first.
+pub fn passed_fork(ours: (u32, &[Switch]), end: Lsn, theirs: (u32, &[Switch])) -> Option<Switch> {
+    // A backup may lack the history file of its timeline.
+    let first = ours.1.first().map_or(ours.0, |switch| switch.timeline);
+    let [ours, theirs] = [ours, theirs].map(|(timeline, switches)| {
+        switches.iter().copied().chain([Switch { timeline, at: Lsn(u64::MAX) }])
+    });
+    let pairs = ours.zip(theirs.skip_while(|switch| switch.timeline < first));
+    let mut fork = None;
+    for (own, other) in pairs.take_while(|(own, other)| own.timeline == other.timeline) {
+        fork = Some(Switch { at: own.at.min(other.at), ..own });
+        if own != other {
+            break;
+        }
+    }
+    fork.filter(|fork| fork.at < end)
+}
+
 /// Determines whether a server on `timeline`, whose last run ended as `left`, has diverged from
 /// `leader`. `ours` is the local history of that timeline.
 ///

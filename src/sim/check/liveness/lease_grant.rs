@@ -6,6 +6,7 @@ use crate::driver::facts;
 use crate::engine::world::World;
 use crate::model::host::Host;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::consistency::add_to_report;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::consensus::Consensus;
@@ -40,8 +41,11 @@ fn next_leader(world: &World) -> Option<String> {
     if core.cluster().applied < state.applied {
         return None;
     }
-    let facts_of =
-        |host: &&Host| facts::of(host, facts::sql(host, &world.ctx), &world.remote, &world.ctx);
+    let facts_of = |host: &&Host| {
+        let mut facts = facts::of(host, facts::sql(host, &world.ctx), &world.remote, &world.ctx);
+        host.daemon.iter().for_each(|it| add_to_report(&it.contradictions, state, &mut facts));
+        facts
+    };
     let facts: Vec<Facts> = reachable.iter().map(facts_of).collect();
     let id = core.next_leader(|id| facts.iter().find(|facts| facts.raft_id == id))?;
     core.cluster().name_of(id).map(str::to_owned)

@@ -48,7 +48,7 @@ pub enum Ineligible {
     NotNamed,
     /// An operator made the member a primary without starting a new timeline.
     SharesTimeline,
-    /// The member was a second primary on a timeline that a leader started at the same LSN.
+    /// The member has diverged, for example as a second primary, or cannot replay its WAL.
     WroteBeside,
     UnknownTimeline {
         /// The member's timeline.
@@ -140,7 +140,7 @@ impl fmt::Display for Ineligible {
                 "accepts writes on the last leader's timeline without having been promoted"
             }
             Ineligible::WroteBeside => {
-                "was a second primary on a leader's timeline and lacks that leader's writes"
+                "has diverged from the primary's history, or cannot replay its WAL"
             }
             Ineligible::UnknownTimeline { .. } => "is on a timeline whose switch point is unknown",
             Ineligible::ForeignCluster { .. } => "belongs to another cluster",

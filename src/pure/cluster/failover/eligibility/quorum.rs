@@ -3,6 +3,7 @@
 use super::position::{effective_position, position_on_leader_history};
 use super::reverted::lost_bytes;
 use super::{Candidate, EffectivePosition, Election, Ineligible};
+use crate::cluster::consistency::has_misleading_position;
 use crate::cluster::facts::Facts;
 use crate::cluster::state::Sync;
 use crate::postgres::state::PgState;
@@ -84,7 +85,8 @@ fn position(
     let sql = facts.sql.as_ref().filter(|_| facts.state == PgState::Running)?;
     let (timeline, position) = position_on_leader_history(election, candidate.member, sql)?;
     let at = effective_position(election, candidate.member, timeline, position);
-    at.ok().filter(|_| is_recorded_copy(sync, facts) && !sql.end_is_unknown)
+    let is_known = !sql.end_is_unknown && !has_misleading_position(facts, election.cluster);
+    at.ok().filter(|_| is_recorded_copy(sync, facts) && is_known)
 }
 
 #[cfg(test)]

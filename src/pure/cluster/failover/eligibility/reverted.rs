@@ -11,14 +11,25 @@ use crate::postgres::wal::lsn::Lsn;
 pub(super) fn lost_bytes(election: &Election, all: &[Candidate], name: &str, position: Lsn) -> u64 {
     let others = || all.iter().filter(|it| it.member.name != name && !it.member.witness);
     let was_primary = election.cluster.sync.as_ref().is_some_and(|sync| sync.leader == name);
-    let Some(timeline) = election.led_on.filter(|_| was_primary && others().count() > 0) else {
+    let led_on = election.led_on.or_else(|| own_timeline(election, all, name));
+    let Some(timeline) = led_on.filter(|_| was_primary && others().count() > 0) else {
         return 0;
     };
     let received = others().filter_map(|it| standby_position(election.cluster, it.fresh?));
     let received = received.filter(|(on, _)| *on == timeline).map(|(_, at)| at);
     // At a page boundary, the last known LSN may be inside a record that was never completed.
-    let reported = Some(election.optime).filter(|at| !at.0.is_multiple_of(PAGE_BYTES));
+    let reported =
+        election.led_on.map(|_| election.optime).filter(|at| !at.0.is_multiple_of(PAGE_BYTES));
     received.chain(reported).max().map_or(0, |written| written.since(position))
+}
+
+/// Returns the timeline that the leader of the synchronous set has written, if no daemon remembers
+/// its reports. A leader that has named its standbys has been promoted.
+fn own_timeline(election: &Election, all: &[Candidate], name: &str) -> Option<u32> {
+    let cluster = election.cluster;
+    cluster.sync.as_ref().filter(|sync| sync.timeline == 0 && cluster.standby.is_none())?;
+    let timeline = all.iter().find(|it| it.member.name == name)?.fresh?.sql.as_ref()?.timeline;
+    (timeline >= election.timeline.max(cluster.binds_from)).then_some(timeline)
 }
 
 /// Describes the refusal `why` if its cause is lost WAL. The released [`Ineligible`] shows that only

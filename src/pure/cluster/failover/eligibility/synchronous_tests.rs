@@ -174,7 +174,12 @@ fn last_primary_that_lost_wal_proves_nothing() {
         let initialize = Initialize::Done { system_identifier: String::new() };
         let cluster = ClusterState { sync, initialize, ..ClusterState::default() };
         let dynamic = Dynamic { synchronous_mode: SynchronousMode::Quorum, ..Dynamic::default() };
-        let last = LastLeader { epoch: 4, on: 3, at: Lsn(optime), left: None };
+        let last = LastLeader {
+            epoch: 4,
+            on: if optime == 0 { 0 } else { 3 },
+            at: Lsn(optime),
+            left: None,
+        };
         let request = FailoverRequest::default();
         let election =
             Election::of_request((&cluster, &dynamic), (&last, &cluster.timelines), &request);
@@ -203,5 +208,6 @@ fn last_primary_that_lost_wal_proves_nothing() {
     assert_eq!(are_eligible(500, [500, 500]), [true, true]);
     assert_eq!(are_eligible(900, [500, 500]), [false, false]);
     assert_eq!(are_eligible(500, [500, 600]), [false, false]);
+    assert_eq!(are_eligible(0, [500, 600]), [false, false], "all daemons have restarted");
     assert_eq!(are_eligible(8192, [500, 500]), [true, true], "the last record is incomplete");
 }

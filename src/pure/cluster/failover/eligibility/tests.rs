@@ -291,3 +291,17 @@ fn each_reason_formats_its_inputs() {
         assert_eq!(reason.inputs(), inputs, "{reason}");
     }
 }
+
+#[test]
+fn diverged_member_needs_failover_that_names_it() {
+    use crate::cluster::facts::{FactAdditions, contradiction::Stuck};
+    for differs in [true, false] {
+        let mut case = healthy();
+        FactAdditions::of_mut(case.facts()).contradictions.stuck =
+            Some(Stuck { at: Lsn(8), differs });
+        for request in [(false, false), (true, false), (false, true), (true, true)] {
+            (case.wanted, case.forced) = request;
+            assert_eq!(case.evaluate().is_ok(), request == (true, true), "{request:?}");
+        }
+    }
+}

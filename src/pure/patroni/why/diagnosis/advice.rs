@@ -1,5 +1,6 @@
 //! Chooses the commands that a diagnosis advises.
-use crate::cluster::consistency::is_contradicted;
+use crate::cluster::consistency::verdict;
+use crate::cluster::divergence::Verdict;
 use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
 use crate::patroni::bodies::diagnosis::{Cause, Diagnosis};
@@ -122,7 +123,7 @@ pub(super) fn reinit(snapshot: &Snapshot, facts: &Facts, options: &str) -> Optio
             is_known
                 && (sql.timeline, end) <= (source.timeline, source.position())
                 && timelines.shared_position(sql.timeline, end) == Some((sql.timeline, end))
-                && !is_contradicted(facts, &leader.name, &[facts, leader])
+                && verdict(facts, Some(&leader.name), &[leader]) == Verdict::Same
         }
         // A stopped server may have more WAL than its control file shows.
         (None, DataDirectory::Present { timeline, lsn, was_primary: false, .. }) => {

@@ -1,6 +1,6 @@
 //! Explains why a replica has no data, has other data than the primary, or does not stream.
 use super::advice;
-use crate::cluster::consistency::Contradiction;
+use crate::cluster::consistency::{Contradiction, stuck};
 use crate::cluster::facts::failure::FailureKind::{BuildStalled, Other, Streaming, WalRemoved};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{BuildProgress, DataDirectory, FactAdditions, Facts, Phase};
@@ -62,7 +62,7 @@ pub(super) fn diverged(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> 
     let fault = |remedy: String| Diagnosis::fault(Cause::Diverged, found.to_string(), remedy);
     let new_copy = advice::new_copy(snapshot, facts, "");
     let diagnosis = match (found, advice::of_failure(snapshot, facts, &[Other])) {
-        (Contradiction::PastFork(_), _) if leads && snapshot.in_standby_cluster() => {
+        _ if leads && snapshot.in_standby_cluster() => {
             fault(repair_of_standby_leader(snapshot, facts))
         }
         _ if leads => return None,
@@ -82,12 +82,13 @@ pub(super) fn diverged(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> 
             let remedy = "wait until Surus has rewound or rebuilt the member";
             Diagnosis::wait(Cause::Diverged, found.to_string(), remedy)
         }
+        (Contradiction::Ahead(_), _) if stuck(facts).is_some() => fault(new_copy),
         (Contradiction::Ahead(_), _) => fault(format!(
             "the primary may have lost commits, so compare the data first; to continue with the \
              data of {name}, run `surus ctl failover {scope} --candidate {name}`; to continue with \
              the primary's, {new_copy}"
         )),
-        (Contradiction::Replaced(_), _) => fault(new_copy),
+        (Contradiction::Replaced(_) | Contradiction::OtherWal(_), _) => fault(new_copy),
     };
     Some(diagnosis.rated(Severity::Critical))
 }
@@ -113,6 +114,14 @@ pub(super) fn not_streaming(
     facts: &Facts,
     sql: &SqlFacts,
 ) -> Option<Diagnosis> {
+    if let Some(stuck) = stuck(facts) {
+        let text = format!("the member cannot replay the WAL that it has after {}", stuck.at);
+        let remedy = format!(
+            "the member's PostgreSQL log has the reason; if the record is invalid, {}",
+            advice::new_copy(snapshot, facts, "")
+        );
+        return Some(Diagnosis::fault(Cause::NoWal, text, remedy).rated(Severity::Critical));
+    }
     let is_leader = snapshot.leader() == Some(facts.name.as_str());
     let remote = snapshot.dynamic.standby_cluster.as_ref().filter(|_| is_leader);
     let uses_only_archive = facts.tags.nostream() || remote.is_some_and(|it| it.host.is_none());

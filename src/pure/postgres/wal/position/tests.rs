@@ -133,3 +133,16 @@ fn wal_is_not_read_for_replayed_or_unaligned_lsn() {
     assert!(is_exact(9_000, None) && is_exact(9_000, Some(200)) && is_exact(8_192, Some(8_192)));
     assert!(is_exact(0, Some(96)) && !is_exact(9_000, Some(96)) && !is_exact(8_192, None));
 }
+
+#[test]
+fn only_record_boundaries_end_a_record() {
+    let (mut files, mut ends) = (Files::default(), vec![START]);
+    for length in [34, 50, 8_056, 24, 19_000, 34] {
+        ends.push(files.write(1, ends[ends.len() - 1], length));
+    }
+    let found = |lsn| files.reader(&[]).ends_record(Lsn(lsn));
+    for lsn in (START.0 + 8..START.0 + SEGMENT).step_by(8) {
+        assert_eq!(found(lsn), Ok(Some(ends.contains(&Lsn(lsn)))), "{lsn}");
+    }
+    assert_eq!([1, 2].map(|n| found(START.0 + n * SEGMENT)), [Ok(None), Ok(Some(false))]);
+}
