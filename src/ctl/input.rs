@@ -31,8 +31,10 @@ pub(crate) fn read_json(path: &Path, limit: u64) -> Result<String, Problem> {
 /// Reads one line from standard input. Returns `None` if the input has ended or is not a line of
 /// text.
 pub(crate) fn read_answer() -> Option<String> {
-    let (mut input, mut answer) = (io::stdin().lock().take(ANSWER_BYTES_MAX), String::new());
-    let length = input.read_line(&mut answer).ok()?;
+    let (mut input, mut answer) = (io::stdin().lock().take(ANSWER_BYTES_MAX), Vec::new());
+    let length = input.read_until(b'\n', &mut answer).ok()?;
+    // A terminal without IUTF8 erases only the last byte of a letter.
+    let answer = String::from_utf8_lossy(&answer);
     // PowerShell starts piped text with a byte order mark.
     let answer = answer.trim_start_matches('\u{feff}').trim();
     (length > 0 && input.limit() > 0).then(|| answer.to_owned())

@@ -89,6 +89,8 @@ pub(crate) const REMOTE_RESTORE_COMMAND: &str = "remote_restore_command";
 pub(crate) const LOGICAL_SLOTS: &str = "logical_slots";
 /// The beginning of the name of a file with a slot's state in Base64, for the next start.
 pub(crate) const STAGED_SLOT_PREFIX: &str = "slot.";
+/// The lines of `bootstrap.pg_hba` that an unfinished bootstrap has appended to pg_hba.conf.
+pub(crate) const APPENDED_HBA: &str = "appended_hba";
 /// The directory in which PostgreSQL checks settings.
 pub(crate) const SETTINGS_TRIAL: &str = "settings";
 /// The end of the name of the marker of an unfinished operation. The marker is here only if it

@@ -125,7 +125,7 @@ const NODE: Rows = &[
     ("config_files", "source health hooks"),
     ("standby", "source remote_choice config_files"),
     ("slots", "source health config_files standby/repair"),
-    ("api", "watchdog health diagnostics config_files provision"),
+    ("api", "takeover watchdog health diagnostics config_files provision"),
     ("status", "provision slots"),
     ("transitions", "hooks"),
     ("flow_actor", "health transitions"),

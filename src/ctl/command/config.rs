@@ -32,7 +32,11 @@ pub fn show(client: &Client, task: &Cluster) -> Outcome {
 fn current(client: &Client, scope: &str) -> Outcome<(Value, Option<String>)> {
     let answer = client.any("/config")?;
     if answer.code != 200 {
-        return Err(format!("The config key does not exist in the cluster {scope}").into());
+        return Err(format!(
+            "The config key does not exist in the cluster {scope}; until the cluster has been \
+             created, edit bootstrap.dcs in each node's file and reload"
+        )
+        .into());
     }
     let value = serde_json::from_str(&answer.body);
     Ok((value.context("the response from /config is not valid JSON")?, answer.etag))

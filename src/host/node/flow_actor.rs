@@ -24,7 +24,10 @@ use flow_log::{FlowLog, Transition};
 use ledger::{Ledger, exit_on_write_error, last_record};
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::pooler::Drain;
+use surus_pure::config::Config;
+use surus_pure::flow::any::correction::{Correction, Sections, correction, update_proposal};
 use surus_pure::flow::any::{self as flows, Creation, Local};
+use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::flow::cluster_init::ClusterInit;
 use surus_pure::flow::cutover::Cutover;
 use surus_pure::flow::node::State;
@@ -35,13 +38,15 @@ use surus_pure::machine::stack::{
     ChildOf, Directive, Frame, Moved, Order, Outcome, directives, postponement,
 };
 use surus_pure::node::situation::Situation;
-use surus_pure::operation::{FlowInput, Report, WorkUnit};
+use surus_pure::operation::{FlowInput, Operation, Report, StopMode, WorkUnit};
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
 use surus_pure::view::{MachineView, Recorded, TransitionView};
 
 /// Transitions kept in memory for `GET /dump` and the web view.
 const TRANSITIONS_MAX: usize = 50;
+/// The backoff that remains after a reload, in ms. The flow receives the new situation meanwhile.
+const RELOAD_DELAY_MS: u64 = 500;
 
 /// The complete situation, sent in every HA loop iteration whether or not it has changed.
 #[derive(Message, Clone)]
@@ -74,6 +79,10 @@ pub struct FlowActor {
     log: Rc<RefCell<FlowLog>>,
     /// The error of the most recent operation or child flow that failed or timed out.
     last_failure: Option<String>,
+    /// The configuration file at the time of the last situation.
+    config: Arc<Config>,
+    /// The index of the delay that was started last.
+    delay: usize,
 }
 
 impl FlowActor {
@@ -126,6 +135,8 @@ impl FlowActor {
         let (work, child, on_end) = (Vec::new(), None, Some(on_end));
         let number = random_id();
         let mut actor = FlowActor {
+            config: context.config(),
+            delay: 0,
             frame,
             first,
             context,
@@ -267,7 +278,41 @@ impl FlowActor {
         }
     }
 
-    fn begin(&mut self, visit: u64, work: WorkUnit, ctx: &mut Context<Self>) {
+    /// Applies a changed configuration file to a flow that creates the cluster.
+    fn apply_correction(&mut self, ctx: &mut Context<Self>) {
+        let new = self.context.config();
+        let old = std::mem::replace(&mut self.config, new.clone());
+        let is_creating = self.context.view().cluster.config.is_none();
+        let Some(current) = sections(&new).filter(|_| is_creating) else { return };
+        let previous = sections(&old).filter(|_| !Arc::ptr_eq(&old, &new));
+        let Some(found) = correction(self.frame.machine(), previous, current) else { return };
+        let visit = self.frame.machine().visit();
+        let problem = Problem::from("the configuration file has changed");
+        self.cancel(ctx);
+        match found {
+            Correction::Retry => {
+                self.wake((visit, self.delay), (RELOAD_DELAY_MS, RELOAD_DELAY_MS), ctx)
+            }
+            Correction::Interrupt => {
+                let stop = Operation::StopPostgres { mode: StopMode::Immediate };
+                let stopping = operations::execute(self.context.clone(), stop).into_actor(self);
+                self.work.push(ctx.spawn(stopping.map(move |stopped, actor, ctx| {
+                    actor.answer(Answer::of(visit, stopped.and(Err(problem))), ctx);
+                })));
+            }
+            Correction::Abandon => {
+                self.context.unpublish_machine(self.number, self.frame.machine().flow());
+                self.context.seen.borrow_mut().creation.recovery = None;
+                self.last_failure = None;
+                self.end(Err(problem), ctx);
+            }
+        }
+    }
+
+    fn begin(&mut self, visit: u64, mut work: WorkUnit, ctx: &mut Context<Self>) {
+        if let Some(section) = &self.context.config().bootstrap {
+            update_proposal(self.frame.machine(), section, &mut work);
+        }
         if let Some(operation) = work.operation() {
             self.log.borrow_mut().operation_started(&self.context, operation);
         }
@@ -285,7 +330,7 @@ impl FlowActor {
         (limit, after): (u64, u64),
         ctx: &mut Context<Self>,
     ) {
-        self.view.until = Some(clock::now() + after);
+        (self.view.until, self.delay) = (Some(clock::now() + after), delay);
         let wake =
             ctx.run_later(Duration::from_millis(after), move |actor, ctx| {
                 match postponement(actor.frame.machine(), (delay, limit), progress::idle_ms()) {
@@ -322,12 +367,19 @@ impl FlowActor {
     }
 }
 
+fn sections(config: &Config) -> Option<Sections<'_>> {
+    Some(Sections { bootstrap: config.bootstrap.as_ref()?, postgresql: config.postgresql.as_ref() })
+}
+
 /// Returns the node-local part of the input for a starting flow.
 fn flow_local(context: &NodeContext, input: &FlowInput) -> Local {
     let config = context.config();
     let creation = Creation::of(&operations::bootstrap::Mode::of(context).section(context));
-    let creation = Creation { dcs: context.first_config().unwrap_or_default(), ..creation };
+    let mut creation = Creation { dcs: context.first_config().unwrap_or_default(), ..creation };
     let view = context.view();
+    // A script may be added during a restore. Without one, the step does nothing.
+    creation.has_script |=
+        view.cluster.config.is_none() && creation.methods.iter().any(|name| name != INITDB);
     let reports = context.reports(&view);
     let drain = Drain::plan(context.id, (&view.cluster, &context.dynamic()), |id| reports.get(id));
     let mut seen = context.seen.borrow_mut();
@@ -381,6 +433,7 @@ impl Handler<SituationChanged> for FlowActor {
         }
         let what = Occurrence::Situation(&situation);
         self.take(ctx, |frame, journal| frame.occurred(what, journal));
+        self.apply_correction(ctx);
         if let Some(child) = &self.child {
             child.do_send(SituationChanged(situation));
         }

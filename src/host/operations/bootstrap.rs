@@ -19,6 +19,7 @@ use crate::postgres::postmaster::start::Ready;
 use crate::postgres::process::command::Output;
 use crate::postgres::provision::initdb::script_dsn;
 use crate::postgres::{Connection, Server};
+use crate::state_files::APPENDED_HBA;
 use surus_pure::config::{CustomMethod, Postgresql};
 use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::operation::{Ran, Report, WipePermission};
@@ -129,25 +130,30 @@ fn port_is_free(own: &Postgresql) -> Result<(), Problem> {
 }
 
 /// Appends `bootstrap.pg_hba` once to the existing rules, unless `postgresql.pg_hba` replaces them.
+/// The lines of an earlier attempt are removed, because they may be the reason why it failed.
 async fn append_hba(context: &Rc<NodeContext>, lines: &[String]) -> Result<(), Problem> {
     let given = context.settings().in_role(Role::Primary);
     let replaced = given.pg_hba.is_some() || given.parameter("hba_file").is_some();
-    if lines.is_empty() || replaced {
+    let server = context.server()?;
+    let record = server.state_dir.join(APPENDED_HBA);
+    let earlier = server.files().read(&record)?.unwrap_or_default();
+    if lines.is_empty() && earlier.is_empty() || replaced {
         return Ok(());
     }
-    let server = context.server()?;
     let path = server.config_dir().join("pg_hba.conf");
     // initdb writes pg_hba.conf to the data directory even if the configuration is elsewhere.
     let present = match server.files().read(&path)? {
         Some(text) => text,
         None => server.files().read(&server.data_dir.join("pg_hba.conf"))?.unwrap_or_default(),
     };
-    let added = format!("\n{}\n", lines.join("\n"));
-    if present.ends_with(&added) {
-        return Ok(());
+    let added = if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) };
+    let original = present.strip_suffix(&earlier).unwrap_or(&present);
+    let text = format!("{}{added}", original.strip_suffix(&added).unwrap_or(original));
+    if text != present {
+        server.make_inner_config_dir()?;
+        server.files().write_through_symlink(&path, &text)?;
     }
-    server.make_inner_config_dir()?;
-    server.files().write_through_symlink(&path, &(present + &added)).map(drop)
+    server.files().write_state_file(&record, &added)
 }
 
 /// Checks the result of a custom method, because exit code 0 proves nothing. Postcondition: the
@@ -182,7 +188,9 @@ pub(crate) async fn verify_restored(
     // the backup contains another copy ID
     context.seen.borrow_mut().local_copy.id = server.assign_copy_id().await?;
     server.complete_restored(triggers(&method)).await?;
-    append_hba(context, &mode.section(context).pg_hba).await?;
+    if matches!(mode, Mode::Member) {
+        append_hba(context, &mode.section(context).pg_hba).await?;
+    }
     if restored(&server, &method)?.action == Some("shutdown".into()) {
         return Err(
             "the restored data has recovery_target_action = shutdown; use promote instead".into()
@@ -329,6 +337,7 @@ async fn prepare_recovery(
 /// Removes the marker file of an unfinished bootstrap. Precondition: all other steps are complete.
 pub async fn seal_cluster(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?;
+    server.files().remove(&server.state_dir.join(APPENDED_HBA))?;
     server.seal().await?;
     context.seen.borrow_mut().server.data = server.inspect().await?.data;
     Ok(Report::Done)

@@ -9,6 +9,7 @@
 //!
 //! Invariant: only this module opens, creates, renames, removes or changes the owner of anything
 //! under a data directory, its configuration directory or the directory of a password file.
+pub(crate) mod raw_text;
 mod readers;
 
 use std::fs::{self, File, OpenOptions, Permissions};
@@ -81,9 +82,10 @@ impl<'a> Files<'a> {
     }
 
     /// Returns the text of a file, or `None` if it is missing. Fails unless it is a regular file.
+    /// The functions that write text restore any bytes that are invalid in UTF-8.
     pub fn read(self, path: &Path) -> Result<Option<String>, Problem> {
         let bytes = self.read_bytes(path)?;
-        Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        Ok(bytes.map(|bytes| raw_text::decode(&bytes)))
     }
 
     /// Returns a file's contents, or `None` if it is missing. Fails unless it is a regular file.
@@ -159,7 +161,7 @@ impl<'a> Files<'a> {
         if holds_secret(text) {
             return self.write_secret(path, text);
         }
-        self.write_bytes(path, text.as_bytes())
+        self.write_bytes(path, &raw_text::encode(text))
     }
 
     /// Like [`Files::write`], for arbitrary bytes.
@@ -169,12 +171,12 @@ impl<'a> Files<'a> {
 
     /// Like [`Files::write_private`], but a data directory's group access applies to the file.
     pub(crate) fn write_secret(self, path: &Path, text: &str) -> Result<(), Problem> {
-        self.write_atomically(path, text.as_bytes(), Readers::Cluster, true)
+        self.write_atomically(path, &raw_text::encode(text), Readers::Cluster, true)
     }
 
     /// Like [`Files::write`], but only the PostgreSQL OS user can read the file (mode 0600).
     pub fn write_private(self, path: &Path, text: &str) -> Result<(), Problem> {
-        self.write_private_bytes(path, text.as_bytes())
+        self.write_private_bytes(path, &raw_text::encode(text))
     }
 
     /// Returns true if the PostgreSQL OS user owns the file and no other user has access to it.
@@ -192,7 +194,7 @@ impl<'a> Files<'a> {
     /// Like [`Files::write_private`], but the file remains owned by root if only root can modify
     /// its directory.
     pub fn write_state_file(self, path: &Path, text: &str) -> Result<(), Problem> {
-        self.write_atomically(path, text.as_bytes(), Readers::Owner, false)
+        self.write_atomically(path, &raw_text::encode(text), Readers::Owner, false)
     }
 
     /// Like [`Files::write`], but only if the text differs. Returns false if nothing was written.
@@ -214,7 +216,7 @@ impl<'a> Files<'a> {
             true => Readers::Cluster,
             false => Readers::AsBefore,
         };
-        match self.write_resolved(path, symlink_target, text.as_bytes(), (readers, true)) {
+        match self.write_resolved(path, symlink_target, &raw_text::encode(text), (readers, true)) {
             Err(problem) if path.is_symlink() => {
                 tracing::warn!(%problem, "could not write the target of a symlink; replacing the symlink with a \
                      regular file");

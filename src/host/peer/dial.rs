@@ -307,16 +307,21 @@ async fn is_revoked(mut policy: watch::Receiver<Access>, admitted_by: &Access) {
 
 /// The most recently logged failure reason and its time.
 #[derive(Default)]
-struct LastLogged(Option<(String, Instant)>);
+struct LastLogged(Vec<(String, Instant)>);
 
 impl LastLogged {
+    /// Number of reasons that are remembered, because the errors of one address may alternate.
+    const REASONS_MAX: usize = 4;
+
     /// Returns true if the failure should be logged. A new reason is logged immediately. A
     /// persistent refusal is repeated once a minute, because an operator must act.
     fn is_due(&mut self, text: String, is_refusal: bool) -> bool {
-        let logged = self.0.as_ref().filter(|(last, _)| *last == text);
+        let logged = self.0.iter().find(|(last, _)| *last == text);
         let is_due = logged.is_none_or(|(_, at)| is_refusal && at.elapsed() >= REPEAT_AFTER);
         if is_due {
-            self.0 = Some((text, Instant::now()));
+            self.0.retain(|(last, _)| *last != text);
+            self.0.insert(0, (text, Instant::now()));
+            self.0.truncate(Self::REASONS_MAX);
         }
         is_due
     }
@@ -413,10 +418,11 @@ mod tests {
         assert!(
             due(&mut logged, "another scope", true) && !due(&mut logged, "another scope", true)
         );
+        assert!(!due(&mut logged, "no answer", false), "two reasons alternate");
         let past = Instant::now()
             .checked_sub(REPEAT_AFTER)
             .expect("the uptime exceeds the repeat interval");
-        logged = LastLogged(Some(("it is away".into(), past)));
+        logged = LastLogged(vec![("it is away".into(), past)]);
         assert!(!due(&mut logged, "it is away", false) && due(&mut logged, "it is away", true));
     }
 }

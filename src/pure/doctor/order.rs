@@ -91,6 +91,15 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
             let remedy = "free disk space on this member; Surus then retries automatically".into();
             Some(Finding { remedy, ..finding.clone() })
         }
+        // This finding precedes that of the failover, and may advise starting the old primary.
+        "no_successor" | "voters"
+            if finding.severity == Severity::Critical
+                && all.iter().any(|it| it.id == "failover") =>
+        {
+            let warning = "a rejoin of the old primary discards any commits that the failover lost";
+            let remedy = format!("{warning} (see after-a-failover.md); {}", finding.remedy);
+            Some(Finding { remedy, ..finding.clone() })
+        }
         "start_failed" if has_any(&PREVENT_START) => {
             let remedy =
                 "fix the other findings of this member; the start is retried automatically";
@@ -104,6 +113,13 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
 mod tests {
     use super::*;
     use crate::doctor::warning;
+
+    #[test]
+    fn first_remedy_after_failover_warns_of_lost_commits() {
+        let urgent = Finding::new(Severity::Critical, "voters", "text", "start a");
+        let found = arrange(&[warning("failover", "text", "remedy"), urgent]);
+        assert!(found[0].remedy.contains("discards any commits"), "{found:?}");
+    }
 
     /// The list of pending settings dates from the last running server, and a restart cannot help.
     #[test]

@@ -53,8 +53,7 @@ fn peer(snapshot: &Snapshot, leader: &Facts) -> Option<Finding> {
         let text = format!("both this cluster and the other site, {host}, accept writes");
         let remedy = format!(
             "keep clients on one site, and demote the other site, whose own commits are then \
-             discarded; to demote this site, run `{}`, with --primary-slot-name if the other site \
-             has a slot for this one",
+             discarded; to demote this site, run {}",
             demotion_command(&peer)
         );
         return Some(critical("two_primary_sites", text, remedy));

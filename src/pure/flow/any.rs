@@ -1,4 +1,6 @@
 //! The single registry of flows. Looks up a flow by its ID and starts each flow from its input.
+pub mod correction;
+
 use std::io;
 
 use serde_json::Value;

@@ -311,7 +311,8 @@ fn end_of(fault: &Fault, at: Millis, checked_until: Millis) -> Millis {
 
 /// Returns the error without its source excerpt, such as `line 3 column 23: unknown variant …`.
 pub fn first_line(error: &serde_saphyr::Error) -> String {
-    let text = error.to_string();
+    let empty = "cannot deserialize null into string; use Option<String>";
+    let text = error.to_string().replace(empty, "the value is empty, but must be a string");
     text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
 }
 

@@ -144,7 +144,7 @@ fn assert_inherited_roles_and_slots(cluster: &Cluster) {
     wait_until("the old slot to be dropped", 20, || slots().as_deref() == Some("0"));
 }
 
-/// A recovery that finishes before its target is rejected. The failure is reported on every node,
+/// A backup that cannot reach its target is rejected. The failure is reported on every node,
 /// the data is kept for inspection, and bootstrap is retried later. The daemon keeps running.
 /// Spec, EX-22, EX-24, EX-25, B-15.
 #[test]
@@ -152,7 +152,7 @@ fn missed_recovery_target_fails_bootstrap() {
     let dir = scripts();
     let Some(origin) = Origin::plain(31_020) else { return };
     let section = json!({"recovery_conf": {"restore_command": origin.restore_command(),
-        "recovery_target_name": "nowhere"}});
+        "recovery_target_time": "2020-01-02 03:04:05+00"}});
     let (mut spec, post_bootstrap) = restore_spec(&origin, dir.path(), "", &section);
     spec.nodes = 2;
     let Some(mut cluster) = Cluster::plan(spec) else { return };
@@ -162,7 +162,7 @@ fn missed_recovery_target_fails_bootstrap() {
         let body = http::get_json(&cluster.nodes[k].rest(), "/cluster").unwrap_or_default();
         body["surus"]["initialize_failure"]["reason"].as_str().unwrap_or_default().to_owned()
     };
-    let missed = "recovery ended before configured recovery target was reached";
+    let missed = "the backup is newer than recovery_target_time";
     for k in [0, 1] {
         wait_until("the reason on every node", 60, || failure(k).contains(missed));
     }

@@ -4,6 +4,7 @@ pub(crate) mod aged;
 pub(crate) mod archive_faults;
 pub(crate) mod bootstrap;
 pub(crate) mod bring_up;
+pub(crate) mod corrections;
 pub(crate) mod delta;
 pub(crate) mod examples;
 pub(crate) mod inherited;

@@ -106,3 +106,11 @@ fn no_break_spaces_in_values_are_unchanged() {
         assert_eq!(yaml_value(&text).expect(written)["a"], expected);
     }
 }
+
+#[test]
+fn syntax_error_is_not_blamed_on_no_break_spaces() {
+    let text =
+        "log:\n~~level: INFO\n~~~type: json\nbootstrap:\n~~pg_hba:\n~~- local all all trust\n";
+    let [plain, no_break] = [" ", "\u{a0}"].map(|space| faults(&text.replace('~', space)));
+    assert_eq!(no_break, plain);
+}

@@ -2,14 +2,14 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::config::{self, local_member};
+use crate::config::{self, directories, local_member};
 use crate::consensus::{SetMember, SetPki};
 use crate::log::{self, redact};
-use crate::node::{NodeContext, config_files, watchdog};
+use crate::node::{NodeContext, config_files, takeover, watchdog};
 use crate::os::procfs::blocking;
 use crate::peer::Access;
 use crate::postgres::{Connection, Server};
-use surus_pure::config::reload_diff::{Change, change_node, is_failure};
+use surus_pure::config::reload_diff::{Change, Effect, change_node, is_failure};
 use surus_pure::config::{Config, Fault, Raft};
 use surus_pure::consensus::membership::description::check_change;
 use surus_pure::problem::Problem;
@@ -56,12 +56,22 @@ async fn load_and_apply(context: &Rc<NodeContext>) -> Result<Vec<String>, Proble
         tracing::warn!("configuration: {warning}");
     }
     context.rest.backend.set_config(new);
+    let is_creating = view.cluster.config.is_none() && context.config().bootstrap.is_some();
+    if is_creating {
+        takeover::apply_first_config(context);
+        let keys = changed.0.iter_mut().filter(|(_, effect)| *effect == Effect::AtCreation);
+        keys.for_each(|(_, effect)| *effect = Effect::Now);
+    }
     propagate_changes(context, &old, &mut changed).await;
     tracing::info!("the configuration was reloaded: {changed}");
     for (key, effect) in &changed.0 {
         tracing::debug!(key, ?effect, "a configuration key changed");
     }
     let mut messages = changed.pending();
+    if is_creating {
+        let made = directories::make(context.server().ok().as_ref(), &context.config()).await;
+        messages.extend(made.err().map(|problem| problem.to_string()));
+    }
     if let Err(problem) = apply(context).await {
         messages.push(format!("could not apply the configuration to PostgreSQL: {problem}"));
     } else if context.seen.borrow().server.postmaster_alive {

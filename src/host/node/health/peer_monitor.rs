@@ -71,7 +71,7 @@ async fn poll(context: &NodeContext, peer: &StandbyCluster) -> bool {
     let writes = view.cluster.has_other_primary(&facts);
     if writes && !state.peer_writes(&view.cluster) {
         tracing::error!(
-            "the other site, {}, accepts writes; to follow it, run `{}`",
+            "the other site, {}, accepts writes; to follow it, run {}",
             peer.address(),
             demotion_command(peer)
         );

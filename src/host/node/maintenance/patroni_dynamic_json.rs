@@ -1,6 +1,7 @@
 //! Saves the dynamic configuration to Patroni's file in the data directory, so that a migration
 //! back to Patroni finds the current values. Surus reads the file only for an adoption.
 use crate::node::NodeContext;
+use crate::os::fs::raw_text;
 use crate::os::procfs::blocking;
 use surus_pure::config::dynamic::for_patroni::for_patroni;
 use surus_pure::problem::Problem;
@@ -18,7 +19,9 @@ pub async fn write_patroni_cache(context: &NodeContext) -> Result<(), Problem> {
         if !server.files().exists(&server.data_dir.join("PG_VERSION"))? {
             return Ok(());
         }
-        server.files().write_secret(&server.data_dir.join(CACHE), &for_patroni(&config).to_string())
+        // Patroni reads only UTF-8, and an adopted setting may have another encoding.
+        let bytes = raw_text::encode(&for_patroni(&config).to_string());
+        server.files().write_secret(&server.data_dir.join(CACHE), &String::from_utf8_lossy(&bytes))
     })
     .await?
 }

@@ -35,13 +35,19 @@ fn set_plan(context: &NodeContext, plan: Option<Plan>) {
     if context.seen.borrow().adoption.plan == plan {
         return;
     }
-    let is_cached = plan.as_ref().is_some_and(|plan| plan.is_cached);
     let before = context.seen.borrow().adoption.obstacle();
     context.seen.borrow_mut().adoption.plan = plan;
     let obstacle = context.seen.borrow().adoption.obstacle();
     if let Some(obstacle) = obstacle.filter(|now| Some(now) != before.as_ref()) {
         tracing::error!("cannot adopt the existing data: {obstacle}");
     }
+    apply_first_config(context);
+}
+
+/// Makes the configuration with which this node would create the cluster effective. Precondition:
+/// the cluster has no configuration.
+pub(crate) fn apply_first_config(context: &NodeContext) {
+    let is_cached = context.seen.borrow().adoption.plan.as_ref().is_some_and(|plan| plan.is_cached);
     let mut dynamic = Dynamic::from_value(context.first_config().as_ref());
     if is_cached && context.config().refuses_commands {
         dynamic.refuse_commands();

@@ -8,10 +8,13 @@ use crate::operations::recovery_target::publish_progress;
 use surus_pure::flow::bootstrap::RETRY_MS;
 use surus_pure::operation::Report;
 use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
+use surus_pure::postgres::restore::server_log::ended_before_target;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time between attempts that replay WAL up to the end of the archive, in ms.
+const REPLAY_RETRY_MS: u64 = 60_000;
 
 /// Publishes `obstacle` and waits until the next attempt is due or the configuration is reloaded.
 /// The message stays published during that attempt, until recovery reports its progress.
@@ -31,7 +34,9 @@ pub(crate) async fn await_repair(
     );
     let doing = String::from("blocked");
     publish_progress(context, RecoveryProgress { doing, hint, ..RecoveryProgress::default() });
-    let (config, due) = (context.config(), Instant::now() + Duration::from_millis(RETRY_MS));
+    let has_replayed = ended_before_target(&context.server()?.log().log_lines());
+    let delay_ms = if has_replayed { REPLAY_RETRY_MS } else { RETRY_MS };
+    let (config, due) = (context.config(), Instant::now() + Duration::from_millis(delay_ms));
     while Instant::now() < due && Arc::ptr_eq(&config, &context.config()) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -10,7 +10,7 @@ use surus_pure::postgres::guc::recovery_target::{PARAMETERS, Target};
 use surus_pure::postgres::guc::settings::raised_arguments;
 use surus_pure::postgres::restore::ancestry;
 use surus_pure::postgres::restore::backup::Backup;
-use surus_pure::postgres::restore::server_log::{advice, blames_data};
+use surus_pure::postgres::restore::server_log::{advice, blames_data, ended_before_target};
 use surus_pure::postgres::wal::timeline_history;
 use surus_pure::problem::{Problem, problem};
 
@@ -107,10 +107,22 @@ pub(crate) async fn examine_exit(
     {
         return Err(problem!("PostgreSQL exited during recovery, and {failure}"));
     }
-    Ok(Report::Rejected(match advice(&log, &record.backup, record.target.as_ref()) {
+    let why = match advice(&log, &record.backup, record.target.as_ref()) {
         Some(advice) => problem!("{}; {exit}", with_options(context, advice.into())),
         None => exit,
-    }))
+    };
+    // Another restore would end at the same place, and the archive may still receive the target.
+    if ended_before_target(&log) && is_last_bootstrap_method(context, server)? {
+        return Err(why);
+    }
+    Ok(Report::Rejected(why))
+}
+
+fn is_last_bootstrap_method(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
+    let (config, marker) = (context.config(), server.data().bootstrap_marker()?);
+    let last = config.bootstrap.as_ref().and_then(|section| section.methods.last());
+    let is_last = last.zip(marker).is_some_and(|(last, marker)| last.name() == marker.method);
+    Ok(is_last && context.restore().is_none())
 }
 
 /// Returns a rejection if the backup is not an ancestor of the timeline that recovery has tried to

@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::os::fs::is_absent;
+use crate::os::fs::{is_absent, raw_text};
 use crate::postgres::{Conf, Server};
 use surus_pure::postgres::format::backup_manifest::unchanged_prefix;
 use surus_pure::postgres::guc::inherited::{Policy, Setting, Written, parse_line, without_lines};
@@ -125,7 +125,7 @@ impl Conf<'_> {
         let (text, mut missing) = (String::from_utf8_lossy(&content), policy.recovery.clone());
         missing.retain(|name, _| setting_in(&text, name).is_none());
         if !missing.is_empty() {
-            content.extend(format!("\n{}", conf_settings(&missing)).bytes());
+            content.extend(raw_text::encode(&format!("\n{}", conf_settings(&missing))));
         }
         if content != before {
             files.write_bytes(&auto_conf, &content)?;
@@ -178,7 +178,7 @@ impl Reader<'_> {
         let mut offset = 0;
         for (bytes, line) in content.split_inclusive(|byte| *byte == b'\n').zip(1..) {
             offset += bytes.len();
-            let Some(pair) = parse_line(&String::from_utf8_lossy(bytes)) else { continue };
+            let Some(pair) = parse_line(&raw_text::decode(bytes)) else { continue };
             if part == Part::Spare {
                 self.spare.insert(pair.clone());
             }

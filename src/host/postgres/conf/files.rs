@@ -3,7 +3,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
-use crate::os::fs::Files;
+use crate::os::fs::{Files, raw_text};
 use crate::postgres::process::written_files::Written;
 use crate::postgres::{Conf, DataDir, Server};
 use surus_pure::postgres::guc::recovery::{NAMES, remedy, setting_in, without, without_recovery};
@@ -327,7 +327,8 @@ pub(crate) fn without_missing_includes(
     dir: &Path,
     files: Files<'_>,
 ) -> Result<String, Problem> {
-    let is_there = |name: String| files.as_postgres_user(|| dir.join(name).try_exists());
+    let is_there =
+        |name: String| files.as_postgres_user(|| dir.join(raw_text::file_name(&name)).try_exists());
     let mut kept = String::new();
     for line in text.split_inclusive('\n') {
         let named =

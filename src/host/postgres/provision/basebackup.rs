@@ -16,6 +16,7 @@ use surus_pure::cluster::progress::Step;
 use surus_pure::config::value::tool_options::BASEBACKUP_FORBIDDEN;
 use surus_pure::postgres::format::basebackup_progress;
 use surus_pure::postgres::format::controldata::Control;
+use surus_pure::postgres::guc::session_options::tool_options;
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, problem};
 
@@ -67,6 +68,8 @@ impl Server {
         let staged = self.prepare_tablespaces(from, &options, &target.path).await?;
         let mut program = self
             .tool("pg_basebackup")
+            // A timeout that suits a standby would end the copy when its disk stalls.
+            .env("PGOPTIONS", format!("{} -c wal_sender_timeout=5min", tool_options()))
             .arg(format!("--pgdata={}", target.path.display()))
             .args(["--wal-method=stream", "--no-password", "--progress"])
             .arg(format!("--dbname={}", from.conninfo))

@@ -153,11 +153,15 @@ pub fn suggests_unlisted_primary(cluster: &ClusterState, poll: &RemoteFacts) -> 
     is_same && poll.accepts_writes == Some(false) && poll.timeline > newest
 }
 
-/// Returns the command that makes this cluster follow `peer`.
+/// Returns the quoted command that makes this cluster follow `peer`. Only the other site knows the
+/// name of the slot.
 pub fn demotion_command(peer: &StandbyCluster) -> String {
     let hosts: Vec<String> = peer.hosts().into_iter().map(|at| at.host).collect();
     let (hosts, port) = (hosts.join(","), peer.port.unwrap_or(5432));
-    format!("surus ctl demote-cluster --host {hosts} --port {port}")
+    format!(
+        "`surus ctl demote-cluster --host {hosts} --port {port}` (add --primary-slot-name if the \
+         other site has a slot for this one)"
+    )
 }
 
 #[cfg(test)]

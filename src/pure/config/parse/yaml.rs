@@ -62,9 +62,13 @@ pub fn repair_indentation(source: &str, text: &str) -> Option<(String, Fault)> {
     if trial == text {
         return None;
     }
-    let raw = parse_repairing_comments(&mut trial).ok()?;
     let mut values = BTreeMap::new();
-    collect_values(&raw, &trial, &mut values);
+    match parse_repairing_comments(&mut trial) {
+        Ok(raw) => collect_values(&raw, &trial, &mut values),
+        Err(_) if parse_repairing_comments(&mut text.to_owned()).is_ok() => return None,
+        // Every line is repaired, so that the caller reports the other error.
+        Err(_) => {}
+    }
     let (mut repaired, mut first, mut offset) = (String::new(), None, 0);
     let lines = text.split_inclusive('\n').zip(trial.split_inclusive('\n'));
     for (index, (line, tried)) in lines.enumerate() {

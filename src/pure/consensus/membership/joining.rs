@@ -1,7 +1,7 @@
 //! Forms a Raft cluster or joins an existing one, and records which cluster this node belongs to.
 use super::founding::{Founding, FoundingOutput};
 use super::founding_record::FoundingRecord;
-use crate::cluster::RaftId;
+use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 use crate::consensus::event::ConsensusEvent;
 use crate::consensus::io::{Options, Outbox, Output};
@@ -19,7 +19,12 @@ pub struct Joining {
     asked: Vec<String>,
     /// The reason for the last refusal.
     refused: Option<String>,
+    /// The time of the first attempt to enter a cluster.
+    started_at: Option<Millis>,
 }
+
+/// Time for the first connections, before which an absent member is no reason for an error.
+const FIRST_CONTACT_MS: Millis = 3000;
 
 impl Joining {
     pub fn new(options: &Options) -> Joining {
@@ -28,6 +33,7 @@ impl Joining {
             record: options.founding_record.clone(),
             asked: Vec::new(),
             refused: None,
+            started_at: None,
         }
     }
 
@@ -91,7 +97,8 @@ impl Joining {
     ) -> Vec<FoundingOutput> {
         let Some(founding) = &mut self.founding else { return Vec::new() };
         let outputs = founding.advance(ctx.now, gossip.traces(ctx));
-        if founding.is_blocked() {
+        let started_at = *self.started_at.get_or_insert(ctx.now);
+        if founding.is_blocked() && ctx.now >= started_at + FIRST_CONTACT_MS {
             let waits_for = founding.waits_for().to_owned();
             out.emit_event_once(ConsensusEvent::FoundingBlocked { waits_for });
         }

@@ -234,7 +234,7 @@ fn no_lease(snapshot: &Snapshot) -> Outage {
 fn other_site_writes(peer: &StandbyCluster) -> (String, String) {
     let text = format!("the other site, {}, accepts writes (peer_cluster)", peer.address());
     let remedy = format!(
-        "follow it with `{}`, or create a second primary with `surus ctl failover --candidate NAME`",
+        "follow it with {}, or create a second primary with `surus ctl failover --candidate NAME`",
         demotion_command(peer)
     );
     (text, remedy)

@@ -23,6 +23,8 @@ const HOST_FAULTS: [&str; 12] = [
     "resource manager with ID",
 ];
 
+const LAST_COMMIT: &str = "last completed transaction was at log time ";
+
 fn fatal_lines(log: &[String]) -> impl Iterator<Item = &String> {
     log.iter().filter(|line| line.contains("FATAL:  ") || line.contains("PANIC:  "))
 }
@@ -56,13 +58,26 @@ pub fn advice(log: &[String], backup: &Backup, target: Option<&Target>) -> Optio
              older backup"
         ));
     }
-    is_logged("before configured recovery target was reached").then(|| {
-        format!(
-            "{target} is not in the WAL that follows the backup's checkpoint {checkpoint}; choose \
-             an older backup if the target is earlier, and otherwise check that the archive is \
-             complete"
-        )
+    if !ended_before_target(log) {
+        return None;
+    }
+    let last = log.iter().rev().find_map(|line| line.split_once(LAST_COMMIT));
+    let last = last.map(|(_, time)| format!(" ({})", time.trim())).unwrap_or_default();
+    let remedy = "omit the target to restore all commits, or check that the archive is complete";
+    Some(match target.name.as_str() {
+        "recovery_target_time" | "recovery_target_lsn" => {
+            format!("{target} is after the last commit in the archive{last}; {remedy}")
+        }
+        _ => format!(
+            "{target} is not between the backup's checkpoint {checkpoint} and the last commit in \
+             the archive{last}; choose an older backup if the target is earlier, {remedy}"
+        ),
     })
+}
+
+/// Returns true if recovery has replayed all available WAL without reaching its target.
+pub fn ended_before_target(log: &[String]) -> bool {
+    fatal_lines(log).any(|line| line.contains("before configured recovery target was reached"))
 }
 
 /// The reason why replay is paused.
@@ -111,6 +126,17 @@ mod tests {
         let text = advised(early).expect("the message is known");
         assert!(text.contains("ended after recovery_target_xid `7`; choose an older"), "{text}");
         assert_eq!(advised("FATAL:  invalid page in block 3"), None);
+    }
+
+    #[test]
+    fn target_after_last_commit_names_that_commit() {
+        let target = Target { name: "recovery_target_time".into(), value: "2030-01-01".into() };
+        let lines = log(&[
+            "LOG:  last completed transaction was at log time 2026-12-06 09:00:00+00",
+            "FATAL:  recovery ended before configured recovery target was reached",
+        ]);
+        let text = advice(&lines, &Backup::default(), Some(&target)).expect("the message is known");
+        assert!(text.contains("archive (2026-12-06 09:00:00+00); omit the target"), "{text}");
     }
 
     #[test]

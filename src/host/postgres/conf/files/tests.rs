@@ -296,3 +296,23 @@ fn only_managed_files_are_reported_as_edited() {
         assert_eq!(edited(), expected);
     }
 }
+
+#[test]
+fn copied_and_rewritten_files_keep_their_encoding() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let server = server_in(dir.path());
+    let (etc, data) = (server.config_dir(), &server.data_dir);
+    let gbk = b"log_line_prefix = '\xd6\xd0\xce\xc4' # \xb2\xe2\r\n".as_slice();
+    let auto_conf = data.join("postgresql.auto.conf");
+    fs::write(etc.join("postgresql.conf"), gbk).expect("write");
+    fs::write(data.join("pg_hba.conf"), gbk).expect("write");
+    fs::write(&auto_conf, [gbk, b"primary_conninfo = ''\n"].concat()).expect("write");
+    let files = ConfFiles { postgresql_conf: Some(String::new()), ..ConfFiles::default() };
+    server.write_conf_files(&files).expect("written");
+    assert_eq!(fs::read(auto_conf).expect("the file exists"), gbk);
+    for name in ["postgresql.base.conf", "pg_hba.conf"] {
+        for path in [etc.join(name), data.join(format!("{name}.backup"))] {
+            assert_eq!(fs::read(&path).expect("the file exists"), gbk, "{path:?}");
+        }
+    }
+}

@@ -14,6 +14,7 @@ use super::known::is_include;
 use super::output::{PREFIX, errors, reached_startup};
 use super::{Scope, reason};
 use crate::os::fs::is_absent;
+use crate::os::fs::raw_text;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::prerequisites::exceeds_memory;
@@ -238,7 +239,8 @@ impl<'a> Trial<'a> {
         entries: &[&Entry],
         settings: &Parameters,
     ) -> Result<(), Problem> {
-        let mut conf = String::new();
+        // initdb adapts these settings to the WAL segment size, but its file may not be included.
+        let mut conf = String::from("min_wal_size = 2GB\nmax_wal_size = 2GB\n");
         if step == Step::Start {
             let base = self.base.display().to_string();
             conf.push_str(&format!("include_if_exists {}\n", quoted(&base)));
@@ -256,8 +258,8 @@ impl<'a> Trial<'a> {
             conf.push_str(&format!("hba_file = {}\n", quoted(&hba_file)));
         }
         let auto_conf = if step == Step::Start { self.auto_conf.as_str() } else { "" };
-        self.write("postgresql.auto.conf", auto_conf)?;
-        self.write("postgresql.conf", conf + &conf_settings(settings))
+        self.write("postgresql.auto.conf", raw_text::encode(auto_conf))?;
+        self.write("postgresql.conf", raw_text::encode(&(conf + &conf_settings(settings))))
     }
 
     /// Returns the value of a setting, with a relative path resolved as the real server would.

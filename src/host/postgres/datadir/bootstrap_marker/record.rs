@@ -44,6 +44,21 @@ impl RestoreRecord {
         RestoreRecord { version: VERSION, backup, ..RestoreRecord::default() }
     }
 
+    /// Returns true if `method` has the recorded destination, except that the target was removed.
+    fn lacks_only_target(&self, method: &CustomMethod) -> bool {
+        let Some((target, conf)) = self.target.as_ref().zip(method.recovery_conf.as_ref()) else {
+            return false;
+        };
+        // The checksum depends on the order of the settings.
+        !conf.contains_key(&target.name)
+            && (0..=conf.len()).any(|index| {
+                let mut conf = conf.clone();
+                conf.shift_insert(index, target.name.clone(), target.value.as_str().into());
+                checksums(&CustomMethod { recovery_conf: Some(conf), ..method.clone() }).1
+                    == self.destination
+            })
+    }
+
     /// Records the method's section and the control file's settings before a start.
     pub fn update(&mut self, method: &CustomMethod, settings: &BTreeMap<String, String>) {
         (self.command, self.destination) = checksums(method);
@@ -101,7 +116,7 @@ impl DataDir<'_> {
 
     /// Returns true if the restore that `marker` describes can be continued with `method`. The
     /// operator may correct `recovery_conf` without losing the restore, except that the target
-    /// cannot change once replay has begun. This call blocks.
+    /// can only be removed once replay has begun. This call blocks.
     pub(crate) fn restore_fits(
         &self,
         marker: &BootstrapMarker,
@@ -112,8 +127,10 @@ impl DataDir<'_> {
         }
         let Some(record) = self.restore_record()? else { return Ok(false) };
         let (command, destination) = checksums(method);
+        let continues = record.lacks_only_target(method)
+            && self.files().exists(&self.data_dir.join("recovery.signal"))?;
         Ok(record.command == command
-            && (record.destination == destination || self.is_unreplayed_backup()?))
+            && (record.destination == destination || continues || self.is_unreplayed_backup()?))
     }
 }
 
