@@ -7,7 +7,6 @@ cluster:
     ttl: 3
     loop_wait: 1
     retry_timeout: 1
-    maximum_lag_on_failover: 960
     standby_cluster: {host: elsewhere, port: 5432}
     peer_cluster: {host: elsewhere, port: 5432}
     slots: {other_site: {type: physical, cluster_type: primary}}
@@ -18,3 +17,4 @@ story:
 - {at_ms: 15001, fault: {kill_postgres: {target: n2}}}
 - {at_ms: 20000, fault: {sites_change: {ms: 30000}}}
 - {at_ms: 21200, fault: {power_cut: {target: leader, ms: 20000}}}
+- {at_ms: 40000, expect: {leader: none}}

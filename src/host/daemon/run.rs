@@ -153,12 +153,21 @@ async fn await_rename(context: &NodeContext, former_name: Option<String>) -> boo
 async fn run_node(built: Built) {
     let Built { context, words, requests } = built;
     let (ended, end) = tokio::sync::oneshot::channel();
-    detach(monitor::keep_polling(context.clone(), words));
+    // A report from before the first poll shows a running server as stopped, and the primary would
+    // replace such a synchronous standby. After `ttl`, the previous daemon's report has expired.
+    let (first_poll, polled) = tokio::sync::oneshot::channel::<()>();
+    let ttl = Duration::from_millis(context.view().cluster.dynamic().ttl_ms);
+    let polling = monitor::keep_polling(context.clone(), words);
+    detach(async move {
+        tokio::time::timeout(ttl, polled).await.ok();
+        polling.await;
+    });
     detach(requests::serve_requests(context.clone(), requests));
     tasks::start_for_member(&context);
     context.wake.poll.notify_one();
     if context.config().postgresql.is_none() {
         tracing::info!("running as a witness: a voter without PostgreSQL");
+        drop(first_poll);
         witness(&context).await;
     } else {
         // A state machine that resumes in a steady state needs a complete inspection first.
@@ -172,6 +181,7 @@ async fn run_node(built: Built) {
             tracing::warn!("the first inspection failed: {problem}");
         }
         monitor::poll(&context, 0).await;
+        drop(first_poll);
         let on_end = Box::new(move |_| {
             ended.send(()).ok();
         });

@@ -37,6 +37,7 @@ use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
 use surus_pure::machine::stack::{
     ChildOf, Directive, Frame, Moved, Order, Outcome, directives, postponement,
 };
+use surus_pure::node::running_flows::start_budget;
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Operation, Report, StopMode, WorkUnit};
 use surus_pure::postgres::state::PgState;
@@ -207,6 +208,7 @@ impl FlowActor {
             Err(error) => exit_on_write_error(&error),
         };
         self.show_current_flow();
+        start_budget(&mut context.flows.borrow_mut()).observe(&self.frame);
         let failure = self.frame.failure();
         self.last_failure = failure.clone().or(self.last_failure.take());
         self.log_failure(&moved, failure.is_some());
@@ -388,7 +390,8 @@ fn flow_local(context: &NodeContext, input: &FlowInput) -> Local {
         node: config.name.clone(),
         postgres_runs: seen.server.postmaster_alive,
         creation,
-        primary_start_timeout_ms: context.dynamic().primary_start_timeout_ms,
+        primary_start_timeout_ms: start_budget(&mut context.flows.borrow_mut())
+            .remaining_ms(context.dynamic().primary_start_timeout_ms),
         fast_stop_ms: context.dynamic().fast_stop_ms(true, true),
         drain,
         restart_timeout_ms: is_restart.then(|| seen.restart_timeout_ms.take()).flatten(),

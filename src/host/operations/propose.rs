@@ -11,6 +11,7 @@ use crate::node::api::release;
 use crate::os::clock;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::cutover::Change;
+use surus_pure::cluster::failover::leader_history::missing_rows;
 use surus_pure::cluster::failover::readiness::{CandidateWait, Readiness};
 use surus_pure::cluster::failover::wal_received;
 use surus_pure::cluster::state::command::{Command, Outcome};
@@ -40,6 +41,15 @@ pub(crate) async fn propose_entry(
     entry: LogEntry,
 ) -> Result<Report, Problem> {
     let entry = completed(context, entry).await;
+    if let LogEntry::Command(command) = &entry {
+        for row in missing_rows(&context.view().cluster, command) {
+            until_decided(context, row.into()).await?;
+        }
+    }
+    until_decided(context, entry).await
+}
+
+async fn until_decided(context: &NodeContext, entry: LogEntry) -> Result<Report, Problem> {
     loop {
         let (reply, answer) = oneshot::channel();
         context.consensus.do_send(ProposeEntry(entry.clone(), reply));

@@ -25,10 +25,18 @@ impl Consensus {
             return;
         }
         self.hold_lease();
+        self.repeat_release();
         self.arbitrate();
         self.maintain_membership();
         self.drain();
         self.update_targets();
+    }
+
+    fn repeat_release(&mut self) {
+        let ctx = context_of!(self);
+        if let Some(command) = self.holder.repeat_release(&ctx, self.release.as_ref()) {
+            self.raft.put_entry(&ctx, ending::with_record(&ctx, &self.evidence.seen, command));
+        }
     }
 
     pub(super) fn update_targets(&mut self) {

@@ -159,6 +159,9 @@ impl Consensus {
         if let Some(epoch) = entry.command().and_then(|command| self.holder.relinquish(command)) {
             self.joining.relinquished(&mut self.out, epoch);
         }
+        let release =
+            entry.command().and_then(|it| self.holder.track_release(&context_of!(self), it));
+        self.release = release.or(self.release.take());
         if let Err(why) = entry.check_size(self.agreed.cluster()) {
             let outcome = Ok(Outcome::Refused(why));
             return self.out.push(Output::Receipt { ticket, outcome });

@@ -32,7 +32,7 @@ use apply::AppliedState;
 use arbiter::{Arbiter, Evidence};
 use context::{Context, Settings};
 use io::{Options, Outbox};
-use lease::Holder;
+use lease::{Holder, ProposedRelease};
 use membership::founding_record::FoundingRecord;
 use membership::joining::Joining;
 use membership::self_requests::Requests;
@@ -71,6 +71,8 @@ pub struct Consensus {
     targets: Targets,
     /// The holder's side of the lease.
     holder: Holder,
+    /// The last release that this daemon has proposed.
+    release: Option<ProposedRelease>,
     /// The arbiter's side of the lease. `None` unless this node is the arbiter.
     arbiter: Option<Arbiter>,
     /// The observations that every member retains for the next decision.
@@ -122,6 +124,7 @@ impl Consensus {
             requests: Requests::default(),
             targets: Targets::default(),
             holder: Holder::new(&options.founding_record, now),
+            release: None,
             arbiter: None,
             evidence: Evidence::default(),
             returned: log.as_ref().map(|log| (now, log.last().0)),

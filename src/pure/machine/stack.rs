@@ -16,6 +16,7 @@
 mod directive;
 mod root;
 mod standstill;
+mod start_budget;
 
 use std::io;
 
@@ -34,6 +35,7 @@ use crate::problem::{Problem, error_in, problem};
 
 pub use directive::{Directive, directives};
 pub use standstill::postponement;
+pub use start_budget::StartBudget;
 
 /// Identifies the run of a machine to which a record belongs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

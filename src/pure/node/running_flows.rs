@@ -10,6 +10,7 @@ use crate::flow::restart::{self, Restart};
 use crate::flow::standby_leader::{self, StandbyLeader};
 use crate::flow::switchover::Switchover;
 use crate::machine::any::AnyMachine;
+use crate::machine::stack::StartBudget;
 use crate::machine::{Flow, Machine, State};
 use crate::node::cutover_role::acts_as;
 use crate::operation::Source;
@@ -29,6 +30,12 @@ pub struct Flows {
     demote: Known<Demote>,
     cutover: Known<Cutover>,
     switchover: Known<Switchover>,
+    start_budget: StartBudget,
+}
+
+/// Returns the start timeout that consecutive flows share.
+pub fn start_budget(flows: &mut Flows) -> &mut StartBudget {
+    &mut flows.start_budget
 }
 
 /// Returns the purpose of a fast shutdown that begins now, and the candidate of a switchover.

@@ -155,8 +155,6 @@ pub(crate) struct Watch {
     began_as_standby: bool,
     /// Whether the step is part of a stop that the operator has requested.
     serves_stop: bool,
-    /// Whether the step is a recovery within a restart that the operator has requested.
-    serves_restart: bool,
     /// The request for a switchover and the version of the cutover at the previous check.
     orders: (Option<FailoverRequest>, Option<u64>),
 }

@@ -213,7 +213,12 @@ impl FlowDriver<'_> {
             Ok(None) => return,
             Ok(Some(moved)) => moved,
         };
-        self.host.daemon.iter_mut().for_each(|daemon| daemon.steps += 1);
+        if let Some(daemon) = &mut self.host.daemon {
+            daemon.steps += 1;
+            if let Some(level) = daemon.level(serial) {
+                daemon.start_budget.observe(&daemon.flows[level].frame);
+            }
+        }
         let Some(flow) = self.host.flow(serial).map(|flow| flow.frame.machine().flow()) else {
             return;
         };
@@ -347,7 +352,9 @@ impl FlowDriver<'_> {
                 Some(_) => Creation { methods: vec!["backup".into()], ..Creation::default() },
                 None => self.ctx.plan.creation(),
             },
-            primary_start_timeout_ms: dynamic.map_or(0, |d| d.primary_start_timeout_ms),
+            primary_start_timeout_ms: self.host.daemon.as_ref().map_or(0, |daemon| {
+                daemon.start_budget.remaining_ms(daemon.core.dynamic().primary_start_timeout_ms)
+            }),
             restart_timeout_ms: None,
             drain,
             fast_stop_ms: dynamic.map_or(FAST_STOP_MS_MAX, |d| d.fast_stop_ms(true, true)),

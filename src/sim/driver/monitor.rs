@@ -189,7 +189,8 @@ fn publish(
     };
     let (mut sql, now) = (sql.filter(|_| host.postgres.runs()), host.local(&world.ctx));
     if let Some((sql, daemon)) = sql.as_mut().zip(host.daemon.as_mut()) {
-        daemon.confirmations.mark(now, daemon.core.dynamic().ttl_ms, daemon.core.cluster(), sql);
+        let (core, reports) = (&daemon.core, daemon.core.reports(now).all());
+        daemon.confirmations.mark(now, core.dynamic().ttl_ms, core.cluster(), reports, sql);
     }
     host.polls.facts_serial += 1;
     probe_health(host, &world.ctx);

@@ -21,7 +21,7 @@ use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::consensus::Consensus;
 use surus_pure::flow::node::{Node, State};
 use surus_pure::flow::replica_build::ReplicaBuild;
-use surus_pure::machine::stack::Frame;
+use surus_pure::machine::stack::{Frame, StartBudget};
 use surus_pure::machine::{Flow, Machine};
 use surus_pure::node::archive_bypass::ArchiveBypass;
 use surus_pure::node::catch_up::Stall;
@@ -174,6 +174,7 @@ pub struct Daemon {
     /// The rounds that the slow poll answers in addition to the round of its event.
     pub(crate) other_rounds_of_poll: BTreeSet<u64>,
     pub(crate) confirmations: Confirmations,
+    pub(crate) start_budget: StartBudget,
     pub(crate) removals: Removals,
     /// The real time in ms of the last report of a leader that accepted writes, or 0.
     pub(crate) leader_heard_at: Millis,
@@ -222,6 +223,7 @@ impl Daemon {
             reports_before_poll: Vec::new(),
             other_rounds_of_poll: BTreeSet::new(),
             confirmations: Confirmations::default(),
+            start_budget: StartBudget::default(),
             removals: Removals::default(),
             leader_heard_at: 0,
             advanced_at: None,

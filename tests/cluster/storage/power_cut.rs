@@ -16,7 +16,6 @@ use surus::pure::random;
 
 use crate::disk::Loop;
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
-use crate::harness::http;
 use crate::harness::node::Node;
 use crate::harness::state_disks::node_disks;
 use crate::harness::writers::Writers;
@@ -270,22 +269,6 @@ fn replica_build_resumes_after_power_failure_at_any_record() {
     machines.assert_consistent(writers);
 }
 
-/// Waits until all replicas have been healthy for 2 s, with the same synchronous standby. The leader
-/// can replace a standby whose daemon has restarted, and no member is eligible during that change.
-#[track_caller]
-fn wait_for_stable_standby(cluster: &Cluster, leader: usize) {
-    let is_healthy =
-        |k: usize| http::get(&cluster.nodes[k].rest(), "/replica").is_some_and(|it| it.0 == 200);
-    let (mut known, mut since) = (Vec::new(), Instant::now());
-    wait_until("a stable synchronous standby", 30, || {
-        let current = synchronous(cluster, leader);
-        if current != known || !cluster.others(leader).into_iter().all(is_healthy) {
-            (known, since) = (current, Instant::now());
-        }
-        known.len() == 1 && since.elapsed() > Duration::from_secs(2)
-    });
-}
-
 /// The leader loses power, and so do the other nodes while one is being promoted (P1, P2, P6).
 #[test]
 fn promotion_resumes_after_power_failure_at_any_record() {
@@ -302,7 +285,7 @@ fn promotion_resumes_after_power_failure_at_any_record() {
             std::thread::sleep(Duration::from_secs(2));
             assert_eq!(machines.cluster.wait_settled(60), leader, "{record}");
         }
-        wait_for_stable_standby(&machines.cluster, leader);
+        wait_until("a standby", 30, || synchronous(&machines.cluster, leader).len() == 1);
         machines.power_cut(&[leader]);
         machines.wait_for_crash(&others, &record);
         machines.power_cut(&others);

@@ -171,7 +171,8 @@ fn is_reception_stalled(context: &NodeContext, sql: &SqlFacts) -> bool {
 
 fn mark_stalled_standbys(context: &NodeContext, sql: &mut SqlFacts) {
     let (view, ttl_ms) = (context.view(), context.dynamic().ttl_ms);
-    context.seen.borrow_mut().server.confirmations.mark(clock::now(), ttl_ms, &view.cluster, sql);
+    let (now, reports) = (clock::now(), context.reports(&view).all());
+    context.seen.borrow_mut().server.confirmations.mark(now, ttl_ms, &view.cluster, reports, sql);
 }
 
 /// Returns the point at which the server's timeline forked from its parent. It is read once per

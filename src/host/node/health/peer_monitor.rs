@@ -7,6 +7,8 @@ use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::node::remote_choice::{choose, unlisted};
 use crate::node::task::{Schedule, Scope, Task};
+use crate::os::clock;
+use surus_pure::cluster::standby::activity::Search;
 use surus_pure::cluster::standby::peer::{demotion_command, suggests_unlisted_primary};
 use surus_pure::config::StandbyCluster;
 use surus_pure::problem::{Problem, problem};
@@ -61,13 +63,19 @@ fn is_returning(context: &NodeContext) -> bool {
 async fn poll(context: &NodeContext, peer: &StandbyCluster) -> bool {
     let choice = choose(context, peer, POLL_TIMEOUT).await;
     let Some(choice) = choice.or_unknown("poll the other site") else { return false };
-    let mut facts = choice.facts;
-    if suggests_unlisted_primary(&context.view().cluster, &facts) {
-        let search = Box::pin(unlisted::primary(context, peer, &facts));
-        let found = tokio::time::timeout(SEARCH_TIMEOUT, search).await;
-        facts = found.ok().flatten().unwrap_or(facts);
-    }
+    let (search, primary) = if suggests_unlisted_primary(&context.view().cluster, &choice.facts) {
+        let known = context.seen.borrow().peer.unlisted.address().cloned();
+        // The first search delays the start of a primary. Later ones also poll the known primary.
+        let limit = if known.is_some() { 3 * SEARCH_TIMEOUT } else { SEARCH_TIMEOUT };
+        let search = Box::pin(unlisted::search(context, peer, &choice.facts, known));
+        tokio::time::timeout(limit, search).await.unwrap_or((Search::Failed, None))
+    } else {
+        (Search::Absent, None)
+    };
     let (view, state) = (context.view(), &mut context.seen.borrow_mut().peer);
+    state.unlisted.record(clock::now(), search);
+    let previous = state.unlisted.address().and(state.poll.clone());
+    let facts = primary.or(previous).unwrap_or(choice.facts);
     let writes = view.cluster.has_other_primary(&facts);
     if writes && !state.peer_writes(&view.cluster) {
         tracing::error!(

@@ -14,7 +14,7 @@ use crate::node::{NodeContext, source};
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::facts::{FactAdditions, RemoteFacts};
-use surus_pure::cluster::standby::activity::{Activity, CONFIRMATION_MS, check_promotion};
+use surus_pure::cluster::standby::activity::{Activity, CONFIRMATION_MS, Search, check_promotion};
 use surus_pure::cluster::standby::choice::{Preference, is_standby};
 use surus_pure::cluster::standby::handover::Token;
 use surus_pure::cluster::standby::outage;
@@ -204,26 +204,31 @@ async fn find_activity(
     handover_timeline: Option<u32>,
 ) -> Option<Activity> {
     // The standbys may be receiving this cluster's own WAL.
-    if writes(context) || !is_standby(facts, context.view().cluster.system_identifier()) {
-        context.seen.borrow_mut().remote_hosts.watch = Default::default();
-        return None;
-    }
-    let found = {
+    let has_standby =
+        !writes(context) && is_standby(facts, context.view().cluster.system_identifier());
+    let found = if has_standby {
         let seen = &mut *context.seen.borrow_mut();
         let own = seen.server.sql.as_ref();
         let own = own.map(|sql| (sql.timeline, sql.position())).unwrap_or_default();
         seen.remote_hosts.watch.observe(clock::now(), (facts.timeline, facts.position), own)
+    } else {
+        context.seen.borrow_mut().remote_hosts.watch = Default::default();
+        None
     };
     // A single host may be a standby on purpose.
     let is_wanted = section.hosts().len() > 1 || context.dynamic().leaves_standby;
-    let is_known =
-        matches!(context.seen.borrow().remote_hosts.activity, Some(Activity::Primary(_)));
-    let is_early = !is_known && matches!(found, Some(Activity::Unconfirmed | Activity::Sending));
-    if !is_wanted || is_early || handover_timeline == Some(facts.timeline) {
-        return found;
-    }
-    let primary = Box::pin(unlisted::primary(context, section, facts)).await;
-    primary.and_then(|it| it.answered_by).map(Activity::Primary).or(found)
+    let known = context.seen.borrow().remote_hosts.unlisted.address().cloned();
+    let is_due = match known {
+        Some(_) => has_standby || facts.answered_by.is_none(),
+        None => has_standby && !matches!(found, Some(Activity::Unconfirmed | Activity::Sending)),
+    };
+    let search = match is_wanted && is_due && handover_timeline != Some(facts.timeline) {
+        true => Box::pin(unlisted::search(context, section, facts, known)).await.0,
+        false => Search::Absent,
+    };
+    let primary = &mut context.seen.borrow_mut().remote_hosts.unlisted;
+    primary.record(clock::now(), search);
+    primary.address().map(|at| Activity::Primary(at.to_string())).or(found)
 }
 
 fn describe_standbys(facts: &RemoteFacts, activity: Option<&Activity>) -> String {

@@ -2,45 +2,72 @@
 //! those standbys does not show an idle primary.
 use std::time::Duration;
 
-use super::{choose, chosen_host};
+use super::{Choice, choose, chosen_host};
 use crate::log::warn_once::OrUnknown;
 use crate::node::{NodeContext, source};
 use surus_pure::cluster::facts::RemoteFacts;
+use surus_pure::cluster::standby::activity::Search;
 use surus_pure::config::{HostPort, StandbyCluster};
 use surus_pure::operation::Source;
 use surus_pure::postgres::conninfo::parse_conninfo;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
-/// The time for the query of the standby, and again for the poll of its upstream.
+/// The time for the query of the standby, and for each poll of a possible primary.
 const TIMEOUT: Duration = Duration::from_secs(3);
 const RECEIVER_QUERY: &str = "SELECT sender_host, sender_port FROM pg_catalog.pg_stat_wal_receiver";
 /// The rewind user sees nulls in that view, but can read the files in the data directory.
 const FILE_QUERY: &str =
     "SELECT pg_catalog.encode(pg_catalog.pg_read_binary_file('postgresql.conf'), 'escape')";
 
-/// Returns the facts of the primary from which `standby`, a host of `section`, streams. `None` does
-/// not prove that there is no such primary.
-pub(crate) async fn primary(
+/// Searches for a primary that `section` lacks, and also returns its facts. It is the `known` one,
+/// or the upstream of `standby`, the host of `section` that a poll has chosen.
+pub(crate) async fn search(
     context: &NodeContext,
     section: &StandbyCluster,
     standby: &RemoteFacts,
-) -> Option<RemoteFacts> {
-    let at = Source::remote(&chosen_host(section, standby)?, section.port.unwrap_or(5432), None);
-    let found = tokio::time::timeout(TIMEOUT, upstream(context, &at)).await;
-    let found = found.unwrap_or_else(|_| Err("the query timed out".into()));
-    let warn = |problem: &Problem| {
-        context.warn_once(&format!("could not determine the upstream of {}: {problem}", at.host));
-    };
-    let (upstream, view) = (found.inspect_err(warn).ok()??, context.view());
-    let members = view.cluster.members.values().filter_map(|member| member.host_port());
-    let known: Vec<HostPort> = members.chain(section.hosts()).collect();
-    if upstream.hosts().iter().any(|host| known.iter().any(|it| it.is_same(host))) {
-        return None;
+    known: Option<HostPort>,
+) -> (Search, Option<RemoteFacts>) {
+    if let Some(HostPort { host, port }) = known {
+        let hosts = StandbyCluster { port: Some(port), ..section_at(&host, None) };
+        if let found @ (Search::Found(_), _) = poll(context, &hosts, standby).await {
+            return found;
+        }
     }
-    let facts = choose(context, &upstream, TIMEOUT).await.or_unknown("poll the upstream")?.facts;
-    let is_source = view.cluster.has_other_primary(&facts) && facts.timeline >= standby.timeline;
-    is_source.then(|| RemoteFacts { address: section.address(), ..facts })
+    let Some(host) = chosen_host(section, standby) else { return (Search::Absent, None) };
+    let at = Source::remote(&host, section.port.unwrap_or(5432), None);
+    let found = tokio::time::timeout(TIMEOUT, upstream(context, &at)).await;
+    let view = context.view();
+    let members = view.cluster.members.values().filter_map(|member| member.host_port());
+    let listed: Vec<HostPort> = members.chain(section.hosts()).collect();
+    let is_listed = |host: &HostPort| listed.iter().any(|it| it.is_same(host));
+    match found.unwrap_or_else(|_| Err("the query timed out".into())) {
+        Ok(Some(hosts)) if !hosts.hosts().iter().any(is_listed) => {
+            poll(context, &hosts, standby).await
+        }
+        Ok(_) => (Search::Absent, None),
+        Err(problem) => {
+            context.warn_once(&format!("could not determine the upstream of {host}: {problem}"));
+            (Search::Failed, None)
+        }
+    }
+}
+
+/// Checks whether one of `hosts` is a primary that `standby` can follow.
+async fn poll(
+    context: &NodeContext,
+    hosts: &StandbyCluster,
+    standby: &RemoteFacts,
+) -> (Search, Option<RemoteFacts>) {
+    let choice = choose(context, hosts, TIMEOUT).await.or_unknown("poll the upstream");
+    let Some(Choice { facts, host: Some(host), .. }) = choice else {
+        return (Search::Failed, None);
+    };
+    if !context.view().cluster.has_other_primary(&facts) || facts.timeline < standby.timeline {
+        return (Search::Absent, None);
+    }
+    let at = HostPort { host, port: hosts.port.unwrap_or(5432) };
+    (Search::Found(at), Some(RemoteFacts { address: standby.address.clone(), ..facts }))
 }
 
 /// Returns the upstream of a standby, or `None` if the standby has no WAL receiver.

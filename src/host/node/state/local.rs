@@ -28,7 +28,7 @@ use surus_pure::cluster::rewind::Retries;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::cluster::slots::retention::Space;
-use surus_pure::cluster::standby::activity::{Activity, Watch};
+use surus_pure::cluster::standby::activity::{Activity, UnlistedPrimary, Watch};
 use surus_pure::cluster::standby::choice::Preference;
 use surus_pure::cluster::standby::peer::PeerState;
 use surus_pure::cluster::state::CopyId;
@@ -124,6 +124,7 @@ pub struct LocalState {
 pub(crate) struct RemoteHosts {
     pub(crate) preference: Preference,
     pub(crate) watch: Watch,
+    pub(crate) unlisted: UnlistedPrimary,
     pub(crate) activity: Option<Activity>,
 }
 

@@ -2,13 +2,41 @@
 //! new leader lacked.
 use super::data_loss::Loss;
 use super::phases::LeaderChange;
-use crate::cluster::state::ClusterState;
-use crate::cluster::state::command::Outcome;
+use crate::cluster::state::command::{Command, Outcome};
+use crate::cluster::state::{ClusterState, Decision, HistoryRow};
 use crate::postgres::wal::timeline_history::Switch;
 use crate::problem::Problem;
 
 /// Maximum number of leader changes that are retained.
 const CHANGES_MAX: usize = 100;
+
+/// Returns the entries to propose before `command`, if it records a promotion. They add the rows of
+/// the preceding primaries that failed before they could record their own promotions.
+pub fn missing_rows(cluster: &ClusterState, command: &Command) -> Vec<Command> {
+    let Command::AddHistory { row, way, .. } = command else { return Vec::new() };
+    let recorded = cluster.history.last().map_or(0, |row| row.timeline);
+    let entry = |index: usize| {
+        let (left, timeline) = (way[index - 1], way[index].timeline);
+        let began_it = |it: &&Decision| {
+            it.previous().is_some_and(|old| old.reserved == timeline && !old.standby)
+        };
+        let grant = cluster.decisions.iter().rev().find(began_it)?;
+        let (timestamp, new_leader) = (grant.at.clone(), grant.winner.clone()?);
+        let row = HistoryRow {
+            timeline: left.timeline,
+            lsn: left.at,
+            timestamp,
+            new_leader,
+            ..row.clone()
+        };
+        Some(Command::AddHistory { row, timeline, way: way[..index].to_vec() })
+    };
+    // An earlier timeline may belong to the other site.
+    let is_missing = |index: &usize| {
+        way[index - 1].timeline > recorded && way[*index].timeline >= cluster.binds_from
+    };
+    (1..way.len()).filter(is_missing).filter_map(entry).collect()
+}
 
 impl ClusterState {
     /// Returns the leader change that branched off at the switch point `left`.
@@ -68,8 +96,7 @@ mod tests {
     use super::*;
     use crate::cluster::failover::data_loss::Found;
     use crate::cluster::membership::node_key::NodeKey;
-    use crate::cluster::state::command::Command;
-    use crate::cluster::state::{HistoryRow, Member, Status};
+    use crate::cluster::state::{Member, Status};
     use crate::postgres::wal::lsn::Lsn;
 
     #[test]
@@ -87,6 +114,30 @@ mod tests {
         assert_eq!((state.leader_changes.len(), state.leader_changes[0].epoch), (CHANGES_MAX, 3));
         let found = |at| state.change_at(left(at)).map(|change| change.epoch);
         assert_eq!((found(7), found(2)), (Some(7), None));
+    }
+
+    #[test]
+    fn successor_records_promotion_of_failed_primary() {
+        use crate::cluster::failover::previous::Previous;
+        let verdicts = vec![Previous { reserved: 2, ..Previous::default() }.to_verdict()];
+        let (winner, reason, at) = (Some("b".into()), String::new(), "then".into());
+        let decisions = vec![Decision { epoch: 2, winner, reason, verdicts, at }];
+        let mut state = ClusterState { decisions, ..ClusterState::default() };
+        let row = |timeline, lsn, timestamp: &str, leader: &str| HistoryRow {
+            timeline,
+            lsn: Lsn(lsn),
+            reason: String::new(),
+            timestamp: timestamp.into(),
+            new_leader: leader.into(),
+        };
+        let way = vec![Switch { timeline: 1, at: Lsn(7) }, Switch { timeline: 2, at: Lsn(9) }];
+        let own = Command::AddHistory { row: row(2, 9, "now", "c"), timeline: 3, way };
+        for command in missing_rows(&state, &own) {
+            state.apply(1, command);
+        }
+        assert!(missing_rows(&state, &own).is_empty());
+        state.apply(2, own);
+        assert_eq!(state.history, [row(1, 7, "then", "b"), row(2, 9, "now", "c")]);
     }
 
     /// `a` had reported LSN 900 when its lease ended, and `b` continued from 700. The data of `a`

@@ -7,7 +7,7 @@ pub mod eligibility;
 pub mod failsafe;
 pub mod health;
 pub mod last_leader;
-pub(crate) mod leader_history;
+pub mod leader_history;
 pub(crate) mod lease_history;
 pub mod lost_wal;
 pub mod movable_wal;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::Millis;
 use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::state::ClusterState;
-use crate::config::StandbyCluster;
+use crate::config::{HostPort, StandbyCluster};
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
 
@@ -17,6 +17,9 @@ pub const CONFIRMATION_MS: Millis = 1_000;
 const STANDSTILL_MS: Millis = 5_000;
 /// The number of advances that show a primary. A single advance can be a shutdown checkpoint.
 const ADVANCES_MIN: u8 = 2;
+/// The time for which a primary still counts while every search fails. The limit permits the
+/// promotion after a loss of that primary, whose standbys notice a power failure only much later.
+const FAILED_SEARCH_MS: Millis = 20_000;
 
 /// A timeline and a WAL position.
 type Position = (u32, Lsn);
@@ -80,6 +83,39 @@ impl Watch {
     }
 }
 
+/// The result of a search for a primary that a list of hosts lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Search {
+    Found(HostPort),
+    /// No listed standby streams from such a primary.
+    Absent,
+    /// The standby could not be queried, or its upstream did not respond.
+    Failed,
+}
+
+/// The primary that consecutive searches have found outside a list of hosts.
+#[derive(Clone, Debug, Default)]
+pub struct UnlistedPrimary {
+    address: Option<HostPort>,
+    failing_since: Option<Millis>,
+}
+
+impl UnlistedPrimary {
+    /// Returns the primary that must be assumed to accept writes, if there is one.
+    pub fn address(&self) -> Option<&HostPort> {
+        self.address.as_ref()
+    }
+
+    /// Records the result of a search.
+    pub fn record(&mut self, now: Millis, search: Search) {
+        match search {
+            Search::Found(at) => (self.address, self.failing_since) = (Some(at), None),
+            Search::Failed if now < *self.failing_since.get_or_insert(now) + FAILED_SEARCH_MS => {}
+            Search::Failed | Search::Absent => self.address = None,
+        }
+    }
+}
+
 /// Checks all conditions for the promotion of a cluster whose leader reports `leader`.
 ///
 /// # Errors
@@ -133,6 +169,21 @@ mod tests {
         assert_eq!(after(&[[0, 5, 5], [1, 6, 6], [2, 6, 6]]), None, "a shutdown checkpoint");
         assert_eq!(after(&[[0, 5, 5], [1, 6, 6], [2, 7, 7], [6, 7, 7]]), Some(Advancing));
         assert_eq!(after(&[[0, 5, 5], [1, 6, 6], [2, 7, 7], [7, 7, 7]]), None);
+    }
+
+    /// Promise P11.
+    #[test]
+    fn primary_outlasts_failed_searches_for_a_limited_time() {
+        let (mut primary, found) =
+            (UnlistedPrimary::default(), || Search::Found(HostPort::default()));
+        let mut counts = |second: u64, search| {
+            primary.record(1000 * second, search);
+            primary.address().is_some()
+        };
+        assert!(!counts(0, Search::Failed) && counts(1, found()));
+        assert!(counts(60, Search::Failed) && counts(79, Search::Failed));
+        assert!(!counts(80, Search::Failed), "the primary is lost");
+        assert!(counts(81, found()) && counts(82, Search::Failed) && !counts(83, Search::Absent));
     }
 
     #[test]

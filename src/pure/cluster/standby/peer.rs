@@ -3,6 +3,7 @@
 //! `peer_cluster` names the other site while this cluster is a primary cluster. The leader polls
 //! it, and so does every member whose daemon has not seen a leader in service yet. They publish
 //! the result as [`Facts::remote`].
+use super::activity::UnlistedPrimary;
 use super::remote::RemoteRelation;
 use crate::cluster::facts::{Facts, Phase, RemoteFacts};
 use crate::cluster::failover::previous::follows_planned_end;
@@ -94,6 +95,7 @@ impl ClusterState {
 pub struct PeerState {
     /// The last poll; `None` unless this node is polling.
     pub poll: Option<RemoteFacts>,
+    pub unlisted: UnlistedPrimary,
     has_seen_leader: bool,
     /// The lease epoch at the first poll that found the peer writable.
     writable_since: Option<u64>,

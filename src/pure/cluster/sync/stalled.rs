@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::Millis;
+use crate::cluster::facts::Facts;
+use crate::cluster::facts::outage::Component;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::state::ClusterState;
 use crate::config::POLL_MS_MAX;
@@ -11,42 +13,95 @@ use crate::postgres::wal::lsn::Lsn;
 /// The state that replaces `streaming` in the row of such a standby.
 pub const STALLED: &str = "stalled";
 
-/// The position of each member that is behind another, and the time since which it has been there.
+/// The position of each member that is behind, and the time since which it has been there.
 #[derive(Debug, Default)]
 pub struct Confirmations(BTreeMap<String, (Lsn, Millis)>);
 
 impl Confirmations {
-    /// Records a poll of the primary, and marks the members in `sql` that have confirmed nothing
-    /// for `ttl_ms` although another member has confirmed more. They then leave the synchronous set.
-    pub fn mark(
+    /// Records a poll of the primary, and marks the stalled members in `sql`, which then leave the
+    /// synchronous set. `reports` are the unexpired reports, including the primary's.
+    ///
+    /// A standstill alone may be a fault of the primary, which then needs the standby as its
+    /// successor. Another member must have confirmed more, or the standby must report the fault.
+    pub fn mark<'a>(
         &mut self,
         now: Millis,
         ttl_ms: Millis,
         cluster: &ClusterState,
+        reports: impl Iterator<Item = &'a Facts>,
         sql: &mut SqlFacts,
     ) {
+        let before = std::mem::take(&mut self.0);
+        let Some(sync) = &cluster.sync else { return };
+        let reports: Vec<&Facts> = reports.collect();
+        let report_of = |name: &str| reports.iter().copied().find(|facts| facts.name == name);
+        let primary_works = !sql.in_recovery && !report_of(&sync.leader).is_some_and(Facts::hangs);
         let counts = |row: &Walsender| {
             row.state == "streaming" && cluster.member_named(&row.application_name).is_some()
         };
-        let confirmed = |row: &Walsender| match ["sync", "quorum"].contains(&&*row.sync_state) {
-            true => row.acknowledged_lsn(&sql.synchronous_commit),
-            false => row.flush_lsn,
-        };
-        let rows = sql.replication.iter().filter(|row| counts(row) && cluster.sync.is_some());
-        let best = rows.map(|row| row.acknowledged_lsn(&sql.synchronous_commit)).max();
-        let before = std::mem::take(&mut self.0);
-        // The first poll that shows the standby behind can be one interval late.
-        let limit_ms = ttl_ms.saturating_sub(POLL_MS_MAX).max(2 * POLL_MS_MAX);
+        let acknowledged = |row: &Walsender| row.acknowledged_lsn(&sql.synchronous_commit);
+        let best = sql.replication.iter().filter(|row| counts(row)).map(acknowledged).max();
         for row in sql.replication.iter_mut().filter(|row| counts(row)) {
-            let position = confirmed(row);
-            if best.is_some_and(|best| position < best) {
+            let has_fault =
+                primary_works && report_of(&row.application_name).is_some_and(cannot_store_wal);
+            let is_awaited = ["sync", "quorum"].contains(&&*row.sync_state);
+            let position = if is_awaited || has_fault { acknowledged(row) } else { row.flush_lsn };
+            if Some(position) < best || has_fault && position < sql.flush_lsn {
                 let known = before.get(&row.application_name).filter(|(at, _)| *at == position);
                 let since = known.map_or(now, |(_, since)| *since);
                 self.0.insert(row.application_name.clone(), (position, since));
-                if now >= since + limit_ms {
+                // The first poll that shows the standby behind can be one interval late. A fault
+                // has already lasted for some time when it is reported.
+                let limit_ms = if has_fault { 0 } else { ttl_ms.saturating_sub(POLL_MS_MAX) };
+                if now >= since + limit_ms.max(2 * POLL_MS_MAX) {
                     row.state = STALLED.into();
                 }
             }
         }
+    }
+}
+
+fn cannot_store_wal(standby: &Facts) -> bool {
+    standby.has_outage(Component::Storage)
+        || standby.sql.as_ref().is_some_and(|sql| sql.reception_stalled)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::state::{Member, Sync};
+
+    /// Returns true if b, the only standby of a, is marked after two polls with these positions.
+    fn is_marked(reports: &[Facts], positions: [u64; 2]) -> bool {
+        let members = [(2, Member { name: "b".into(), ..Member::default() })].into();
+        let sync = Some(Sync { leader: "a".into(), ..Sync::default() });
+        let cluster = ClusterState { members, sync, ..ClusterState::default() };
+        let mut confirmations = Confirmations::default();
+        [0, 2 * POLL_MS_MAX].into_iter().zip(positions).any(|(now, position)| {
+            let replication = vec![Walsender {
+                application_name: "b".into(),
+                state: "streaming".into(),
+                sync_state: "sync".into(),
+                flush_lsn: Lsn(position),
+                ..Walsender::default()
+            }];
+            let mut sql = SqlFacts { flush_lsn: Lsn(9), replication, ..SqlFacts::default() };
+            confirmations.mark(now, 30_000, &cluster, reports.iter(), &mut sql);
+            sql.replication[0].state == STALLED
+        })
+    }
+
+    /// Promise P10.
+    #[test]
+    fn only_standby_is_stalled_if_it_reports_the_fault() {
+        let healthy = |name: &str| Facts { name: name.into(), ..Facts::default() };
+        let hung = |name| Facts { disk_hangs: true, ..healthy(name) };
+        let sql = Some(SqlFacts { reception_stalled: true, ..SqlFacts::default() });
+        assert!(is_marked(&[hung("b")], [5, 5]));
+        assert!(is_marked(&[Facts { sql, ..healthy("b") }], [5, 5]));
+        assert!(!is_marked(&[healthy("b")], [5, 5]));
+        assert!(!is_marked(&[hung("b")], [5, 6]), "the standby is only slow");
+        assert!(!is_marked(&[hung("b")], [9, 9]), "no commit waits");
+        assert!(!is_marked(&[hung("a"), hung("b")], [5, 5]), "the standby may recover first");
     }
 }

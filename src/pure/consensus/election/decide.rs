@@ -56,7 +56,29 @@ pub fn next_leader<'a>(
     ranked(ctx, seen, fresh, None).0
 }
 
+/// Ranks the members. A planned handover between sites permits no lag, so only a failover request
+/// promotes a member that lacks some of its WAL.
 fn ranked<'a>(
+    ctx: &Context<'a>,
+    seen: &LeaderSeen,
+    fresh: impl Fn(RaftId) -> Option<&'a Facts>,
+    wanted: Option<&'a str>,
+) -> (Option<RaftId>, Vec<Verdict>) {
+    let forced = wanted.filter(|_| ctx.cluster.failover.iter().any(|it| it.leader.is_none()));
+    let lacks_wal =
+        |it: &Facts| seen.lacks_handover(ctx.cluster, it) && forced != Some(it.name.as_str());
+    let (winner, mut verdicts) =
+        rank_members(ctx, seen, |id| fresh(id).filter(|it| !lacks_wal(it)), wanted);
+    for verdict in &mut verdicts {
+        let facts = ctx.cluster.member_named(&verdict.member).and_then(|(id, _)| fresh(id));
+        if facts.is_some_and(lacks_wal) {
+            verdict.rule = "has not received the WAL up to the handover token".into();
+        }
+    }
+    (winner, verdicts)
+}
+
+fn rank_members<'a>(
     ctx: &Context<'a>,
     seen: &LeaderSeen,
     fresh: impl Fn(RaftId) -> Option<&'a Facts>,
@@ -108,7 +130,8 @@ pub(crate) fn has_successor(ctx: &Context, gossip: &Gossip, seen: &LeaderSeen) -
     if ctx.cluster.lease.as_ref().is_none_or(|lease| lease.holder != ctx.own.id) {
         return false;
     }
-    let candidates = candidates(ctx, |id| gossip.recent(ctx, id), |id| id != ctx.own.id);
+    let recent = |id| gossip.recent(ctx, id).filter(|it| !seen.lacks_handover(ctx.cluster, it));
+    let candidates = candidates(ctx, recent, |id| id != ctx.own.id);
     let timelines = seen.last_leader(ctx.cluster).timelines(ctx.cluster);
     let own = gossip.facts_of(ctx.own.id).and_then(|facts| facts.sql.as_ref());
     // The writes since a streaming standby's report are not lag.

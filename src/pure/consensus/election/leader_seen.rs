@@ -24,9 +24,10 @@ pub struct LeaderSeen {
     /// Whether this daemon has been running since the cluster was created.
     saw_creation: bool,
     wal_end: Option<WalEnd>,
-    /// The end of the other site's WAL, from the request for a promotion with a handover token
-    /// until this cluster has begun its timeline.
-    handed_over_at: Option<Lsn>,
+    /// The handover token that the cluster's promotion depends on, until its timeline has begun.
+    handed_over_at: Option<(u32, Lsn)>,
+    /// The lease epoch and the last reported position of the standby leader, for the same time.
+    followed_to: Option<(u64, Lsn)>,
 }
 
 /// The end of the WAL that the holder of one lease has reported after it stopped writing.
@@ -64,18 +65,33 @@ impl LeaderSeen {
     /// Remembers the handover token after an applied entry. The entry that promotes the cluster
     /// discards the token, but the leader can still fail before its first write (P11).
     pub(crate) fn record_handover(&mut self, cluster: &ClusterState) {
-        self.handed_over_at = match &cluster.standby {
-            Some(standby) => standby.order.as_ref().and_then(|it| Some(it.token.as_ref()?.lsn)),
-            None => self.inherited_position(cluster),
-        };
+        if let Some(standby) = &cluster.standby {
+            let order = standby.order.clone().unwrap_or_default();
+            // A site that abandons a handover continues from its own token.
+            let own = cluster.handover.as_ref().filter(|_| !order.even_if_remote_writes);
+            self.handed_over_at = order.token.as_ref().or(own).map(|it| (it.timeline, it.lsn));
+            self.followed_to.take_if(|(epoch, _)| *epoch != cluster.epoch);
+        } else if !self.takes_over(cluster) {
+            (self.handed_over_at, self.followed_to) = (None, None);
+        }
     }
 
-    /// Returns the position of the other site while that site has had the last primary.
-    fn inherited_position(&self, cluster: &ClusterState) -> Option<Lsn> {
+    /// Returns true from the recorded promotion of a standby cluster until its timeline has begun.
+    fn takes_over(&self, cluster: &ClusterState) -> bool {
         let newest = cluster.timelines.newest().unwrap_or(0).max(self.last.on);
         let cuts_over = cluster.cutover().is_some_and(|it| it.is_active());
-        let takes_over = cluster.standby.is_none() && newest < cluster.binds_from && !cuts_over;
-        self.handed_over_at.filter(|_| takes_over)
+        cluster.standby.is_none() && newest < cluster.binds_from && !cuts_over
+    }
+
+    /// Returns true if the promotion of this member would lose WAL of a planned handover (P11).
+    pub(super) fn lacks_handover(&self, cluster: &ClusterState, member: &Facts) -> bool {
+        let end = self.handed_over_at.filter(|_| self.takes_over(cluster));
+        member.sql.as_ref().is_some_and(|sql| Some((sql.timeline, sql.position())) < end)
+    }
+
+    /// Returns the position of the standby leader while the other site has had the last primary.
+    fn inherited_position(&self, cluster: &ClusterState) -> Option<Lsn> {
+        self.followed_to.filter(|_| self.takes_over(cluster)).map(|(_, at)| at)
     }
 
     /// Returns how the last lease ended. This daemon's observations are added, because an earlier
@@ -134,6 +150,9 @@ impl LeaderSeen {
         if ctx.lease_is(facts.raft_id, ctx.cluster.epoch) {
             self.reports.observe_holder(ctx, facts);
             self.wal_end.take_if(|_| facts.is_writable());
+            if let Some(sql) = facts.sql.as_ref().filter(|_| ctx.cluster.standby.is_some()) {
+                self.followed_to = Some((ctx.cluster.epoch, sql.position()));
+            }
         }
         self.observe_standby(ctx, facts);
         self.observe_primary_by_name(ctx.cluster, facts);
@@ -310,6 +329,43 @@ mod tests {
         };
         assert!(!has_failed(Cause::DaemonStopped, true));
         assert!(has_failed(Cause::DaemonStopped, false) && has_failed(Cause::StartFailed, true));
+    }
+
+    /// Promises P2 and P11.
+    #[test]
+    fn promotion_of_site_is_bound_by_token_and_standby_leader() {
+        use crate::cluster::standby::handover::Token;
+        use crate::cluster::state::Standby;
+        let at = |timeline, lsn| {
+            let sql = SqlFacts {
+                in_recovery: true,
+                timeline,
+                receive_lsn: Lsn(lsn),
+                ..SqlFacts::default()
+            };
+            Facts { raft_id: 2, sql: Some(sql), ..Facts::default() }
+        };
+        let section = serde_json::json!({"host": "r"});
+        let mut example = Example::of(ClusterState {
+            lease: Some(Lease::new(2, 4, 6_000, Purpose::Lead)),
+            epoch: 4,
+            standby: Some(Standby { section, order: None, owes_demotion: false }),
+            handover: Some(Token { timeline: 3, lsn: Lsn(500), ..Token::default() }),
+            ..ClusterState::default()
+        });
+        let mut own = LeaderSeen::default();
+        own.observe(&example.at(1), &at(3, 620));
+        let mut bounds = |cluster: &ClusterState| {
+            own.record_handover(cluster);
+            let lacks =
+                [at(2, 900), at(3, 499), at(3, 620)].map(|it| own.lacks_handover(cluster, &it));
+            (lacks, own.optime(cluster, &cluster.timelines).0)
+        };
+        assert_eq!(bounds(&example.cluster), ([false; 3], 0));
+        (example.cluster.standby, example.cluster.binds_from) = (None, 4);
+        assert_eq!(bounds(&example.cluster), ([true, true, false], 620));
+        example.cluster.timelines.record(4, &[Switch { timeline: 3, at: Lsn(499) }]);
+        assert_eq!(bounds(&example.cluster), ([false; 3], 0), "the operator has chosen a member");
     }
 
     #[test]

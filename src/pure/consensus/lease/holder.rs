@@ -2,6 +2,8 @@
 //! deadline from the acknowledgments.
 mod proposal;
 
+pub(crate) use proposal::ProposedRelease;
+
 use std::collections::BTreeSet;
 
 use super::arithmetic::{Ack, HeldLease, Renewal};

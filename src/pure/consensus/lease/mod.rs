@@ -29,4 +29,5 @@ pub(crate) mod renewal;
 pub use arbiter::Arbiter;
 pub use arithmetic::{Ack, HeldLease, MARGIN_MS, Nonce, Renewal, renew_every_with_watchdog};
 pub use holder::Holder;
+pub(crate) use holder::ProposedRelease;
 pub use promise::Promise;

@@ -33,12 +33,8 @@ impl Consensus {
         }
         let ctx = context_of!(self);
         let holder = &mut self.holder;
-        let due = [
-            holder.retime(&ctx),
-            holder.end_pause(&ctx),
-            holder.retry_release(&ctx),
-            holder.propose_failsafe_members(&ctx),
-        ];
+        let due =
+            [holder.retime(&ctx), holder.end_pause(&ctx), holder.propose_failsafe_members(&ctx)];
         due.into_iter().flatten().for_each(|command| self.raft.put(&ctx, command));
     }
 

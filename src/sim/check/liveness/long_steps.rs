@@ -63,15 +63,12 @@ pub(crate) fn ignored_limit(world: &mut World) -> Option<String> {
         let applies = world.holder() == Some(step.node)
             && core.is_some_and(|core| core.another_can_lead() && !core.cluster().is_paused());
         let Some(watch) = world.checks.long_steps.get_mut(&step.node) else { continue };
-        watch.serves_restart |= world.hosts[step.node].state() == Some(State::Restarting);
         if !applies {
             watch.interrupted_at = world.ctx.now;
         }
     }
     world.ctx.long_steps.running.iter().find_map(|step| {
-        // The timeout begins again when a requested restart has timed out.
-        let restarts = world.checks.long_steps.get(&step.node).is_some_and(|it| it.serves_restart);
-        let limit_ms = operator_limit_ms(world, step)?.saturating_mul(1 + Millis::from(restarts));
+        let limit_ms = operator_limit_ms(world, step)?;
         let (name, what) = (&world.hosts[step.node].name, step.kind.step().name());
         is_overdue(world, step, step.began_at, limit_ms)
             .then(|| format!("the {what} of {name} exceeds the operator's limit of {limit_ms} ms"))

@@ -8,7 +8,6 @@ use crate::model::host::Host;
 use crate::model::remote_site::{REMOTE, RoleSwap};
 use crate::plan::PEER_SLOT;
 use crate::postgres::slots::Slot;
-use crate::postgres::wal::RECORD_BYTES;
 
 /// Returns true until the last handover of the run has ended.
 pub(crate) fn is_pending(world: &World) -> bool {
@@ -48,20 +47,14 @@ pub(crate) fn overdue(world: &World) -> Option<String> {
     Some(format!("{RECOVERY_MS_MAX} ms after the last fault, {what}"))
 }
 
-/// Checks the first primary after a handover to this site. If the leader has failed since the Raft
-/// log recorded the promotion, the limits of P2 apply.
+/// Checks the first primary after a handover to this site.
 pub(crate) fn this_site_lacks_commits(world: &World, primary: &Host) -> Option<String> {
     let (checks, theirs) = (&world.checks, &world.remote.wal);
     let promoted_in = world.ctx.handover.standby_epoch;
     let is_forced = checks.failovers.iter().any(|(after, _)| *after >= promoted_in);
-    let is_lossless = checks.epoch == promoted_in
-        || checks.synchronous_epochs.contains(&promoted_in)
-            && checks.synchronous_epochs.contains(&checks.epoch);
-    let limit = if is_lossless { 0 } else { checks.lag_max };
     // The last record is the shutdown checkpoint.
-    let missing =
-        theirs.len().saturating_sub(1 + theirs.common(&primary.postgres.cluster()?.wal)) as u64;
-    (missing * RECORD_BYTES > limit && !is_forced).then(|| {
+    let missing = theirs.len().saturating_sub(1 + theirs.common(&primary.postgres.cluster()?.wal));
+    (missing > 0 && !is_forced).then(|| {
         format!("{} takes over without the last {missing} commits of the other site", primary.name)
     })
 }

@@ -78,15 +78,17 @@ fn cause(world: &World) -> Option<Cause> {
     Some(match reachable.iter().find(|host| host.raft_id == lease.holder) {
         None => Cause::LeaseExpiry,
         Some(holder) if is_impaired(holder, world.ctx.now) => Cause::Fault,
-        Some(holder) if !has_valid_lease(world, holder) => Cause::LeaseExpiry,
+        Some(holder) if keeps_promise(world, holder) => Cause::LeaseExpiry,
         Some(_) if primary.is_some() => Cause::Pooler,
         Some(holder) => of_holder(world, state, holder),
     })
 }
 
-/// Returns false if the holder no longer renews its lease, as after a release that has failed.
-fn has_valid_lease(world: &World, holder: &Host) -> bool {
-    holder.daemon.iter().any(|daemon| daemon.core.live_lease(holder.local(&world.ctx)).is_some())
+/// Returns true if the holder must wait for the end of its failsafe promise to another leader (P1).
+fn keeps_promise(world: &World, holder: &Host) -> bool {
+    let now = holder.local(&world.ctx);
+    let mut cores = holder.daemon.iter().map(|daemon| &daemon.core);
+    cores.any(|core| core.live_lease(now).is_none() && core.view(now).lease.failsafe)
 }
 
 fn facts_of(world: &World, host: &Host) -> Facts {

@@ -1,14 +1,21 @@
 //! The proposals that a holder makes about its lease. Each is repeated until it is committed.
 use super::Holder;
 use crate::cluster::Millis;
-use crate::cluster::state::Lease;
+use crate::cluster::failover::cause::Cause;
 use crate::cluster::state::command::Command;
+use crate::cluster::state::{FailoverRequest, Lease, Purpose};
 use crate::consensus::context::Context;
 
 /// The interval in ms after which a proposal that was not applied is repeated.
 const REPEAT_MS: Millis = 1000;
-/// The maximum time in ms that a flow waits for the result of its release.
+/// The maximum time in ms for which a resumed flow proposes its release.
 const RELEASE_MS_MAX: Millis = 12_000;
+
+/// A release that a flow has proposed, and the operator's request at that time.
+pub(crate) struct ProposedRelease {
+    command: Command,
+    request: Option<FailoverRequest>,
+}
 
 impl Holder {
     /// Returns a proposal to apply the configured ttl to the lease, if one is due.
@@ -45,25 +52,62 @@ impl Holder {
         is_due.then_some(Command::EndPause { epoch: held.epoch, resumed })
     }
 
-    /// Repeats a lost lease release. This is needed only during a pause, when leases do not expire.
+    /// Schedules the repetition of `command` if it is a release, because its flow can end before
+    /// the release has reached a majority.
+    pub(crate) fn track_release(
+        &mut self,
+        ctx: &Context,
+        command: &Command,
+    ) -> Option<ProposedRelease> {
+        matches!(command, Command::Release { .. }).then(|| {
+            self.retry_release_at = Some(ctx.now + REPEAT_MS);
+            ProposedRelease { command: command.clone(), request: ctx.cluster.failover.clone() }
+        })
+    }
+
+    /// Repeats a lost release of an earlier daemon run, if that is due.
     pub fn retry_release(&mut self, ctx: &Context) -> Option<Command> {
+        self.repeat_release(ctx, None)
+    }
+
+    /// Repeats a lost release, if that is due. Writes would otherwise wait for the expiry of the
+    /// lease (P10), which a pause prevents.
+    pub(crate) fn repeat_release(
+        &mut self,
+        ctx: &Context,
+        proposed: Option<&ProposedRelease>,
+    ) -> Option<Command> {
+        let (is_paused, request) = (ctx.cluster.is_paused(), &ctx.cluster.failover);
         let is_relinquished = |lease: &&Lease| {
             lease.holder == ctx.own.id && Some(lease.epoch) <= self.relinquished_epoch
         };
         let lease = ctx.cluster.lease.as_ref().filter(is_relinquished);
-        let Some(epoch) = lease.filter(|_| ctx.cluster.is_paused()).map(|lease| lease.epoch) else {
+        // A release would take the place of the entry that records a failed initialization.
+        let Some(lease) = lease.filter(|it| is_paused || it.purpose == Purpose::Lead) else {
             self.retry_release_at = None;
             return None;
         };
-        let next = ctx.now + RELEASE_MS_MAX;
-        if ctx.now < *self.retry_release_at.get_or_insert(next) {
+        let due_at = self.retry_release_at.get_or_insert(ctx.now + RELEASE_MS_MAX);
+        if ctx.now < *due_at || ctx.role.arbiter == 0 {
             return None;
         }
-        self.retry_release_at = Some(next);
+        *due_at = ctx.now + REPEAT_MS;
+        let (reason, shutdown) = match proposed.map(|it| (&it.command, it.request == *request)) {
+            Some((command @ Command::Release { epoch, reason, shutdown, .. }, is_current))
+                if *epoch == lease.epoch =>
+            {
+                if is_current {
+                    return Some(command.clone());
+                }
+                (reason.clone(), shutdown.clone())
+            }
+            _ => (Cause::NotRenewed.release_reason(""), None),
+        };
+        // This candidate may lack WAL, but no member is elected in a pause without a handover.
         let hand_over_to =
-            ctx.cluster.failover.as_ref().and_then(|request| request.candidate.clone());
-        let reason = String::from("the lease had already been released");
-        Some(Command::Release { epoch, reason, shutdown: None, hand_over_to, carried_out: false })
+            request.as_ref().filter(|_| is_paused).and_then(|it| it.candidate.clone());
+        let epoch = lease.epoch;
+        Some(Command::Release { epoch, reason, shutdown, hand_over_to, carried_out: false })
     }
 
     /// Returns a proposal that updates the failsafe members, if one is due. Nothing is proposed

@@ -108,9 +108,9 @@ fn pause_entry_alone_does_not_remove_deadline() {
     assert_eq!(holder.write_deadline(9_000), Some((4, NEVER)));
 }
 
-/// Leases do not expire during a pause, so a lost release would leave the cluster without a leader.
+/// Promise P10.
 #[test]
-fn lost_release_is_retried_during_pause() {
+fn lost_release_is_repeated() {
     let mut example = cluster_with_leader(json!({}));
     let mut holder = guarded_holder(&example, 1_000);
     let release = Command::Release {
@@ -124,15 +124,22 @@ fn lost_release_is_retried_during_pause() {
     assert_eq!(holder.relinquish(&Command::LeaderIsDown { epoch: 9 }), None);
     assert!(holder.follow(&example.at(1_100), &mut Outbox::default()).is_none());
     assert_eq!(holder.deadline(), None, "the holder no longer relies on the lease");
-    let mut again = |example: &Example, now| holder.retry_release(&example.at(now)).is_some();
-    let mut active_holder = guarded_holder(&example, 1_000);
-    assert!(
-        !again(&example, 2_000) && !again(&example, 20_000),
-        "without a pause the lease simply expires"
-    );
+    let mut restarted = holder.clone();
+    let mut is_due = |now| restarted.retry_release(&example.at(now)).is_some();
+    assert!(!is_due(2_000) && !is_due(13_999) && is_due(14_000), "a resumed flow goes first");
+    let proposed = holder.track_release(&example.at(1_100), &release);
+    let mut repeated =
+        |example: &Example, now| holder.repeat_release(&example.at(now), proposed.as_ref());
+    assert_eq!(repeated(&example, 2_099), None);
+    assert_eq!(repeated(&example, 2_100), Some(release.clone()));
+    example.cluster.failover.get_or_insert_default().candidate = Some("n2".into());
+    assert_eq!(repeated(&example, 3_100), Some(release), "the candidate may lack WAL");
     example.cluster.pause = Some(Pause::default());
-    assert!(!again(&example, 30_000) && !again(&example, 41_999) && again(&example, 42_000));
-    assert!(!again(&example, 53_999) && again(&example, 54_000));
+    assert!(matches!(
+        repeated(&example, 4_100),
+        Some(Command::Release { hand_over_to: Some(_), .. })
+    ));
+    let mut active_holder = guarded_holder(&example, 1_000);
     let mut is_released = |now| active_holder.retry_release(&example.at(now)).is_some();
     assert!(!is_released(30_000) && !is_released(54_000), "this holder has not released its lease");
 }
