@@ -1,12 +1,13 @@
 //! Tests synchronous mode. A standby that is recorded as synchronous has every acknowledged commit.
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 use crate::harness::sql::Sql;
 use crate::harness::{http, process};
 
@@ -84,6 +85,7 @@ fn daemon_restart_keeps_synchronous_standby_names() {
         started.elapsed() > Duration::from_secs(6) && leads()
     });
     assert_eq!(cluster.wait_settled(20), leader);
+    restart_daemon_of_standby(&mut cluster, leader);
     cluster.configure(leader, &json!({"postgresql": {"parameters": {"work_mem": "5MB"}}}));
     let work_mem = || cluster.nodes[leader].sql("SHOW work_mem");
     wait_until("the reload", 10, || work_mem().as_deref() == Some("5MB"));
@@ -94,6 +96,24 @@ fn daemon_restart_keeps_synchronous_standby_names() {
         || cluster.nodes[leader].sql(NAMES).is_some_and(|names| names.contains("nobody"));
     wait_until("the operator's value to be restored", 10, has_operator_value);
     assert_eq!(synchronous(&cluster, leader), Vec::<String>::new());
+}
+
+/// The standby stays synchronous, although the first inspection by its new daemon is slow.
+fn restart_daemon_of_standby(cluster: &mut Cluster, leader: usize) {
+    let names = synchronous(cluster, leader);
+    let k = cluster.nodes.iter().position(|node| names.contains(&node.name)).expect("a standby");
+    let (slow, bin_dir) =
+        (cluster.root().join("slow"), bin_dir().expect("PostgreSQL is installed"));
+    let script = format!("#!/bin/sh\nsleep 1\nexec {}/pg_controldata \"$@\"\n", bin_dir.display());
+    fs::write(&slow, script).expect("written");
+    fs::set_permissions(&slow, fs::Permissions::from_mode(0o755)).expect("executable");
+    cluster.edit(k, &json!({"postgresql": {"bin_name": {"pg_controldata": slow}}}));
+    cluster.nodes[k].kill_daemon();
+    cluster.start(k);
+    wait_until("the restarted daemon to follow", 60, || {
+        assert_eq!(synchronous(cluster, leader), names, "the standby was replaced");
+        http::get(&cluster.nodes[k].rest(), "/replica").is_some_and(|(code, _)| code == 200)
+    });
 }
 
 /// In strict mode, commits wait for the last standby while it is down. It stays in the synchronous
