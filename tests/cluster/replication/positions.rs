@@ -126,7 +126,7 @@ fn delayed_replica_with_abandoned_wal_keeps_its_delay() {
         cluster.start(old);
         cluster.wait_same_rows();
         cluster.wait_settled(60);
-        assert!(!cluster.nodes[delayed].log().contains("rewinding"));
+        assert_eq!(cluster.nodes[delayed].log_count("its repair applies all commits"), 0);
         (old, next) = (next, old);
     }
 }

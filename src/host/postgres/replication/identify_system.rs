@@ -44,12 +44,12 @@ impl Server {
         let mut lineage = parse_identify_system(&output)?;
         if lineage.timeline > 1 {
             lineage.history =
-                timeline_history::parse(&self.history_text(from, lineage.timeline).await?)?;
+                timeline_history::parse(&self.remote_history(from, lineage.timeline).await?)?;
         }
         Ok(lineage)
     }
 
-    async fn history_text(&self, from: &Remote, timeline: u32) -> Result<String, Problem> {
+    async fn remote_history(&self, from: &Remote, timeline: u32) -> Result<String, Problem> {
         let output = self.psql_command(from, &format!("TIMELINE_HISTORY {timeline}")).run().await?;
         let (_, text) = output.stdout.split_once('|').ok_or("the timeline history is empty")?;
         Ok(format!("{}\n", text.trim_end()))
@@ -65,7 +65,7 @@ impl Server {
         for timeline in timelines.rev() {
             let file = self.data_dir.join(format!("pg_wal/{timeline:08X}.history"));
             if !self.files().exists(&file)? {
-                let (server, text) = (self.clone(), self.history_text(from, timeline).await?);
+                let (server, text) = (self.clone(), self.remote_history(from, timeline).await?);
                 self.held.changing(move || server.files().write(&file, &text)).await??;
             }
         }
