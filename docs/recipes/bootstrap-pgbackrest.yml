@@ -5,8 +5,7 @@
 #
 #     surus bootstrap plan bootstrap-pgbackrest.yml
 #
-# pgBackRest writes recovery.signal and the recovery settings, and keep_existing_recovery_conf preserves them.
-# Without --target-action, Surus promotes the server at the target. The bootstrap fails if recovery misses the target.
+# ../reference/hooks.md explains the method's keys.
 #
 # The new cluster archives to the same stanza, so it must replace the backup's origin. If the origin remains in
 # use, follow "Clone a cluster" in ../backup.md, and omit the archive settings under `dcs`.

@@ -1,9 +1,6 @@
 # Builds replicas from a pgBackRest repository instead of the primary. A rebuild fetches only the files that differ.
 # Merge this section into every node's file, and adjust the path of pgbackrest.conf and the stanza (`main`).
-#
-# On every node, pgbackrest.conf must name the local data directory as pg1-path, and a repository that all nodes
-# share. On the primary, run `pgbackrest --stanza=main stanza-create` and `pgbackrest --stanza=main backup` as the
-# owner of the data directory. See ../backup.md for the complete procedure.
+# ../backup.md explains how to set up the repository and take the first backup.
 #
 # If the repository is unreachable or has no backup, Surus falls back to `basebackup`.
 postgresql:

@@ -1,8 +1,6 @@
 # A node of a standby cluster, which replicates from a primary cluster at another site. See ../standby-cluster.md.
 #
-# The files of this site's nodes differ only in their names and addresses. One node copies the primary cluster and
-# streams from it, and the other nodes follow that node. Use the primary cluster's roles and passwords, because a
-# standby cluster creates none.
+# The files of this site's nodes differ only in their names and addresses. Use the primary cluster's roles and passwords.
 scope: site-b
 name: b1
 
@@ -19,12 +17,10 @@ raft:
 bootstrap:
   dcs:
     standby_cluster:
-      # An address that always routes to the primary, or a comma-separated list of the other site's nodes. Of several
-      # hosts, the standby leader follows the host that accepts writes.
+      # An address that always routes to the primary, or a comma-separated list of the other site's nodes.
       host: 10.1.0.1
       port: 5432
-      # This slot retains WAL while this site is disconnected. The standby leader creates it if it is missing. Also
-      # list it under `slots` at the other site, or it is dropped there after member_slots_ttl.
+      # This slot retains WAL while this site is disconnected. Also list it under `slots` at the other site.
       primary_slot_name: site_b
 
 postgresql:
