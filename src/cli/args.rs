@@ -66,8 +66,8 @@ pub(super) enum Task {
     /// Recover from the permanent loss of the Raft majority by making this stopped node the only
     /// voter
     Recover(quorum_loss::RecoverArgs),
-    /// Make this stopped node a new member after it was removed, excluded by a recovery, or
-    /// restored from a backup
+    /// Make this stopped node a new member after it was removed, excluded by a recovery,
+    /// restored, cloned or damaged
     Rejoin(rejoin::RejoinArgs),
     /// Save, show or restore a snapshot of the cluster state (configuration, history, slots),
     /// without PostgreSQL data

@@ -14,8 +14,14 @@ use super::{assert_current, assert_none, read};
 const DOCUMENT: &str = "docs/reference/patroni-keys.md";
 
 const SUPPORTED: &str = "supported";
-const IGNORED: &str = "ignored with a warning";
+const IGNORED: &str = "ignored";
 const REJECTED: &str = "rejected";
+/// The parts of the messages that the page states only once.
+const REPEATED: [&str; 3] = [
+    "is a Patroni setting and has no effect in Surus: ",
+    "; it can be removed",
+    " and is ignored here; remove it",
+];
 
 /// The status of a key in the table, and the diagnostic message if there is one.
 type Outcome = (&'static str, String);
@@ -102,6 +108,7 @@ fn regenerate(line: &str, check: fn(&str, &Value) -> Outcome) -> Option<([bool; 
         panic!("{name}: {outcomes:?}");
     };
     let remark = if message.is_empty() { remark } else { message };
+    let remark = REPEATED.iter().fold(remark.to_owned(), |text, part| text.replace(part, ""));
     let order = [*status != REJECTED, *status != IGNORED, remark.is_empty()];
     Some((order, format!("| `{name}` | {example} | {status} | {remark} |\n")))
 }
