@@ -59,7 +59,9 @@ impl StepWatch {
     /// Like [`StepWatch::observe`], for the members whose name passes `is_awaited`.
     pub fn observe_members(&mut self, cluster: &Cluster, is_awaited: impl Fn(&str) -> bool) {
         let members = cluster.surus.members.iter().filter(|(name, _)| is_awaited(name));
-        let steps = members.filter_map(|(name, member)| Some((name.as_str(), member.step?)));
+        let steps = members.filter_map(|(name, member)| {
+            Some((name.as_str(), member.step?, member.build.as_ref().map(|it| it.method.as_str())))
+        });
         for text in self.record(steps, Instant::now()) {
             eprintln!("{}", terminal::printable(&text));
         }
@@ -81,12 +83,12 @@ impl StepWatch {
     /// Returns the lines that are due.
     fn record<'a>(
         &mut self,
-        steps: impl Iterator<Item = (&'a str, StepReport)>,
+        steps: impl Iterator<Item = (&'a str, StepReport, Option<&'a str>)>,
         now: Instant,
     ) -> Vec<String> {
         let is_due = self.printed_at.is_none_or(|at| now >= at + PRINT_INTERVAL);
         let mut lines = Vec::new();
-        for (name, step) in steps {
+        for (name, step, method) in steps {
             let key = (name.to_owned(), step.step.name());
             let (elapsed_s, runs) = self.runs.entry(key).or_insert((0, 1));
             // Successive responses can come from members whose reports differ in age.
@@ -96,7 +98,7 @@ impl StepWatch {
                 self.progressed_at = now;
             }
             if is_due && step.is_long() {
-                lines.push(format!("{name}: {}", step.text()));
+                lines.push(format!("{name}: {}", step.text_with_method(method)));
                 self.printed_at = Some(now);
             }
         }
@@ -158,7 +160,8 @@ mod tests {
         let (mut steps, mut now) = (StepWatch::begin(), Instant::now());
         let record = |&(elapsed_s, idle_s): &(u64, u64)| {
             now += PRINT_INTERVAL / 2;
-            let lines = steps.record([("pg1", typed(&rewind(elapsed_s, idle_s)))].into_iter(), now);
+            let lines =
+                steps.record([("pg1", typed(&rewind(elapsed_s, idle_s)), None)].into_iter(), now);
             (steps.progressed_at == now, lines.len())
         };
         reports.iter().map(record).collect()

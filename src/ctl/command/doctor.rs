@@ -1,7 +1,10 @@
 //! `doctor`: collects the findings of all members into one list.
 pub(crate) mod balancers;
 mod text;
+mod unreachable;
 pub(crate) mod untried_methods;
+
+use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -12,11 +15,14 @@ use crate::ctl::args::{Doctor, Format};
 use crate::ctl::client::{Client, concurrently, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::{Outcome, Stop, select};
-use surus_pure::doctor::{Finding, Severity, merged, query_failed};
+use surus_pure::doctor::{Finding, Severity, merged, query_failed, without_raft};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The Nagios exit code for an unknown status.
 const UNKNOWN: i32 = 3;
+
+/// The timeout of `/doctor`, which takes up to 17 s on an overloaded host.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(22);
 
 /// Clock skew, in ms, above which a finding is reported.
 const CLOCK_SKEW_MAX_MS: i64 = 3_000;
@@ -62,10 +68,17 @@ fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
     let (scope, body) = select::cluster(client, cluster)?;
     let (mut reports, mut clocks, mut seen) = (Vec::new(), Vec::new(), Vec::new());
     let mut untried = Vec::new();
-    let members = select::all(&body);
+    let (mut members, silent) = (select::all(&body), unreachable::names(&body));
+    let isolated = concurrently(&silent, |name| {
+        let it = unreachable::probe(client, &body, name)?;
+        let own = query(client, &it.endpoint).and_then(|answer| parse_findings(&answer));
+        let own = own.unwrap_or_else(|error| vec![query_failed(name, &error.to_string())]);
+        Some(without_raft((name, &it.address), &body.surus.node, it.awaited.as_deref(), own))
+    });
+    members.retain(|member| !silent.contains(&member.name.as_str()));
     let answers = concurrently(&members, |member| {
         let sent_at = Timestamp::now();
-        (client.get(&member.base, "/doctor").and_then(parse), [sent_at, Timestamp::now()])
+        (query(client, &member.base), [sent_at, Timestamp::now()])
     });
     for (member, (answer, times)) in members.into_iter().zip(answers) {
         untried.push(answer.as_ref().ok().and_then(untried_methods::untried));
@@ -79,13 +92,19 @@ fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
         }
     }
     if reports.is_empty() {
-        // A node that has not joined a cluster lists no members, not even itself.
-        reports.push(parse_findings(&client.any("/doctor").and_then(parse)?)?);
+        // Neither a witness nor a node that has not joined a cluster lists itself.
+        let endpoint = surus_host::rest_client::reachable_endpoint(client)?;
+        reports.push(parse_findings(&query(client, &endpoint)?)?);
     }
+    reports.extend(isolated.into_iter().flatten());
     reports.push(Vec::from_iter(clock_skew(&clocks)));
     reports.push(Vec::from_iter(balancers::findings(&seen)));
     reports.push(Vec::from_iter(untried_methods::finding(&scope, untried)));
     Ok(merged(&reports))
+}
+
+fn query(client: &Client, endpoint: &str) -> Result<Value, Problem> {
+    client.call("GET", endpoint, "/doctor", None, RESPONSE_TIMEOUT).and_then(parse)
 }
 
 fn parse_findings(answer: &Value) -> Result<Vec<Finding>, Problem> {

@@ -72,7 +72,10 @@ fn shorten_repetitions(lines: &mut [String], error: &str) {
 fn member_lines(name: &str, member: &MemberDetails) -> Vec<String> {
     let step = member.step.filter(StepReport::is_long);
     let mut lines = Vec::from_iter(member.build.as_ref().and_then(|it| build_line(name, it, step)));
-    let diagnosis = member.diagnosis.as_ref().filter(|it| it.needs_operator || lines.is_empty());
+    let diagnosis = member
+        .diagnosis
+        .as_ref()
+        .filter(|it| it.needs_operator || it.error.is_some() || lines.is_empty());
     lines.extend(diagnosis.into_iter().flat_map(|it| diagnosis_lines(name, it)));
     // A daemon of an earlier version sends no diagnosis.
     let failed =

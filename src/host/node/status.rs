@@ -58,6 +58,9 @@ fn fill_additions(facts: &mut Facts, seen: &LocalState) {
     if seen.server.failures.confirmations.have_stopped {
         FactAdditions::of_mut(facts).lacks_confirmation = true;
     }
+    if let Some(count) = seen.server.failures.waiting_commits.filter(|_| facts.sql.is_some()) {
+        FactAdditions::of_mut(facts).waiting_commits = Some(count);
+    }
     seen.server.outages.values().for_each(|outage| add_outage(facts, outage.clone()));
     seen.remarks.add_events(facts, clock::now());
 }
@@ -75,7 +78,10 @@ fn add_failure(facts: &mut Facts, seen: &mut LocalState, cluster: Option<&str>) 
         _ if stalled.is_some() || facts.build.is_some() => (FailureKind::BuildStalled, stalled),
         (None, Some(removed)) => (FailureKind::WalRemoved, Some(removed.sentence.clone())),
         (None, None) if attempt.is_empty() => (FailureKind::Streaming, failures.streaming.clone()),
-        _ if failures.is_superseded => (FailureKind::Superseded, Some(String::new())),
+        (start, _) if failures.is_superseded => {
+            let error = if attempt.is_empty() { start.clone() } else { Some(attempt.clone()) };
+            (FailureKind::Superseded, error)
+        }
         (Some(start), _) if attempt.is_empty() || attempt == start => {
             (FailureKind::Start, Some(start.clone()))
         }

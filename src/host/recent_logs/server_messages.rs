@@ -9,8 +9,8 @@ use jiff::{Timestamp, Zoned};
 use crate::log::redact::redact;
 use crate::postgres::postmaster::server_log::cause::is_child_exit;
 use surus_pure::dump::recent::LogLine;
+use surus_pure::postgres::format::log_line::{Message, OTHER, UNKNOWN, parse};
 
-const LEVELS: [&str; 7] = ["LOG", "WARNING", "ERROR", "FATAL", "PANIC", "DETAIL", "HINT"];
 const TEXT_CHARS_MAX: usize = 500;
 
 /// The beginnings of the messages, separated by `|`.
@@ -51,24 +51,21 @@ pub(super) fn select(log: &str, zones: &[TimeZone]) -> Vec<LogLine> {
     let mut last_output = None;
     // The continuation lines of a statement start with a tab.
     for line in log.lines().filter(|line| !line.starts_with('\t')) {
-        let Some((prefix, text)) = line.split_once(":  ") else {
+        let Some(Message { prefix, level, text }) = parse(line) else {
             last_output = Some(line);
             continue;
         };
         let output = last_output.take();
-        let text = without_sqlstate(text);
         let is_in = |list: &[&str]| list.iter().any(|beginning| text.starts_with(beginning));
-        let level = LEVELS.into_iter().find(|level| prefix.ends_with(level));
         let is_selected = match level {
-            None => false,
-            Some("PANIC") => true,
-            Some("DETAIL" | "HINT") => follows_selected && is_in(&details),
-            Some("LOG") if is_child_exit(text) => true,
-            Some(_) => is_in(&messages),
+            OTHER | UNKNOWN => false,
+            "PANIC" => true,
+            "DETAIL" | "HINT" => follows_selected && is_in(&details),
+            "LOG" if is_child_exit(text) => true,
+            _ => is_in(&messages),
         };
         follows_selected = is_selected;
-        let Some(level) = level.filter(|_| is_selected) else { continue };
-        let Some(text) = redact(text) else { continue };
+        let Some(text) = is_selected.then(|| redact(text)).flatten() else { continue };
         let at =
             time(prefix, zones).map(|at| at.strftime("%Y-%m-%dT%H:%M:%S.%6f+00:00").to_string());
         let mut text: String = text.chars().take(TEXT_CHARS_MAX).collect();
@@ -90,15 +87,6 @@ fn system_error(line: &str) -> Option<&str> {
     let beginning = format!("{end} (os error ");
     let mut errors = (1..=libc::EHWPOISON).map(std::io::Error::from_raw_os_error);
     errors.any(|error| error.to_string().starts_with(&beginning)).then_some(end)
-}
-
-/// Removes the code that `log_error_verbosity = verbose` puts before a message.
-fn without_sqlstate(text: &str) -> &str {
-    let is_code = |code: &str| code.len() == 5 && !code.contains(char::is_lowercase);
-    text.get(..7)
-        .and_then(|it| it.strip_suffix(": "))
-        .filter(|it| is_code(it))
-        .map_or(text, |_| &text[7..])
 }
 
 /// Returns the time that `%m` or `%t` has written into a line's prefix.
@@ -156,6 +144,7 @@ mod tests {
             ("[7]: 2026-01-31 13:00:00 CET:", noon),
             ("2026-01-31 17:30:00 +0530 joe@db ", noon),
             ("2026-01-31 13:00:00 XYZ [7] ", ""),
+            ("2026-01-31 12:00:00 UTC [7]:   ", noon),
             ("", ""),
         ] {
             assert_eq!(select(&format!("{prefix}LOG:  redo done"), &zones)[0].at, expected);

@@ -187,8 +187,17 @@ impl StepReport {
 
     /// Describes the step, for example `recovery running for 3 min 20 s, 45 %, about 4 min 4 s left`.
     pub fn text(&self) -> String {
+        self.text_with_method(None)
+    }
+
+    /// Like [`StepReport::text`], and names the replica method that makes the copy.
+    pub fn text_with_method(&self, method: Option<&str>) -> String {
+        let name = match method.filter(|_| self.step == Step::BaseBackup) {
+            None | Some("basebackup") => self.step.name().into(),
+            Some(method) => format!("replica method {method}"),
+        };
         let remaining_s = self.remaining_s.filter(|_| self.standstill().is_none());
-        let mut parts = vec![format!("{} {}", self.step.name(), self.elapsed())];
+        let mut parts = vec![format!("{name} {}", self.elapsed())];
         parts.extend(self.percent().map(|percent| format!("{percent} %")));
         parts.extend(remaining_s.map(|seconds| format!("about {} left", duration(seconds))));
         parts.extend(self.standstill());

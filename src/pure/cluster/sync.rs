@@ -80,6 +80,14 @@ pub fn waits_for_absent_standbys(sql: &SqlFacts) -> bool {
         .is_some_and(|(_, names)| !names.iter().any(streams))
 }
 
+/// Returns true if an ordinary commit would wait, because too few of its standbys are connected.
+pub(crate) fn lacks_standbys(sql: &SqlFacts) -> bool {
+    let connected = sql.replication.iter().filter(|row| row.sync_state != "async").count();
+    !["local", "off"].contains(&sql.synchronous_commit.as_str())
+        && sync_standby_names::read(&sql.synchronous_standby_names)
+            .is_some_and(|(needed, _)| connected < needed)
+}
+
 /// Returns true if commits may be waiting for this standby, because it is in the replicated
 /// synchronous set or in the leader's last known setting. The closure returns a member's facts.
 pub fn commits_wait_for<'a>(

@@ -14,7 +14,7 @@ use crate::patroni::members;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::patroni::why::diagnosis::{build_error, diagnose};
 use crate::patroni::why::outage::{self, OutageKind};
-use crate::patroni::why::{change, strict_mode_remedy};
+use crate::patroni::why::{change, commit_remedy};
 
 const RULES: [fn(&Snapshot) -> Option<Finding>; 15] = [
     no_primary,
@@ -203,6 +203,17 @@ fn missing_replica(snapshot: &Snapshot, suits: fn(&Tags) -> bool) -> Option<(Dia
 
 fn synchronous(snapshot: &Snapshot) -> Option<Finding> {
     let text = snapshot.without_synchronous()?;
+    if snapshot.commits_wait() && !snapshot.commits_are_blocked() {
+        let names = &snapshot.leader_facts()?.sql.as_ref()?.synchronous_standby_names;
+        let count = snapshot.waiting_commits().filter(|count| *count > 0);
+        let count = count.map(|it| format!("; waiting sessions: {it}")).unwrap_or_default();
+        let text = format!("{text} (synchronous_standby_names is '{names}'{count})");
+        let remedy = format!(
+            "start these standbys, or check their network, disks and replay; {}",
+            commit_remedy(snapshot)?
+        );
+        return Some(critical("commits_wait", text, remedy));
+    }
     // After an adoption, PostgreSQL waits for a standby before the set is published.
     let sql = snapshot.leader_facts().and_then(valid_sql_facts);
     let mut senders = sql.into_iter().flat_map(|sql| &sql.replication);
@@ -211,7 +222,7 @@ fn synchronous(snapshot: &Snapshot) -> Option<Finding> {
     }
     let remedy = missing_replica(snapshot, |tags| !tags.nosync()).map(|(found, _)| found.remedy);
     let mut remedy = remedy.unwrap_or("start or repair a replica without the tag nosync".into());
-    remedy.extend(strict_mode_remedy(snapshot).map(|it| format!("; {it}")));
+    remedy.extend(commit_remedy(snapshot).map(|it| format!("; {it}")));
     Some(match snapshot.commits_are_blocked() && !is_first_start(snapshot) {
         true => critical("no_synchronous", text, remedy),
         false => warning("no_synchronous", text, remedy),

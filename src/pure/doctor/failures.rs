@@ -1,5 +1,5 @@
 //! Findings that give the cause of a member's failure. Only that member's node knows the cause.
-use super::{Finding, diagnosed, warning};
+use super::{Finding, Severity, diagnosed, warning};
 use crate::cluster::facts::failure::FailureKind;
 use crate::config::Config;
 use crate::patroni::why::diagnosis::of_error;
@@ -59,4 +59,16 @@ pub fn edited_file(path: &std::path::Path) -> Finding {
                   `surus ctl edit-config`. If another program such as Patroni wrote the file, \
                   disable that program";
     warning("edited_file", text, remedy)
+}
+
+/// Returns a note if `lc_messages` selects a language other than English.
+pub fn translated_log(locale: &str) -> Option<Finding> {
+    let language = locale.split(['_', '.']).next()?;
+    let text = format!(
+        "lc_messages is {locale}: dumps omit PostgreSQL's translated messages, and a crash is \
+         reported without its process and signal"
+    );
+    let remedy = "for an English log, run `surus ctl edit-config -p lc_messages=C`";
+    let is_english = ["", "C", "POSIX", "en"].contains(&language);
+    (!is_english).then(|| Finding::new(Severity::Info, "translated_log", text, remedy))
 }

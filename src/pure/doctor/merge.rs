@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use super::order::arrange;
-use super::{Finding, Severity};
+use super::{Finding, Severity, warning};
 
 /// Returns the finding for a member that could not be queried, so that it never appears healthy.
 pub fn query_failed(member: &str, error: &str) -> Finding {
@@ -15,6 +15,30 @@ pub fn query_failed(member: &str, error: &str) -> Finding {
         sentence: format!("could not get findings from the member's REST API: {error}"),
         remedy: remedy.into(),
     }
+}
+
+/// Adapts the `report` of a member that responds over REST, but that `observer` does not reach over
+/// Raft. Its findings about the rest of the cluster are dropped, because its view is outdated.
+/// `awaited` is what prevents the member from joining, if it knows that.
+pub fn without_raft(
+    (member, address): (&str, &str),
+    observer: &str,
+    awaited: Option<&str>,
+    mut report: Vec<Finding>,
+) -> Vec<Finding> {
+    let mut text = format!(
+        "the member's daemon responds on its REST port, but has no working Raft connection to \
+         {observer}"
+    );
+    text.extend(awaited.map(|it| format!("; it is waiting for {it}")));
+    let remedy = format!(
+        "check that the firewall and the network allow Raft traffic in both directions, and that \
+         {address} is still the address of {member} (raft.self_addr); the daemons' logs have the \
+         connection errors"
+    );
+    report.retain(|finding| finding.member.as_deref() == Some(member));
+    report.push(warning("raft_unreachable", text, remedy).of(member));
+    report
 }
 
 /// Merges the members' reports, whose wording and numbers can differ. A rule can give several

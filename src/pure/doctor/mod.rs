@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub mod authentication;
+pub mod clients;
 mod cluster;
 pub mod disk;
 mod environment;
@@ -37,7 +38,7 @@ pub use self::guard::GuardFacts;
 pub use self::host::{Disk, HostFacts, Postmaster, Service, host_unseen};
 pub use self::local::other_cluster;
 pub use self::memory::Memory;
-pub use self::merge::{merged, query_failed};
+pub use self::merge::{merged, query_failed, without_raft};
 pub use self::order::arrange;
 pub use self::trend::Trend;
 pub use super::patroni::bodies::diagnosis::Severity;

@@ -2,11 +2,13 @@
 use super::{Finding, Severity};
 
 /// The findings that come first among those of equal severity, in this order.
-const CAUSES: [&str; 12] = [
+const CAUSES: [&str; 15] = [
     "diverged",
     "disk_space",
     "disk_inodes",
     "raft_disk",
+    "raft_unreachable",
+    "wraparound",
     "unusable_role",
     "damaged_pages",
     "slot_not_created",
@@ -15,6 +17,7 @@ const CAUSES: [&str; 12] = [
     "start_failed",
     "retrying",
     "crashed",
+    "commits_wait",
 ];
 /// The findings that explain why a check of the same member could not be run.
 const PREVENT_CHECKS: [&str; 12] = [
@@ -37,7 +40,7 @@ const OUT_OF_SERVICE: [&str; 6] =
 /// The findings that explain a failed start better than its general remedy does.
 const PREVENT_START: [&str; 2] = ["unusable_programs", "port_taken_at_boot"];
 /// A finding, and the findings about the same member that it replaces.
-const REPLACES: [(&str, &[&str]); 19] = [
+const REPLACES: [(&str, &[&str]); 20] = [
     ("start_failed", &["crashed", "not_running", "no_wal", "not_listening", "no_answer"]),
     ("start_failed", &["missing_library", "invalid_settings", "pending_restart"]),
     ("crashed", &["not_running", "not_listening", "no_answer"]),
@@ -56,7 +59,8 @@ const REPLACES: [(&str, &[&str]); 19] = [
     ("reload_failed", &["reload_pending"]),
     ("unusable_programs", &["missing_programs", "cannot_reconnect"]),
     ("silent", &["unasked"]),
-    ("raft_disk", &["silent", "unasked"]),
+    ("raft_disk", &["silent", "unasked", "raft_unreachable"]),
+    ("raft_unreachable", &["silent"]),
 ];
 
 /// Returns the findings in the order in which an operator should read them.
@@ -69,7 +73,23 @@ pub fn arrange(all: &[Finding]) -> Vec<Finding> {
         (one.severity, place, one.id != "failover", !is_cause)
     };
     found.sort_by(|a, b| (rank(a), a).cmp(&(rank(b), b)));
-    found
+    join_unchecked(found)
+}
+
+/// Reports all checks of a member that could not be run in one finding.
+fn join_unchecked(found: Vec<Finding>) -> Vec<Finding> {
+    let is_unchecked = |one: &Finding| ["host_unseen", "unchecked"].contains(&one.id.as_str());
+    let mut joined: Vec<Finding> = Vec::new();
+    for one in found {
+        match joined.iter_mut().find(|it| it.member == one.member && is_unchecked(it)) {
+            Some(first) if is_unchecked(&one) => {
+                *first =
+                    Finding { sentence: format!("{}; {}", first.sentence, one.sentence), ..one };
+            }
+            _ => joined.push(one),
+        }
+    }
+    joined
 }
 
 fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
@@ -86,6 +106,12 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
     match id {
         _ if is_replaced => None,
         "unchecked" if has_any(&PREVENT_CHECKS) => None,
+        // The cause must precede the lost vote.
+        "raft_unreachable" => {
+            let effects = all.iter().filter(|it| ["voters", "no_quorum"].contains(&it.id.as_str()));
+            let severity = effects.map(|it| it.severity).fold(finding.severity, Severity::min);
+            Some(Finding { severity, ..finding.clone() })
+        }
         "disk_hangs" if is_disk_full => None,
         "start_failed" | "crashed" | "retrying" | "copy_fails" if is_disk_full => {
             let remedy = "free disk space on this member; Surus then retries automatically".into();

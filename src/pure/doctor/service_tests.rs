@@ -70,11 +70,13 @@ fn replica_build_is_a_warning_until_it_fails() {
     (2..=3).for_each(|id| made.facts(id).build = Some(Box::new(failed.clone())));
     assert_eq!(ids(&made), ["no_successor", "copy_fails", "copy_fails"]);
     assert_eq!(worst(&made), Some(Severity::Critical));
-    let next_method = BuildProgress { next_attempt_s: None, ..failed };
+    let next_method = BuildProgress { next_attempt_s: None, method: "tape".into(), ..failed };
     (2..=3).for_each(|id| made.facts(id).build = Some(Box::new(next_method.clone())));
     assert_eq!(ids(&made), ["building", "building", "no_successor"]);
+    progress(&mut made, 2, Step::BaseBackup);
     let shown = format!("{:?}", found(&made));
-    assert!(!shown.contains("no route") && !shown.contains("reinit"), "{shown}");
+    let wanted = "method tape running for 1 min 30 s; an earlier attempt failed: no route";
+    assert!(shown.contains(wanted) && !shown.contains("reinit"), "{shown}");
 }
 
 fn fail(made: &mut Fixture, id: u64, kind: FailureKind) {
@@ -128,6 +130,8 @@ fn blocked_restore_replaces_error_of_earlier_attempt() {
     cluster.initialize_failure.get_or_insert_default().reason = "not mounted".into();
     made.facts(1).phase = Phase::Initialising;
     assert!(found(&made)[0].sentence.ends_with("not mounted"));
+    made.facts(1).phase_ms = 60_000;
+    assert!(found(&made)[0].sentence.ends_with("an earlier attempt failed: not mounted"));
     made.facts(1).recovery.get_or_insert_default().hint = "no library".into();
     assert!(found(&made)[0].sentence.ends_with("no library"));
     assert!(!format!("{:?}", found(&made)).contains("not mounted"));
@@ -199,4 +203,50 @@ fn past_crash_does_not_hide_present_obstacle() {
     made.host.prerequisites = vec![failures::crashed("PANIC")];
     fail(&mut made, 1, FailureKind::Blocked);
     assert_eq!(ids(&made), ["not_running"]);
+}
+
+#[test]
+fn waiting_commits_are_reported_in_every_mode() {
+    use crate::config::SynchronousMode::{Off, On, Quorum};
+    for mode in [Off, On, Quorum] {
+        let mut made = fixture();
+        made.dynamic.synchronous_mode = mode;
+        FactAdditions::of_mut(made.facts(1)).waiting_commits = Some(3);
+        assert_eq!(ids(&made)[0], "commits_wait");
+        assert!(!format!("{:?}", found(&made)).contains("only one machine"));
+    }
+}
+
+#[test]
+fn absent_standby_of_the_operator_is_reported_unless_commits_are_local() {
+    let mut made = fixture();
+    made.sql(1).synchronous_standby_names = "*".into();
+    assert_eq!(ids(&made), ["commits_wait"]);
+    made.sql(1).replication.push(Default::default());
+    made.sql(1).replication[0].sync_state = "quorum".into();
+    assert_eq!(worst(&made), None);
+    made.sql(1).synchronous_standby_names = "ANY 2 (*)".into();
+    assert_eq!(ids(&made), ["commits_wait"]);
+    made.sql(1).synchronous_commit = "local".into();
+    assert_eq!(worst(&made), None);
+}
+
+#[test]
+fn member_that_responds_only_over_rest_is_not_to_be_started() {
+    let mut made = fixture();
+    made.view.raft.peers[1].connected = false;
+    let own = vec![critical("no_quorum", "alone", "start n1")];
+    let all = merged(&[found(&made), without_raft(("n3", "h:2380"), "n1", None, own)]);
+    assert_eq!(Vec::from_iter(all.iter().map(|it| &*it.id)), ["raft_unreachable", "voters"]);
+    let shown = format!("{all:?}");
+    assert!(shown.contains("h:2380") && !shown.contains("dead") && !shown.contains(" start"));
+}
+
+#[test]
+fn unfinished_checks_of_a_member_are_one_finding() {
+    let mut made = fixture();
+    let slow = |subject| next_start::unchecked(subject, "timeout");
+    made.host.prerequisites = vec![slow("a"), slow("b"), host_unseen()];
+    assert_eq!(ids(&made), ["unchecked"]);
+    assert!(found(&made)[0].sentence.ends_with("check a: timeout; could not check b: timeout"));
 }

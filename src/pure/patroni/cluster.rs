@@ -10,7 +10,7 @@ use super::bodies::cluster::{
 use super::format::units::ago;
 use super::snapshot::{SUSPENDED, Snapshot, valid_sql_facts};
 use super::why::diagnosis::diagnose;
-use super::why::{outage, strict_mode_remedy};
+use super::why::{commit_remedy, outage};
 use super::{members, sites, standby};
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::SqlFacts;
@@ -225,7 +225,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
             .collect(),
         resume_waits_for: cluster.resume_waits_for().map(Into::into),
         no_synchronous: snapshot.without_synchronous().map(Into::into),
-        no_synchronous_remedy: strict_mode_remedy(snapshot).map(Into::into),
+        no_synchronous_remedy: commit_remedy(snapshot).map(Into::into),
         rollout: rollout::status(snapshot),
         cutover: cutover::status(snapshot),
         joining: snapshot.view.joining.clone(),

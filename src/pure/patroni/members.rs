@@ -160,7 +160,7 @@ fn tolerance_message(
         let after_s = snapshot.dynamic.dead_voter_timeout_ms / 1000;
         let reduces_tolerance = voters.is_multiple_of(2) && alive.len() >= majority;
         if after_s > 0 && reduces_tolerance && !snapshot.view.cluster.is_paused() {
-            text.push_str(&format!("; a dead voter loses its vote after {after_s} s"));
+            text.push_str(&format!("; such a voter loses its vote after {after_s} s"));
         }
     }
     text
@@ -171,15 +171,15 @@ fn tolerance_message(
 fn dead_voters_message(dead: &[String], has_majority: bool) -> String {
     let names = dead.join(", ");
     match (dead.len(), has_majority) {
-        (1, false) => format!("{names} is dead"),
-        (_, false) => format!("{names} are dead"),
+        (1, false) => format!("{names} is unreachable"),
+        (_, false) => format!("{names} are unreachable"),
         (1, true) => format!(
-            "{names} is dead but still a voter: start it, or add a member and run `surus ctl \
-             members replace {names} --with NEW`"
+            "{names} is unreachable but still a voter: bring it back, or add a member and run \
+             `surus ctl members replace {names} --with NEW`"
         ),
         (_, true) => format!(
-            "{names} are dead but still voters: start them, or add members and run `surus ctl \
-             members replace NAME --with NEW`"
+            "{names} are unreachable but still voters: bring them back, or add members and run \
+             `surus ctl members replace NAME --with NEW`"
         ),
     }
 }

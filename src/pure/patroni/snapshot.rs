@@ -9,7 +9,7 @@ use crate::cluster::failover::lease_history;
 use crate::cluster::failover::reception::shared_position;
 use crate::cluster::slots::cascade::upstream_chain;
 use crate::cluster::state::{Member, Purpose};
-use crate::cluster::sync::waits_for_absent_standbys;
+use crate::cluster::sync::{lacks_standbys, waits_for_absent_standbys};
 use crate::cluster::{Millis, RaftId};
 use crate::config::{Config, Dynamic, SynchronousMode};
 use crate::postgres::state::{PgState, Role};
@@ -267,9 +267,34 @@ impl<'a> Snapshot<'a> {
         listed.then_some(duty)
     }
 
-    /// Returns a message that describes what happens to commits while synchronous mode has no
-    /// standby. Returns `None` if there is a standby or the mode is off.
+    /// Returns a message that describes what happens to commits while they wait for a standby, or
+    /// while synchronous mode has none.
     pub fn without_synchronous(&self) -> Option<&'static str> {
+        if self.commits_are_blocked() {
+            return Some("commits are blocked: there is no synchronous standby");
+        }
+        if self.commits_wait() {
+            return Some("commits are blocked: the synchronous standbys do not confirm them");
+        }
+        self.mode_lacks_standby()
+            .then_some("commits are stored on only one machine: there is no synchronous standby")
+    }
+
+    /// Returns the number of waiting commits on the primary, if it is known.
+    pub(crate) fn waiting_commits(&self) -> Option<u32> {
+        FactAdditions::of(self.leader_facts().filter(|it| it.is_writable())?).waiting_commits
+    }
+
+    /// Returns true if commits are waiting, or if the operator's own `synchronous_standby_names`
+    /// would make the next one wait.
+    pub(crate) fn commits_wait(&self) -> bool {
+        let sql = self.leader_facts().filter(|it| it.is_writable()).and_then(valid_sql_facts);
+        self.waiting_commits() > Some(0)
+            || self.dynamic.synchronous_mode == SynchronousMode::Off
+                && sql.is_some_and(lacks_standbys)
+    }
+
+    fn mode_lacks_standby(&self) -> bool {
         let off =
             self.dynamic.synchronous_mode == SynchronousMode::Off || self.in_standby_cluster();
         let sync = self.view.cluster.sync.as_ref();
@@ -280,18 +305,12 @@ impl<'a> Snapshot<'a> {
             FactAdditions::of(it).lacks_confirmation
                 || it.sql.as_ref().is_some_and(waits_for_absent_standbys)
         });
-        if off || named && !is_lost || self.leader().is_none() {
-            return None;
-        }
-        Some(match self.dynamic.synchronous_mode_strict {
-            true => "commits are blocked: there is no synchronous standby",
-            false => "commits are stored on only one machine: there is no synchronous standby",
-        })
+        !off && (!named || is_lost) && self.leader().is_some()
     }
 
     /// Returns true if commits wait, because strict synchronous mode has no standby.
     pub(crate) fn commits_are_blocked(&self) -> bool {
-        self.dynamic.synchronous_mode_strict && self.without_synchronous().is_some()
+        self.dynamic.synchronous_mode_strict && self.mode_lacks_standby()
     }
 
     /// Returns this node's synchronous role for its status body.

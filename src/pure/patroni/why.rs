@@ -70,9 +70,20 @@ pub fn out_of_service(snapshot: &Snapshot, trusted: bool) -> BTreeMap<String, Di
     found.collect()
 }
 
-/// Returns the command that ends the wait of commits in strict synchronous mode, while they wait.
-pub fn strict_mode_remedy(snapshot: &Snapshot) -> Option<&'static str> {
-    snapshot.commits_are_blocked().then_some(
-        "to commit without a standby, run `surus ctl edit-config -s synchronous_mode_strict=false`",
-    )
+/// Returns the command that ends the wait of commits for a standby, while they wait.
+pub fn commit_remedy(snapshot: &Snapshot) -> Option<&'static str> {
+    if snapshot.commits_are_blocked() {
+        return Some(
+            "to commit without a standby, run `surus ctl edit-config -s \
+             synchronous_mode_strict=false`",
+        );
+    }
+    snapshot.commits_wait().then_some(match snapshot.dynamic.synchronous_mode {
+        crate::config::SynchronousMode::Off => {
+            "to commit without a standby, run `surus ctl edit-config -p \
+             synchronous_standby_names=`, or remove that parameter where ALTER SYSTEM or a local \
+             file sets it"
+        }
+        _ => "to commit without a standby, run `surus ctl edit-config -s synchronous_mode=false`",
+    })
 }

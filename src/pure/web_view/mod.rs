@@ -103,7 +103,15 @@ pub fn live(snapshot: &Snapshot, wall: &str, reports: &Reports) -> Value {
     let findings = reports.iter().map(|(name, reported)| match &reported.problem {
         Some(problem) if reported.has_failed => vec![doctor::query_failed(name, problem)],
         Some(_) => Vec::new(),
-        None => reported.report.iter().flat_map(|report| report.findings.clone()).collect(),
+        None => {
+            let Some(report) = &reported.report else { return Vec::new() };
+            let (own, found) = (&snapshot.config.name, report.findings.clone());
+            let id = snapshot.id_of(name).filter(|id| name != own && !snapshot.is_responsive(*id));
+            match id.and_then(|id| snapshot.view.cluster.members.get(&id)) {
+                Some(it) => doctor::without_raft((name, &it.raft_addr), own, None, found),
+                None => found,
+            }
+        }
     });
     let findings = doctor::merged(&findings.collect::<Vec<_>>());
     published(&Data { findings, ..Data::of("live", snapshot, wall, reports) })

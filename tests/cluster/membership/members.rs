@@ -39,7 +39,7 @@ fn cluster_tolerates_next_failure_after_replacing_lost_node() {
     });
     let output = cluster.ctl(leader, &["members"]).1;
     let wanted = format!(
-        "4 voters, majority 3: you cannot lose another voter; {lost_name} is dead but still a voter"
+        "4 voters, majority 3: you cannot lose another voter; {lost_name} is unreachable but"
     );
     assert!(output.contains(&wanted), "{output}");
     let listed = cluster.ctl(leader, &["list"]).1;

@@ -27,7 +27,7 @@ use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub(super) const SERVER_CERTIFICATE: &str = "ssl_cert_file";
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Chain = Vec<CertificateDer<'static>>;
 type Options = Vec<(String, String)>;

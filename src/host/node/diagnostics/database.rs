@@ -1,9 +1,5 @@
 //! Queries for `doctor` the faults that PostgreSQL knows but does not announce: roles that cannot
 //! log in again, and damaged pages.
-use std::time::Duration;
-
-use tokio::time::timeout;
-
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
@@ -15,7 +11,6 @@ use surus_pure::doctor::failures::damaged_pages;
 use surus_pure::doctor::next_start::unchecked;
 use surus_pure::problem::Problem;
 
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The SQLSTATE class "Invalid Authorization Specification".
 const LOGIN_REFUSED: &str = "28";
 
@@ -33,8 +28,7 @@ const ROLE: &str = "SELECT rolcanlogin, rolsuper, rolreplication,
 /// Returns the findings of the server, if it is running.
 pub(super) async fn findings(context: &NodeContext, running: Option<&Server>) -> Vec<Finding> {
     let Some(server) = running.filter(|_| !context.is_bootstrapping()) else { return Vec::new() };
-    let queried = timeout(QUERY_TIMEOUT, query(context, server)).await;
-    let found = queried.unwrap_or_else(|_| Err("the queries timed out".into()));
+    let found = query(context, server).await;
     found.unwrap_or_else(|problem| vec![unchecked("the roles and the checksums", problem)])
 }
 
@@ -49,7 +43,7 @@ async fn query(context: &NodeContext, server: &Server) -> Result<Vec<Finding>, P
         Err(problem) => return Err(problem),
     };
     let mut found = of_roles(context, &session).await?;
-    let damaged = session.value(DAMAGED_DATABASES).await?;
+    let damaged = super::names::value(&session, DAMAGED_DATABASES).await?;
     found.extend(damaged.map(|names| damaged_pages(&context.config(), &names)));
     Ok(found)
 }

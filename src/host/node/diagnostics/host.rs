@@ -17,7 +17,7 @@ use crate::guard::suspension::cannot_suspend;
 use crate::node::NodeContext;
 use crate::node::diagnostics::certificate_files::{self, SERVER_CERTIFICATE};
 use crate::node::diagnostics::{
-    database, inodes, memory, next_start, other_managers, server, systemd_unit,
+    clients, database, inodes, memory, next_start, other_managers, server, systemd_unit,
 };
 use crate::node::health::{disk_space, edited_files};
 use crate::node::provision::preflight;
@@ -40,8 +40,12 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
 /// The time after which a request gets the parts of the inspection that have finished. `/doctor`
-/// waits 3 s for the reply.
-const REPLY_TIMEOUT: Duration = Duration::from_millis(2500);
+/// waits 17 s for the reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same while the server or its storage is known to hang, so that waiting would not help.
+const OUTAGE_REPLY_TIMEOUT: Duration = Duration::from_millis(2500);
+/// The timeout of each statement, in ms.
+const STATEMENT_MS: u32 = 10_000;
 /// Limits the inspections in progress, each of which occupies threads while a disk hangs.
 static INSPECTIONS: Semaphore = Semaphore::const_new(4);
 
@@ -75,7 +79,10 @@ pub(crate) async fn report_host_facts(context: &NodeContext, reply: oneshot::Sen
             inspect(context, &found).await;
         }
     });
-    let is_running = timeout(REPLY_TIMEOUT, inspection.as_mut()).await.is_err();
+    let hangs =
+        context.guarding.has_suspended() || !context.seen.borrow().server.outages.is_empty();
+    let limit = if hangs { OUTAGE_REPLY_TIMEOUT } else { REPLY_TIMEOUT };
+    let is_running = timeout(limit, inspection.as_mut()).await.is_err();
     reply.send(assemble(context, found.take())).ok();
     if is_running {
         inspection.await;
@@ -84,7 +91,8 @@ pub(crate) async fn report_host_facts(context: &NodeContext, reply: oneshot::Sen
 
 /// Runs the parts concurrently, and stores each result as soon as it is known.
 async fn inspect(context: &NodeContext, found: &RefCell<Inspection>) {
-    let server = context.server().ok();
+    let mut server = context.server().ok();
+    server.iter_mut().for_each(|it| it.connection.statement_ms = Some(STATEMENT_MS));
     let is_running = context.seen.borrow().server.postmaster_alive && !context.is_isolated();
     let running = server.as_ref().filter(|_| is_running);
     let own = context.config().postgresql.clone().filter(|_| should_listen(context));
@@ -105,6 +113,7 @@ async fn inspect(context: &NodeContext, found: &RefCell<Inspection>) {
         preflight::findings(context).map(add),
         next_start::findings(context).map(add),
         edited_files::findings(context, is_running).map(add),
+        clients::findings(context, running).map(add),
         database::findings(context, running).map(add),
         other_clusters(context).map(add),
     );

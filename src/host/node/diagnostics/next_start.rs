@@ -16,7 +16,8 @@ use surus_pure::config::{Fault, NodeConfig, PostgresSettings};
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::next_start::{self, cannot_restart, invalid_config, unchecked};
 
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Ends the login before the limit of psql does, because a slow login is not a rejected one.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Returns the findings. Waits for the disks without a timeout.
 pub(super) async fn findings(context: &NodeContext) -> Vec<Finding> {

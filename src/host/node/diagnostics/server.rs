@@ -1,13 +1,10 @@
 //! Collects facts for `doctor` from the running PostgreSQL and its files.
-use std::time::Duration;
-
-use tokio::time::timeout;
-
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::client::hba_rules;
 use surus_pure::config::{PostgresSettings, overridden};
 use surus_pure::doctor::Finding;
+use surus_pure::doctor::failures::translated_log;
 use surus_pure::doctor::next_start::{ignored_setting, invalid_hba, unchecked};
 use surus_pure::postgres::guc::inherited::Setting;
 use surus_pure::postgres::guc::overrides::overrides;
@@ -15,8 +12,6 @@ use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::postgres::version::{Feature, Version};
 use surus_pure::problem::Problem;
-
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Queries the WAL file that last failed to archive. A standby is skipped unless it archives
 /// itself, because it keeps the statistics from its time as leader.
@@ -56,8 +51,7 @@ pub struct ServerFacts {
 pub async fn query_server_facts(context: &NodeContext, running: Option<&Server>) -> ServerFacts {
     let Some(server) = running else { return ServerFacts::default() };
     let mut facts = ServerFacts::default();
-    let queried = timeout(QUERY_TIMEOUT, facts.query(context, server)).await;
-    if let Err(problem) = queried.unwrap_or_else(|_| Err("the queries timed out".into())) {
+    if let Err(problem) = facts.query(context, server).await {
         facts.findings.push(unchecked("the running server", problem));
     }
     if let Err(problem) = facts.compare_settings(context, server).await {
@@ -71,7 +65,7 @@ impl ServerFacts {
         let version = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.server_version);
         let session = server.session("Surus doctor").await?;
         let mut value = async |subject: &str, query: &str| {
-            session.value(query).await.unwrap_or_else(|problem| {
+            super::names::value(&session, query).await.unwrap_or_else(|problem| {
                 self.findings.push(unchecked(subject, problem));
                 None
             })
@@ -81,6 +75,8 @@ impl ServerFacts {
             true => value("the collation versions", OTHER_COLLATIONS).await,
             false => None,
         };
+        let locale = value("lc_messages", "SELECT pg_catalog.current_setting('lc_messages')").await;
+        self.findings.extend(locale.as_deref().and_then(translated_log));
         (self.refused_wal, self.other_collations) = (refused_wal, other_collations);
         match hba_rules::invalid_at_next_start(&session, &context.settings()).await {
             Ok(rules) if rules.is_empty() => {}
@@ -90,7 +86,7 @@ impl ServerFacts {
             }
             Err(problem) => self.findings.push(unchecked("pg_hba.conf", problem)),
         }
-        let rules = session.value(TRUST_RULES).await;
+        let rules = super::names::value(&session, TRUST_RULES).await;
         self.trust_rules = Some(rules.map(Option::unwrap_or_default).map_err(String::from));
         Ok(())
     }

@@ -11,7 +11,7 @@ use surus_pure::doctor::next_start::{not_enabled, unchecked};
 use surus_pure::doctor::{Finding, Service};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(14);
 const PROPERTIES: &str = "--property=MainPID,Type,KillMode,OOMPolicy,UnitFileState";
 
 /// Returns the effective settings, and a finding if the service is not enabled or is unknown.

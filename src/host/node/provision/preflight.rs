@@ -26,7 +26,7 @@ use surus_pure::problem::{Problem, problem};
 /// Timeout for the check of a running server before an action.
 const RUNNING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for `doctor`, which must report the other host facts even if this check is slow.
-const DOCTOR_TIMEOUT: Duration = Duration::from_secs(2);
+const DOCTOR_TIMEOUT: Duration = Duration::from_secs(14);
 /// Timeout for the check of a rebuild, which includes measuring the source.
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(40);
 

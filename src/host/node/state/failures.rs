@@ -17,6 +17,8 @@ pub(crate) struct Failures {
     /// Whether a step has made progress since the last failed attempt to return to service.
     pub is_superseded: bool,
     pub confirmations: Confirmations,
+    /// The number of commits that were waiting for a standby in the last poll, if it is known.
+    pub waiting_commits: Option<u32>,
     /// The message of the last crash of the postmaster or of one of its children.
     pub crash: Option<String>,
     /// The reason why this replica is not streaming, if Surus has found it.

@@ -191,7 +191,7 @@ async fn facts_report_rest_certificate_fingerprint() {
 }
 
 #[test]
-fn error_is_reported_until_a_later_attempt_makes_progress() {
+fn error_is_kept_while_a_later_attempt_makes_progress() {
     use surus_pure::cluster::progress::{Step, StepReport};
     let mut seen = LocalState::default();
     seen.shown.failure = "no route".into();
@@ -200,9 +200,11 @@ fn error_is_reported_until_a_later_attempt_makes_progress() {
         let step = StepReport { step, elapsed_s, idle_s: 0, share: None, remaining_s: None };
         FactAdditions::of_mut(&mut facts).step = Some(step);
         add_failure(&mut facts, &mut seen, None);
-        FactAdditions::of(&facts).failure.clone().expect("an attempt has failed").error
+        let failure = FactAdditions::of(&facts).failure.clone().expect("an attempt has failed");
+        assert_eq!(failure.error, "no route");
+        failure.kind == FailureKind::Superseded
     };
-    assert_eq!([0, 9, 0].map(reported), ["no route", "", ""]);
+    assert_eq!([0, 9, 0].map(reported), [false, true, true]);
 }
 
 /// The health checks for load balancers read the tag from the facts.

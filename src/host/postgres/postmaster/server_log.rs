@@ -18,16 +18,15 @@ use crate::os::procfs;
 use crate::postgres::process::command::{TAIL_LINES, quoted};
 use crate::postgres::{Server, ServerLog};
 use crate::state_files;
-use lines::{is_fatal, public_lines};
+use lines::{decode, is_fatal, public_lines, text_of};
 use surus_pure::patroni::format::strip_output::{EXITED, KILLED};
+use surus_pure::postgres::format::log_line::UNKNOWN;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Size above which the log is rotated. One older log is kept.
 const LOG_BYTES_MAX: u64 = 16 << 20;
 /// Number of bytes at the end of the log that are searched for the cause of a failure.
 const LOG_BYTES_READ: u64 = 1 << 20;
-/// Maximum length of the log line that follows the exit status of a failed start, in characters.
-const CONTEXT_CHARS_MAX: usize = 160;
 /// A file system with fewer free inodes has run out of them. An exiting server releases a few.
 const INODES_MIN: u64 = 10;
 /// File in the data directory that lists the logging collector's current files.
@@ -77,7 +76,9 @@ impl ServerLog<'_> {
     /// A log that is shorter than `start` has been rotated, and is read from the beginning. If the
     /// logging collector has taken over, the lines come from its file. This call blocks.
     pub(crate) fn log_since(&self, start: u64) -> String {
-        quoted(relevant_lines(&self.lines_since(start).1))
+        let mut lines = self.lines_since(start).1;
+        lines.retain(|line| text_of(line, UNKNOWN).is_none());
+        quoted(relevant_lines(&lines))
     }
 
     /// Returns the error of a start whose postmaster has exited. The log had `start` bytes before.
@@ -91,7 +92,7 @@ impl ServerLog<'_> {
             None => Some(format!("; postgres {KILLED}{}", status.signal()?)),
         });
         let ending = match (ending, cause::context_of_start(&lines)) {
-            (Some(ending), Some(line)) => format!("{ending}: {line:.CONTEXT_CHARS_MAX$}"),
+            (Some(ending), Some(line)) => format!("{ending}: {line}"),
             (Some(ending), None) if cause.is_none() => ending,
             _ => String::new(),
         };
@@ -236,7 +237,7 @@ fn read_tail(mut log: File, start: u64) -> io::Result<String> {
     log.seek(SeekFrom::Start(start))?;
     let mut bytes = Vec::new();
     log.take(LOG_BYTES_READ).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(decode(&bytes))
 }
 
 /// Number of lines kept before the fatal line, because they can name an invalid setting.
@@ -254,7 +255,8 @@ fn last_fatal(lines: &[String]) -> Option<usize> {
 fn relevant_lines(lines: &[String]) -> &[String] {
     match last_fatal(lines) {
         Some(fatal) => {
-            let explains = lines[fatal + 1..].iter().take_while(|line| !line.contains("LOG: "));
+            let explains =
+                lines[fatal + 1..].iter().take_while(|line| text_of(line, "LOG").is_none());
             let end = fatal + explains.take(TAIL_LINES - 1).count();
             &lines[fatal.saturating_sub(CONTEXT_LINES)..=end]
         }
@@ -394,6 +396,25 @@ mod tests {
         let mut published = serde_json::Value::from(error);
         surus_pure::patroni::format::strip_output::remove(&mut published);
         assert_eq!(published, public);
+    }
+
+    #[test]
+    fn start_error_has_its_cause_in_any_format() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        for log in [
+            "FATAL:  58P01: no \"cause\"\nLOCATION:  f, a.c:1\nFATAL:  57P03: the database system is x",
+            "[8]:   FATAL:  no \"cause\"\n[1]:   LOG:  database system is shut down",
+            "FATAL:  kein »cause«\nFATAL:  das Datenbanksystem startet",
+            "p=8 ВАЖНО:  \"cause\"\np=88 ВАЖНО:  клиент\np=1 СООБЩЕНИЕ:  процесс (PID 8) 1",
+            "LOG:  unbekannter Parameter »cause«\nFATAL:  Datei enthält Fehler",
+            "????:  ?? \"cause\"\n????:  ???\n??:  ?? (PID 8) ?? 1\n??:  ???",
+        ] {
+            fs::write(server.log_path(), log).expect("written");
+            let error = server.log().start_error(0, Some(ExitStatus::from_raw(1 << 8)));
+            assert!(error.says("cause"), "{log}: {error}");
+        }
+        assert!(!server.log_tail().contains("cause"), "an unknown label may mark a statement");
     }
 
     /// This test takes about five seconds.

@@ -2,6 +2,7 @@
 use std::time::Duration;
 
 use surus_pure::config::quote_word;
+use surus_pure::postgres::format::log_line::{OTHER, parse};
 use surus_pure::problem::{Problem, problem};
 
 use super::{NewCluster, PORT};
@@ -93,7 +94,7 @@ pub(super) async fn column(session: &Session, query: &str) -> Result<Vec<String>
 
 /// Returns the last messages in the log of a server that did not start.
 fn causes(log: &str) -> String {
-    let messages = log.lines().filter_map(|line| Some(line.split_once(":  ")?.1));
+    let messages = log.lines().filter_map(parse).filter(|it| it.level != OTHER).map(|it| it.text);
     let messages = messages.filter(|message| !ROUTINE.iter().any(|it| message.contains(it)));
     let messages: Vec<String> = messages.filter_map(redact).collect();
     messages[messages.len().saturating_sub(LOG_LINES_MAX)..].join("; ")

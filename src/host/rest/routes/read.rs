@@ -35,7 +35,7 @@ const DUMP_WAIT: Duration = Duration::from_secs(3);
 static DUMPS: Semaphore = Semaphore::const_new(4);
 
 /// How long `/doctor` waits for the host facts, and the limit on outstanding requests for them.
-const HOST_WAIT: Duration = Duration::from_secs(3);
+const HOST_WAIT: Duration = Duration::from_secs(17);
 static HOST_REQUESTS: Semaphore = Semaphore::const_new(4);
 
 /// How long `/snapshot` waits for a key, and the limit on outstanding key requests.
@@ -140,7 +140,7 @@ pub(super) fn why(handle: &Handle, path: &str, trusted: bool) -> Reply {
             let mut body = json!(why::explain(snapshot, trusted));
             body["out_of_service"] = json!(why::out_of_service(snapshot, trusted));
             body["no_synchronous"] = json!(snapshot.without_synchronous());
-            body["no_synchronous_remedy"] = json!(why::strict_mode_remedy(snapshot));
+            body["no_synchronous_remedy"] = json!(why::commit_remedy(snapshot));
             body["standby_cluster"] = snapshot.in_standby_cluster().into();
             let current = suspension::totals().current;
             let current = current.map(|it| (it.current_text(), suspension::wall_time(&it)));

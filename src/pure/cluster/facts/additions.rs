@@ -53,6 +53,10 @@ pub struct FactAdditions {
     /// Whether this primary's synchronous standbys have stopped confirming its WAL.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lacks_confirmation: bool,
+    /// The number of sessions whose commits have waited for a standby for seconds. Only a primary
+    /// with `synchronous_standby_names` reports it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting_commits: Option<u32>,
     /// The SQLSTATE of `sql_failure`, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sqlstate: Option<String>,

@@ -46,7 +46,7 @@ pub struct Diagnosis {
     pub cause: Cause,
     pub severity: Severity,
     pub description: String,
-    /// The error that applies now.
+    /// The last error, until an attempt succeeds.
     pub error: Option<String>,
     /// False if the condition ends without the operator.
     pub needs_operator: bool,

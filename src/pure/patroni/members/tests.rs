@@ -49,9 +49,9 @@ fn summary_names_dead_voters_and_fault_tolerance() {
     let message =
         |view: &View| with(view, votes)["sentence"].as_str().unwrap_or_default().to_owned();
     assert_eq!(message(&view(0, true)), "4 voters, majority 3: you can lose 1 more");
-    let wanted = "4 voters, majority 3: you cannot lose another voter; n4 is dead but still a voter: start \
-         it, or add a member and run `surus ctl members replace n4 --with NEW`; a dead voter loses \
-         its vote after 120 s";
+    let wanted = "4 voters, majority 3: you cannot lose another voter; n4 is unreachable but \
+         still a voter: bring it back, or add a member and run `surus ctl members replace n4 \
+         --with NEW`; such a voter loses its vote after 120 s";
     assert_eq!(message(&view(90_000, false)), wanted);
     assert_eq!(message(&view(90_000, true)), wanted, "a connection can outlive its peer");
     let mut alone = view(90_000, false);
@@ -62,7 +62,7 @@ fn summary_names_dead_voters_and_fault_tolerance() {
         message(&alone)
     );
     assert!(
-        message(&alone).ends_with("; n2, n3, n4 are dead"),
+        message(&alone).ends_with("; n2, n3, n4 are unreachable"),
         "removal is not suggested without a majority: {}",
         message(&alone)
     );

@@ -68,11 +68,15 @@ pub(super) fn own(page: &mut Page, snapshot: &Snapshot, files: &[(&'static str, 
 
 fn commits(page: &mut Page, snapshot: &Snapshot) {
     let lacks_standby = snapshot.without_synchronous().is_some();
-    let strict = snapshot.dynamic.synchronous_mode_strict;
+    let (is_blocked, waits) = (snapshot.commits_are_blocked(), snapshot.commits_wait());
     let help = "1 if synchronous mode is on but commits do not wait for any standby.";
-    page.flag("surus_commits_unprotected", help, lacks_standby && !strict);
-    let help = "1 if commits wait because strict synchronous mode has no synchronous standby.";
-    page.flag("surus_commits_blocked", help, lacks_standby && strict);
+    page.flag("surus_commits_unprotected", help, lacks_standby && !is_blocked && !waits);
+    let help = "1 if a commit has waited 2 s for a standby, or strict synchronous mode has none.";
+    page.flag(
+        "surus_commits_blocked",
+        help,
+        is_blocked || waits && snapshot.waiting_commits() != Some(0),
+    );
 }
 
 fn site_losses(page: &mut Page, snapshot: &Snapshot) {

@@ -20,8 +20,11 @@ use crate::patroni::bodies::diagnosis::{Cause, Diagnosis};
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::postgres::state::PgState;
 
-/// A bootstrap that has run for this time no longer shows the error of the previous attempt.
+/// A bootstrap that has run for this time no longer counts as failed.
 const NEW_ATTEMPT_MS: Millis = 3_000;
+
+/// Ends a description whose error is not that of the running attempt.
+pub(super) const EARLIER_FAILURE: &str = "; an earlier attempt failed";
 
 /// A cause precedes its symptoms.
 const RULES: [fn(&Snapshot, &Facts) -> Option<Diagnosis>; 8] = [
@@ -48,10 +51,13 @@ pub(crate) fn diagnose(snapshot: &Snapshot, id: RaftId) -> Option<Diagnosis> {
         true => Diagnosis::wait(Cause::NotRunning, &facts.sentence, "wait").rated(Info),
         false => RULES.iter().find_map(|rule| rule(snapshot, facts))?,
     };
-    let FactAdditions { step, failure, .. } = FactAdditions::of(facts);
+    let step = FactAdditions::of(facts).step;
     let step = step.filter(|_| stuck(facts).is_none());
     if let Some(step) = step.filter(|step| step.is_long() && found.error.is_none()) {
-        found.description += &format!("; {}", step.text());
+        found.description += &format!(
+            "; {}",
+            step.text_with_method(facts.build.as_ref().map(|it| it.method.as_str()))
+        );
         let is_cause = found.cause == Cause::NotRunning && !found.needs_operator
             || found.cause == Cause::NoWal && step.step == Step::Recovery;
         if is_cause && step.is_progressing() {
@@ -62,13 +68,28 @@ pub(crate) fn diagnose(snapshot: &Snapshot, id: RaftId) -> Option<Diagnosis> {
         found.description += &format!("; waiting for {whom}");
     }
     // An attempt that always fails late would otherwise look healthy most of the time.
-    let has_failed = failure.as_ref().is_some_and(|it| it.kind == FailureKind::Superseded)
-        || facts.build.as_ref().is_some_and(|build| !build.problem.is_empty());
-    if has_failed && !found.needs_operator {
-        found.description += "; the daemon's log has the error of an earlier attempt";
+    if let Some(error) = earlier_error(snapshot, facts).filter(|_| !found.needs_operator) {
         found.severity = found.severity.min(Warning);
+        if error.is_empty() {
+            found.description += "; the daemon's log has the error of an earlier attempt";
+        } else if !found.description.contains(error) {
+            found.description += EARLIER_FAILURE;
+            found.remedy =
+                format!("fix this error if its cause remains; otherwise {}", found.remedy);
+            found.error = Some(error.into());
+        }
     }
     Some(found)
+}
+
+/// Returns the last error of the work that the member is repeating.
+fn earlier_error<'a>(snapshot: &Snapshot<'a>, facts: &'a Facts) -> Option<&'a str> {
+    let build = facts.build.as_ref().map(|it| &it.problem).filter(|it| !it.is_empty());
+    let bootstrap = snapshot.view.cluster.initialize_failure.as_ref();
+    let bootstrap = bootstrap.filter(|_| facts.phase == Phase::Initialising).map(|it| &it.reason);
+    let other = FactAdditions::of(facts).failure.as_ref();
+    let other = other.filter(|it| it.kind == FailureKind::Superseded).map(|it| &it.error);
+    build.or(bootstrap).or(other).map(String::as_str)
 }
 
 fn leads(snapshot: &Snapshot, facts: &Facts) -> bool {
@@ -91,10 +112,14 @@ fn silent(snapshot: &Snapshot, member: &Member) -> Diagnosis {
         false => String::new(),
     };
     let text = match member.left {
-        true => "the member's daemon has been stopped",
+        true => "the member's daemon has been stopped and has not reconnected",
         false => "the member is not responding",
     };
-    let remedy = format!("check the host and start the member's daemon{alternative}");
+    let remedy = format!(
+        "check the host and start the member's daemon; if it is running, repair the connection to \
+         its Raft address {}{alternative}",
+        member.raft_addr
+    );
     Diagnosis::fault(Cause::Silent, text, remedy)
 }
 

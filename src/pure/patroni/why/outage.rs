@@ -131,7 +131,9 @@ fn uninitialized(snapshot: &Snapshot) -> Outage {
         Some(name) => {
             let outage = initializing(format!(" on {name}"), "wait");
             let Some(found) = attempt else { return outage };
-            Outage::because_of(outage.kind, outage.description, found)
+            let is_retry = found.error.is_some() && !found.needs_operator;
+            let suffix = if is_retry { super::diagnosis::EARLIER_FAILURE } else { "" };
+            Outage::because_of(outage.kind, outage.description + suffix, found)
         }
         // The data of a former replica shows that this is not a first start.
         None if !snapshot.fresh() && snapshot.facts().is_some_and(|own| own.copy != 0) => {

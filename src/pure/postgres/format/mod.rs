@@ -3,6 +3,7 @@ pub mod backup_label;
 pub mod backup_manifest;
 pub mod basebackup_progress;
 pub mod controldata;
+pub mod log_line;
 pub mod postmaster_pid;
 pub mod process_title;
 pub mod rewind_progress;

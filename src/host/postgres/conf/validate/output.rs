@@ -1,4 +1,5 @@
 //! Interprets the messages that `postgres` prints during a trial.
+use surus_pure::postgres::format::log_line::{Message, OTHER, parse};
 
 /// The `log_line_prefix` of a trial start: process type and SQLSTATE, which are never translated.
 pub(super) const PREFIX: &str = "%b|%e|";
@@ -19,11 +20,11 @@ pub(super) fn errors(lines: &[String]) -> Vec<String> {
 
 /// Returns the first message in `lines` together with its detail and hint, for the operator.
 pub(crate) fn reason(lines: &[String]) -> Option<String> {
-    let has_label = |head: &str, labels: &[&str]| labels.iter().any(|label| head.ends_with(label));
-    let mut messages = lines.iter().filter_map(|line| line.split_once(":  "));
-    let (_, first) = messages.find(|(head, text)| {
-        !has_label(head, &["DETAIL", "HINT", "CONTEXT"]) && !text.starts_with(HARMLESS)
-    })?;
+    let is_detail = |it: &Message| matches!(it.level, "DETAIL" | "HINT");
+    let mut messages = lines.iter().filter_map(|line| parse(line));
+    let first = messages
+        .find(|it| !is_detail(it) && it.level != OTHER && !it.text.starts_with(HARMLESS))?
+        .text;
     // The name of the scratch file and the line number in it mean nothing to the operator.
     let mut reason = match first.split_once(" in file \"") {
         Some((before, after)) => {
@@ -31,7 +32,7 @@ pub(crate) fn reason(lines: &[String]) -> Option<String> {
         }
         None => first.to_owned(),
     };
-    for (_, text) in messages.take_while(|(head, _)| has_label(head, &["DETAIL", "HINT"])) {
+    for Message { text, .. } in messages.take_while(is_detail) {
         reason.push_str(&format!(" ({})", text.trim_end_matches('.')));
     }
     Some(reason)

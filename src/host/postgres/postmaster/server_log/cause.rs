@@ -2,10 +2,15 @@
 //!
 //! The result is published without authentication. A server that has been running also logs fatal
 //! messages for its clients' sessions, so only messages of the server itself are selected.
-use super::lines::{fatal_message, is_panic, text_of};
+use super::lines::{fatal_message, is_fatal, text_of};
+use surus_pure::postgres::format::log_line::parse;
 
 /// The maximum length of a published message, in characters.
 const MESSAGE_CHARS_MAX: usize = 240;
+/// The number of messages that are quoted from a log whose fatal message cannot be identified.
+const UNIDENTIFIED_MAX: usize = 6;
+/// The beginnings of the usual fatal messages of recovery.
+const OF_RECOVERY: [&str; 4] = ["could not ", "recovery ", "hot standby ", "invalid page "];
 /// Part of the message with which a primary or standby begins to accept connections.
 const READY: &str = "database system is ready to accept";
 /// The postmaster's reaction to the crash of a child.
@@ -50,7 +55,9 @@ pub(crate) fn is_child_exit(text: &str) -> bool {
 
 /// Returns the fatal message of a failed start with its detail, or `None` if there is none.
 pub(super) fn of_start(lines: &[String]) -> Option<String> {
-    let at = fatal_to_server(lines).or_else(|| super::last_fatal(lines))?;
+    let at = fatal_to_server(lines)
+        .or_else(|| fatal_of_child(lines, ""))
+        .or_else(|| super::last_fatal(lines))?;
     let message = fatal_message(&lines[at])?;
     let detail = lines.get(at + 1).and_then(|line| text_of(line, "DETAIL"));
     Some(shortened(&match detail {
@@ -59,29 +66,56 @@ pub(super) fn of_start(lines: &[String]) -> Option<String> {
     }))
 }
 
-/// Returns the line that explains a failed start if no fatal message does. It must not be published
+/// Returns the text that explains a failed start if no fatal message does. It must not be published
 /// without authentication.
-pub(super) fn context_of_start(lines: &[String]) -> Option<&str> {
+pub(super) fn context_of_start(lines: &[String]) -> Option<String> {
+    let is_english = lines.iter().any(|line| line.contains("database system "));
     let Some(at) = super::last_fatal(lines) else {
-        let last = lines.last()?;
-        let last = lines.iter().find_map(|line| termination(line)).unwrap_or(last);
-        return Some(text_of(last, "LOG").unwrap_or(last));
+        let ending = lines.iter().find_map(|line| termination(line)).map(shortened);
+        return ending.or_else(|| last_texts(lines, if is_english { 1 } else { UNIDENTIFIED_MAX }));
     };
-    let is_summary = SUMMARIES.iter().any(|summary| lines[at].contains(summary));
-    lines[..at].iter().rev().find_map(|line| text_of(line, "LOG")).filter(|_| is_summary)
+    // In another language, any fatal message of the postmaster may be a summary.
+    let is_summary = SUMMARIES.iter().any(|summary| lines[at].contains(summary))
+        || !is_english && fatal_of_child(lines, "").is_none();
+    let earlier = lines[..at].iter().rev().find_map(|line| text_of(line, "LOG"));
+    earlier.filter(|_| is_summary).map(shortened)
+}
+
+/// Joins the last `count` distinct messages.
+fn last_texts(lines: &[String], count: usize) -> Option<String> {
+    let mut texts = Vec::new();
+    for line in lines.iter().rev() {
+        let text = shortened(parse(line).map_or(line.as_str(), |it| it.text));
+        if texts.len() < count && !texts.contains(&text) {
+            texts.insert(0, text);
+        }
+    }
+    (!texts.is_empty()).then(|| texts.join(" | "))
 }
 
 /// Returns the index of the first PANIC, or else of the fatal message of the startup process.
 fn fatal_to_server(lines: &[String]) -> Option<usize> {
-    lines.iter().position(|line| is_panic(line)).or_else(|| {
-        let exit = |line: &String| {
-            let rest = text_of(line, "LOG")?.strip_prefix("startup process (PID ")?;
-            rest.split_once(") exited").map(|(pid, _)| format!("[{pid}]"))
-        };
-        let pid = lines.iter().rev().find_map(exit)?;
-        lines.iter().rposition(|line| {
-            fatal_message(line).is_some_and(|text| line[..line.len() - text.len()].contains(&pid))
-        })
+    let panic = lines.iter().position(|line| text_of(line, "PANIC").is_some());
+    panic.or_else(|| fatal_of_child(lines, "startup process"))
+}
+
+/// Returns the index of the fatal message of the last child that has ended and whose name begins
+/// with `name`. Every translation has `(PID n)` in the postmaster's report.
+fn fatal_of_child(lines: &[String], name: &str) -> Option<usize> {
+    let (end, pid) = lines.iter().enumerate().rev().find_map(|(at, line)| {
+        let text =
+            text_of(line, "LOG").filter(|it| it.starts_with(name) && !it.contains(KILLED))?;
+        Some((at, text.split_once(" (PID ")?.1.split_once(')')?.0))
+    })?;
+    let has_pid = |prefix: &str| {
+        prefix.split(|c: char| !c.is_ascii_digit() && c != '.').any(|number| number == pid)
+    };
+    let is_own = |line: &String| is_fatal(line) && parse(line).is_some_and(|it| has_pid(it.prefix));
+    // Without `%p` in the prefix, only the text distinguishes the message from that of a client.
+    lines[..end].iter().rposition(is_own).or_else(|| {
+        let at = super::last_fatal(&lines[..end])?;
+        let text = text_of(&lines[at], "FATAL")?;
+        OF_RECOVERY.iter().any(|it| text.starts_with(it)).then_some(at)
     })
 }
 
@@ -120,6 +154,10 @@ mod tests {
                 "[1] LOG:  startup process (PID 8) was terminated by signal 9: Killed\nCLIENT",
                 Some("startup process (PID 8) was terminated by signal 9: Killed"),
             ),
+            (
+                "FATAL:  could not write\nLOG:  startup process (PID 8) exited with 1",
+                Some("FATAL:  could not write"),
+            ),
             ("[7] PANIC:  old\n[1] LOG:  database system is ready to accept connections", None),
             ("CLIENT\n[1] LOG:  startup process (PID 8) exited with exit code 1", None),
             ("[9] LOG:  duration: 1 ms (PID 8) was terminated by signal private", None),
@@ -131,7 +169,9 @@ mod tests {
 
     #[test]
     fn failed_start_is_explained_by_fatal_message_and_detail() {
-        let log = lines("[8] LOG:  redo\n[8] FATAL:  aborted\n[8] DETAIL:  It is too low.");
+        let log = lines(
+            "[8] LOG:  database system was up\n[8] FATAL:  aborted\n[8] DETAIL:  It is too low.",
+        );
         assert_eq!(of_start(&log).as_deref(), Some("FATAL:  aborted (It is too low)"));
         assert_eq!(context_of_start(&log), None);
     }
@@ -142,10 +182,10 @@ mod tests {
             "[1] LOG:  could not bind\n[1] HINT:  Is another postmaster running?
              [1] FATAL:  could not create any TCP/IP sockets",
         );
-        assert_eq!(context_of_start(&log), Some("could not bind"));
+        assert_eq!(context_of_start(&log).as_deref(), Some("could not bind"));
         let unlabelled = [String::from("postgres: could not access directory")];
         assert_eq!(of_start(&unlabelled), None);
-        assert_eq!(context_of_start(&unlabelled), Some(unlabelled[0].as_str()));
+        assert_eq!(context_of_start(&unlabelled).as_deref(), Some(unlabelled[0].as_str()));
     }
 
     #[test]

@@ -1,25 +1,25 @@
 //! Selects the PostgreSQL log lines that are safe to publish, under any `lc_messages`.
 //!
-//! The log also contains clients' statements and rows. Only messages with a known label are
-//! therefore accepted, and only if they do not quote a statement. Statements can be recognized
-//! because SQL is the same in every language.
-use crate::log::redact;
+//! The log also contains clients' statements and rows. A message is therefore accepted only if it
+//! does not quote a statement, which can be recognized because SQL is the same in every language.
+use std::borrow::Cow;
 
-/// Separator after the label of a message.
-const LABEL_END: &str = ":  ";
-/// Labels of messages that terminate the server or a session, in all of PostgreSQL's languages.
-const FATAL: &str = "FATAL PANIC PANIK FATALE PANICO FATALT ВАЖНО ПАНИКА ФАТАЛЬНО ПАНІКА 致命错误 \
-    比致命错误还过分的错误 치명적오류 손상 ფატალური პანიკა";
-/// The labels in [`FATAL`] of messages that terminate all sessions.
-const PANIC: &str = "PANIC PANIK PANICO ПАНИКА ПАНІКА 比致命错误还过分的错误 손상 პანიკა";
-/// Labels of the server's other messages, details and hints. Such messages are not shown for
-/// languages that are missing here.
-const OTHER_LABELS: &str =
-    "LOG WARNING ERROR DETAIL HINT LOGG СООБЩЕНИЕ ЗАПИСУВАННЯ 日志 로그 ჟურნალი";
-/// Fatal messages that do not terminate the server: the response to each of Surus's connections
-/// while the server is not ready, and the termination of the WAL receiver in every promotion.
-const ROUTINE_FATAL_MESSAGES: [&str; 2] =
-    ["FATAL:  the database system is ", "FATAL:  terminating walreceiver process "];
+use encoding_rs::{EUC_JP, EUC_KR, GBK, ISO_8859_5, KOI8_U, WINDOWS_1251, WINDOWS_1252};
+
+use crate::log::redact::redact;
+use surus_pure::config::public::without_arguments;
+use surus_pure::postgres::format::log_line::{Message, OTHER, UNKNOWN, parse};
+
+/// The beginnings of fatal messages that do not terminate the server, separated by `|`: the end of
+/// the WAL receiver in every promotion, and the refusal of a login while the server is not ready.
+const ROUTINE_FATAL_MESSAGES: &str = "terminating walreceiver process |the database system is |\
+    das Datenbanksystem |el sistema de base|le système de base|il database |\
+    il sistema di database |databassystemet |система баз|データベースシステムは|数据库系统|\
+    데이터베이스 시스템이|მიმდინარეობს მონაცემთა ბაზის";
+/// Parts of the words with which a translated message introduces a shell command.
+const COMMAND_WORDS: &str = "_command befehl commande comando kommando orden perintah команд \
+    コマンド 命令 명령 ბრძანებ";
+const QUOTES: [char; 5] = ['"', '»', '«', '“', '”'];
 /// Keywords that can start a statement.
 const STATEMENTS: &str = "ABORT ALTER ANALYSE ANALYZE BEGIN CALL CHECKPOINT CLOSE CLUSTER COMMENT \
     COMMIT COPY CREATE DEALLOCATE DECLARE DELETE DISCARD DO DROP END EXECUTE EXPLAIN FETCH GRANT \
@@ -27,53 +27,85 @@ const STATEMENTS: &str = "ABORT ALTER ANALYSE ANALYZE BEGIN CALL CHECKPOINT CLOS
     RESET REVOKE ROLLBACK SAVEPOINT SECURITY SELECT SET SHOW START TABLE TRUNCATE UNLISTEN UPDATE \
     VACUUM VALUES WAIT WITH";
 
-/// Returns the lines that are safe to publish, with secrets redacted.
+/// Converts a log to UTF-8. Each process writes in the encoding of its locale or database, so a
+/// line is decoded with the first encoding in which its label is known.
+pub fn decode(log: &[u8]) -> String {
+    let encodings = [EUC_JP, WINDOWS_1252, GBK, EUC_KR, KOI8_U, WINDOWS_1251, ISO_8859_5];
+    let lines = log.split_inclusive(|byte| *byte == b'\n').map(|line| {
+        let mut decoded = encodings
+            .iter()
+            .filter_map(|it| it.decode_without_bom_handling_and_without_replacement(line));
+        let text = std::str::from_utf8(line).ok().map(Cow::Borrowed);
+        text.or_else(|| decoded.find(|text| parse(text).is_some_and(|it| it.level != UNKNOWN)))
+            .unwrap_or_else(|| String::from_utf8_lossy(line))
+    });
+    lines.collect()
+}
+
+/// Returns the lines that are safe to publish, with English labels and without SQLSTATEs and
+/// secrets. A line with the level [`UNKNOWN`] may be shown only as the context of a failed start.
 pub fn public_lines(log: &str) -> Vec<String> {
-    log.lines().filter(|line| is_public(line)).filter_map(redact::redact).collect()
+    log.lines().filter_map(public_line).collect()
 }
 
 /// Returns true for a message that terminates the server or a session.
 pub fn is_fatal(line: &str) -> bool {
-    line.split_once(LABEL_END).is_some_and(|(before, _)| is_label(before, FATAL))
-}
-
-/// Returns true for a message that terminates all sessions.
-pub fn is_panic(line: &str) -> bool {
-    line.split_once(LABEL_END).is_some_and(|(before, _)| is_label(before, PANIC))
+    fatal_message(line).is_some()
 }
 
 /// Returns a fatal message from its label on. The line's prefix is omitted, because it differs in
 /// every attempt and can name a client.
 pub fn fatal_message(line: &str) -> Option<&str> {
-    let (before, _) = line.split_once(LABEL_END)?;
-    let label = FATAL.split_whitespace().find(|label| before.ends_with(label))?;
-    line.get(before.len() - label.len()..)
+    let message = parse(line).filter(|it| matches!(it.level, "FATAL" | "PANIC"))?;
+    line.get(message.prefix.len()..)
 }
 
-/// Returns the text of a message that has this label.
-pub fn text_of<'a>(line: &'a str, label: &str) -> Option<&'a str> {
-    let (before, text) = line.split_once(LABEL_END)?;
-    before.ends_with(label).then_some(text)
+/// Returns the text of a message that has this level.
+pub fn text_of<'a>(line: &'a str, level: &str) -> Option<&'a str> {
+    parse(line).filter(|it| it.level == level).map(|it| it.text)
 }
 
-fn is_public(line: &str) -> bool {
-    let is_routine = ROUTINE_FATAL_MESSAGES.iter().any(|routine| line.contains(routine));
-    // Continuation lines of a statement start with a tab.
-    if is_routine || line.starts_with('\t') {
-        return false;
+fn public_line(line: &str) -> Option<String> {
+    let Some(Message { prefix, level, text }) = parse(line) else {
+        // The line continues a statement, or is the output of a command such as `restore_command`.
+        return redact(Some(line).filter(|it| !it.starts_with('\t') && !has_statement(it))?);
+    };
+    let is_hidden = match level {
+        OTHER => true,
+        // A verbose log has a source location after each message.
+        UNKNOWN => has_statement(line) || text.contains(".c:"),
+        "FATAL" if ROUTINE_FATAL_MESSAGES.split('|').any(|it| text.starts_with(it)) => true,
+        _ => has_statement(text),
+    };
+    if is_hidden {
+        return None;
     }
-    match line.split_once(LABEL_END) {
-        Some((before, text)) => {
-            (is_label(before, FATAL) || is_label(before, OTHER_LABELS)) && !has_statement(text)
-        }
-        // Output of a command that PostgreSQL runs, such as `restore_command`.
-        None => !has_statement(line),
-    }
+    let lower = text.to_lowercase();
+    let has_command = level == UNKNOWN || COMMAND_WORDS.split(' ').any(|it| lower.contains(it));
+    let text = has_command.then(|| hide_command(text)).flatten().unwrap_or_else(|| text.into());
+    // A quotation mark in the prefix would be redacted as the start of a literal.
+    redact(&format!("{}{level}:  {text}", prefix.replace(['"', '\''], "")))
 }
 
-/// Returns true if `before`, the text before the label separator, ends with one of `labels`.
-fn is_label(before: &str, labels: &str) -> bool {
-    labels.split_whitespace().any(|label| before.ends_with(label))
+/// Hides the arguments of a command in a message of any language. The command follows a colon, or
+/// is the first quotation that is not a plain name. Returns `None` if there is no command.
+fn hide_command(text: &str) -> Option<String> {
+    let quotes: Vec<(usize, &str)> = text.match_indices(QUOTES).collect();
+    let colon = text.find(": ").filter(|at| quotes.first().is_none_or(|first| *at < first.0));
+    let (start, end) = match colon {
+        Some(at) => (at + 2, text.len()),
+        None => quotes.chunks(2).find_map(|pair| {
+            let start = pair[0].0 + pair[0].1.len();
+            let Some((end, _)) = pair.get(1) else { return Some((start, text.len())) };
+            // Only French guillemets are padded. Any other space precedes a quoted argument.
+            let quoted = &text[start..*end];
+            let quoted = if pair[1].1 == "»" { quoted.trim() } else { quoted };
+            let is_name = !quoted.is_empty()
+                && quoted.chars().all(|c| c.is_alphanumeric() || "/._-$".contains(c));
+            (!is_name).then_some((start, quotes.last()?.0))
+        })?,
+    };
+    Some(format!("{}{}{}", &text[..start], without_arguments(&text[start..end]), &text[end..]))
 }
 
 /// Returns true if a statement or its parameters follow a colon.
@@ -113,11 +145,40 @@ mod tests {
         }
         let shown = [
             "2026-12-01 10:00:00 UTC [7] LOG:  Port »5432« nicht frei: Adresse wird verwendet",
-            "ВАЖНО:  нет файла",
+            "FATAL:  нет файла",
             "DETAIL:  max_connections = 50 is a lower setting than on the primary server",
             "cp: cannot stat x: No such file or directory",
         ];
         assert_eq!(public_lines(&shown.join("\n")), shown);
         assert!(is_fatal(shown[1]) && !is_fatal(shown[0]));
+    }
+
+    #[test]
+    fn arguments_of_commands_are_hidden_in_every_language() {
+        for line in [
+            "FATAL:  Befehl »get \"x1\"« fehlgeschlagen",
+            "FATAL:  recovery_end_command « get x1 »: 127",
+            "致命错误:  命令\"get \"x1\" x1\"失败",
+            "LOG:  Parameter »archive_command« auf »get x1« gesetzt",
+            "DETAIL:  Der fehlgeschlagene Archivbefehl war: get x1",
+            "????:  ??\"get x1\"??",
+        ] {
+            let shown = public_lines(line).concat();
+            assert!(shown.contains("get <secret>") && !shown.contains("x1"), "{shown}");
+        }
+    }
+
+    #[test]
+    fn legacy_encodings_are_decoded() {
+        for (encoding, line) in [
+            (GBK, "致命错误:  文件"),
+            (EUC_KR, "치명적오류:  파일"),
+            (EUC_JP, "FATAL:  ファイル"),
+            (KOI8_U, "ВАЖНО:  файл"),
+            (WINDOWS_1251, "ВАЖНО:  файл"),
+            (WINDOWS_1252, "FATAL:  Datei »x«"),
+        ] {
+            assert_eq!(decode(&encoding.encode(line).0), line);
+        }
     }
 }
