@@ -49,8 +49,8 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: All commits in {{ $labels.scope }} wait, because strict synchronous mode has no standby.
-          action: Run `surus doctor`. Start a standby, or turn off `synchronous_mode_strict`.
+          summary: Commits in {{ $labels.scope }} wait for a synchronous standby.
+          action: Repair the standby. `surus doctor` shows how to commit without it.
 
       - alert: SurusSecondPrimary
         expr: max by (scope) (surus_parallel_primaries) > 0
