@@ -280,9 +280,8 @@ async fn database_without_connections_is_reported_as_login_denied() {
     assert!(refused.is_denied(), "{refused:?}");
 }
 
-/// The backend of an abandoned login would wait for the lock, and occupy a connection slot.
 #[tokio::test]
-async fn monitor_starts_no_logins_while_pg_authid_is_locked() {
+async fn monitor_responds_while_pg_authid_is_locked() {
     let Some(mut fixture) = Fixture::new() else { return };
     let server = fixture.primary("one").await;
     let (locker, mut monitor) = (session(&server).await, Monitor::default());
@@ -290,7 +289,7 @@ async fn monitor_starts_no_logins_while_pg_authid_is_locked() {
     monitor.facts(&to).await.expect("the server responds");
     locker.run("BEGIN; LOCK pg_authid").await.expect("locked");
     for _ in 0..3 {
-        monitor.facts(&to).await.expect_err("the query waits for the lock");
+        monitor.facts(&to).await.expect("the query needs no catalog");
     }
     let waiting = locker.value("SELECT count(*) FROM pg_locks WHERE NOT granted").await;
     assert_eq!(waiting.expect("answered").as_deref(), Some("0"));

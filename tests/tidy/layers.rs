@@ -110,7 +110,7 @@ const POSTGRES: Rows = &[
     ("wal", "client process datadir recovery"),
     ("provision", "client conf process datadir recovery"),
     ("replication", "client process provision"),
-    ("postmaster", "client conf process datadir replication/shared_monitor"),
+    ("postmaster", "client conf process datadir"),
     ("delta", "client datadir"),
     ("restore", "datadir local_files process provision"),
     ("local_files", "datadir/remove"),

@@ -75,6 +75,7 @@ check_repository() {
     describe_repositories || return
     id=$(psql --no-psqlrc --no-align --tuples-only --command 'SELECT system_identifier FROM pg_control_system()' \
         "$1") || return
+    printf -v id %u "$id" # SQL returns a signed number.
     [[ $info == *'"system-id":'* && $info != *"\"system-id\":$id"* ]] || return 0
     if [[ $info == *'"label":'* ]]; then
         echo "the repository has a backup of an earlier cluster; set backup.restore to true to restore it if that" \

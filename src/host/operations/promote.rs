@@ -20,7 +20,6 @@ use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
 use crate::postgres::recovery::progress::Recovery;
-use crate::postgres::replication::shared_monitor::session_after_poll;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::failover::lost_wal::Evidence;
 use surus_pure::cluster::failover::promotion_progress::{PromotionTimeouts, has_led_before};
@@ -79,9 +78,7 @@ async fn time_limit(context: &NodeContext, server: &Server) -> Result<PromotionT
 pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report, Problem> {
     let server = context.server()?;
     guard::must_be_armed(context, own_epoch(context).await)?;
-    // Clients are waiting, so reuse the session and the control data. A login takes as long as the
-    // promotion.
-    let (session, control) = server.before_promotion(session_after_poll().await).await?;
+    let (session, control) = server.before_promotion(None).await?;
     start_stop::ensure_same_cluster_with(context, &server, &control).await?;
     let is_standby = server.files().exists(&server.data_dir.join("standby.signal"))?;
     if has_led(context, timeline, if is_standby { control.position().0 } else { 0 }) {

@@ -324,7 +324,7 @@ pub(super) async fn mark_end_of_history(context: &NodeContext) -> Result<(), Pro
         return Ok(());
     }
     let session = context.server()?.session("Surus restore").await?;
-    session.run("SET synchronous_commit = local; SELECT pg_catalog.txid_current()").await.map(drop)
+    session.run("SET LOCAL synchronous_commit = local; SELECT txid_current()").await.map(drop)
 }
 
 pub(super) async fn recovery_end(server: &Server) -> Result<RecoveryEnd, Problem> {

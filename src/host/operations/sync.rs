@@ -65,7 +65,7 @@ pub(super) async fn apply_before_promotion(
     server.reload_with(&config_files::files(context, server, Some(&upstream)).await?).await?;
     server.await_setting(SETTING, wanted, APPLY_TIMEOUT).await?;
     // Commits wait only after the checkpointer has read the setting, which precedes a restartpoint.
-    server.checkpoint().await
+    server.checkpoint_in(server.preemptive_session().await?, "CHECKPOINT").await
 }
 
 /// Waits briefly until a new primary in a synchronous mode names a standby. An immediate checkpoint
@@ -118,6 +118,8 @@ async fn apply_value(context: &Rc<NodeContext>, value: String) -> Result<(), Pro
     // as the timeline's first value.
     let first = context.seen.borrow_mut().server.take_first_names();
     if !value.is_empty() && server.may_wait_for_nobody().await? {
+        // The placeholder blocks all commits, so the session for the test commit must exist first.
+        server.preemptive_session().await?;
         write_names(context, &server, STRICT_PLACEHOLDER).await?;
         server.await_commits_wait(APPLY_TIMEOUT, None).await?;
         let names = first.map(|timeline| (timeline, value.clone()));
@@ -141,6 +143,7 @@ async fn write_names(
 mod tests {
     use super::*;
     use crate::node::testing::FakeNode;
+    use crate::postgres::client::urgent;
     use crate::postgres::testing::{Process, facts, server_with_columns};
     use surus_pure::cluster::state::Sync;
 
@@ -189,7 +192,7 @@ mod tests {
         let _running = Process::start(&server, "postgres", "trap : HUP");
         let (query_sender, queries) = std::sync::mpsc::channel();
         let login = server_with_columns(move |query| {
-            query_sender.send(query.contains("'SyncRep'")).ok();
+            query_sender.send(query.contains(urgent::IS_ANY_COMMIT_WAITING)).ok();
             match query.contains("surus_facts") {
                 true => facts(false, 1),
                 false => vec![("names", String::from("n2"))],

@@ -119,10 +119,9 @@ pub async fn refusing_server(code: &str) -> Connection {
     let no = fatal(code);
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
-            assert!(
-                client.read(&mut [0; 1024]).await.expect("the client sends a startup packet") > 0
-            );
-            client.write_all(&no).await.expect("the client waits for the reply");
+            if client.read(&mut [0; 4096]).await.is_ok_and(|length| length > 0) {
+                client.write_all(&no).await.expect("the client waits for the reply");
+            }
         }
     });
     connection
@@ -154,10 +153,13 @@ async fn serve(
     mut client: TcpStream,
     respond: Arc<Mutex<impl Fn(&str) -> Vec<(&'static str, String)>>>,
 ) {
-    let (mut packet, mut is_authenticated) = ([0; 4096], false);
+    let (mut packet, mut is_authenticated) = (vec![0; 1 << 16], false);
     while let Ok(length @ 1..) = client.read(&mut packet).await {
         let query = String::from_utf8_lossy(&packet[..length]);
         let mut reply = match is_authenticated {
+            // These requests run no statement.
+            true if query.contains("EXPLAIN") || query.contains("PREPARE") => Vec::new(),
+            true if query.contains("'max_connections')::int -") => row(&[("x", "100".into())]),
             true => row(&respond.lock().expect("no handler panics")(&query)),
             false => message(b'R', &[0; 4]),
         };

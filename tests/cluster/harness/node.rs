@@ -102,24 +102,13 @@ impl Node {
         process::postmaster(&self.data())
     }
 
-    /// Stops the WAL receiver with SIGSTOP while it waits for WAL, and returns its PID. A receiver
-    /// that is installing a segment holds `ControlFileLock`, which the monitoring query needs.
+    /// Stops the WAL receiver with SIGSTOP, and returns its PID.
     pub fn freeze_wal_receiver(&self) -> i32 {
-        let query = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'WalReceiverMain'";
-        let idle_receiver = || self.sql(query).and_then(|pid| pid.parse().ok());
-        let mut frozen = None;
-        wait_until("an idle WAL receiver", 60, || {
-            let Some(pid) = idle_receiver() else { return false };
-            process::signal(pid, Signal::STOP);
-            wait_until("the WAL receiver to stop", 30, || process::is_stopped(pid));
-            // WAL can arrive between the query and the signal.
-            frozen = idle_receiver();
-            if frozen.is_none() {
-                process::signal(pid, Signal::CONT);
-            }
-            frozen.is_some()
-        });
-        frozen.expect("the WAL receiver is frozen")
+        let pid = self.sql("SELECT pid FROM pg_stat_wal_receiver").and_then(|pid| pid.parse().ok());
+        let pid = pid.expect("a WAL receiver");
+        process::signal(pid, Signal::STOP);
+        wait_until("the WAL receiver to stop", 30, || process::is_stopped(pid));
+        pid
     }
 
     pub fn is_running(&mut self) -> bool {

@@ -3,16 +3,12 @@
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
-use crate::postgres::replication::shared_monitor;
 use surus_pure::config::PgUser;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::authentication::{Account, Role, unusable_role};
 use surus_pure::doctor::failures::damaged_pages;
 use surus_pure::doctor::next_start::unchecked;
 use surus_pure::problem::Problem;
-
-/// The SQLSTATE class "Invalid Authorization Specification".
-const LOGIN_REFUSED: &str = "28";
 
 /// Lists the databases in which a page had a wrong checksum, in a query or in a base backup.
 const DAMAGED_DATABASES: &str = "SELECT pg_catalog.string_agg(
@@ -33,15 +29,7 @@ pub(super) async fn findings(context: &NodeContext, running: Option<&Server>) ->
 }
 
 async fn query(context: &NodeContext, server: &Server) -> Result<Vec<Finding>, Problem> {
-    let session = match server.session("Surus doctor").await {
-        Ok(session) => session,
-        // The monitor's connection outlives the superuser's password, and can show the cause.
-        Err(refusal) if refusal.is_of_class(&[LOGIN_REFUSED]) => {
-            let open = shared_monitor::session_after_poll().await.ok_or(refusal)?;
-            return of_roles(context, &open).await;
-        }
-        Err(problem) => return Err(problem),
-    };
+    let session = server.session("Surus doctor").await?;
     let mut found = of_roles(context, &session).await?;
     let damaged = super::names::value(&session, DAMAGED_DATABASES).await?;
     found.extend(damaged.map(|names| damaged_pages(&context.config(), &names)));

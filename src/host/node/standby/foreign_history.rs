@@ -11,7 +11,6 @@ use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::recovery::timelines::name;
-use crate::postgres::replication::shared_monitor::session_after_poll;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::sql::SqlFacts;
@@ -194,10 +193,7 @@ async fn check(
     sql: &SqlFacts,
 ) -> Result<Option<(Option<u32>, Target)>, Problem> {
     let server = context.server()?;
-    let rows = match session_after_poll().await {
-        Some(session) => session.rows(SETTINGS_QUERY).await?,
-        None => server.session("Surus timelines").await?.rows(SETTINGS_QUERY).await?,
-    };
+    let rows = server.session("Surus timelines").await?.rows(SETTINGS_QUERY).await?;
     let row = rows.first().ok_or("PostgreSQL did not report its recovery settings")?;
     let running = row.get(0).and_then(|text| text.parse().ok());
     let command = match sql.in_recovery {

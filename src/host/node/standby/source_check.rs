@@ -11,7 +11,6 @@ use crate::node::{NodeContext, source};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::replication::shared_monitor::session_after_poll;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::standby::remote::RemoteRelation;
@@ -204,10 +203,7 @@ struct Recovery {
 
 impl Recovery {
     async fn query(server: &Server) -> Result<Recovery, Problem> {
-        let rows = match session_after_poll().await {
-            Some(session) => session.rows(RECOVERY_QUERY).await?,
-            None => server.session("Surus replay").await?.rows(RECOVERY_QUERY).await?,
-        };
+        let rows = server.session("Surus replay").await?.rows(RECOVERY_QUERY).await?;
         let row = rows.first().ok_or("PostgreSQL is not in recovery")?;
         let text = |column: usize| row.get(column).unwrap_or_default();
         Ok(Recovery {

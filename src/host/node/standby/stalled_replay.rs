@@ -7,7 +7,6 @@ use crate::node::task::{Schedule, Scope, Task};
 use crate::node::{NodeContext, remote_choice, source};
 use crate::os::clock;
 use crate::postgres::Server;
-use crate::postgres::client::session::Session;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::contradiction::{Stage, Stuck};
 use surus_pure::cluster::facts::sql::SqlFacts;
@@ -50,7 +49,6 @@ pub(crate) enum Obstacle {
 #[derive(Default)]
 pub(crate) struct ReplayWatch {
     stall: Stall,
-    session: Option<Session>,
     segment_bytes: Option<u64>,
     /// The last diagnosis, and the duration of the stall at that time.
     diagnosis: Option<(Obstacle, Millis)>,
@@ -79,7 +77,7 @@ impl ReplayWatch {
         let title = server.startup_activity().await.unwrap_or_default();
         let wanted = segment_in(&title, segment_bytes);
         // A server that is not consistent yet accepts no connections, so only the title is known.
-        let (position, is_waiting) = match self.query_replay(&server).await {
+        let (position, is_waiting) = match Self::query_replay(&server).await {
             Some(answer) => answer,
             None => (wanted?, awaited_file(&title).is_some()),
         };
@@ -98,13 +96,8 @@ impl ReplayWatch {
         self.diagnosis.clone()
     }
 
-    async fn query_replay(&mut self, server: &Server) -> Option<(Lsn, bool)> {
-        let session = match self.session.take() {
-            Some(session) => session,
-            None => server.session("Surus replay").await.ok()?,
-        };
-        let rows = session.rows(REPLAY_QUERY).await.ok()?;
-        self.session = Some(session);
+    async fn query_replay(server: &Server) -> Option<(Lsn, bool)> {
+        let rows = server.session("Surus replay").await.ok()?.rows(REPLAY_QUERY).await.ok()?;
         let row = rows.first()?;
         Some((row.get(0)?.parse().ok()?, row.get(1) == Some("t")))
     }

@@ -7,6 +7,7 @@ use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::node::cutover_files::Goal;
 use surus_pure::node::cutover_part::Assignment;
 use surus_pure::operation::{Report, StopMode};
+use surus_pure::postgres::delta::control_file::unsigned_identifier;
 use surus_pure::problem::Problem;
 
 use super::directories::arrange;
@@ -88,7 +89,8 @@ pub(crate) async fn reuse_data_directory(
     let column =
         |at: usize| rows.first().and_then(|row| row.get(at)).unwrap_or_default().to_owned();
     let major = context.server()?.major().await?;
-    let source = SourceVersion { system_identifier: column(0), major, catalog_version: column(1) };
+    let system_identifier = unsigned_identifier(&column(0));
+    let source = SourceVersion { system_identifier, major, catalog_version: column(1) };
     let view = context.view();
     let record = view.cluster.cutover().filter(|record| record.switches == 1);
     old.reuse_across_versions(source, record.and_then(|record| record.upgrade())).await

@@ -166,8 +166,8 @@ async fn checkpoint_follows_promotion_immediately() {
     let (query_sender, queries) = std::sync::mpsc::channel();
     let login = server_with_columns(move |query| {
         query_sender.send(query.contains("CHECKPOINT")).ok();
-        match query.contains("txid_current") {
-            true => ["t", "5", "0/1"].map(|value| ("x", value.to_owned())).into(),
+        match query.contains(crate::postgres::client::urgent::POSITION) {
+            true => ["5", "0/1"].map(|value| ("x", value.to_owned())).into(),
             false => facts(false, 5),
         }
     });

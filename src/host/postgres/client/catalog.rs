@@ -2,16 +2,15 @@
 use surus_pure::patroni::admin::cutover::losses::Inventory;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
+use super::bytes;
 use super::session::Session;
 use crate::postgres::{Connection, Server};
 
 const APPLICATION_NAME: &str = "Surus cutover";
 
 /// An interrupted DROP DATABASE leaves the connection limit -2, and such a database takes no session.
-/// The names are read as bytes, because each is in the encoding of the session that created it.
-const DATABASES: &str = r"SELECT pg_catalog.encode(
-        pg_catalog.decode(pg_catalog.replace(datname, '\', '\\'), 'escape'), 'hex')
-    FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY datname";
+const DATABASES: &str =
+    "pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY datname";
 const SUBSCRIPTIONS: &str = "SELECT subname FROM pg_catalog.pg_subscription ORDER BY 1";
 const UNLOGGED_TABLES: &str = "\
     SELECT pg_catalog.format('%I.%s.%I', pg_catalog.current_database(), \
@@ -65,12 +64,12 @@ impl Server {
 /// Returns the name of each database that should accept a session. An element is an error if the
 /// name is not UTF-8, because Surus cannot connect to such a database.
 pub(crate) async fn databases(session: &Session) -> Result<Vec<Result<String, Problem>>, Problem> {
-    Ok(column(session, DATABASES).await?.iter().map(|hex| name_of(hex)).collect())
+    let query = format!("SELECT {} FROM {DATABASES}", bytes::of("datname"));
+    Ok(column(session, &query).await?.iter().map(|hex| name_of(hex)).collect())
 }
 
 fn name_of(hex: &str) -> Result<String, Problem> {
-    let byte = |at: usize| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-    String::from_utf8((0..hex.len()).step_by(2).filter_map(byte).collect()).map_err(|error| {
+    String::from_utf8(bytes::decode(hex)).map_err(|error| {
         let name = String::from_utf8_lossy(error.as_bytes());
         problem!("could not connect to the database {name}, because its name is not UTF-8")
     })

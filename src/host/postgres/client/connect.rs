@@ -17,6 +17,7 @@ use tokio_postgres::{CancelToken, Client, Config, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::error::{Refusal, refusal};
+use super::permits::{self, Permit};
 use crate::os::account::Account;
 use crate::os::fs::Files;
 use crate::os::keepalive;
@@ -40,6 +41,8 @@ static TLS_FILE_ACCESS: Mutex<()> = Mutex::const_new(());
 
 /// A client session and the task that drives its connection.
 pub type Open = (Client, JoinHandle<()>);
+
+type Login = (Config, Permit);
 
 /// Settings for connecting through the server's Unix socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,9 +68,13 @@ pub async fn connect(to: &Connection, mut config: Config) -> Result<Open, Refusa
         Some("disable") => ChannelBinding::Disable,
         _ => ChannelBinding::Prefer,
     });
+    let permit = permits::acquire(to).await;
     match socket_path(to).await? {
-        Some(path) => connect_by_socket(to, config, path).await,
-        None => connect_by_tcp(to, config).await,
+        Some(path) => {
+            let address = path.display().to_string();
+            open((config, permit), socket_stream(to, path).await?, NoTls, &address).await
+        }
+        None => connect_by_tcp(to, (config, permit)).await,
     }
 }
 
@@ -99,15 +106,6 @@ pub(super) async fn cancel(to: &Connection, token: &CancelToken) -> Result<(), P
         }
     };
     sent.context(&to.host)
-}
-
-async fn connect_by_socket(
-    to: &Connection,
-    config: Config,
-    path: PathBuf,
-) -> Result<Open, Refusal> {
-    let address = path.display().to_string();
-    open(config, socket_stream(to, path).await?, NoTls, &address).await
 }
 
 async fn socket_stream(to: &Connection, path: PathBuf) -> Result<UnixStream, Refusal> {
@@ -147,7 +145,7 @@ fn open_socket(path: &Path, account: Option<&Account>) -> std::io::Result<Blocki
 
 /// Connects through TCP in the same order as libpq: `prefer` retries without TLS if the TLS login
 /// is refused, and `allow` does the opposite.
-async fn connect_by_tcp(to: &Connection, config: Config) -> Result<Open, Refusal> {
+async fn connect_by_tcp(to: &Connection, login: Login) -> Result<Open, Refusal> {
     let mode = SslMode::parse(sslmode(&to.options)).map_err(Refusal::Denied)?;
     let (first, second) = match mode {
         SslMode::Disable => (SslMode::Disable, None),
@@ -155,13 +153,13 @@ async fn connect_by_tcp(to: &Connection, config: Config) -> Result<Open, Refusal
         SslMode::Prefer => (SslMode::Prefer, Some(SslMode::Disable)),
         other => (other, None),
     };
-    let refused = match attempt(to, &config, first).await {
+    let refused = match attempt(to, &login, first).await {
         Err(refused) if refused.is_denied() => refused,
         other => return other,
     };
     let Some(second) = second else { return Err(refused) };
     // A wrong password fails both attempts, and the first error is clearer.
-    attempt(to, &config, second).await.map_err(|_| refused)
+    attempt(to, &login, second).await.map_err(|_| refused)
 }
 
 async fn open_tcp(to: &Connection) -> std::io::Result<TcpStream> {
@@ -173,19 +171,19 @@ async fn open_tcp(to: &Connection) -> std::io::Result<TcpStream> {
     Ok(stream)
 }
 
-async fn attempt(to: &Connection, config: &Config, mode: SslMode) -> Result<Open, Refusal> {
+async fn attempt(to: &Connection, login: &Login, mode: SslMode) -> Result<Open, Refusal> {
     let address = format!("{}:{}", to.host, to.port);
     let stream = open_tcp(to).await.context(&address).map_err(Refusal::NotThere)?;
-    let mut config = config.clone();
+    let (mut config, permit) = login.clone();
     if mode == SslMode::Disable {
         config.ssl_mode(Wanted::Disable);
-        return open(config, stream, NoTls, &address).await;
+        return open((config, permit), stream, NoTls, &address).await;
     }
     config.ssl_mode(if mode == SslMode::Prefer { Wanted::Prefer } else { Wanted::Require });
     if negotiates_directly(&to.options) {
         config.ssl_negotiation(SslNegotiation::Direct);
     }
-    open(config, stream, tls_connector(to, mode).await?, &address).await
+    open((config, permit), stream, tls_connector(to, mode).await?, &address).await
 }
 
 async fn tls_connector(
@@ -208,13 +206,19 @@ async fn tls_connector(
     made.context(format_args!("{}:{}", to.host, to.port)).map_err(Refusal::Denied)
 }
 
-async fn open<S, T>(config: Config, stream: S, tls: T, address: &str) -> Result<Open, Refusal>
+/// Logs in on a separate task, which keeps the permit even if the caller gives up.
+async fn open<S, T>(login: Login, stream: S, tls: T, address: &str) -> Result<Open, Refusal>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    T: TlsConnect<S>,
+    T: TlsConnect<S> + Send + 'static,
     T::Stream: Send + 'static,
+    T::Future: Send,
 {
-    let opened = config.connect_raw(stream, tls).await;
+    let opening = tokio::spawn(async move {
+        let (config, _permit) = (login.0, login.1);
+        config.connect_raw(stream, tls).await
+    });
+    let opened = opening.await.context(address).map_err(Refusal::NotThere)?;
     Ok(spawn_connection(opened.map_err(|error| refusal(address, &error))?))
 }
 

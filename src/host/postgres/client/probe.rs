@@ -10,6 +10,7 @@ use tokio::net::{TcpStream, UnixStream, lookup_host};
 
 use super::connect::socket_path;
 use crate::postgres::Connection;
+use surus_pure::problem::{Problem, problem};
 
 /// Retry interval while the listen backlog is full.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -18,14 +19,26 @@ const DNS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Waits without a timeout until the server responds to a new connection or is not listening.
 pub async fn wait_for_response(to: &Connection) {
-    match socket_path(to).await {
-        Ok(Some(path)) => probe_socket(&path).await,
-        Ok(None) => probe_tcp(lookup_host((to.host.as_str(), to.port))).await,
-        Err(_) => {}
+    probe(to).await;
+}
+
+/// Waits until the postmaster has handled an earlier SIGHUP and has passed it to all its children.
+/// It does that before it accepts the next connection. An open session proves nothing, because it
+/// may read the new files first.
+pub(crate) async fn await_reload(to: &Connection, limit: Duration) -> Result<(), Problem> {
+    let responded = tokio::time::timeout(limit, probe(to)).await.ok().flatten();
+    responded.ok_or_else(|| problem!("{}:{} did not respond after the reload", to.host, to.port))
+}
+
+/// Returns `None` if no connection could be made.
+async fn probe(to: &Connection) -> Option<()> {
+    match socket_path(to).await.ok()? {
+        Some(path) => probe_socket(&path).await,
+        None => probe_tcp(lookup_host((to.host.as_str(), to.port))).await,
     }
 }
 
-async fn probe_socket(path: &Path) {
+async fn probe_socket(path: &Path) -> Option<()> {
     loop {
         match UnixStream::connect(path).await {
             Ok(stream) => return disconnect(stream).await,
@@ -33,23 +46,22 @@ async fn probe_socket(path: &Path) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 tokio::time::sleep(RETRY_INTERVAL).await
             }
-            Err(_) => return,
+            Err(_) => return None,
         }
     }
 }
 
-async fn probe_tcp<T: Iterator<Item = SocketAddr>>(lookup: impl Future<Output = io::Result<T>>) {
-    let Ok(Ok(found)) = tokio::time::timeout(DNS_TIMEOUT, lookup).await else { return };
-    let found: Vec<SocketAddr> = found.collect();
-    if let Ok(stream) = TcpStream::connect(found.as_slice()).await {
-        disconnect(stream).await;
-    }
+async fn probe_tcp<T: Iterator<Item = SocketAddr>>(
+    lookup: impl Future<Output = io::Result<T>>,
+) -> Option<()> {
+    let found = Vec::from_iter(tokio::time::timeout(DNS_TIMEOUT, lookup).await.ok()?.ok()?);
+    disconnect(TcpStream::connect(found.as_slice()).await.ok()?).await
 }
 
 /// Closes the connection without sending anything, so that only `log_connections` logs it.
-async fn disconnect(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
+async fn disconnect(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Option<()> {
     stream.shutdown().await.ok();
-    stream.read_u8().await.ok();
+    stream.read(&mut [0]).await.ok().map(drop)
 }
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
 //! A SQL connection to the local server, with timeouts on everything that could hang.
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Config, SimpleQueryMessage, SimpleQueryRow};
 
-use super::connect;
-use super::error::{Refusal, statement_error};
+use super::error::Refusal;
+use super::link::{Access, Link, OnDrop};
+use super::{connect, owner};
 use crate::postgres::Connection;
 use surus_pure::postgres::guc::session_options::{
     LATER_TIMEOUTS, NO_EVENT_TRIGGERS, STATEMENT_MS, session_options,
@@ -20,16 +22,13 @@ const CLIENT_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 /// Number of attempts of [`Session::open_with_retries`], which take 30 seconds in total.
 const ATTEMPTS_MAX: u32 = 15;
 
-/// An open connection that is closed on drop.
+/// An open connection. It is closed on drop, unless the daemon keeps it for other tasks.
 pub struct Session {
-    client: Client,
-    driver: tokio::task::JoinHandle<()>,
+    link: Arc<Link>,
     /// Client-side timeout for a statement, if any.
     limit: Option<Duration>,
-    /// The server that is asked to cancel an unfinished statement when the session is dropped.
-    cancel_at: Option<Box<Connection>>,
-    /// True from the start of a statement until its result has arrived.
-    is_unfinished: AtomicBool,
+    /// For a shared connection: the kind of access, and the `statement_timeout` in ms.
+    shared: Option<(Access, u32)>,
 }
 
 /// The result of a statement.
@@ -49,8 +48,34 @@ impl Session {
     /// Returns a [`Refusal`] if the server is unavailable or refuses the login.
     pub async fn open(to: &Connection, application_name: &str) -> Result<Session, Refusal> {
         let statement_ms = to.statement_ms.unwrap_or(STATEMENT_MS);
-        let limit = Duration::from_millis(statement_ms.into()) + CLIENT_TIMEOUT_MARGIN;
-        Self::connect(to, application_name, statement_ms, (CONNECT_TIMEOUT, Some(limit))).await
+        let limits = (CONNECT_TIMEOUT, client_timeout(statement_ms));
+        Self::connect(to, application_name, statement_ms, limits).await
+    }
+
+    /// Opens a session for several tasks, with this `timeout` for the login.
+    pub(super) async fn open_shared(
+        to: &Connection,
+        name: &str,
+        timeout: Duration,
+    ) -> Result<Session, Refusal> {
+        let session = Self::log_in(to, name, STATEMENT_MS, (timeout, Some(timeout))).await?;
+        Ok(session.share(Access::Short, STATEMENT_MS))
+    }
+
+    /// Returns another handle of a shared session. A `statement_ms` of 0 means no timeout.
+    pub(super) fn share(&self, access: Access, statement_ms: u32) -> Session {
+        let (link, limit) = (self.link.clone(), client_timeout(statement_ms));
+        Session { link, limit, shared: Some((access, statement_ms)) }
+    }
+
+    /// Returns another handle of a shared session, with the statement timeout of `to`.
+    pub(crate) fn with_timeout_of(&self, to: &Connection) -> Session {
+        self.share(Access::Short, to.statement_ms.unwrap_or(STATEMENT_MS))
+    }
+
+    /// Returns true if a statement that has made a caller time out is still running.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.link.is_stuck()
     }
 
     /// Like [`Session::open`], with one `timeout` for the login and for each statement.
@@ -68,9 +93,7 @@ impl Session {
     /// # Errors
     /// See [`Session::open`].
     pub async fn open_without_timeout(to: &Connection, name: &str) -> Result<Session, Refusal> {
-        let mut session = Self::connect(to, name, 0, (CONNECT_TIMEOUT, None)).await?;
-        session.cancel_at = Some(Box::new(to.clone()));
-        Ok(session)
+        Self::connect(to, name, 0, (CONNECT_TIMEOUT, None)).await
     }
 
     /// Like [`Session::open_without_timeout`], for a step that must not fail because the server is
@@ -107,10 +130,20 @@ impl Session {
         name: &str,
         timeout: Duration,
     ) -> Result<Session, Refusal> {
-        Self::begin(to, config(to, name), (timeout, None)).await
+        Self::begin(to, config(to, name), (timeout, None), OnDrop::Disconnect).await
     }
 
     async fn connect(
+        to: &Connection,
+        name: &str,
+        statement_ms: u32,
+        limits: (Duration, Option<Duration>),
+    ) -> Result<Session, Refusal> {
+        owner::ensure_spare_connection(to).await?;
+        Box::pin(Self::log_in(to, name, statement_ms, limits)).await
+    }
+
+    async fn log_in(
         to: &Connection,
         application_name: &str,
         statement_timeout_ms: u32,
@@ -119,43 +152,38 @@ impl Session {
         let mut config = config(to, application_name);
         let options = session_options(statement_timeout_ms);
         config.options(options.as_str());
-        let session = match Self::begin(to, config.clone(), limits).await {
+        let on_drop = if statement_timeout_ms == 0 { OnDrop::Cancel } else { OnDrop::Await };
+        let mut session = match Self::begin(to, config.clone(), limits, on_drop).await {
             Err(refused) if refused.is_after_login() => {
                 config.options(format!("{options} {NO_EVENT_TRIGGERS}"));
-                Self::begin(to, config, limits).await.map_err(|_| refused)?
+                Self::begin(to, config, limits, on_drop).await.map_err(|_| refused)?
             }
             opened => opened?,
         };
+        // The first statement reads further catalogs, which may be locked.
+        session.limit = limits.1.or(client_timeout(STATEMENT_MS));
         session.run(LATER_TIMEOUTS).await.map_err(Refusal::Failed)?;
-        Ok(session)
+        Ok(Session { limit: limits.1, ..session })
     }
 
     async fn begin(
         to: &Connection,
         config: Config,
         (timeout, limit): (Duration, Option<Duration>),
+        on_drop: OnDrop,
     ) -> Result<Session, Refusal> {
         let connecting = tokio::time::timeout(timeout, connect::connect(to, config));
-        // A starting or stopping server says so at once, so a timeout means that it is up but busy.
-        let (client, driver) = connecting.await.map_err(|_| {
-            Refusal::Failed(problem!("{}:{} did not respond in time", to.host, to.port))
-        })??;
-        Ok(Session {
-            client,
-            driver,
-            limit,
-            cancel_at: None,
-            is_unfinished: AtomicBool::new(false),
-        })
+        let open = connecting.await.map_err(|_| login_timeout(to))??;
+        Ok(Session { link: Arc::new(Link::new(open, to, on_drop)), limit, shared: None })
     }
 
     /// Returns the driver's client, for statements with parameters or binary results.
     pub(crate) fn client(&self) -> &Client {
-        &self.client
+        &self.link.client
     }
 
     pub fn is_closed(&self) -> bool {
-        self.client.is_closed()
+        self.link.client.is_closed()
     }
 
     /// Runs one or more statements and returns their rows, with every value as text.
@@ -175,7 +203,7 @@ impl Session {
     pub async fn table(&self, sql: &str) -> Result<Option<Table>, Problem> {
         // Only a prepared statement reports column types. Ignore a failure: multiple statements
         // cannot be prepared together, and an invalid one reports its error when it runs.
-        let prepared = self.client.prepare(sql).await.ok();
+        let prepared = self.link.client.prepare(sql).await.ok();
         let types = prepared.iter().flat_map(|statement| statement.columns());
         let types: Vec<Type> = types.map(|column| column.type_().clone()).collect();
         let mut open: Option<Table> = None;
@@ -198,16 +226,21 @@ impl Session {
     }
 
     async fn messages(&self, sql: &str) -> Result<Vec<SimpleQueryMessage>, Problem> {
-        let query = self.client.simple_query(sql);
-        self.is_unfinished.store(true, Ordering::Relaxed);
+        let query = Box::pin(async {
+            let Some((access, ms)) = self.shared else { return self.link.query(sql).await };
+            let sql = match ms {
+                STATEMENT_MS => sql.to_owned(),
+                _ => format!("SET LOCAL statement_timeout = {ms}; {sql}"),
+            };
+            self.link.clone().query_in_turn(sql, access).await
+        });
         let messages = match self.limit {
             None => query.await,
-            Some(limit) => tokio::time::timeout(limit, query)
-                .await
-                .map_err(|_| format!("PostgreSQL did not respond within {limit:?}"))?,
-        };
-        self.is_unfinished.store(false, Ordering::Relaxed);
-        let messages = messages.map_err(|error| statement_error(&error))?;
+            Some(limit) => tokio::time::timeout(limit, query).await.unwrap_or_else(|_| {
+                self.link.is_overdue.store(true, Ordering::Relaxed);
+                Err(problem!("PostgreSQL did not respond within {limit:?}"))
+            }),
+        }?;
         if let Some(column) = messages.iter().find_map(non_utf8_column) {
             return Err(problem!(
                 "column `{column}` in the query result is not UTF-8; it contains text from a \
@@ -228,21 +261,13 @@ impl Session {
     }
 }
 
-impl Drop for Session {
-    fn drop(&mut self) {
-        self.driver.abort();
-        let Some(to) = self.cancel_at.take().filter(|_| *self.is_unfinished.get_mut()) else {
-            return;
-        };
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        let token = self.client.cancel_token();
-        runtime.spawn(async move {
-            let sent = tokio::time::timeout(CONNECT_TIMEOUT, connect::cancel(&to, &token)).await;
-            if let Err(problem) = sent.unwrap_or_else(|_| Err("timed out".into())) {
-                tracing::debug!(%problem, "could not cancel an abandoned statement");
-            }
-        });
-    }
+fn client_timeout(statement_ms: u32) -> Option<Duration> {
+    (statement_ms > 0).then(|| Duration::from_millis(statement_ms.into()) + CLIENT_TIMEOUT_MARGIN)
+}
+
+/// A starting or stopping server says so at once, so a timeout means that it is up but busy.
+pub(super) fn login_timeout(to: &Connection) -> Refusal {
+    Refusal::Failed(problem!("{}:{} did not respond in time", to.host, to.port))
 }
 
 /// Returns the name of a column whose value is not UTF-8. PostgreSQL does not convert names and

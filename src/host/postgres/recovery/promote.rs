@@ -7,9 +7,9 @@ use rustix::process::Signal;
 use super::timelines::skip;
 use crate::os::procfs::handles_hangup;
 use crate::postgres::Server;
-use crate::postgres::client::blocked::unless_blocked;
 use crate::postgres::client::error::Refusal;
-use crate::postgres::client::session::{Session, literal};
+use crate::postgres::client::session::Session;
+use crate::postgres::client::{bytes, probe, urgent};
 use crate::postgres::process::pidfd::ProcessHandle;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -20,22 +20,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout for a new process to install its signal handlers. The HA loop is blocked meanwhile.
 const SIGNAL_HANDLER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Queries the timeline and the WAL position. The query needs a transaction ID, which a server in
-/// recovery or shutdown refuses to assign. The transaction is rolled back, because it would
-/// otherwise be the new leader's first commit. All statements are sent in one message, so that no
-/// other query on the same session runs in between.
-const POSITION_QUERY: &str = "BEGIN; SELECT pg_catalog.txid_current() IS NOT NULL, \
-    ('x' || pg_catalog.substr(pg_catalog.pg_walfile_name(\
-        pg_catalog.pg_current_wal_insert_lsn()), 1, 8))::bit(32)::int, \
-    pg_catalog.pg_current_wal_flush_lsn(); ROLLBACK";
-
 /// Queries the timeline of the last checkpoint.
 const CHECKPOINT_TIMELINE_QUERY: &str =
     "SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()";
-
-/// Queries the timeline that a standby is streaming.
-const RECEIVED_TIMELINE_QUERY: &str =
-    "SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver()";
 
 impl Server {
     /// Promotes the server and waits until it accepts writes. Returns its new timeline and LSN.
@@ -53,7 +40,7 @@ impl Server {
         let (started, log_start) = (Instant::now(), self.log().log_bytes());
         let postmaster = self.running_postmaster().await?;
         let mut session = match open.filter(|open| !open.is_closed()) {
-            None => self.promotion_session().await,
+            None => self.urgent_session().await.ok(),
             open => open,
         };
         if !in_recovery(session.as_deref()).await.is_ok_and(|recovering| !recovering) {
@@ -77,13 +64,13 @@ impl Server {
                 return Err(problem!("PostgreSQL exited during promotion{reason}"));
             }
             if session.as_deref().is_none_or(Session::is_closed) {
-                let opened = Session::open(&self.connection, "Surus promote").await;
+                let opened = self.urgent_session().await;
                 if opened.as_ref().is_err_and(Refusal::is_denied)
                     && let Some(position) = self.position_from_files().await?
                 {
                     return Ok(position);
                 }
-                session = opened.ok().map(Arc::new);
+                session = opened.ok();
             }
             match in_recovery(session.as_deref()).await {
                 // A failed query does not mean that the promotion failed, so retry it.
@@ -127,18 +114,15 @@ impl Server {
     }
 
     /// Returns a session and the identity, state and positions in the control file. The session is
-    /// `open` or a new one, or `None` if the server refuses the connection.
+    /// `open` or the daemon's, or `None` if the server refuses the connection.
     pub async fn before_promotion(
         &self,
         open: Option<Arc<Session>>,
     ) -> Result<(Option<Arc<Session>>, Control), Problem> {
-        let session = async { if open.is_some() { open } else { self.promotion_session().await } };
+        let session =
+            async { if open.is_some() { open } else { self.urgent_session().await.ok() } };
         let (session, control) = tokio::join!(session, self.control_summary());
         Ok((session, control?))
-    }
-
-    async fn promotion_session(&self) -> Option<Arc<Session>> {
-        self.session("Surus promote").await.ok().map(Arc::new)
     }
 
     /// Like [`Server::skip_timelines`], using the results of [`Server::before_promotion`].
@@ -155,7 +139,7 @@ impl Server {
             return Ok(()); // reserved by an older version, or promoted before the daemon died
         }
         let received = match session {
-            Some(session) => session.value(RECEIVED_TIMELINE_QUERY).await.ok().flatten(),
+            Some(session) => session.value(urgent::RECEIVED_TIMELINE).await.ok().flatten(),
             None => None,
         };
         let received = received.and_then(|text| text.parse().ok()).unwrap_or(0);
@@ -167,15 +151,10 @@ impl Server {
 
     async fn position(&self, session: Option<&Session>) -> Result<(u32, Lsn), Problem> {
         let session = session.ok_or("the connection was lost")?;
-        let rows = session.rows(POSITION_QUERY).await;
-        if rows.is_err() {
-            // An error aborts the message before its final ROLLBACK.
-            session.run("ROLLBACK").await?;
-        }
-        let rows = rows?;
+        let rows = session.rows(urgent::POSITION).await?;
         let row = rows.first().ok_or("PostgreSQL did not report its WAL position")?;
-        let timeline = row.get(1).and_then(|text| text.parse().ok());
-        let lsn = row.get(2).and_then(|text| text.parse().ok());
+        let timeline = row.get(0).and_then(|text| text.parse().ok());
+        let lsn = row.get(1).and_then(|text| text.parse().ok());
         timeline.zip(lsn).ok_or_else(|| "PostgreSQL did not report its WAL position".into())
     }
 
@@ -218,10 +197,10 @@ impl Server {
         timeout: Duration,
     ) -> Result<(), Problem> {
         let started = Instant::now();
-        let session = self.session("Surus reload").await?;
-        let query = format!("SELECT pg_catalog.current_setting({})", literal(name));
+        probe::await_reload(&self.connection, timeout).await?;
+        let (session, query) = (self.urgent_session().await?, urgent::setting(name));
         loop {
-            let now = session.value(&query).await?.unwrap_or_default();
+            let now = bytes::text(&session.value(&query).await?.unwrap_or_default());
             if now == value {
                 return Ok(());
             }
@@ -239,7 +218,15 @@ impl Server {
 
     /// Like [`Server::checkpoint`], for a statement with options.
     pub(crate) async fn checkpoint_with(&self, statement: &str) -> Result<(), Problem> {
-        let session = Session::open_without_timeout(&self.connection, "Surus checkpoint").await?;
+        self.checkpoint_in(self.long_session("Surus checkpoint").await?, statement).await
+    }
+
+    /// Like [`Server::checkpoint_with`], in a session that has no timeout.
+    pub(crate) async fn checkpoint_in(
+        &self,
+        session: Session,
+        statement: &str,
+    ) -> Result<(), Problem> {
         tokio::select! {
             done = session.run(statement) => done,
             never = self.kill_slow_cleanups() => match never {},
@@ -257,11 +244,6 @@ impl Server {
             return Ok(());
         }
         self.checkpoint().await
-    }
-
-    /// Opens a session with short timeouts.
-    pub async fn session(&self, application_name: &str) -> Result<Session, Problem> {
-        Ok(unless_blocked(Box::pin(Session::open(&self.connection, application_name))).await?)
     }
 
     async fn running_postmaster(&self) -> Result<Arc<ProcessHandle>, Problem> {
@@ -287,7 +269,7 @@ async fn await_handler(postmaster: &ProcessHandle, limit: Duration) -> Result<()
 
 async fn in_recovery(session: Option<&Session>) -> Result<bool, Problem> {
     let session = session.ok_or("no connection")?;
-    let value = session.value("SELECT pg_catalog.pg_is_in_recovery()").await?;
+    let value = session.value(urgent::IN_RECOVERY).await?;
     Ok(value.as_deref() != Some("f"))
 }
 

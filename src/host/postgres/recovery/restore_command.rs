@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::log::warn_once::OrUnknown;
 use crate::os::procfs::{blocking, parent, pids, read, start_ticks};
+use crate::postgres::client::urgent;
 use crate::postgres::{Postmaster, Server};
 use surus_pure::cluster::failover::promotion_progress::has_begun;
 use surus_pure::postgres::format::process_title::{awaited_file, is_startup_process};
@@ -120,8 +121,8 @@ impl Server {
         let activity = self.startup_activity().await;
         let segment =
             activity.and_then(|activity| activity.split(' ').next_back().map(str::to_owned));
-        let Ok(session) = self.session("Surus promote").await else { return (None, segment) };
-        let position = session.value("SELECT pg_catalog.pg_last_wal_replay_lsn()").await;
+        let Ok(session) = self.urgent_session().await else { return (None, segment) };
+        let position = session.value(urgent::REPLAY_POSITION).await;
         (position.ok().flatten().and_then(|text| text.parse().ok()), segment)
     }
 }

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use crate::postgres::Server;
+use crate::postgres::client::{probe, urgent};
 use surus_pure::problem::{Problem, problem};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -16,10 +17,6 @@ const SIGTERM_TIMEOUT: Duration = Duration::from_secs(3);
 /// as the reload arrived, and that process appears slightly later.
 const ABSENT_POLLS: u32 = 3;
 
-/// Queries primary_conninfo as a new statement sees it, and the PID of the WAL receiver.
-const RECEIVER_QUERY: &str = "SELECT pg_catalog.current_setting('primary_conninfo'),
-    (SELECT pid FROM pg_catalog.pg_stat_activity WHERE backend_type = 'walreceiver' LIMIT 1)";
-
 impl Server {
     /// Waits until a standby whose configuration has no upstream stops receiving WAL. Recovery only
     /// stops the WAL receiver when it needs more WAL, which a long query or paused replay can
@@ -30,15 +27,14 @@ impl Server {
     /// time, or PostgreSQL does not respond.
     pub async fn stop_wal_receiver(&self) -> Result<(), Problem> {
         let started = Instant::now();
-        // Open a new session despite the cost, because an existing backend may have reloaded the
-        // files before the postmaster did.
-        let session = self.session("Surus detach").await?;
+        probe::await_reload(&self.connection, EXIT_TIMEOUT).await?;
+        let session = self.urgent_session().await?;
         let (mut absent, mut first_signal) = (0, None);
         loop {
-            let rows = session.rows(RECEIVER_QUERY).await?;
+            let rows = session.rows(urgent::RECEIVER).await?;
             let row =
                 rows.first().ok_or("PostgreSQL did not report whether it is receiving WAL")?;
-            let has_upstream = row.get(0).is_some_and(|upstream| !upstream.is_empty());
+            let has_upstream = row.get(0) != Some("f");
             let receiver: Option<i32> = row.get(1).and_then(|pid| pid.parse().ok());
             absent = if has_upstream || receiver.is_some() { 0 } else { absent + 1 };
             if absent == ABSENT_POLLS {
@@ -92,7 +88,7 @@ mod tests {
         let connection = server_with_row(move |query| {
             let is_poll = query.contains("primary_conninfo");
             let number = polls.fetch_add(u32::from(is_poll), Ordering::SeqCst);
-            let upstream = if number < 5 { "host=n1" } else { "" };
+            let upstream = if number < 5 { "t" } else { "f" };
             vec![upstream.to_owned(), String::new()]
         });
         let server = Server { connection: connection.await, ..Server::example(dir.path()) };

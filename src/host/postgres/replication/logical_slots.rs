@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-use super::physical_slots::drop_statement;
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::{Session, literal};
+use crate::postgres::client::urgent;
 use crate::postgres::{Connection, DataDir, Server, TOOL_TIMEOUT, Wal};
 use crate::state_files::STAGED_SLOT_PREFIX;
 use surus_pure::cluster::slots::synchronization::Synchronization;
@@ -106,21 +106,20 @@ impl Server {
     /// # Errors
     /// Returns PostgreSQL's error.
     pub async fn drop_slot(&self, name: &str) -> Result<bool, Problem> {
-        self.drop_slot_with(name, &drop_statement(name)).await
+        self.drop_slot_with(name, &urgent::drop_slot(name)).await
     }
 
     /// Like [`Server::drop_slot`], but a primary keeps the slot. The server checks this itself,
     /// because it can be promoted manually after the last poll.
     pub(crate) async fn drop_slot_on_standby(&self, name: &str) -> Result<bool, Problem> {
-        let statement = format!("{} AND pg_catalog.pg_is_in_recovery()", drop_statement(name));
+        let statement = format!("{} AND pg_catalog.pg_is_in_recovery()", urgent::drop_slot(name));
         self.drop_slot_with(name, &statement).await
     }
 
     async fn drop_slot_with(&self, name: &str, statement: &str) -> Result<bool, Problem> {
         let session = self.session(APPLICATION_NAME).await?;
         session.run(statement).await?;
-        let left = "SELECT slot_name FROM pg_catalog.pg_replication_slots WHERE slot_name =";
-        Ok(session.value(&format!("{left} {}", literal(name))).await?.is_none())
+        Ok(session.value(&urgent::find_slot(name)).await?.is_none())
     }
 
     async fn session_without_timeout(&self, database: &str) -> Result<Session, Problem> {

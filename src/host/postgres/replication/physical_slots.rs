@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::postgres::Server;
 use crate::postgres::client::session::{Session, literal};
+use crate::postgres::client::urgent;
 use surus_pure::cluster::slots::Step;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
@@ -41,7 +42,7 @@ impl Server {
         }
         let session = self.session("Surus slots").await?;
         for name in drop {
-            let outcome = change(&session, &drop_statement(name)).await;
+            let outcome = change(&session, &urgent::drop_slot(name)).await;
             record(name, outcome, &mut changes.dropped, &mut changes.problems);
         }
         for (name, step) in steps {
@@ -72,13 +73,13 @@ impl Server {
         // One request, so that the server completes it even if the daemon dies.
         let statements = format!(
             "SELECT pg_catalog.pg_create_physical_replication_slot({STAND_IN}, true, true); \
-             {} AND restart_lsn >= (SELECT restart_lsn FROM pg_catalog.pg_replication_slots \
+             {} AND restart_lsn >= (SELECT restart_lsn FROM pg_get_replication_slots() \
                WHERE slot_name = {STAND_IN}); \
              SELECT pg_catalog.pg_copy_physical_replication_slot({STAND_IN}, {slot}, false) \
                WHERE NOT EXISTS \
-               (SELECT 1 FROM pg_catalog.pg_replication_slots WHERE slot_name = {slot}); \
+               (SELECT 1 FROM pg_get_replication_slots() WHERE slot_name = {slot}); \
              SELECT pg_catalog.pg_drop_replication_slot({STAND_IN})",
-            drop_statement(name)
+            urgent::drop_slot(name)
         );
         session.run(&statements).await
     }
@@ -87,12 +88,12 @@ impl Server {
 async fn disconnect_and_drop(session: &Session, name: &str) -> Result<(), Problem> {
     let terminate = format!(
         "SELECT pg_catalog.pg_terminate_backend(active_pid) \
-         FROM pg_catalog.pg_replication_slots WHERE slot_name = {}",
+         FROM pg_get_replication_slots() WHERE slot_name = {}",
         literal(name)
     );
     for _ in 0..DROP_ATTEMPTS {
         // A temporary slot disappears with its session.
-        if change(session, &drop_statement(name)).await? || !change(session, &terminate).await? {
+        if change(session, &urgent::drop_slot(name)).await? || !change(session, &terminate).await? {
             return Ok(());
         }
         tokio::time::sleep(DROP_INTERVAL).await;
@@ -104,7 +105,7 @@ async fn apply_step(session: &Session, name: &str, step: Step) -> Result<bool, P
     match step {
         Step::Make => change(session, &create_statement(name)).await,
         Step::Remake => {
-            change(session, &drop_statement(name)).await?;
+            change(session, &urgent::drop_slot(name)).await?;
             change(session, &create_statement(name)).await
         }
         Step::Advance(to) => change(session, &advance_statement(name, to)).await,
@@ -133,7 +134,7 @@ fn create_statement(name: &str) -> String {
     let name = literal(name);
     format!(
         "SELECT pg_catalog.pg_create_physical_replication_slot({name}, true) WHERE NOT EXISTS \
-         (SELECT 1 FROM pg_catalog.pg_replication_slots WHERE slot_name = {name})"
+         (SELECT 1 FROM pg_get_replication_slots() WHERE slot_name = {name})"
     )
 }
 
@@ -141,16 +142,8 @@ fn create_statement(name: &str) -> String {
 fn advance_statement(name: &str, to: Lsn) -> String {
     format!(
         "SELECT pg_catalog.pg_replication_slot_advance(slot_name, '{to}') \
-         FROM pg_catalog.pg_replication_slots \
+         FROM pg_get_replication_slots() \
          WHERE slot_name = {} AND slot_type = 'physical' AND NOT active AND restart_lsn < '{to}'",
-        literal(name)
-    )
-}
-
-pub(crate) fn drop_statement(name: &str) -> String {
-    format!(
-        "SELECT pg_catalog.pg_drop_replication_slot(slot_name) \
-         FROM pg_catalog.pg_replication_slots WHERE slot_name = {} AND NOT active",
         literal(name)
     )
 }

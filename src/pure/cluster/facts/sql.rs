@@ -235,7 +235,8 @@ pub struct Slot {
     /// True if PostgreSQL invalidated the slot for retaining too much WAL. No client can use it.
     #[serde(default)]
     pub lost: bool,
-    /// Database of a logical slot. Empty for a physical slot.
+    /// Database of a logical slot. Empty for a physical slot. U+FFFD replaces what is not UTF-8 or
+    /// could not be read.
     #[serde(default)]
     pub database: String,
     /// Output plugin of a logical slot. Empty for a physical slot.
@@ -264,10 +265,16 @@ impl Slot {
         if self.restart_lsn == Lsn(0) { 0 } else { end.since(self.restart_lsn) }
     }
 
-    /// Returns true if an `ignore_slots` rule matches the slot, so only the operator manages it.
+    /// Returns false if the slot may be in any database.
+    pub(crate) fn has_known_database(&self) -> bool {
+        !self.database.contains(char::REPLACEMENT_CHARACTER)
+    }
+
+    /// Returns true if an `ignore_slots` rule may match the slot, so only the operator manages it.
     pub fn is_ignored(&self, rules: &[IgnoredSlot]) -> bool {
         let covers = |rule: &IgnoredSlot| {
-            rule.covers(&self.name, self.physical, &self.database, &self.plugin)
+            let assumed = rule.database.as_ref().filter(|_| !self.has_known_database());
+            rule.covers(&self.name, self.physical, assumed.unwrap_or(&self.database), &self.plugin)
         };
         rules.iter().any(covers)
     }

@@ -39,7 +39,8 @@ pub fn step(own: Option<&Slot>, leaders: Option<&Slot>, replayed: Lsn) -> Option
     if own.active || own.physical || own.synced {
         return None;
     }
-    if own.lost || (&own.database, &own.plugin) != (&leaders.database, &leaders.plugin) {
+    let are_known = own.has_known_database() && leaders.has_known_database();
+    if own.lost || own.plugin != leaders.plugin || are_known && own.database != leaders.database {
         return Some(Step::Drop);
     }
     let to = leaders.confirmed_flush_lsn.min(replayed);

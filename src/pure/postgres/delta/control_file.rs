@@ -15,10 +15,12 @@ const DATA_BYTES: std::ops::Range<usize> = 200..512;
 
 /// Returns true if the file's CRC-32C matches its data.
 pub fn is_intact(file: &[u8]) -> bool {
-    let crc = Crc::<u32>::new(&CRC_32_ISCSI);
-    DATA_BYTES.step_by(4).any(|length| {
-        let stored = file.get(length..length + 4);
-        stored.is_some_and(|stored| stored == crc.checksum(&file[..length]).to_ne_bytes())
+    static CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISCSI);
+    let mut digest = CRC.digest();
+    (0..DATA_BYTES.end).step_by(4).zip(file.chunks_exact(4)).any(|(length, next)| {
+        let matches = length >= DATA_BYTES.start && next == digest.clone().finalize().to_ne_bytes();
+        digest.update(next);
+        matches
     })
 }
 
@@ -38,6 +40,10 @@ fn word(file: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_ne_bytes(*file.get(at..)?.first_chunk()?))
 }
 
+fn long(file: &[u8], at: usize) -> Option<u64> {
+    Some(u64::from_ne_bytes(*file.get(at..)?.first_chunk()?))
+}
+
 /// Returns the offset of `minRecoveryPoint`, or `None` for an unknown layout. The field follows a
 /// copy of the checkpoint record, which grew in PostgreSQL 19.
 fn min_recovery_offset(file: &[u8]) -> Option<usize> {
@@ -54,7 +60,6 @@ fn min_recovery_offset(file: &[u8]) -> Option<usize> {
 /// Returns `None` for any other state, a damaged file, or an unknown layout. The offsets are those
 /// of `ControlFileData` in `pg_control.h` of PostgreSQL 13 to 19 on 64-bit platforms.
 pub fn summary(file: &[u8]) -> Option<Control> {
-    let long = |at: usize| Some(u64::from_ne_bytes(*file.get(at..)?.first_chunk()?));
     let min_recovery_at = min_recovery_offset(file).filter(|_| is_intact(file))?;
     let state = match word(file, 16)? {
         1 => "shut down",
@@ -64,14 +69,28 @@ pub fn summary(file: &[u8]) -> Option<Control> {
         _ => return None,
     };
     Some(Control {
-        system_identifier: long(0)?.to_string(),
+        system_identifier: long(file, 0)?.to_string(),
         state: state.to_owned(),
-        checkpoint: Lsn(long(32)?),
+        checkpoint: Lsn(long(file, 32)?),
         timeline: word(file, 48)?,
-        min_recovery_end: Lsn(long(min_recovery_at)?),
+        min_recovery_end: Lsn(long(file, min_recovery_at)?),
         min_recovery_timeline: word(file, min_recovery_at + MIN_RECOVERY_TIMELINE)?,
         ..Control::default()
     })
+}
+
+/// Returns the system identifier, the newest timeline and the last checkpoint's redo LSN, in any
+/// state. Returns `None` for a damaged file or an unknown layout.
+pub fn identity_and_redo(file: &[u8]) -> Option<(String, u32, Lsn)> {
+    let min_recovery_at = min_recovery_offset(file).filter(|_| is_intact(file))?;
+    let timeline = word(file, 48)?.max(word(file, min_recovery_at + MIN_RECOVERY_TIMELINE)?);
+    Some((long(file, 0)?.to_string(), timeline, Lsn(long(file, 40)?)))
+}
+
+/// Converts the result of `pg_control_system()` to the spelling of PostgreSQL's programs. SQL has
+/// only signed numbers, so it shows the identifier of a cluster from after January 2038 as negative.
+pub fn unsigned_identifier(text: &str) -> String {
+    text.parse::<i64>().map_or_else(|_| text.to_owned(), |id| id.cast_unsigned().to_string())
 }
 
 #[cfg(test)]

@@ -13,7 +13,6 @@ use crate::node::task::{Schedule, Scope, Task, detach};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
-use crate::postgres::replication::shared_monitor::session_after_poll;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::patroni::why::milestones::note_crash;
 use surus_pure::problem::{Problem, ResultExt};
@@ -58,20 +57,20 @@ impl CrashCheck {
 impl Task for CrashCheck {
     const SCOPE: Scope = Scope::Always;
 
-    fn schedule(&self, context: &NodeContext) -> Schedule {
-        // A slow poll would occupy the session at every shared wakeup.
-        if self.is_due(context) { Schedule::After(RETRY_DELAY) } else { Schedule::Every(INTERVAL) }
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(INTERVAL)
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         if !self.is_due(context) {
             return Ok(());
         }
-        let Some(session) = session_after_poll().await else { return Ok(()) };
+        let Some(monitoring) = super::session() else { return Ok(()) };
+        let Ok(session) = context.server()?.session("Surus crash").await else { return Ok(()) };
         // The next round repeats the query, and the poll reports a session that keeps failing.
         let Ok(Some(row)) = session.value(CHECKPOINTER).await else { return Ok(()) };
-        self.session = Arc::downgrade(&session);
-        drop(session);
+        self.session = Arc::downgrade(&monitoring);
+        drop((session, monitoring));
         let found = serde_json::from_str::<Checkpointer>(&row)
             .context("could not check whether PostgreSQL has crashed")?;
         let has_crashed = match &self.last {

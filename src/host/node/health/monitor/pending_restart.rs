@@ -8,6 +8,8 @@ use crate::consensus::SetMember;
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::postgres::client::probe::await_reload;
+use crate::postgres::client::session::CONNECT_TIMEOUT;
 use crate::postgres::conf::files::ConfFiles;
 use surus_pure::config::public::hide_in_parameter;
 use surus_pure::problem::{Problem, ResultExt};
@@ -115,6 +117,7 @@ fn record_pending(
 /// Queries PostgreSQL for the pending-restart settings. Command-line settings are compared here,
 /// because PostgreSQL ignores their values in the files.
 async fn pending_on(server: &Server, arguments: &[String]) -> Result<Map<String, Value>, Problem> {
+    await_reload(&server.connection, CONNECT_TIMEOUT).await?;
     let session = server.session("Surus settings").await?;
     let changed_in_files = session.value(CHANGED_IN_FILES).await?.unwrap_or_default();
     let mut pending: Map<String, Value> = serde_json::from_str(&changed_in_files)

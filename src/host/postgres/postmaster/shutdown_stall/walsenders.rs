@@ -1,29 +1,16 @@
 //! Observes the walsenders during a fast shutdown, and terminates the walsenders that
 //! [`surus_pure::cluster::stop::senders`] does not wait for.
-use std::sync::Arc;
-
 use rustix::process::Signal;
 
 use crate::os::activity::{family, waits_to_write};
 use crate::os::clock;
 use crate::os::procfs::{blocking, read};
 use crate::postgres::Server;
+use crate::postgres::client::urgent;
 use crate::postgres::process::pidfd::ProcessHandle;
-use crate::postgres::replication::shared_monitor;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::stop::senders::{Client, Moment, Needs, Reason, Sender, Verdict};
 use surus_pure::postgres::wal::lsn::Lsn;
-
-/// Only its slot distinguishes a logical walsender. A client that has not begun to stream may be a
-/// replica.
-const QUERY: &str = "SELECT pid, application_name, CASE \
-    WHEN pid OPERATOR(pg_catalog.=) ANY (SELECT active_pid FROM pg_catalog.pg_replication_slots \
-        WHERE slot_type OPERATOR(pg_catalog.=) 'logical') THEN 'logical' \
-    WHEN state OPERATOR(pg_catalog.=) 'backup' THEN 'backup' \
-    WHEN replay_lsn IS NULL AND state OPERATOR(pg_catalog.<>) 'startup' THEN 'receiver' END, \
-    (SELECT slot_name FROM pg_catalog.pg_replication_slots \
-        WHERE active_pid OPERATOR(pg_catalog.=) pid AND NOT temporary LIMIT 1) \
-    FROM pg_catalog.pg_stat_replication";
 
 /// The walsenders that were running when a shutdown began.
 #[derive(Default)]
@@ -43,11 +30,7 @@ impl Server {
     }
 
     async fn query_walsenders(&self, postmaster: &ProcessHandle) -> Option<Walsenders> {
-        let session = match self.session("Surus stop").await {
-            Ok(session) => Some(Arc::new(session)),
-            Err(_) => shared_monitor::session(),
-        };
-        let rows = session?.rows(QUERY).await.ok()?;
+        let rows = self.urgent_session().await.ok()?.rows(urgent::WALSENDERS).await.ok()?;
         let found = rows.iter().filter_map(|row| {
             let column = |index: usize| row.try_get(index).ok().flatten();
             let client = match column(2) {

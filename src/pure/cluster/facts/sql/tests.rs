@@ -66,3 +66,18 @@ fn waits_carry_over_only_for_same_server_and_setting() {
     let standby = SqlFacts { in_recovery: true, ..kept };
     assert!(!remembers(sql("b", "1", false), &standby));
 }
+
+/// The name is unknown while pg_database is locked.
+#[test]
+fn slot_in_unknown_database_is_not_dropped() {
+    use crate::cluster::slots::logical::{Step, step};
+    let slot = |database: &str| Slot { database: database.into(), ..Slot::default() };
+    let rule = IgnoredSlot { name: None, kind: None, database: Some("app".into()), plugin: None };
+    for (database, is_dropped) in [("other", true), ("\u{FFFD}", false)] {
+        assert_eq!(slot(database).is_ignored(std::slice::from_ref(&rule)), !is_dropped);
+        for (own, leaders) in [(database, "app"), ("app", database)] {
+            let next = step(Some(&slot(own)), Some(&slot(leaders)), Lsn(0));
+            assert_eq!(next, is_dropped.then_some(Step::Drop));
+        }
+    }
+}
