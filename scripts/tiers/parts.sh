@@ -3,7 +3,7 @@
 
 readonly PARTS=(
     lint core pg13 pg14 pg15 pg16 pg17 pg18 pg19 exhaustive-sim exhaustive-disk exhaustive-crash differential busy large
-    seeds upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 upgrade-0.6.0 upgrade-0.7.0 upgrade-0.8.0
+    trouble seeds upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 upgrade-0.6.0 upgrade-0.7.0 upgrade-0.8.0
     patroni package backup kubernetes helm xfs btrfs watchdog soak soak-sites mutations builds
 )
 declare -rA RELEASES=(
@@ -39,6 +39,11 @@ run_part() {
             # The seed of the property tests also selects the simulator's seeds.
             SURUS_ALL=1 SURUS_SEED=${SURUS_SEED:-$((10#${SURUS_ROUND:-0}))} \
                 SURUS_SEEDS=$((PROPTEST_RNG_SEED * 300))..$((PROPTEST_RNG_SEED * 300 + 300)) check nextest "$1"
+            ;;
+        trouble)
+            install_programs
+            check on_postgresql 13 nextest trouble
+            check on_postgresql 18 nextest trouble
             ;;
         seeds) check_seeds 1 ;;
         differential | busy | large)

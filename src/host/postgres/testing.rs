@@ -159,7 +159,6 @@ async fn serve(
         let mut reply = match is_authenticated {
             // These requests run no statement.
             true if query.contains("EXPLAIN") || query.contains("PREPARE") => Vec::new(),
-            true if query.contains("'max_connections')::int -") => row(&[("x", "100".into())]),
             true => row(&respond.lock().expect("no handler panics")(&query)),
             false => message(b'R', &[0; 4]),
         };

@@ -12,6 +12,7 @@ pub(crate) mod silent_hosts;
 mod sites;
 pub(crate) mod suspension;
 pub(crate) mod switchover;
+mod trouble;
 pub(crate) mod watchdog;
 pub(crate) mod why;
 pub(crate) mod witness;

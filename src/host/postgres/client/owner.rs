@@ -134,17 +134,45 @@ impl Server {
 
     /// Returns a second session, for an urgent statement that waits. It has no timeout.
     pub(crate) async fn preemptive_session(&self) -> Result<Session, Refusal> {
-        match Owner::of(&self.connection).filter(|owner| usable(&owner.heartbeat).is_some()) {
-            Some(owner) => Ok(owner.work.get().await?.share(Access::Preemptive, 0)),
-            None => Session::open_without_timeout(&self.connection, WORK).await,
+        let kept = self.second_session();
+        match kept.as_ref().filter(|work| !work.is_stuck()) {
+            Some(work) => Ok(work.share(Access::Preemptive, 0)),
+            None => self.new_or_second_session(WORK, Access::Preemptive).await,
         }
     }
 
     /// Returns a session without a timeout: a new one, or the work session if the login fails.
     pub(crate) async fn long_session(&self, name: &str) -> Result<Session, Refusal> {
-        Session::open_without_timeout(&self.connection, name).await.or_else(|refusal| {
-            let owner = Owner::of(&self.connection).filter(|it| usable(&it.heartbeat).is_some());
-            Ok(owner.and_then(|it| it.work.current()).ok_or(refusal)?.share(Access::Long, 0))
-        })
+        self.new_or_second_session(name, Access::Long).await
+    }
+
+    async fn new_or_second_session(&self, name: &str, access: Access) -> Result<Session, Refusal> {
+        let opened = Session::open_without_timeout(&self.connection, name).await;
+        opened.or_else(|refusal| Ok(self.second_session().ok_or(refusal)?.share(access, 0)))
+    }
+
+    /// Returns the work session, unless the polls need it.
+    fn second_session(&self) -> Option<Arc<Session>> {
+        Owner::of(&self.connection).filter(|it| usable(&it.heartbeat).is_some())?.work.current()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::postgres::testing::server_with_row;
+
+    #[tokio::test]
+    async fn last_connection_is_left_to_the_administrator() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for (free, is_admitted) in [("2", true), ("1", false)] {
+            let connection = server_with_row(move |_| vec![free.into()]).await;
+            let owner = Owner::keep(&connection, String::new);
+            tokio::try_join!(owner.heartbeat.get(), owner.work.get()).expect("two sessions");
+            let other = Connection { database: "app".into(), ..connection.clone() };
+            assert_eq!(Session::open(&other, "test").await.is_ok(), is_admitted);
+            let server = Server { connection, ..Server::example(dir.path()) };
+            server.checkpoint().await.expect("the work session is available");
+        }
     }
 }
