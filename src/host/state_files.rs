@@ -85,6 +85,8 @@ pub(crate) const LAST_BACKUP: &str = "last-backup";
 pub(crate) const RESTORE_COMMAND: &str = "restore_command";
 /// Like [`RESTORE_COMMAND`], but used only while the cluster is a standby cluster.
 pub(crate) const REMOTE_RESTORE_COMMAND: &str = "remote_restore_command";
+/// The replica method that wrote either command. The file is empty after a manual restore.
+pub(crate) const RESTORE_ORIGIN: &str = "restore_command.method";
 /// The record of which copies of logical slots are ready.
 pub(crate) const LOGICAL_SLOTS: &str = "logical_slots";
 /// The beginning of the name of a file with a slot's state in Base64, for the next start.

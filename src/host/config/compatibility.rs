@@ -1,6 +1,6 @@
 //! Checks for settings and certificates that PostgreSQL, libpq and Patroni accept, but that exceed
 //! a limit of Surus.
-use std::path::Path;
+use std::path::{Component, Path};
 
 use rustls::pki_types::UnixTime;
 
@@ -17,7 +17,7 @@ use surus_pure::postgres::connection_security::{requires_channel_binding, sslmod
 use surus_pure::postgres::guc::settings::{Parameters, parameter_text};
 
 /// The settings that are checked. Some exist only in newer versions of PostgreSQL.
-const SETTINGS: [&str; 7] = [
+const SETTINGS: [&str; 8] = [
     "ssl",
     "ssl_cert_file",
     "ssl_ecdh_curve",
@@ -25,6 +25,7 @@ const SETTINGS: [&str; 7] = [
     "ssl_max_protocol_version",
     "scram_iterations",
     "update_process_title",
+    "unix_socket_directories",
 ];
 
 /// Returns a warning with a remedy for each limit that the configured files exceed. Blocks.
@@ -34,6 +35,7 @@ pub fn check_compatibility(config: &Config) -> Vec<String> {
     let checked = with_scratch_server(own, async |server: &Server| {
         let settings = settings_of(config, own, server).await;
         let mut warnings = check_parameters(&settings);
+        warnings.extend(check_sockets(&settings, &own.data_dir));
         warnings.extend(check_sessions(&server.connection, &settings, &own.data_dir));
         Ok(warnings)
     });
@@ -84,6 +86,21 @@ fn check_parameters(settings: &Parameters) -> Vec<String> {
         ));
     }
     warnings
+}
+
+fn check_sockets(settings: &Parameters, data_dir: &Path) -> Option<String> {
+    let is_inside = |dir: &&str| {
+        let path = data_dir.join(dir);
+        let below = path.strip_prefix(data_dir);
+        below.is_ok_and(|rest| rest.components().all(|part| part != Component::ParentDir))
+    };
+    let dirs = settings.get("unix_socket_directories")?.split(',');
+    let dirs = dirs.map(|dir| dir.trim().trim_matches('"'));
+    let dir = dirs.filter(|dir| !dir.is_empty() && !dir.starts_with('@')).find(is_inside)?;
+    Some(format!(
+        "unix_socket_directories: `{dir}` puts a socket into the data directory, on which \
+         pg_rewind fails in PostgreSQL 15 and later; use a directory such as /var/run/postgresql"
+    ))
 }
 
 /// Checks the daemon's SQL sessions, which use TLS with this server or with other members.

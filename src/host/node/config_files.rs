@@ -22,6 +22,7 @@ use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
 use surus_pure::cluster::slots::logical;
 use surus_pure::cluster::standby::application_name;
 use surus_pure::cluster::sync::names_before_promotion;
+use surus_pure::config::value::method_options::keeps_restore_command;
 use surus_pure::config::{
     Config, Dynamic, HostPort, PostgresSettings, Postgresql, SynchronousMode,
 };
@@ -333,12 +334,25 @@ fn recovery(
     );
     if !parameters.contains_key(RESTORE_COMMAND)
         && context.configured_restore_command().is_none()
-        && let Some(kept) =
-            context.server()?.fallback_restore_command(dynamic.standby_cluster.is_some())?
+        && let Some(kept) = kept_restore_command(context, config, dynamic)?
     {
         parameters.insert(RESTORE_COMMAND.into(), kept);
     }
     Ok(parameters)
+}
+
+/// Returns the restore_command that came with this copy, unless its method is no longer configured.
+fn kept_restore_command(
+    context: &NodeContext,
+    own: &Postgresql,
+    dynamic: &Dynamic,
+) -> Result<Option<String>, Problem> {
+    let (server, standby) = (context.server()?, dynamic.standby_cluster.as_ref());
+    let Some(command) = server.fallback_restore_command(standby.is_some())? else {
+        return Ok(None);
+    };
+    let origin = server.restore_origin()?.or_else(|| context.tried_methods.borrow().latest());
+    Ok(keeps_restore_command(own, standby, &origin.unwrap_or_default()).then_some(command))
 }
 
 /// Returns this standby's application_name on the upstream.

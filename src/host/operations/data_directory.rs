@@ -37,6 +37,9 @@ pub async fn clear(
     permission: WipePermission,
 ) -> Result<Report, Problem> {
     let server = context.server()?;
+    if permission == WipePermission::OwnLeftovers {
+        server.accept_manual_backup().await?;
+    }
     let found = server.inspect().await?;
     if found.postmaster.is_some() {
         return Err("could not empty the data directory: PostgreSQL is running on it".into());
@@ -80,7 +83,7 @@ pub async fn clear(
     server.ensure_exclusive().await?;
     let may_remove = || ensure_replaceable(context, &server, &permission);
     await_leader(context, &permission, may_remove).await?;
-    ensure_rebuild_possible(context).await?;
+    ensure_rebuild_possible(context, true).await?;
     pending_wal::archive_pending_before_removal(context, &server, may_remove).await?;
     // Check again, because archiving may take minutes and the leader may have failed meanwhile.
     may_remove()?;
@@ -94,14 +97,15 @@ pub async fn clear(
     Ok(Report::Done)
 }
 
-/// Runs the preflight check for a rejoin, which empties the data directory before a build begins.
-/// A build runs the check itself, for each method.
-async fn ensure_rebuild_possible(context: &NodeContext) -> Result<(), Problem> {
+/// Runs the preflight check for a rejoin, which `removes` the data or moves it aside before a build
+/// begins. A build runs the check itself, for each method.
+async fn ensure_rebuild_possible(context: &NodeContext, removes: bool) -> Result<(), Problem> {
     let rejoins = context.seen.borrow().phase() == Phase::Rejoining;
     if !rejoins || !preflight::has_usable_data(context) {
         return Ok(());
     }
-    let checked = preflight::for_rebuild(context, &ReinitOptions::default()).await.result();
+    let checked =
+        preflight::for_replacement(context, &ReinitOptions::default(), removes).await.result();
     checked.map_err(|why| problem!("keeping the data, because no new copy could be made: {why}"))
 }
 
@@ -171,7 +175,7 @@ pub(super) async fn await_leader(
 ///
 /// # Errors
 /// Returns an error if PostgreSQL is running, the data disk is not mounted or, for the suffix
-/// `diverged`, the disk has no space for a new base backup next to the old data.
+/// `diverged`, no new copy could be made next to the old data.
 pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Report, Problem> {
     let server = context.server()?;
     let found = server.inspect().await?;
@@ -204,6 +208,9 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
             ));
         }
         free_space::for_copy_keeping_data(context, &server).await?;
+        if found.unfinished.is_none() {
+            ensure_rebuild_possible(context, false).await?;
+        }
     }
     server.ensure_exclusive().await?;
     let archived =

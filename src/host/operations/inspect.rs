@@ -37,6 +37,7 @@ pub async fn inspect(context: &Rc<NodeContext>) -> Result<Report, Problem> {
 pub async fn inspect_after_build(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     guard::find_guard(context).await;
     let server = context.server()?;
+    server.accept_manual_backup().await?;
     let marked = server.clone();
     let is_marked = blocking(move || marked.data().unfinished()).await??.is_some();
     if is_marked && matches!(server.inspect().await?.data, DataDirectory::Present { .. }) {

@@ -9,7 +9,7 @@ use super::rewind::{ensure_loss_reported, timeline_collision};
 use crate::log::warn_once::OrUnknown;
 use crate::node::archive::pending_wal;
 use crate::node::health::remote_monitor;
-use crate::node::provision::free_space;
+use crate::node::provision::{file_access, free_space};
 use crate::node::remote_choice::narrowed;
 use crate::node::source;
 use crate::node::{NodeContext, config_files};
@@ -171,6 +171,7 @@ async fn prepare(
     if let Some(problem) = source::transient_refusal(&own, source).await {
         return Err(Setback::Blocked(problem));
     }
+    file_access::for_rewind(context, server, source).await?;
     checkpoint_source(server, &own, (source, lineage.timeline)).await;
     // Check after the checkpoint, which recycles the source's old WAL files.
     check_fork_segment(server, &remote, (source, &lineage)).await?;

@@ -16,7 +16,7 @@ use crate::postgres::Server;
 use crate::postgres::provision::basebackup::Remote;
 use crate::postgres::provision::custom_method;
 use crate::postgres::provision::tablespaces::tablespaces_of;
-use surus_pure::config::value::method_options::declines_restore_command;
+use surus_pure::config::value::method_options::{declines_restore_command, restore_origin};
 use surus_pure::config::{HostPort, ReplicaMethod};
 use surus_pure::flow::replica_build::BASEBACKUP;
 use surus_pure::operation::{BUILT_IN_DELTA, Report, Source, WipePermission};
@@ -169,7 +169,10 @@ pub async fn copy_cluster(
     let uses_delta = name == BUILT_IN_DELTA || resumes;
     if uses_delta {
         delta::prepare(context, &server).await?;
-    } else if !keep_data || free_space::must_preserve(context, &server)? {
+    } else if !keep_data
+        || free_space::must_preserve(context, &server)?
+        || endangers_manual_backup(context, &server)?
+    {
         data_directory::clear(context, WipePermission::OwnLeftovers).await?;
     } else {
         server.ensure_exclusive().await?;
@@ -186,6 +189,7 @@ pub async fn copy_cluster(
             if server.files().exists(&server.data_dir.join("PG_VERSION"))? {
                 server.complete_restored(Vec::new()).await?;
                 retain_restore_command(context, &server, &method).await?;
+                server.save_restore_origin(restore_origin(&method)).await?;
             }
         }
         (None, Some(source)) => {
@@ -203,6 +207,16 @@ pub async fn copy_cluster(
         (None, None) => return Err(NO_SOURCE.into()),
     }
     Ok(Report::Done)
+}
+
+/// Returns true if a method with `keep_data` would claim the operator's base backup, which another
+/// method could then remove.
+fn endangers_manual_backup(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
+    let may_remove = context.flows.borrow().running_build().is_some_and(|(_, build)| {
+        build.permission == WipePermission::OwnLeftovers
+            && build.methods.iter().any(|it| !it.keep_data)
+    });
+    Ok(may_remove && server.data().unfinished()?.is_none() && server.data().has_manual_backup()?)
 }
 
 /// Keeps the restore_command that the method wrote, because the upstream may have removed the WAL

@@ -26,7 +26,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Maximum size in bytes of a file that is read into memory. The PostgreSQL OS user could create a
 /// file that is larger than the memory.
-const FILE_BYTES_MAX: u64 = 64 << 20;
+pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// File operations that use the appropriate privileges for each path. All of them block.
 #[derive(Clone, Copy, Debug)]

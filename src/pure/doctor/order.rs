@@ -2,7 +2,7 @@
 use super::{Finding, Severity};
 
 /// The findings that come first among those of equal severity, in this order.
-const CAUSES: [&str; 15] = [
+const CAUSES: [&str; 16] = [
     "diverged",
     "disk_space",
     "disk_inodes",
@@ -16,6 +16,7 @@ const CAUSES: [&str; 15] = [
     "port_taken_at_boot",
     "start_failed",
     "retrying",
+    "missing_command",
     "crashed",
     "commits_wait",
 ];
@@ -40,7 +41,7 @@ const OUT_OF_SERVICE: [&str; 6] =
 /// The findings that explain a failed start better than its general remedy does.
 const PREVENT_START: [&str; 2] = ["unusable_programs", "port_taken_at_boot"];
 /// A finding, and the findings about the same member that it replaces.
-const REPLACES: [(&str, &[&str]); 20] = [
+const REPLACES: [(&str, &[&str]); 22] = [
     ("start_failed", &["crashed", "not_running", "no_wal", "not_listening", "no_answer"]),
     ("start_failed", &["missing_library", "invalid_settings", "pending_restart"]),
     ("crashed", &["not_running", "not_listening", "no_answer"]),
@@ -51,6 +52,8 @@ const REPLACES: [(&str, &[&str]); 20] = [
     ("cannot_stream", &["no_wal"]),
     ("wal_removed", &["no_wal"]),
     ("diverged", &["wal_removed"]),
+    ("archive_fails", &["archive_stalled"]),
+    ("no_archive_command", &["archive_stalled"]),
     ("remote", &["no_wal"]),
     ("build_stalled", &["building"]),
     ("invalid_config", &["reload_failed"]),

@@ -125,7 +125,7 @@ impl Obstacle {
             }
             Obstacle::UnreadableSource { source, entry } => format!(
                 "PostgreSQL on {source} cannot read \"{entry}\" in its data directory, so \
-                 pg_basebackup would fail"
+                 a copy would fail"
             ),
             Obstacle::DatabaseLocale { locale, databases } => format!(
                 "locale \"{locale}\" is not installed, so PostgreSQL rejects all connections to \

@@ -72,6 +72,9 @@ pub fn has_known_formats(major: u32, control: u32, catalog: u32) -> bool {
     MANAGED.contains(&major) && (major != 19 || (control, catalog) == TESTED_FORMATS_OF_19)
 }
 
+/// pg_rewind also opens the source's empty files, and therefore its sockets.
+pub const REWIND_READS_EMPTY_FILES: Feature = Feature(15);
+
 /// Connection keywords that older libpq versions lack, with the major version that added each.
 const KEYWORDS: [(&str, Feature); 5] = [
     ("gssencmode", Feature(12)),

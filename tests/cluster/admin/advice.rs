@@ -1,5 +1,6 @@
 //! Takes members out of service in common ways, and follows the first finding of `surus doctor`.
 use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
 
 use rustix::process::Signal;
 use serde_json::json;
@@ -25,6 +26,7 @@ type Row = (fn(&mut Lab), &'static [(&'static str, Action)]);
 
 /// The findings about past events and about a busy host.
 const IGNORED: [&str; 3] = ["crashed", "fenced", "host_unseen"];
+const UNREADABLE: &str = "global/pg_control.saved";
 const RESUME: (&str, Action) = ("paused", Run("resume"));
 
 const ROWS: &[Row] = &[
@@ -53,6 +55,16 @@ const ROWS: &[Row] = &[
         |lab| lab.cluster.pause_replay(lab.replica, lab.primary),
         &[("replay_paused", Change("pg_wal_replay_resume()", Lab::resume_replay))],
     ),
+    (
+        Lab::break_next_failover,
+        &[
+            ("missing_command", Change("install the program", Lab::install_tool)),
+            ("callback_failed", Run("reload")),
+            ("no_archive_command", Change("turn archive_mode off", Lab::reset_settings)),
+            ("unusable_files", Change(UNREADABLE, |lab| lab.remove_unreadable(lab.replica))),
+        ],
+    ),
+    (Lab::diverge_from_unreadable_source, &[("retrying", Change(UNREADABLE, Lab::permit_rewind))]),
     (|lab| lab.stop_in_pause(lab.replica), &[("not_running", Run("restart")), RESUME]),
     (|lab| lab.stop_in_pause(lab.primary), &[("leader_stopped", Run("restart")), RESUME]),
     (Lab::empty_in_pause, &[("not_running", Run("resume"))]),
@@ -189,6 +201,50 @@ impl Lab {
         self.password("superuser", PASSWORD);
         self.password("replication", "repl-geheim");
         self.ctl(&["reload", "--force"]);
+    }
+
+    fn break_next_failover(&mut self) {
+        let node = &self.cluster.nodes[self.replica];
+        let tool = node.dir.join("tool");
+        self.cluster.edit(self.replica, &json!({"postgresql": {"callbacks": {"on_reload": tool}}}));
+        self.ctl(&["reload", "--force"]);
+        wait_until("the callback", 30, || node.log_count("could not run callback") > 0);
+        self.auto_conf(&format!("archive_mode = on\nrecovery_end_command = '{}'", text(&tool)));
+        self.add_unreadable(self.replica);
+        let switchover = ["switchover", "--candidate", &node.name, "--force"];
+        let output = self.cluster.ctl(self.primary, &switchover).1;
+        assert!(output.contains("recovery_end_command is missing"), "{output}");
+    }
+
+    fn reset_settings(&mut self) {
+        self.auto_conf("");
+        self.ctl(&["reload", "--force"]);
+    }
+
+    fn install_tool(&mut self) {
+        symlink("/bin/true", self.cluster.nodes[self.replica].dir.join("tool")).expect("a link");
+    }
+
+    fn add_unreadable(&self, k: usize) {
+        let path = self.cluster.nodes[k].data().join(UNREADABLE);
+        fs::write(&path, "saved").expect("written");
+        fs::set_permissions(path, PermissionsExt::from_mode(0)).expect("chmod");
+    }
+
+    fn remove_unreadable(&self, k: usize) {
+        fs::remove_file(self.cluster.nodes[k].data().join(UNREADABLE)).expect("removed");
+    }
+
+    fn diverge_from_unreadable_source(&mut self) {
+        self.add_unreadable(self.primary);
+        let promote = "SELECT pg_promote(false)";
+        self.cluster.nodes[self.replica].sql(promote).expect("the request is accepted");
+    }
+
+    fn permit_rewind(&mut self) {
+        self.remove_unreadable(self.primary);
+        self.wait_for_first(None);
+        assert_eq!(self.cluster.nodes[self.replica].log_count("aside"), 0, "the data was rewound");
     }
 
     fn resume_replay(&mut self) {

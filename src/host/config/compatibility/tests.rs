@@ -83,3 +83,11 @@ fn rest_certificate_beyond_a_limit_is_reported() {
     assert!(check("ed448", "root").is_some_and(|it| it.contains("unsupported type")));
     assert!(check(P256, "root -sha1").is_some_and(|it| it.contains("sign it again")));
 }
+
+#[test]
+fn socket_in_data_directory_is_reported() {
+    let check =
+        |dirs| check_sockets(&settings(&[("unix_socket_directories", dirs)]), Path::new("/d"));
+    assert!([".", "/tmp, \"./\"", "run", "/d/run"].map(check).iter().all(Option::is_some));
+    assert!(["", "..", "@name", "/d2", "/d/../run"].map(check).iter().all(Option::is_none));
+}

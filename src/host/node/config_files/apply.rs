@@ -61,6 +61,9 @@ pub(crate) async fn try_apply_configuration(
     requested: bool,
 ) -> Result<bool, Problem> {
     let server = context.server()?;
+    if requested {
+        context.callbacks.borrow_mut().acknowledge_failures();
+    }
     disk_space::make_room_for_settings(context).await;
     if let Err(problem) = renew_passwords(context, &server).await {
         tracing::warn!(

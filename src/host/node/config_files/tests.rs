@@ -107,3 +107,31 @@ async fn unreadable_sync_names_are_not_treated_as_empty() {
         Some("n2")
     );
 }
+
+#[actix::test]
+async fn kept_restore_command_ends_with_its_method() {
+    for (listed, section, is_kept) in [
+        ("tool", "command: get --other-option", true),
+        ("tool", "command: other", false),
+        ("tool", "command: get, keep_existing_recovery_conf: false", false),
+        ("basebackup", "command: get", false),
+        ("basebackup", "command: get, keep_existing_recovery_conf: true", true),
+    ] {
+        let more = format!("  create_replica_methods: [{listed}]\n  tool: {{{section}}}\n");
+        let node = crate::node::testing::FakeNode::new(&more);
+        let (context, dynamic) = (&node.context, node.context.dynamic());
+        let (server, own) =
+            (context.server().expect("a server"), context.postgresql().expect("a section"));
+        let applies =
+            || super::kept_restore_command(context, &own, &dynamic).map(|it| it.is_some());
+        server.save_restore_command(Some("get %f".into())).await.expect("saved");
+        context.tried_methods.borrow_mut().record("tool", 1);
+        assert_eq!(applies(), Ok(true), "a manual restore has no method");
+        server.save_restore_origin("tool\nget".into()).await.expect("saved");
+        assert_eq!(applies(), Ok(is_kept), "{more}");
+        // Version 0.8.0 recorded only the name of the last build's method.
+        std::fs::remove_file(server.state_dir.join(crate::state_files::RESTORE_ORIGIN))
+            .expect("removed");
+        assert_eq!(applies(), Ok(is_kept || section == "command: other"), "{more}");
+    }
+}

@@ -3,6 +3,7 @@ use crate::node::NodeContext;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::failures::{crashed, slots_not_created};
+use surus_pure::doctor::next_start::commands::{archive_stalled, callback_failed};
 
 pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
     let seen = context.seen.borrow();
@@ -17,6 +18,9 @@ pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
         failures.foreign_history.clone(),
         failures.physical_slots.as_deref().map(slots_not_created),
         failures.logical_slots.as_deref().map(slots_not_created),
+        context.rest.backend.files().is_archive_failing.then(archive_stalled),
     ];
-    found.into_iter().flatten().collect()
+    let callbacks = context.callbacks.borrow().failures().into_iter();
+    let callbacks = callbacks.map(|(action, it)| callback_failed(action, &it.at, it.code));
+    found.into_iter().flatten().chain(callbacks).collect()
 }

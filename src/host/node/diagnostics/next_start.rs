@@ -10,9 +10,11 @@ use crate::node::provision::preflight::is_serving;
 use crate::node::{NodeContext, source};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::postgres::provision::custom_method;
 use crate::rest::server::tls::check_files;
 use surus_pure::config::reload_diff::change_node;
-use surus_pure::config::{Fault, NodeConfig, PostgresSettings};
+use surus_pure::config::section::restore::on_cutover;
+use surus_pure::config::{Fault, NodeConfig};
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::next_start::{self, cannot_restart, invalid_config, unchecked};
 
@@ -21,7 +23,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Returns the findings. Waits for the disks without a timeout.
 pub(super) async fn findings(context: &NodeContext) -> Vec<Finding> {
-    let (config, settings) = (context.node_config(), context.settings());
+    let (config, hooks) = (context.node_config(), hooks(context));
     // A cutover replaces the data and the binaries.
     let is_stable = context.flows.borrow().cutover().is_none();
     let (server, is_serving) = (context.server().ok(), is_stable && is_serving(context));
@@ -30,7 +32,14 @@ pub(super) async fn findings(context: &NodeContext) -> Vec<Finding> {
         if let Some((own, server)) = config.postgresql.as_ref().zip(server) {
             let programs = unusable_programs(own, &server.bin_dir);
             found.extend(next_start::unusable_programs(&server.bin_dir, &programs));
-            found.extend(missing_hooks(&settings, &server));
+            let check =
+                config.restore_check.as_deref().and_then(|it| server.script(it).ok()?.missing());
+            found.extend(
+                check.map(|it| next_start::commands::missing_program("restore.check", &it)),
+            );
+            found.extend(
+                hooks.iter().filter_map(|(key, command)| check_hook(&server, key, command)),
+            );
         }
         found
     });
@@ -55,7 +64,10 @@ fn of_file(current: &NodeConfig, is_serving: bool) -> Vec<Finding> {
     found
 }
 
-fn missing_hooks(settings: &PostgresSettings, server: &Server) -> Vec<Finding> {
+/// Returns the key and the command line of each command that the daemon may run.
+fn hooks(context: &NodeContext) -> Vec<(String, String)> {
+    let (config, settings) = (context.node_config(), context.settings());
+    let on_cutover = on_cutover(&config, context.view().cluster.config.as_ref()).map(String::from);
     let callbacks = &settings.callbacks;
     let hooks = [
         ("pre_promote", &settings.pre_promote),
@@ -65,19 +77,33 @@ fn missing_hooks(settings: &PostgresSettings, server: &Server) -> Vec<Finding> {
         ("callbacks.on_restart", &callbacks.on_restart),
         ("callbacks.on_reload", &callbacks.on_reload),
         ("callbacks.on_role_change", &callbacks.on_role_change),
+        ("callbacks.on_cutover", &on_cutover),
     ];
-    let check = |(key, command): (&str, &Option<String>)| {
-        let program = match server.script(command.as_deref().filter(|it| !it.is_empty())?) {
-            Ok(script) => match script.with_crlf() {
-                Some(program) => return Some(next_start::hook_with_crlf(key, &program)),
-                None => script.missing()?,
-            },
-            // The error may quote the command, which may contain a secret.
-            Err(_) => String::from("its command line cannot be parsed"),
-        };
-        Some(next_start::missing_hook(key, &program))
+    let hooks = hooks.into_iter().filter_map(|(key, it)| Some((key.to_owned(), it.clone()?)));
+    let mut all: Vec<_> = hooks.filter(|(_, command)| !command.is_empty()).collect();
+    if let Some(own) = &config.postgresql {
+        let mut methods = own.methods(context.dynamic().standby_cluster.as_ref());
+        let restores = |name: &String| config.restore_method.as_ref() == Some(name);
+        methods.extend(own.spare_methods.iter().filter(|it| restores(&it.name)).cloned());
+        for method in methods.iter().filter(|method| !method.command.is_empty()) {
+            all.push((format!("{}.command", method.name), custom_method::command(method).into()));
+        }
+    }
+    all.sort();
+    all.dedup();
+    all
+}
+
+fn check_hook(server: &Server, key: &str, command: &str) -> Option<Finding> {
+    let program = match server.script(command) {
+        Ok(script) => match script.with_crlf() {
+            Some(program) => return Some(next_start::hook_with_crlf(key, &program)),
+            None => script.missing()?,
+        },
+        // The error may quote the command, which may contain a secret.
+        Err(_) => String::from("its command line cannot be parsed"),
     };
-    hooks.into_iter().filter_map(check).collect()
+    Some(next_start::missing_hook(key, &program))
 }
 
 /// Logs in to the member from which this replica streams. The open connection outlives a changed

@@ -42,10 +42,14 @@ impl Task for SuppliedData {
 /// size at the previous check.
 async fn check_returned_data(context: &NodeContext, before: Option<u64>) -> Option<u64> {
     let runs = context.seen.borrow().server.postmaster_alive;
-    let found = match context.server().ok().filter(|_| waits_for_copy(context)) {
-        Some(server) => blocking(move || supplied_data_size(&server, runs)).await.and_then(|it| it),
-        None => Ok(None),
+    let measure = async {
+        let Some(server) = context.server().ok().filter(|_| waits_for_copy(context)) else {
+            return Ok(None);
+        };
+        server.accept_manual_backup().await?;
+        blocking(move || supplied_data_size(&server, runs)).await?
     };
+    let found = measure.await;
     let bytes = found.inspect_err(|problem| context.warn_once(&problem.to_string())).ok().flatten();
     let server = &mut context.seen.borrow_mut().server;
     // A server is started on the data once it is complete.

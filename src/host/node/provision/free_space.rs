@@ -12,7 +12,6 @@ use crate::postgres::wal::prune::retained_wal_bytes;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::failover::data_loss::divergence_point;
 use surus_pure::doctor::preflight::{Action, Obstacle, Report};
-use surus_pure::flow::replica_build::BASEBACKUP;
 use surus_pure::operation::{Source, WipePermission};
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
@@ -37,11 +36,12 @@ pub async fn for_copy(
         ),
         false => problem,
     });
-    let is_basebackup = context.flows.borrow().running_build().is_some_and(|(_, build)| {
-        build.methods.get(build.method).is_some_and(|method| method.name == BASEBACKUP)
-    });
+    let method =
+        context.flows.borrow().running_build().and_then(|(_, build)| {
+            build.methods.get(build.method).map(|method| method.name.clone())
+        });
     let mut found = Vec::from_iter(space.map(Obstacle::Space));
-    found.extend(copy.obstacles(is_basebackup).await);
+    found.extend(copy.obstacles(&method.unwrap_or_default()).await);
     let replaces = has_usable_data(context) && !is_preserved;
     Report::new(Action::Copy { replaces }, &found).result()
 }
@@ -142,7 +142,7 @@ pub(crate) async fn for_rewind_from(
 
 /// Separates errors that the source will report again from a lost connection (SQLSTATE class 08 or
 /// none), a cancelled statement or a shutdown (class 57).
-fn classify(problem: Problem) -> Refusal {
+pub(super) fn classify(problem: Problem) -> Refusal {
     match problem.sqlstate().is_none() || problem.is_of_class(&["08", "57"]) {
         true => Refusal::Failed(problem),
         false => Refusal::Denied(problem),

@@ -6,19 +6,22 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::{commands, file_access};
 use crate::node::{NodeContext, remote_choice, source};
 use crate::postgres::client::session::Session;
 use crate::postgres::datadir::free_space::{size_of, tablespace_sizes};
-use crate::postgres::provision::needs::{Needs, unreadable_entries};
+use crate::postgres::provision::needs::{Needs, Reader, unreadable_entries};
 use crate::postgres::provision::preflight::LOCALE_SETTINGS;
 use crate::postgres::provision::tablespaces::{mapped, tablespaces_of};
 use crate::postgres::{Connection, Server};
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::config::{CommandOption, ReplicaMethod};
+use surus_pure::config::{CommandOption, DELTA, ReplicaMethod};
 use surus_pure::doctor::Finding;
+use surus_pure::doctor::next_start::files::BadFile;
+use surus_pure::doctor::next_start::unchecked;
 use surus_pure::doctor::preflight::{Action, Obstacle, Report};
 use surus_pure::flow::replica_build::{BASEBACKUP, ReplicaBuild};
-use surus_pure::operation::{Method, ReinitOptions, Source, WipePermission};
+use surus_pure::operation::{BUILT_IN_DELTA, Method, ReinitOptions, Source, WipePermission};
 use surus_pure::postgres::guc::settings::parameter_text;
 use surus_pure::postgres::state::Role;
 use surus_pure::problem::{Problem, problem};
@@ -46,8 +49,19 @@ pub(crate) async fn for_running(context: &NodeContext, action: Action) -> Report
     let Some(server) = context.server().ok().filter(|_| is_serving(context)) else {
         return Report::new(action, &[]);
     };
-    let found = timeout(RUNNING_TIMEOUT, server.obstacles_of_running()).await;
-    Report::new(action, &found.unwrap_or_else(|_| timed_out(RUNNING_TIMEOUT)))
+    let programs = async {
+        match action {
+            Action::Promotion => commands::obstacles_to_promotion(context, &server).await,
+            _ => Vec::new(),
+        }
+    };
+    let check = async { tokio::join!(server.obstacles_of_running(), programs) };
+    let checked = timeout(RUNNING_TIMEOUT, check).await;
+    let (found, programs) = checked.unwrap_or_else(|_| (timed_out(RUNNING_TIMEOUT), Vec::new()));
+    let mut report = Report::new(action, &found);
+    report.passed &= programs.is_empty();
+    report.findings.extend(programs);
+    report
 }
 
 /// Returns the obstacles of the running server as findings for `doctor`.
@@ -57,15 +71,31 @@ pub(crate) async fn findings(context: &NodeContext) -> Vec<Finding> {
     };
     let check =
         async { tokio::join!(server.obstacles_of_running(), server.obstacles_to_removal()) };
-    let checked = timeout(DOCTOR_TIMEOUT, check).await;
+    let (checked, files, programs) = tokio::join!(
+        timeout(DOCTOR_TIMEOUT, check),
+        file_access::findings(context, &server),
+        timeout(DOCTOR_TIMEOUT, commands::findings(context, &server)),
+    );
+    let programs = programs.unwrap_or_else(|_| vec![unchecked("the commands", "it timed out")]);
     let (running, removal) = checked.unwrap_or_else(|_| (timed_out(DOCTOR_TIMEOUT), Vec::new()));
-    running.iter().chain(&removal).filter_map(Obstacle::finding).collect()
+    let obstacles = running.iter().chain(&removal).filter_map(Obstacle::finding);
+    obstacles.chain(files).chain(programs).collect()
 }
 
 /// Checks whether any replica method could replace this node's data.
 pub(crate) async fn for_rebuild(context: &NodeContext, reinit: &ReinitOptions) -> Report {
+    for_replacement(context, reinit, true).await
+}
+
+/// Like [`for_rebuild`]. Unless the caller `removes` the data, it moves the data aside.
+pub(crate) async fn for_replacement(
+    context: &NodeContext,
+    reinit: &ReinitOptions,
+    removes: bool,
+) -> Report {
     let action = Action::Copy { replaces: has_usable_data(context) };
-    let found = match timeout(REBUILD_TIMEOUT, check_methods(context, reinit, action)).await {
+    let check = check_methods(context, reinit, action, removes);
+    let found = match timeout(REBUILD_TIMEOUT, check).await {
         Ok(Ok(report)) => return report,
         Ok(Err(problem)) => vec![Obstacle::Unchecked(problem)],
         Err(_) => timed_out(REBUILD_TIMEOUT),
@@ -77,6 +107,7 @@ async fn check_methods(
     context: &NodeContext,
     reinit: &ReinitOptions,
     action: Action,
+    removes: bool,
 ) -> Result<Report, Problem> {
     let (own, server) = (context.postgresql()?, context.server()?);
     let copy = PlannedCopy::survey(context, &server, source_for(context, reinit).as_ref()).await?;
@@ -93,14 +124,15 @@ async fn check_methods(
         };
         let mut found = Vec::from_iter(shared.clone());
         found.extend(invalid.map(Obstacle::Method));
-        if !method.keep_data {
+        if removes && !method.keep_data {
             if method.name == BASEBACKUP || command.is_some() {
                 found.extend(server.obstacles_to_removal().await);
             }
             found.extend(copy.lack_of_space(true).await.map(Obstacle::Space));
         }
-        found.extend(copy.obstacles(method.name == BASEBACKUP).await);
-        reports.push((method.name, Report::new(action, &found)));
+        found.extend(copy.obstacles(&method.name).await);
+        let name = if method.name == BUILT_IN_DELTA { DELTA.into() } else { method.name };
+        reports.push((name, Report::new(action, &found)));
     }
     Ok(Report::any_of(&reports))
 }
@@ -108,7 +140,7 @@ async fn check_methods(
 /// Returns the methods that a build with these options would try.
 fn methods(configured: &[ReplicaMethod], reinit: &ReinitOptions) -> Vec<Method> {
     let plain = |it: &ReplicaMethod| Method {
-        name: it.name.clone(),
+        name: if it.is_delta() { BUILT_IN_DELTA.into() } else { it.name.clone() },
         keep_data: it.keep_data,
         no_leader: it.no_leader,
     };
@@ -152,8 +184,8 @@ pub(crate) struct PlannedCopy<'a> {
     size: Option<u64>,
     /// The local directory and the bytes of each other tablespace whose size is known.
     sizes: Vec<(PathBuf, u64)>,
-    /// The files that pg_basebackup could not read on the source.
-    unreadable: Vec<Obstacle>,
+    /// The name of the source, with each file that it cannot read.
+    unreadable: Vec<(String, BadFile)>,
     /// The reason why the source could not be queried.
     failure: Option<Problem>,
 }
@@ -218,9 +250,14 @@ impl<'a> PlannedCopy<'a> {
             _ => file.is_relative() && !has_own_files,
         };
         self.needs = Needs::query(&session, is_inherited).await?;
-        let unreadable = unreadable_entries(&session).await?.into_iter();
-        let obstacle = |entry| Obstacle::UnreadableSource { source: source.member.clone(), entry };
-        self.unreadable = unreadable.map(obstacle).collect();
+        for file in unreadable_entries(&session, Reader::Copy).await? {
+            // pg_basebackup skips a link such as `log`. SQL shows no links, so the source is
+            // assumed to have those of this member.
+            let top = self.server.data_dir.join(file.path.split('/').next().unwrap_or_default());
+            if !self.server.files().at(&top, || Ok(top.is_symlink())).unwrap_or(false) {
+                self.unreadable.push((source.member.clone(), file));
+            }
+        }
         Ok(())
     }
 
@@ -232,11 +269,17 @@ impl<'a> PlannedCopy<'a> {
 
     /// Returns the obstacles other than disk space. The directories are checked only for
     /// pg_basebackup, because another method may put the tablespaces elsewhere.
-    pub(crate) async fn obstacles(&self, is_basebackup: bool) -> Vec<Obstacle> {
+    pub(crate) async fn obstacles(&self, method: &str) -> Vec<Obstacle> {
         let mut found = self.server.missing_software(&self.needs).await;
-        if is_basebackup {
+        if method == BASEBACKUP {
             found.extend(self.server.obstacles_to_layout(&self.tablespaces, &self.options).await);
-            found.extend(self.unreadable.iter().cloned());
+        }
+        for (source, file) in self.unreadable.iter().cloned() {
+            if method == BASEBACKUP && file.fails_base_backup()
+                || method == BUILT_IN_DELTA && file.fails_every_copy()
+            {
+                found.push(Obstacle::UnreadableSource { source, entry: file.path });
+            }
         }
         found.extend(self.failure.clone().map(Obstacle::Unchecked));
         found

@@ -40,6 +40,11 @@ impl TriedMethods {
         }
     }
 
+    /// Returns the name of the method of the last build.
+    pub(crate) fn latest(&self) -> Option<String> {
+        self.last.iter().max_by_key(|(_, at_s)| **at_s).map(|(method, _)| method.clone())
+    }
+
     /// Returns the names of the methods that were used within the last 30 days.
     pub fn recent(&self, now_s: u64) -> Vec<String> {
         let valid = self.last.iter().filter(|(_, at_s)| now_s < **at_s + VALIDITY_S);

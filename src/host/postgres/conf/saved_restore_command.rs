@@ -2,12 +2,12 @@
 //!
 //! The command is not left in postgresql.auto.conf, where it would permanently override the
 //! generated files. It is stored in the state directory and added to the standby configuration
-//! whenever that has no restore_command.
+//! whenever that has no restore_command, for as long as the method is configured.
 use std::path::PathBuf;
 
 use crate::os::procfs::blocking;
 use crate::postgres::{DataDir, Server};
-use crate::state_files::{REMOTE_RESTORE_COMMAND, RESTORE_COMMAND};
+use crate::state_files::{REMOTE_RESTORE_COMMAND, RESTORE_COMMAND, RESTORE_ORIGIN};
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
@@ -28,6 +28,9 @@ impl Server {
 
     /// Saves the command for the lifetime of this copy. `None` removes an earlier copy's command.
     pub async fn save_restore_command(&self, command: Option<String>) -> Result<(), Problem> {
+        if command.is_some() {
+            self.save_restore_origin(String::new()).await?;
+        }
         let (server, path) = (self.clone(), self.data().restore_command_path());
         blocking(move || {
             server.files().remove_durably(&server.data().remote_restore_command_path())?;
@@ -37,6 +40,17 @@ impl Server {
             }
         })
         .await?
+    }
+
+    /// Records the method that has written the saved command.
+    pub(crate) async fn save_restore_origin(&self, origin: String) -> Result<(), Problem> {
+        let (server, path) = (self.clone(), self.state_dir.join(RESTORE_ORIGIN));
+        blocking(move || server.files().write_state_file(&path, &origin)).await?
+    }
+
+    /// Returns that record, or `None` for a command of version 0.8.0 or earlier. This call blocks.
+    pub(crate) fn restore_origin(&self) -> Result<Option<String>, Problem> {
+        self.files().read(&self.state_dir.join(RESTORE_ORIGIN))
     }
 
     /// Saves a command that applies only in a standby cluster. After a promotion, the other site's

@@ -7,12 +7,16 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use super::bootstrap_marker::BootstrapMarker;
+use super::remove::STAGING;
 use crate::os::fs::{Files, is_absent, is_not_data};
+use crate::os::procfs::blocking;
 use crate::postgres::process::backends::{real_path, server_directories};
 use crate::postgres::{DataDir, Server};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 const MOUNT_TABLE: &str = "/proc/self/mountinfo";
+/// The label of the base backups that Surus takes.
+pub(crate) const BACKUP_LABEL: &str = "Surus replica";
 
 impl Server {
     /// Returns true if the data directory contains a complete cluster that the unfinished-operation
@@ -22,6 +26,9 @@ impl Server {
     /// # Errors
     /// Returns an error if this cannot be determined.
     pub fn has_foreign_data(&self) -> Result<bool, Problem> {
+        if self.data().has_marked_manual_backup()? {
+            return Ok(true);
+        }
         let Some(mark) = self.data().mark()? else { return Ok(false) };
         let control = self.data().control_file_identity()?;
         let is_known = control.is_empty() || mark.lines().nth(1) == Some(control.as_str());
@@ -34,6 +41,27 @@ impl Server {
             || mark.starts_with("basebackup\n") && exists("backup_manifest")?;
         // An interrupted initdb leaves neither file, so a server ran or a backup was restored.
         Ok(exists("postmaster.opts")? || !is_copy && exists("backup_label")?)
+    }
+
+    /// Removes the marker of an interrupted base backup that the operator has replaced with a
+    /// complete one, which is then treated like any existing data.
+    pub(crate) async fn accept_manual_backup(&self) -> Result<(), Problem> {
+        let server = self.clone();
+        if !blocking(move || server.data().has_marked_manual_backup()).await?? {
+            return Ok(());
+        }
+        // The operator may have used --no-sync.
+        self.flush().await?;
+        let server = self.clone();
+        let unmark = move || {
+            if server.data().has_marked_manual_backup()? {
+                server.data().forget_tablespaces()?;
+                server.data().mark_finished()?;
+                tracing::info!("using the base backup that was put into the data directory");
+            }
+            Ok(())
+        };
+        self.held.changing(unmark).await?
     }
 
     /// Removes the marker of an interrupted initdb if the directory now contains foreign data,
@@ -54,6 +82,30 @@ impl Server {
 }
 
 impl DataDir<'_> {
+    fn has_marked_manual_backup(&self) -> Result<bool, Problem> {
+        Ok(self.unfinished()?.as_deref() == Some("basebackup") && self.has_manual_backup()?)
+    }
+
+    /// Returns true if the directory holds a complete base backup without Surus's label.
+    /// pg_basebackup gives the manifest its final name only if it succeeds. This call blocks.
+    pub(crate) fn has_manual_backup(&self) -> Result<bool, Problem> {
+        let (files, at) = (self.files(), |name: &str| self.data_dir.join(name));
+        let exists = |name: &str| files.exists(&at(name));
+        if !exists("backup_manifest")? || !exists("global/pg_control")? {
+            return Ok(false);
+        }
+        let text = files.read(&at("backup_label"))?.unwrap_or_default();
+        let label = text.lines().find_map(|line| line.strip_prefix("LABEL: "));
+        // A backup by Surus can have a configured label, and files that are not in place yet.
+        let is_staged = |link: &PathBuf| {
+            files.at(link, || link.read_link()).is_ok_and(|to| to.iter().any(|it| it == STAGING))
+        };
+        Ok(label.is_some_and(|label| label != BACKUP_LABEL)
+            && !exists("backup_manifest.tmp")?
+            && !exists(STAGING)?
+            && !files.entries(&at("pg_tblspc"))?.iter().any(is_staged))
+    }
+
     /// Returns the identity of the control file, or an empty string if there is none. PostgreSQL
     /// updates the file in place, so the identity is its inode and creation time. This call blocks.
     ///

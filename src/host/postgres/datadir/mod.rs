@@ -1,5 +1,6 @@
 //! Inspects, locks, moves and removes the data directory. Nothing here may destroy the only copy of
 //! any data (P4).
+pub(crate) mod access;
 pub mod bootstrap_marker;
 pub mod copy_id;
 mod disk_step;

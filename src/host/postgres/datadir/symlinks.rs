@@ -3,11 +3,12 @@
 //! contain them, and pg_rewind fails on a symlink where the source has a file or directory.
 //!
 //! The symlinks are recorded in the state directory and restored at the next start.
-use std::fs::{self, OpenOptions, Permissions};
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
+use super::access::{LINKED_DIRECTORIES, Side};
 use super::remove::remove;
 use crate::os::fs::create_dirs;
 use crate::os::procfs::blocking;
@@ -18,8 +19,6 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The only symlink that survives a rewind and that pg_basebackup can create itself.
 const WAL: &str = "pg_wal";
-/// The other directories that may be symlinks. None of them contains data.
-const DIRECTORIES: [&str; 3] = ["log", "pg_log", "pg_stat_tmp"];
 /// Temporary name of a symlink. It starts with a dot so that the directory still counts as empty.
 const TEMPORARY_LINK: &str = ".surus-link";
 
@@ -143,31 +142,38 @@ impl DataDir<'_> {
     /// would fail on them midway. This call blocks.
     pub(crate) fn make_writable(&self) -> Result<(), Problem> {
         let (files, recorded) = (self.files(), self.recorded_links()?);
-        for path in files.entries(self.data_dir)?.iter().filter(|path| !path.ends_with(WAL)) {
+        let mut replaced = self.scan_access(Side::Target)?.read_only;
+        replaced.retain(|path| self.add_write_permission(path).is_err());
+        for path in files.entries(self.data_dir)?.into_iter().filter(|path| !path.ends_with(WAL)) {
             let stat = || Ok((path.is_symlink(), path.is_dir()));
-            let (is_link, is_dir) = files.at(path, stat).unwrap_or_default();
-            let is_recorded = is_link && recorded.iter().any(|(link, _)| link == path);
+            let (is_link, is_dir) = files.at(&path, stat).unwrap_or_default();
+            let is_recorded = is_link && recorded.iter().any(|(link, _)| *link == path);
             if is_recorded && is_dir {
-                files.remove(path)?;
-            } else if is_recorded
-                || self.is_read_only(path) && self.add_write_permission(path).is_err()
+                files.remove(&path)?;
+            } else if is_recorded {
+                replaced.push(path);
+            }
+        }
+        for path in &replaced {
+            let content = files.read_bytes(path).map(Option::unwrap_or_default);
+            if let Err(problem) = content.and_then(|bytes| files.write_private_bytes(path, &bytes))
             {
-                let content = files.read_bytes(path).map(Option::unwrap_or_default);
-                let written = content.and_then(|bytes| files.write_private_bytes(path, &bytes));
-                if let Err(problem) = written {
-                    tracing::warn!(%problem, "could not make a file writable; pg_rewind may fail on it");
-                }
+                tracing::warn!(%problem, "could not make a file writable; pg_rewind may fail on it");
             }
         }
         Ok(())
     }
 
-    fn is_read_only(&self, path: &Path) -> bool {
-        let opened = self.files().at(path, || {
-            let is_file = fs::symlink_metadata(path)?.is_file();
-            if is_file { OpenOptions::new().append(true).open(path).map(drop) } else { Ok(()) }
-        });
-        opened.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+    /// Removes the sockets that a killed server has left, because pg_rewind cannot overwrite them.
+    /// Precondition: PostgreSQL is stopped. This call blocks.
+    pub(crate) fn remove_stale_sockets(&self) -> Result<(), Problem> {
+        let files = self.files();
+        let is_stale = |path: &&PathBuf| {
+            let meta = files.at(path, || fs::symlink_metadata(path));
+            meta.is_ok_and(|it| it.file_type().is_socket())
+                && path.to_string_lossy().contains("/.s.PGSQL.")
+        };
+        files.entries(self.data_dir)?.iter().filter(is_stale).try_for_each(|it| files.remove(it))
     }
 
     /// Adds write permission to a file owned by the PostgreSQL OS user. A file owned by another
@@ -234,7 +240,7 @@ fn target(path: &Path) -> io::Result<Option<PathBuf>> {
 }
 
 fn may_be_symlink(dir: &Path) -> bool {
-    DIRECTORIES.iter().any(|name| dir.ends_with(name))
+    LINKED_DIRECTORIES.iter().any(|name| dir.ends_with(name))
 }
 
 /// Formats a symlink as a line of the state file. Returns `None` if it could not be parsed again.

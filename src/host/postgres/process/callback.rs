@@ -2,7 +2,7 @@
 //!
 //! Only one callback runs at a time: a newer callback kills the older one and its child processes.
 //! As in Patroni, `on_reload` runs independently of the other callbacks. The operator can choose to
-//! queue all callbacks instead. The result of a callback is only logged and shown in the dump.
+//! queue all callbacks instead. The result of a callback is only reported.
 //! Background processes that a finished callback started keep running.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -67,6 +67,8 @@ pub struct Callbacks {
     reloading: Option<JoinHandle<()>>,
     queue: Arc<Mutex<Queue>>,
     last_results: LastResults,
+    /// The results at the time of the last requested reload.
+    acknowledged: BTreeMap<&'static str, CallbackResult>,
     /// [`SLOW_CALLBACK_THRESHOLD`], or a shorter time in tests.
     slow_threshold: Duration,
 }
@@ -103,6 +105,7 @@ impl Callbacks {
             reloading,
             queue,
             last_results,
+            acknowledged: BTreeMap::new(),
             slow_threshold: SLOW_CALLBACK_THRESHOLD,
         }
     }
@@ -111,6 +114,17 @@ impl Callbacks {
     /// that were killed by a newer one are not included.
     pub fn last_results(&self) -> BTreeMap<&'static str, CallbackResult> {
         lock(&self.last_results).clone()
+    }
+
+    /// Returns the failures among the most recent results, except those that were acknowledged.
+    pub(crate) fn failures(&self) -> BTreeMap<&'static str, CallbackResult> {
+        let mut all = self.last_results();
+        all.retain(|action, it| it.code != Some(0) && self.acknowledged.get(action) != Some(it));
+        all
+    }
+
+    pub(crate) fn acknowledge_failures(&mut self) {
+        self.acknowledged = self.last_results();
     }
 
     /// Starts or queues the command and returns immediately. Call it on a reactor thread that lives

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::progress::{CopyEvent, CopyProgress, OnCopyEvent, ThroughputMeter};
 use super::tablespaces::{StagedTablespace, waldir_of};
 use crate::os::procfs::blocking;
+use crate::postgres::datadir::foreign_data::BACKUP_LABEL;
 use crate::postgres::datadir::inspect::{COPIED, Presence};
 use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::process::backends::real_path;
@@ -72,6 +73,7 @@ impl Server {
             .env("PGOPTIONS", format!("{} -c wal_sender_timeout=5min", tool_options()))
             .arg(format!("--pgdata={}", target.path.display()))
             .args(["--wal-method=stream", "--no-password", "--progress"])
+            .arg(format!("--label={BACKUP_LABEL}"))
             .arg(format!("--dbname={}", from.conninfo))
             .args(staged.iter().map(StagedTablespace::mapping))
             .args(options);

@@ -2,6 +2,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::postgres::client::session::{Session, literal};
+use surus_pure::doctor::next_start::files::{BadFile, Defect};
 use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::problem::Problem;
 
@@ -15,9 +16,15 @@ const LOCALES_QUERY: &str = "SELECT locale, pg_catalog.string_agg(datname, ', ' 
     FROM pg_catalog.pg_database, LATERAL (SELECT datcollate::text UNION SELECT datctype::text)
         AS used(locale)
     WHERE datallowconn GROUP BY 1 ORDER BY 1";
-/// Lists the entries of the data directory that PostgreSQL may not have created.
-const ENTRIES_QUERY: &str = "SELECT name, (pg_catalog.pg_stat_file('./' || name, true)).isdir
-    FROM pg_catalog.pg_ls_dir('.') name WHERE name !~ '^(pg_[a-z_]+|pgsql_tmp.*|base|global)$'";
+/// Selects the entries `name` of the directory `path` that the tools read, except relation files.
+const IS_CHECKED: &str = "name !~ '^pgsql_tmp'
+    AND path !~ '^[.]/pg_(dynshmem|notify|replslot|serial|snapshots|stat_tmp|subtrans)$'
+    AND NOT (path ~ '^[.]/(global|(base|pg_tblspc/.*/.*)/[0-9]+)$'
+        AND name ~ '^t?[0-9_]+(fsm|vm|init)?[.0-9]*$')";
+/// The search ends after this many entries, each of which causes errors in the server's log.
+const UNREADABLE_MAX: usize = 6;
+/// The SQLSTATE of a file access that failed with an unusual error, such as ENXIO for a socket.
+const INTERNAL_ERROR: &str = "XX000";
 /// The SQLSTATE of a file access that failed with EACCES.
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
@@ -50,21 +57,71 @@ impl Needs {
     }
 }
 
-/// Returns the entries at the top of a server's data directory that the server cannot read, such as
-/// `lost+found` or a file that root has saved there. A base backup fails when it reaches one.
-pub(crate) async fn unreadable_entries(session: &Session) -> Result<Vec<String>, Problem> {
-    let mut found = Vec::new();
-    for [name, is_dir] in texts(session, ENTRIES_QUERY).await? {
-        let path = literal(&format!("./{name}"));
-        let read = match is_dir.as_str() {
-            "t" => format!("SELECT pg_catalog.count(*) FROM pg_catalog.pg_ls_dir({path})"),
-            _ => format!("SELECT pg_catalog.pg_read_binary_file({path}, 0, 0, true)"),
+/// The tool for which a source's files are checked.
+#[derive(Clone, Copy)]
+pub(crate) enum Reader {
+    Copy,
+    Rewind { reads_empty_files: bool },
+}
+
+/// Returns entries of a server's data directory that the server cannot read, such as `lost+found`
+/// or a file that root has saved there. Only the functions that pg_rewind needs are used.
+///
+/// One query opens all files below a path. Its error has no field for the name of the file, so the
+/// search descends into each directory whose query fails.
+pub(crate) async fn unreadable_entries(
+    session: &Session,
+    reader: Reader,
+) -> Result<Vec<BadFile>, Problem> {
+    let is_opened = match reader {
+        // An empty entry may be a FIFO, which a copy skips, and which would block the query.
+        Reader::Copy => "size > 0 OR path !~ '^[.]/(pg_)?log/'",
+        Reader::Rewind { reads_empty_files: true } => "true",
+        Reader::Rewind { reads_empty_files: false } => "size > 0",
+    };
+    let children = format!("pg_catalog.pg_ls_dir(path, true, false) name WHERE {IS_CHECKED}");
+    let open_all = async |path: &str| {
+        let query = format!(
+            "WITH RECURSIVE entry(path, size, isdir) AS (
+                SELECT {0}::text, size, isdir FROM pg_catalog.pg_stat_file({0}, true)
+                UNION ALL
+                SELECT child, stat.size, stat.isdir
+                FROM (SELECT path || '/' || name AS child FROM entry, {children} AND isdir) listed,
+                    pg_catalog.pg_stat_file(child, true) stat)
+            SELECT pg_catalog.count(pg_catalog.pg_read_binary_file(path, 0, 0, true))
+            FROM entry WHERE NOT isdir AND ({is_opened})",
+            literal(path)
+        );
+        session.run(&query).await
+    };
+    // A missing privilege for one of the functions has the same SQLSTATE as EACCES.
+    open_all("./PG_VERSION").await?;
+    let (mut found, mut pending) = (Vec::new(), vec![String::from(".")]);
+    while let Some(path) = pending.pop().filter(|_| found.len() < UNREADABLE_MAX) {
+        let Err(problem) = open_all(&path).await else { continue };
+        let defect = match problem.sqlstate() {
+            Some(INSUFFICIENT_PRIVILEGE) => Defect::Unreadable,
+            Some(INTERNAL_ERROR) => Defect::Special,
+            _ => return Err(problem),
         };
-        if session.run(&read).await.is_err_and(|it| it.sqlstate() == Some(INSUFFICIENT_PRIVILEGE)) {
-            found.push(name);
+        let parent = format!("(VALUES ({}::text)) parent(path)", literal(&path));
+        let list = format!("SELECT path || '/' || name FROM {parent}, {children} ORDER BY 1 DESC");
+        match texts(session, &list).await {
+            Ok(rows) => pending.extend(rows.into_iter().map(|[child]| child)),
+            // The path is a file, or a directory that cannot be listed.
+            Err(problem) if problem.is_of_class(&["42", "XX"]) => {
+                found.push(BadFile { path: path.trim_start_matches("./").into(), defect })
+            }
+            Err(problem) => return Err(problem),
         }
     }
     Ok(found)
+}
+
+/// Returns true if a server's data directory has an entry with this relative path.
+pub(crate) async fn has_entry(session: &Session, path: &str) -> Result<bool, Problem> {
+    let query = format!("SELECT size FROM pg_catalog.pg_stat_file({}, true)", literal(path));
+    Ok(session.value(&query).await?.is_some())
 }
 
 /// Returns the rows of a query that have no NULL in their first `N` columns.

@@ -42,7 +42,7 @@ impl Server {
         found
     }
 
-    async fn own_needs(&self) -> Result<Needs, Problem> {
+    pub(crate) async fn own_needs(&self) -> Result<Needs, Problem> {
         Needs::query(&Session::open(&self.connection, "Surus preflight").await?, |_| true).await
     }
 

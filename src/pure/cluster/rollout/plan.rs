@@ -40,6 +40,8 @@ pub(crate) fn lowered_limits(facts: &Facts) -> Vec<&'static str> {
 /// Returns the remaining turns, including the current one.
 pub(crate) fn turns(survey: &Survey, restart: &RollingRestart) -> Vec<Planned> {
     let mut replicas: Vec<(RaftId, &Member)> = survey.replicas().collect();
+    // A new copy starts with the current configuration and binaries.
+    replicas.retain(|(id, _)| survey.unstarted_build(*id).is_none());
     replicas.sort_by_key(|(id, member)| {
         let sync = survey.cluster.sync.as_ref();
         let is_synchronous = sync.is_some_and(|sync| sync.sync_standby.contains(&member.name));
@@ -83,7 +85,10 @@ fn way_of_leader(survey: &Survey, restart: &RollingRestart) -> Way {
         return Way::Lowering;
     }
     let may_lead = |(id, it): (RaftId, &Member)| {
-        !it.tags.nofailover() && !it.tags.nostream() && !survey.is_held_by_delay(id)
+        !it.tags.nofailover()
+            && !it.tags.nostream()
+            && !survey.is_held_by_delay(id)
+            && !survey.has_failing_build(id)
     };
     match restart.options.in_place || !survey.replicas().any(may_lead) {
         true => Way::InPlace,
@@ -118,8 +123,8 @@ pub(crate) fn blocks_commits(survey: &Survey, turns: &[Planned]) -> Option<Strin
     let can_be_synchronous = |(id, member): &(RaftId, &Member)| {
         upstream_chain(survey.cluster, *id).len() == 1 && may_be_synchronous(member)
     };
-    let standbys: Vec<RaftId> =
-        survey.replicas().filter(can_be_synchronous).map(|it| it.0).collect();
+    let standbys = survey.replicas().filter(can_be_synchronous).map(|it| it.0);
+    let standbys: Vec<RaftId> = standbys.filter(|id| !survey.has_failing_build(*id)).collect();
     let blocks = |(id, way): &&Planned| match way {
         Way::Replica => standbys == [*id],
         Way::Switchover | Way::SwitchBack => standbys.len() < 2,

@@ -181,7 +181,7 @@ fn check_safety(
     }
     survey.running(member)?;
     survey.check_settled(member)?;
-    survey.check_others(member, lag_max)?;
+    survey.awaited(member).try_for_each(|id| survey.check_in_service(id, lag_max))?;
     if way == Way::Replica && !restart.options.allow_waiting_commits {
         survey.check_standby_remains(member)?;
     }
@@ -303,8 +303,7 @@ fn returned(survey: &Survey, turn: &Turn) -> Result<Step, String> {
 /// The last check before a stop, which may come long after the turn began if the member's daemon
 /// was down.
 fn check_stop(survey: &Survey, restart: &RollingRestart, turn: &Turn) -> Result<(), String> {
-    let mut others = survey.servers().filter(|(id, _)| *id != turn.member);
-    others.try_for_each(|(id, _)| survey.running(id).map(drop))?;
+    survey.awaited(turn.member).try_for_each(|id| survey.running(id).map(drop))?;
     if turn.way == Way::Replica && !restart.options.allow_waiting_commits {
         survey.check_standby_remains(turn.member)?;
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use super::readiness::{self, Replica};
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
-use crate::cluster::facts::{Facts, Phase};
+use crate::cluster::facts::{BuildProgress, Facts, Phase};
 use crate::cluster::slots::cascade::upstream_chain;
 use crate::cluster::state::{ClusterState, Member};
 use crate::config::Dynamic;
@@ -30,6 +30,26 @@ impl<'a> Survey<'a> {
     pub(crate) fn replicas(&self) -> impl Iterator<Item = (RaftId, &'a Member)> + use<'a> {
         let leader = self.leader;
         self.servers().filter(move |(id, _)| *id != leader)
+    }
+
+    /// Returns the build of a member whose server has not been started yet.
+    pub(super) fn unstarted_build(&self, id: RaftId) -> Option<&'a BuildProgress> {
+        let facts = self.facts.get(&id).filter(|it| id != self.leader && !it.postmaster_alive)?;
+        facts.build.as_deref()
+    }
+
+    /// Returns true if a member's build has failed and is not copying. A restart loses nothing of
+    /// that build, which may even need the restart.
+    pub(super) fn has_failing_build(&self, id: RaftId) -> bool {
+        self.unstarted_build(id).is_some_and(|build| {
+            build.next_attempt_s.is_some() || build.attempt > 1 && build.bytes_done == 0
+        })
+    }
+
+    /// Returns the servers that must be in service before a rolling restart stops `id`.
+    pub(super) fn awaited(&self, id: RaftId) -> impl Iterator<Item = RaftId> {
+        let all = self.servers().map(|(other, _)| other);
+        all.filter(move |other| *other != id && !self.has_failing_build(*other))
     }
 
     pub(crate) fn name(&self, id: RaftId) -> &'a str {

@@ -8,7 +8,7 @@ use super::survey::Survey;
 use super::*;
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
-use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::facts::{BuildProgress, DataDirectory, Facts, Phase};
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::state::{ClusterState, Initialize, Lease, Member, Pause, Purpose, Sync};
@@ -464,4 +464,20 @@ fn stored_entries_of_0_4_0_are_read_and_exclude_older_members() {
         "lowered_at": null, "home": null});
     assert_eq!(stored, expected);
     assert!(cluster.state.check_readable_by(&older).is_err());
+}
+
+#[test]
+fn build_is_awaited_unless_it_is_failing() {
+    let started = |size, attempt, bytes_done, next_attempt_s| {
+        let mut cluster = Cluster::new(size, json!({}));
+        let build = BuildProgress { attempt, bytes_done, next_attempt_s, ..Default::default() };
+        let facts = cluster.node(size);
+        (facts.build, facts.sql, facts.postmaster_alive) = (Some(build.into()), None, false);
+        cluster.start(Options::default());
+        cluster
+    };
+    assert_eq!(started(3, 1, 0, None).obstacle(), "n3 is being built");
+    assert_eq!(started(3, 2, 1, None).obstacle(), "n3 is being built", "the retry is copying");
+    assert_eq!(started(3, 1, 0, Some(5)).take_turn().as_deref(), Some("n2"));
+    assert_eq!(started(2, 2, 0, None).finish(), "n1");
 }

@@ -1,5 +1,5 @@
 //! Separates the keys of a replica method that Surus interprets from the options of its command.
-use crate::config::ReplicaMethod;
+use crate::config::{Postgresql, ReplicaMethod, StandbyCluster};
 
 /// The current and the older name of one key. A command receives the name that the file uses,
 /// because an older script knows only the older name.
@@ -14,6 +14,27 @@ pub fn passed_options(method: &ReplicaMethod) -> Vec<(String, String)> {
         ["command", KEEP_RECOVERY_CONF].contains(&key) || method.no_params && is_switch(key)
     };
     method.extra.iter().filter(|(key, _)| !is_internal(key)).cloned().collect()
+}
+
+/// Returns the stored text that identifies a method: its name and its program, on separate lines.
+pub fn restore_origin(method: &ReplicaMethod) -> String {
+    format!("{}\n{}", method.name, method.command.split_whitespace().next().unwrap_or_default())
+}
+
+/// Returns true if the restore_command that the method `origin` wrote still applies. `origin` is a
+/// [`restore_origin`], or only a name. A command that no method wrote always applies.
+pub fn keeps_restore_command(
+    own: &Postgresql,
+    standby: Option<&StandbyCluster>,
+    origin: &str,
+) -> bool {
+    let listed = own.methods(standby);
+    let explicit = own.spare_methods.iter().filter(|it| it.keep_existing_recovery_conf);
+    let mut all = listed.iter().chain(&own.create_replica_methods).chain(explicit);
+    ["", "basebackup"].contains(&origin)
+        || all.any(|it| {
+            (it.name == origin || restore_origin(it) == origin) && !declines_restore_command(it)
+        })
 }
 
 /// Returns true if the method sets `keep_existing_recovery_conf` to false, instead of omitting it.

@@ -1,5 +1,7 @@
 //! Findings about a member that works now, but would fail after a restart, reboot or failover.
 pub mod certificates;
+pub mod commands;
+pub mod files;
 #[cfg(test)]
 mod tests;
 

@@ -214,3 +214,26 @@ mod slow {
         }
     }
 }
+
+/// Promise P4.
+#[tokio::test]
+async fn only_a_complete_manual_base_backup_is_accepted() {
+    for (work, label, files, is_accepted) in [
+        ("basebackup", "manual", &["backup_manifest"][..], true),
+        ("basebackup", "rejected", &["backup_manifest.tmp"], false),
+        ("basebackup", "without a manifest", &[], false),
+        ("basebackup", "configured", &["backup_manifest", STAGING], false),
+        ("basebackup", BACKUP_LABEL, &["backup_manifest"], false),
+        ("script", "partly copied", &["backup_manifest"], false),
+    ] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        server.mark_unfinished(work).expect("marked");
+        files.iter().chain(&["global/pg_control"]).for_each(|name| put(&server, name));
+        fs::write(server.data_dir.join("backup_label"), format!("LABEL: {label}\n"))
+            .expect("written");
+        assert_eq!(server.has_foreign_data(), Ok(is_accepted), "{label}");
+        server.accept_manual_backup().await.expect("the directory is readable");
+        assert_eq!(server.data().unfinished().expect("read").is_none(), is_accepted, "{label}");
+    }
+}

@@ -26,7 +26,7 @@ async fn symlinks_are_removed_for_rewind_and_restored() {
     server.data().make_writable().expect("the directory is prepared for pg_rewind");
     assert_eq!(links(), [false, true, true, false]);
     assert_eq!(fs::read_to_string(at("postgresql.auto.conf")).expect("a file"), "");
-    OpenOptions::new()
+    fs::OpenOptions::new()
         .append(true)
         .open(at("server.key"))
         .expect("the key is writable for pg_rewind");
