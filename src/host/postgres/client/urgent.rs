@@ -11,6 +11,8 @@ use surus_pure::node::held_replay::Sessions;
 pub(crate) const WITHOUT_WAITING: &str =
     "SET LOCAL lock_timeout = 1; SET LOCAL log_min_messages = fatal";
 
+/// The monitoring query, which each kept session prepares after its login.
+pub(crate) const FACTS: &str = "EXECUTE surus_facts";
 pub(crate) const IN_RECOVERY: &str = "SELECT pg_is_in_recovery()";
 /// Queries the timeline and the WAL position of a primary. It fails during recovery.
 pub(crate) const POSITION: &str = "SELECT \
@@ -131,6 +133,7 @@ pub(crate) fn find_slot(name: &str) -> String {
 /// Returns a request that plans all statements without running them.
 pub(crate) fn rehearsal() -> String {
     let fixed = [
+        FACTS,
         IN_RECOVERY,
         POSITION,
         REPLAY_POSITION,

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use tokio_postgres::SimpleQueryRow;
 
 use crate::postgres::Connection;
-use crate::postgres::client::bytes;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::kept::Kept;
 use crate::postgres::client::owner::HEARTBEAT;
 use crate::postgres::client::session::Session;
+use crate::postgres::client::{bytes, urgent};
 use names::Names;
 use rows::{SlotRow, WalsenderRow};
 use surus_pure::cluster::facts::sql::SqlFacts;
@@ -90,7 +90,6 @@ FROM here"#
     )
 }
 
-const FACTS_QUERY: &str = "EXECUTE surus_facts";
 /// Replaces a control file that was read during a write, or whose layout is unknown.
 const CONTROL_QUERY: &str = "SELECT system_identifier, redo_lsn, \
     GREATEST(timeline_id, min_recovery_end_timeline) AS timeline \
@@ -157,7 +156,7 @@ impl Polls {
     }
 
     async fn query(&self, session: &Session) -> Result<SqlFacts, Problem> {
-        let rows = session.rows(FACTS_QUERY).await?;
+        let rows = session.rows(urgent::FACTS).await?;
         let row = rows.first().ok_or("the monitoring query returned no rows")?;
         let mut facts = facts(row).ok_or(UNPARSABLE)?;
         let timeline;
