@@ -77,6 +77,15 @@ pub(crate) async fn create_cluster(
         true => Box::pin(server.restore_backup(&method, &config.scope)).await?,
         false => server.custom_bootstrap(&method, &config.scope).await?,
     };
+    // The command does not use `recovery_conf`, which may have been corrected while it ran.
+    if let Ok(current) = mode.method(context, &method.name)
+        && !is_restore
+        && method
+            == (CustomMethod { recovery_conf: method.recovery_conf.clone(), ..current.clone() })
+        && method != current
+    {
+        server.mark_bootstrap(&BootstrapMarker::of_method(&current).at(Phase::Restored)).await?;
+    }
     Ok(ran(&method.name, output))
 }
 

@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn first_remedy_after_failover_warns_of_lost_commits() {
-        let urgent = Finding::new(Severity::Critical, "voters", "text", "start a");
+        let urgent = Finding::new(Severity::Critical, "voters", "text".into(), "start a");
         let found = arrange(&[warning("failover", "text", "remedy"), urgent]);
         assert!(found[0].remedy.contains("discards any commits"), "{found:?}");
     }

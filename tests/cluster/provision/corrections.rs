@@ -63,12 +63,13 @@ fn reload_corrects_initdb() {
 fn reload_corrects_restore_and_keeps_its_data() {
     let dir = scripts();
     let Some(origin) = Origin::plain(31_260) else { return };
-    let command = origin.restore_script(dir.path(), "restore", "");
+    let command = origin.restore_script(dir.path(), "restore", "sleep 2");
     let conf = json!({"restore_command": origin.restore_command()});
     let bootstrap = json!({"method": "pitr", "pitr": {"command": command, "recovery_conf": conf}});
     let late = json!("2099-01-01 00:00:00+00");
     let mistakes = [
         ("pitr.command", json!("sh -c 'sleep 999'"), "running custom bootstrap script"),
+        ("pitr.recovery_conf.recovery_target_name", json!("absent"), "restoring to"),
         (LIBRARIES, json!("misspelled"), "could not access file"),
         ("pitr.recovery_conf.restore_command", json!("cp /absent/%f %p"), "would lose all changes"),
         ("pitr.recovery_conf.recovery_target_time", late, "after the last commit in the archive ("),

@@ -201,7 +201,8 @@ mod tests {
             promise: Some(Promise { epoch: 4, ttl_ms: 2_000 }),
             ..FoundingRecord::default()
         };
-        let mut joining = Joining { founding: None, record, asked: Vec::new(), refused: None };
+        let mut joining =
+            Joining { founding: None, record, asked: Vec::new(), refused: None, started_at: None };
         let mut out = Outbox::default();
         joining.promise_ended(&mut out);
         let without = FoundingRecord::default();
@@ -219,7 +220,7 @@ mod tests {
     }
 
     fn joined(record: FoundingRecord) -> Joining {
-        Joining { founding: None, record, asked: Vec::new(), refused: None }
+        Joining { founding: None, record, asked: Vec::new(), refused: None, started_at: None }
     }
 
     fn outputs(out: &mut Outbox) -> usize {
