@@ -22,6 +22,8 @@ const ABBREVIATION_CHARS_MAX: usize = 5;
 const HYPHENS_MAX: usize = 2;
 /// Names whose capitalization looks random.
 const PRODUCTS: [&str; 3] = ["PostgreSQL", "PgBouncer", "pgBackRest"];
+/// The end of the path of the server log that Surus writes.
+const SERVER_LOG: &str = "/postgresql/postgresql.log";
 
 static FORMATS: LazyLock<Regex> = LazyLock::new(|| {
     let formats = [
@@ -71,7 +73,9 @@ impl Vocabulary {
                 let is_argument = follows_option || is_trace && !previous.ends_with('+');
                 let is_quoted = [": \"", ": '"].iter().any(|it| before.ends_with(it));
                 let is_value = is_argument || is_quoted || previous.ends_with('=');
-                self.word(word, is_value && !is_option(word), true)
+                // A hidden command often contains such a verb, for example `restore`.
+                let is_verb = before.ends_with("could not ");
+                self.word(word, is_value && !is_option(word), !is_verb)
             })
         };
         text.split(" | ").map(filtered).collect::<Vec<_>>().join(" | ")
@@ -92,6 +96,10 @@ impl Vocabulary {
     }
 
     fn part(&self, part: &str, is_value: bool, is_output: bool) -> String {
+        if let Some(directory) = part.strip_suffix(SERVER_LOG).filter(|it| !it.contains(SERVER_LOG))
+        {
+            return self.part(directory, is_value, is_output) + SERVER_LOG;
+        }
         // The number is a port or a line number.
         let name = part.rsplit_once(':').filter(|(_, it)| is_format(it)).map_or(part, |it| it.0);
         if self.known.contains(part) || self.known.contains(name) {
@@ -193,6 +201,15 @@ mod tests {
         ] {
             assert_eq!(vocabulary().output(text), text);
         }
+    }
+
+    #[test]
+    fn fixed_texts_keep_words_of_hidden_commands() {
+        let private = ["restore", "postgresql"].map(String::from).into();
+        let vocabulary = Vocabulary { private, ..Vocabulary::default() };
+        let text = "could not restore file; see /srv/raft/postgresql/postgresql.log";
+        assert_eq!(vocabulary.output(text), text);
+        assert_eq!(vocabulary.output("restore postgresql"), "<secret> <secret>");
     }
 
     #[test]
