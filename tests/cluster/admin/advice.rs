@@ -10,7 +10,8 @@ use self::Action::{Change, Run};
 use super::doctor::try_doctor;
 use crate::disk::text;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
-use crate::harness::sql::PASSWORD;
+use crate::harness::network::Network;
+use crate::harness::sql::{PASSWORD, Sql};
 use crate::harness::{http, process};
 use crate::provision::origin::tool;
 
@@ -30,6 +31,20 @@ const UNREADABLE: &str = "global/pg_control.saved";
 const RESUME: (&str, Action) = ("paused", Run("resume"));
 
 const ROWS: &[Row] = &[
+    (Lab::name_absent_standby, &[("commits_wait", Run("edit-config"))]),
+    (
+        Lab::use_all_connections,
+        &[("too_many_clients", Change("close those", |lab| lab.clients.clear()))],
+    ),
+    (Lab::age_database, &[("wraparound", Change("run VACUUM", |lab| lab.execute("VACUUM")))]),
+    (
+        |lab| lab.firewall(Network::block_port),
+        &[("raft_unreachable", Change("firewall", |lab| lab.firewall(Network::unblock_port)))],
+    ),
+    (
+        |lab| lab.offline(Lab::empty_with_slow_retry),
+        &[("building", Change("an earlier attempt failed", Lab::remove_methods))],
+    ),
     (Lab::stop, &[("silent", Change("start the member's daemon", Lab::start))]),
     (
         |lab| lab.cluster.nodes[lab.replica].kill(),
@@ -93,14 +108,23 @@ struct Lab {
     replica: usize,
     /// The processes that the fault has stopped. They continue once a commit has succeeded.
     frozen: Vec<i32>,
+    clients: Vec<Sql>,
+    network: Network,
 }
 
 #[test]
 fn advice_of_first_finding_restores_the_cluster() {
     let rules = ["host all all all md5", "host replication all all md5"];
-    let file = json!({"postgresql": {"pg_hba": rules}});
-    let Some(cluster) = Cluster::start_all(Spec { file, ..Spec::steady() }) else { return };
-    let mut lab = Lab { cluster, primary: 0, replica: 0, frozen: Vec::new() };
+    let parameters = json!({"autovacuum": "off", "log_error_verbosity": "verbose",
+        "log_line_prefix": "%t [%p]: %u %d "});
+    let file = json!({"postgresql": {"pg_hba": rules, "parameters": parameters}});
+    let Some(network) = Network::make(3) else { return };
+    let Some(cluster) = network.plan(Spec { file, ..Spec::steady() }) else { return };
+    let mut lab =
+        Lab { cluster, primary: 0, replica: 0, frozen: Vec::new(), clients: Vec::new(), network };
+    lab.start();
+    lab.cluster.wait_settled(120);
+    lab.cluster.make_table();
     for (fault, findings) in ROWS {
         lab.primary = lab.cluster.leader();
         lab.replica = lab.cluster.others(lab.primary)[0];
@@ -315,6 +339,62 @@ impl Lab {
         }
         wait_until("the log", 30, || primary.log_count("commits wait") > warnings);
         assert_eq!(self.cluster.ctl(self.primary, &["wait", "leader", "--timeout", "1s"]).0, 1);
+    }
+
+    fn connect(&self) -> Option<Sql> {
+        let at = self.cluster.address(self.primary);
+        Sql::connect(&at.host, at.postgresql, std::time::Duration::from_secs(60)).ok()
+    }
+
+    fn execute(&self, statement: &str) {
+        self.connect().expect("a session").column(statement).expect(statement);
+    }
+
+    fn name_absent_standby(&mut self) {
+        self.ctl(&["edit-config", "--force", "-p", "synchronous_standby_names=other_site"]);
+        let primary = &self.cluster.nodes[self.primary];
+        wait_until("a waiting commit", 30, || {
+            primary.column("INSERT INTO acked VALUES (1)").is_none()
+        });
+        wait_until("the metric", 30, || {
+            let (_, page) = http::get(&primary.rest(), "/metrics").unwrap_or_default();
+            page.lines().any(|it| it.starts_with("surus_commits_blocked") && it.ends_with(" 1"))
+        });
+    }
+
+    fn use_all_connections(&mut self) {
+        while let Some(client) = self.connect() {
+            self.clients.push(client);
+        }
+    }
+
+    /// Changes only the catalog, because the real limit needs `pg_resetwal`.
+    fn age_database(&mut self) {
+        self.execute(
+            "UPDATE pg_database SET datfrozenxid = (txid_current() + 2148000000)::text::xid \
+             WHERE datname = 'postgres'",
+        );
+    }
+
+    /// Applies `rule` to the replica's Raft traffic in both directions.
+    fn firewall(&self, rule: fn(&Network, usize, u16)) {
+        for k in self.cluster.others(self.replica) {
+            rule(&self.network, k, self.cluster.address(self.replica).raft);
+            rule(&self.network, self.replica, self.cluster.address(k).raft);
+        }
+    }
+
+    fn empty_with_slow_retry(&mut self) {
+        self.move_aside();
+        let methods = json!({"create_replica_methods": ["broken", "slow"],
+            "broken": {"command": "false"}, "slow": {"command": "sh -c 'sleep 600' slow"}});
+        self.cluster.edit(self.replica, &json!({"postgresql": methods}));
+    }
+
+    fn remove_methods(&mut self) {
+        let change = json!({"postgresql": {"create_replica_methods": ["basebackup"]}});
+        self.cluster.edit(self.replica, &change);
+        self.offline(|_| ());
     }
 
     fn kill_replicas(&mut self) {
