@@ -44,8 +44,6 @@ const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The same while the server or its storage is known to hang, so that waiting would not help.
 const OUTAGE_REPLY_TIMEOUT: Duration = Duration::from_millis(2500);
-/// The timeout of each statement, in ms.
-const STATEMENT_MS: u32 = 10_000;
 /// Limits the inspections in progress, each of which occupies threads while a disk hangs.
 static INSPECTIONS: Semaphore = Semaphore::const_new(4);
 
@@ -92,7 +90,9 @@ pub(crate) async fn report_host_facts(context: &NodeContext, reply: oneshot::Sen
 /// Runs the parts concurrently, and stores each result as soon as it is known.
 async fn inspect(context: &NodeContext, found: &RefCell<Inspection>) {
     let mut server = context.server().ok();
-    server.iter_mut().for_each(|it| it.connection.statement_ms = Some(STATEMENT_MS));
+    server
+        .iter_mut()
+        .for_each(|it| it.connection.statement_ms = Some(preflight::DOCTOR_STATEMENT_MS));
     let is_running = context.seen.borrow().server.postmaster_alive && !context.is_isolated();
     let running = server.as_ref().filter(|_| is_running);
     let own = context.config().postgresql.clone().filter(|_| should_listen(context));

@@ -18,7 +18,7 @@ use surus_pure::config::{Fault, NodeConfig};
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::next_start::{self, cannot_restart, invalid_config, unchecked};
 
-/// Ends the login before the limit of psql does, because a slow login is not a rejected one.
+/// Shorter than psql's time limit, whose expiry would be reported as a failed login.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Returns the findings. Waits for the disks without a timeout.

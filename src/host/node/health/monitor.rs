@@ -243,6 +243,9 @@ fn record_poll(context: &NodeContext, number: u64, result: PollResult) {
     seen.server.sqlstate = sqlstate;
     let sql = result.ok().filter(|_| alive);
     seen.server.failures.confirmations.observe(sql.as_ref(), clock::now());
+    let may_wait =
+        sql.as_ref().is_some_and(|it| !it.in_recovery && !it.synchronous_standby_names.is_empty());
+    seen.server.failures.waiting_commits = shared_monitor::waiting_commits().filter(|_| may_wait);
     seen.server.sql = sql;
     if seen.server.sql.is_some() || seen.server.sql_failure.is_some() {
         seen.server.wal_end = None;

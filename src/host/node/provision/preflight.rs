@@ -30,6 +30,8 @@ use surus_pure::problem::{Problem, problem};
 const RUNNING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for `doctor`, which must report the other host facts even if this check is slow.
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(14);
+/// The timeout of each statement of `doctor` in ms, which allows for an overloaded host.
+pub(crate) const DOCTOR_STATEMENT_MS: u32 = 10_000;
 /// Timeout for the check of a rebuild, which includes measuring the source.
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -66,9 +68,10 @@ pub(crate) async fn for_running(context: &NodeContext, action: Action) -> Report
 
 /// Returns the obstacles of the running server as findings for `doctor`.
 pub(crate) async fn findings(context: &NodeContext) -> Vec<Finding> {
-    let Some(server) = context.server().ok().filter(|_| is_serving(context)) else {
+    let Some(mut server) = context.server().ok().filter(|_| is_serving(context)) else {
         return Vec::new();
     };
+    server.connection.statement_ms = Some(DOCTOR_STATEMENT_MS);
     let check =
         async { tokio::join!(server.obstacles_of_running(), server.obstacles_to_removal()) };
     let (checked, files, programs) = tokio::join!(
