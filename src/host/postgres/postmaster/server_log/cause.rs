@@ -69,7 +69,10 @@ pub(super) fn of_start(lines: &[String]) -> Option<String> {
 /// Returns the text that explains a failed start if no fatal message does. It must not be published
 /// without authentication.
 pub(super) fn context_of_start(lines: &[String]) -> Option<String> {
-    let is_english = lines.iter().any(|line| line.contains("database system "));
+    let is_english = lines
+        .iter()
+        .filter_map(|line| text_of(line, "LOG"))
+        .any(|it| it.starts_with("database system "));
     let Some(at) = super::last_fatal(lines) else {
         let ending = lines.iter().find_map(|line| termination(line)).map(shortened);
         return ending.or_else(|| last_texts(lines, if is_english { 1 } else { UNIDENTIFIED_MAX }));
