@@ -7,7 +7,6 @@ use super::needs::Needs;
 use super::tablespaces::{mapped, waldir_of};
 use crate::log::warn_once::OrUnknown;
 use crate::os::procfs::blocking;
-use crate::postgres::client::session::Session;
 use crate::postgres::conf::preload_libraries::{DEFAULT_LIBRARY_PATH, LIBRARY_PATH};
 use crate::postgres::datadir::external_dirs::is_in_tablespace;
 use crate::postgres::{DataDir, Server, TOOL_TIMEOUT};
@@ -43,7 +42,7 @@ impl Server {
     }
 
     pub(crate) async fn own_needs(&self) -> Result<Needs, Problem> {
-        Needs::query(&Session::open(&self.connection, "Surus preflight").await?, |_| true).await
+        Needs::query(&self.session("Surus preflight").await?, |_| true).await
     }
 
     async fn configured_libraries(&self) -> Needs {
