@@ -342,7 +342,7 @@ fn recovery(
 }
 
 /// Returns the restore_command that came with this copy, unless its method is no longer configured.
-fn kept_restore_command(
+pub(crate) fn kept_restore_command(
     context: &NodeContext,
     own: &Postgresql,
     dynamic: &Dynamic,

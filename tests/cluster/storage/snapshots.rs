@@ -1,17 +1,17 @@
 //! Tests the restore of all hosts from snapshots, as docs/disaster-recovery.md describes it.
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use serde_json::json;
 
-use crate::harness::cluster::{Cluster, Spec, bin_dir, open_to_all, wait_until};
+use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 
 fn start(nodes: usize) -> Option<Cluster> {
     let mut cluster = Cluster::plan(Spec { nodes, ttl_s: 12, ..Spec::default() })?;
     let archive = cluster.root().join("archive");
     std::fs::create_dir(&archive).expect("the archive is created");
-    open_to_all(&archive);
+    std::fs::set_permissions(&archive, PermissionsExt::from_mode(0o777)).expect("chmod");
     let file = format!("{}/%f", archive.display());
     let store = format!("test ! -e {file} && cp %p {file}.new && mv {file}.new {file}");
     let postgresql = json!({
@@ -106,15 +106,14 @@ fn cold_copies_roll_forward_or_return_to_their_time() {
     archive_row(&cluster, 2);
     revert_all(&mut cluster);
     cluster.numbers().into_iter().for_each(|k| cluster.start(k));
-    wait_for_doctor(&cluster, chosen, "run `surus recover`");
+    wait_for_doctor(&cluster, chosen, "uses `surus recover`");
 
     for (rolls_forward, rows) in [(true, &[1, 2, 3][..]), (false, &[1, 3])] {
         revert_all(&mut cluster);
-        match rolls_forward {
-            true => replay_archive(&cluster, chosen),
-            false => shell(&cluster, chosen, "rm archive/*"),
+        if !rolls_forward {
+            shell(&cluster, chosen, "rm archive/*");
         }
-        shell(&cluster, chosen, "touch $1/standby.signal; chown --reference=$1 $1/*.signal");
+        replay_archive(&cluster, chosen);
         succeed(&cluster, chosen, &["recover", "--yes", "-c"]);
         cluster.start(chosen);
         cluster.wait_writable(90);

@@ -2,11 +2,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::wal::archive_history::Archiving;
+use crate::postgres::wal::archiver::ArchiveState;
 use surus_pure::cluster::Millis;
 use surus_pure::problem::Problem;
 
@@ -31,6 +33,10 @@ impl Task for ArchiveBacklog {
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         let server = context.server()?;
         let waiting = blocking(move || server.wal().waiting_for_archive()).await??;
+        for file in waiting.iter().filter(|name| name.ends_with(".partial")) {
+            let skipped = Box::pin(skip_if_archived(context, file)).await;
+            skipped.or_unknown(format_args!("check whether the archive has {file}"));
+        }
         // Status files can remain from a time when archive_mode was on.
         let is_failing = self.stands_still(clock::now(), waiting.into_iter().min())
             && context.server()?.archiving().await? != Archiving::Off;
@@ -42,6 +48,23 @@ impl Task for ArchiveBacklog {
         self.oldest = None;
         context.rest.backend.files().is_archive_failing = false;
     }
+}
+
+/// Skips a partial segment whose name is in the archive. A cluster that was restored from snapshots
+/// can leave a timeline in the same segment twice, and the refused file would block the archiver.
+/// No recovery reads a partial segment.
+async fn skip_if_archived(context: &NodeContext, file: &str) -> Result<(), Problem> {
+    let Some(command) = context.configured_restore_command() else { return Ok(()) };
+    let server = context.server()?;
+    if server.restore_error(&command, file, CHECK_INTERVAL).await?.is_none()
+        && server.archive_state(file).await? == ArchiveState::Waiting
+    {
+        tracing::info!("skipping {file}, because the archive already has a file with that name");
+        server.mark_archived(file).await?;
+        // The archiver sleeps for a minute after three failures.
+        server.reload().await?;
+    }
+    Ok(())
 }
 
 impl ArchiveBacklog {
@@ -56,6 +79,21 @@ impl ArchiveBacklog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::testing::FakeNode;
+
+    #[actix::test]
+    async fn only_partial_segment_that_archive_has_is_skipped() {
+        let node = FakeNode::new("  recovery_conf: {restore_command: 'cp DIR/%f %p'}\n");
+        let server = node.context.server().expect("the node has a server");
+        let names =
+            ["1", "2.partial", "3.partial"].map(|end| format!("00000001000000000000000{end}"));
+        server.mark_ready_for_archive(&names).expect("written");
+        for name in [&names[0], &names[2]] {
+            std::fs::write(node.dir.path().join(name), "").expect("written");
+        }
+        assert_eq!(ArchiveBacklog::default().run(&node.context).await, Ok(()));
+        assert_eq!(server.wal().waiting_for_archive(), Ok(names[..2].to_vec()));
+    }
 
     #[test]
     fn archive_is_failing_only_while_one_file_stays_oldest() {

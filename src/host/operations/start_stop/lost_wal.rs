@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
+use crate::node::config_files::kept_restore_command;
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::failover::lost_wal::{Evidence, behind_archive};
@@ -43,9 +44,11 @@ async fn later_archived_file(
     context: &NodeContext,
     server: &Server,
 ) -> Result<Option<String>, Problem> {
-    let command = match context.configured_restore_command() {
-        None => server.saved_restore_command()?.or(server.restore_command_in_files().await?),
-        configured => configured,
+    let (config, dynamic) = (context.postgresql()?, context.dynamic());
+    let kept = kept_restore_command(context, &config, &dynamic)?;
+    let command = match context.configured_restore_command().or(kept) {
+        None => server.restore_command_in_files().await?,
+        known => known,
     };
     let Some(command) = command else { return Ok(None) };
     server.later_archived_file(&command, ARCHIVE_TIMEOUT).await

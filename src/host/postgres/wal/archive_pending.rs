@@ -136,7 +136,7 @@ impl Server {
         }
     }
 
-    async fn mark_archived(&self, name: &str) -> Result<(), Problem> {
+    pub(crate) async fn mark_archived(&self, name: &str) -> Result<(), Problem> {
         let (server, name) = (self.clone(), name.to_owned());
         self.held.changing(move || server.wal().mark_archived_blocking(&name)).await?
     }

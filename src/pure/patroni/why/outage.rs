@@ -170,9 +170,8 @@ pub(crate) fn no_quorum(snapshot: &Snapshot) -> Outage {
     if all.is_some_and(|all| is_deadlocked(&all)) {
         let text = "no quorum: all members respond, but none can become the arbiter, because their \
                     Raft states are from different times, as after a restore of all hosts";
-        let remedy = "follow \"Restore all hosts from snapshots\" in disaster-recovery.md: stop all \
-                      daemons, run `surus recover` on the member with the most data and start it, \
-                      then run `surus rejoin` on each other member and start it";
+        let remedy = "follow \"Restore all hosts from snapshots\" in disaster-recovery.md, which \
+                      uses `surus recover` on one member and `surus rejoin` on the others";
         return Outage::new(OutageKind::NoQuorum, text, remedy);
     }
     let missing = voters.iter().filter(|id| !snapshot.is_responsive(**id));
