@@ -13,10 +13,11 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs pg_receivewal in a directory with a partial file of segment `$1`, from which it resumes.
 /// The file has an invalid size, so pg_receivewal exits at the first WAL data and writes nothing.
-/// The directory is in `$4` if the temporary directory is unusable.
+/// If TMPDIR is unusable, the directory is in the data directory `$4`, under a name that base
+/// backups and pg_rewind ignore.
 const REQUEST_SCRIPT: &str = r#"segment=$1 dir=
 trap 'rm -rf -- "$dir"' EXIT
-prepare() { dir=$(mktemp -d "$1/surus-request.XXXXXX") && printf x > "$dir/$segment.partial"; }
+prepare() { dir=$(mktemp -d "$1/pgsql_tmp.XXXXXX") && printf x > "$dir/$segment.partial"; }
 prepare "${TMPDIR:-/tmp}" 2>/dev/null || { rm -rf -- "$dir"; prepare "$4"; } || exit 126
 "$2" --no-loop --no-password --directory="$dir" --dbname="$3""#;
 
@@ -32,7 +33,7 @@ impl Server {
             .args(["-c", REQUEST_SCRIPT, "request", segment])
             .arg(self.program("pg_receivewal"))
             .arg(&from.conninfo)
-            .arg(&self.state_dir)
+            .arg(&self.data_dir)
             .timeout(REQUEST_TIMEOUT);
         if let Some((name, path)) = self.passfile_env(&from.passfile) {
             program = program.env(name, path);
@@ -57,6 +58,15 @@ fn names_segment(line: &str, segment: &str) -> bool {
 mod tests {
     use super::*;
     use crate::postgres::testing::with_programs;
+
+    #[test]
+    fn request_runs_without_temporary_directory() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut shell = std::process::Command::new("/bin/sh");
+        shell.args(["-c", REQUEST_SCRIPT, "request", "1", "true", ""]).arg(dir.path());
+        assert!(shell.env("TMPDIR", dir.path().join("missing")).status().expect("sh").success());
+        assert_eq!(dir.path().read_dir().expect("the directory is readable").count(), 0);
+    }
 
     #[tokio::test]
     async fn segment_is_removed_only_if_server_reports_it() {
