@@ -57,7 +57,7 @@ story:
   fault:
     remove_data:
       target: leader
-- at_ms: 45296
+- at_ms: 32000
   fault:
     stop:
       target: leader

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
 
+/// The rule by which the election refuses a member during a handover.
+pub(crate) const LACKS_HANDOVER: &str = "has not received the WAL up to the handover token";
+
 /// `system identifier:timeline:LSN` of the shutdown checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -8,6 +8,7 @@ use crate::cluster::failover::backlog::streaming_lag;
 use crate::cluster::failover::eligibility::{Candidate, Election, eligible};
 use crate::cluster::failover::rank::{rank, rank_after};
 use crate::cluster::failover::timelines::Timelines;
+use crate::cluster::standby::handover::LACKS_HANDOVER;
 use crate::cluster::standby::peer::{NAMED_BY_OPERATOR, PEER_WRITES};
 use crate::cluster::state::lease_end::LeaseEnd;
 use crate::cluster::state::{Decision, Verdict};
@@ -72,7 +73,8 @@ fn ranked<'a>(
     for verdict in &mut verdicts {
         let facts = ctx.cluster.member_named(&verdict.member).and_then(|(id, _)| fresh(id));
         if facts.is_some_and(lacks_wal) {
-            verdict.rule = "has not received the WAL up to the handover token".into();
+            verdict.rule = LACKS_HANDOVER.into();
+            verdict.inputs = "lacks_handover=true".into();
         }
     }
     (winner, verdicts)

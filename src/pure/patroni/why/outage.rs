@@ -299,7 +299,7 @@ fn remedy(snapshot: &Snapshot, contest: &Contest, forced: Option<String>) -> Str
 
 fn member_reason(snapshot: &Snapshot, contest: &Contest, candidate: &Candidate) -> MemberReason {
     let holder = snapshot.view.cluster.lease.as_ref().map(|lease| lease.holder);
-    if let Some(reason) = contest.cutover_obstacle(candidate) {
+    if let Some(reason) = contest.obstacle(candidate) {
         let member = candidate.member.name.clone();
         return MemberReason { member, reason: reason.into(), lag_bytes: None };
     }

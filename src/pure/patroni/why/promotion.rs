@@ -13,7 +13,8 @@ use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::readiness::reported_obstacle;
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::slots::watch::stranded_clients;
-use crate::cluster::state::FailoverRequest;
+use crate::cluster::standby::handover::LACKS_HANDOVER;
+use crate::cluster::state::{FailoverRequest, Verdict};
 use crate::patroni::admin::switchover::{self, Action};
 use crate::patroni::format::units::size;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
@@ -135,13 +136,33 @@ impl<'a> Contest<'a> {
             Err(Ineligible::BehindAnother { .. }) if self.snapshot.view.cluster.lease.is_some() => {
                 Ok(())
             }
-            verdict => verdict.map(drop),
+            Ok((timeline, position)) => self.refusal_in_takeover(candidate).map_or(Ok(()), |it| {
+                let lag_bytes = it.input("lag_bytes").unwrap_or(0);
+                Err(Ineligible::Lags { timeline, position, lag_bytes })
+            }),
+            Err(why) => Err(why),
         }
     }
 
-    /// Returns why a cutover excludes a reachable candidate. [`Ineligible`] has no variant for that.
-    pub(super) fn cutover_obstacle(&self, candidate: &Candidate) -> Option<&'static str> {
-        self.snapshot.view.cluster.cutover_obstacle(&candidate.member.name, candidate.fresh?)
+    /// Returns the arbiter's verdict if the candidate lacks WAL of the site from which this cluster
+    /// is taking over. No report contains the end of that WAL.
+    fn refusal_in_takeover(&self, candidate: &Candidate) -> Option<&'a Verdict> {
+        let cluster = &self.snapshot.view.cluster;
+        let takes_over = self.timelines.newest().unwrap_or(0) < cluster.binds_from;
+        let last = cluster.decisions.last().filter(|it| takes_over && it.winner.is_none())?;
+        let verdict = last.candidates().find(|it| it.member == candidate.member.name)?;
+        let lags = verdict.outcome == "refused" && verdict.input::<u64>("lag_bytes").is_some();
+        (lags || verdict.input("lacks_handover") == Some(true)).then_some(verdict)
+    }
+
+    /// Returns why a cutover or a handover between sites excludes a reachable candidate.
+    /// [`Ineligible`] has no variants for these.
+    pub(super) fn obstacle(&self, candidate: &Candidate) -> Option<&'static str> {
+        let (cluster, refusal) = (&self.snapshot.view.cluster, self.refusal_in_takeover(candidate));
+        let lacks_handover = refusal.is_some_and(|it| it.input("lacks_handover") == Some(true));
+        cluster
+            .cutover_obstacle(&candidate.member.name, candidate.fresh?)
+            .or(lacks_handover.then_some(LACKS_HANDOVER))
     }
 
     /// Returns the member that would be chosen automatically.
@@ -238,7 +259,7 @@ fn automatic(
     if !contest.snapshot.fresh() {
         return Err("no quorum: a majority of the members is unreachable".into());
     }
-    if let Some(why) = contest.cutover_obstacle(candidate) {
+    if let Some(why) = contest.obstacle(candidate) {
         return Err(format!("{name} {why}"));
     }
     contest.verdict(candidate).map_err(|why| format!("{name} {}", phrase(&why)))?;

@@ -320,3 +320,20 @@ fn leader_change_without_switch_point_gets_it_from_history() {
     let changes = cluster::leader_changes(&made.snapshot());
     assert_eq!([0, 1, 2].map(|index| changes[index]["timeline"].as_u64()), [1, 2, 3].map(Some));
 }
+
+#[test]
+fn refusal_during_promotion_of_site_is_explained() {
+    for (inputs, reason) in [("lacks_handover=true", "handover token"), ("lag_bytes=9", "exceeds")]
+    {
+        let mut fixture = after(unreachable());
+        let refused = |name| Verdict { inputs: inputs.into(), ..verdict(name, "refused", END) };
+        let cluster = &mut fixture.view.cluster;
+        (cluster.lease, cluster.binds_from) = (None, 3);
+        cluster
+            .decisions
+            .push(Decision { winner: None, ..grant(3, "", vec![refused("n2"), refused("n3")]) });
+        let outage = outage::current(&fixture.snapshot(), true).expect("there is no primary");
+        assert!(outage.reasons().contains(reason), "{outage:?}");
+        assert!(outage.remedy.starts_with("start n1, or accept the loss"), "{outage:?}");
+    }
+}
