@@ -40,9 +40,10 @@ pub fn foreign_history(files: &str, place: &str) -> Finding {
     );
     // A site that returns after its loss finds the timeline that is now in production.
     let remedy = "if another site has been promoted, remove nothing until one site follows the \
-                  other; otherwise stop the other server from archiving there, remove its history \
-                  files and WAL segments from the archive and from pg_wal, delete its backups, and \
-                  take a new full backup";
+                  other; if all hosts were restored from snapshots, that timeline has the later \
+                  commits (see disaster-recovery.md); otherwise stop the other server from \
+                  archiving there, remove its history files and WAL segments from the archive and \
+                  from pg_wal, delete its backups, and take a new full backup";
     warning("foreign_history", text, remedy)
 }
 
