@@ -109,6 +109,16 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
     match id {
         _ if is_replaced => None,
         "unchecked" if has_any(&PREVENT_CHECKS) => None,
+        // These repeat the remedy of a replica, which is not to be started if it is running.
+        "no_successor" | "no_synchronous" => {
+            let mut isolated = all.iter().filter(|it| it.id == "raft_unreachable");
+            let remedy = isolated.find_map(|cause| {
+                let silent =
+                    all.iter().find(|it| it.id == "silent" && it.member == cause.member)?;
+                Some(format!("{}{}", finding.remedy.strip_suffix(&silent.remedy)?, cause.remedy))
+            });
+            Some(Finding { remedy: remedy.unwrap_or(finding.remedy.clone()), ..finding.clone() })
+        }
         // The cause must precede the lost vote.
         "raft_unreachable" => {
             let effects = all.iter().filter(|it| ["voters", "no_quorum"].contains(&it.id.as_str()));

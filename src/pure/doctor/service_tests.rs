@@ -235,9 +235,14 @@ fn absent_standby_of_the_operator_is_reported_unless_commits_are_local() {
 fn member_that_responds_only_over_rest_is_not_to_be_started() {
     let mut made = fixture();
     made.view.raft.peers[1].connected = false;
+    made.view.facts.remove(&3);
+    made.facts(2).tags = serde_json::from_value(json!({"nofailover": true})).expect("tags");
     let own = vec![critical("no_quorum", "alone", "start n1")];
     let all = merged(&[found(&made), without_raft(("n3", "h:2380"), "n1", None, own)]);
-    assert_eq!(Vec::from_iter(all.iter().map(|it| &*it.id)), ["raft_unreachable", "voters"]);
+    assert_eq!(
+        Vec::from_iter(all.iter().map(|it| &*it.id)),
+        ["raft_unreachable", "no_successor", "voters"]
+    );
     let shown = format!("{all:?}");
     assert!(shown.contains("h:2380") && !shown.contains("dead") && !shown.contains(" start"));
 }

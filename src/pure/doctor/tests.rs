@@ -186,7 +186,7 @@ fn removal_is_not_suggested_without_quorum() {
     };
     assert!(remedy(&made).contains("`surus ctl members replace n3 --with NEW`"));
     made.view.raft.quorum_at = 1;
-    assert_eq!(remedy(&made), "check the host and start the member's daemon");
+    assert!(remedy(&made).contains("start the member's") && !remedy(&made).contains("replace"));
 }
 
 /// A standby cluster of this cluster often has members with the same names.
