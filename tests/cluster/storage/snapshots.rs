@@ -144,7 +144,9 @@ fn replay_archive(cluster: &Cluster, k: usize) {
     let owner = data.metadata().expect("the data exists");
     let restore = format!("--restore_command=cp {}/archive/%f %p", cluster.root().display());
     let mut command = Command::new(bin_dir().expect("PostgreSQL is installed").join("postgres"));
-    command.args(["--single", "-D", ".", &restore, "postgres"]).current_dir(data);
+    command
+        .args(["--single", "-D", ".", "--hot_standby=off", &restore, "postgres"])
+        .current_dir(data);
     let output = command.uid(owner.uid()).gid(owner.gid()).output().expect("postgres");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
