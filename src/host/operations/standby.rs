@@ -100,15 +100,15 @@ mod tests {
         let login = server_with_columns(move |query| {
             query_sender.send(query.to_owned()).ok();
             match query.contains("'walreceiver'") {
-                true => ["upstream", "pid"].map(|name| (name, String::new())).to_vec(),
+                true => vec![("has_upstream", "f".into()), ("pid", String::new())],
                 false => facts(true, 1),
             }
         });
         node.runs_at(login.await);
         stop_streaming(&node.context).await.expect("streaming stops");
         let queries: Vec<String> = queries.try_iter().collect();
-        assert!(queries.iter().any(|query| query.contains("'walreceiver'")), "{queries:?}");
-        let last = queries.last().expect("a query was sent");
-        assert!(last.contains("postmaster_start_time"), "{last}");
+        let last = |text: &str| queries.iter().rposition(|query| query.contains(text));
+        assert!(last("'walreceiver'").is_some(), "{queries:?}");
+        assert!(last("surus_facts") > last("'walreceiver'"), "{queries:?}");
     }
 }

@@ -1,7 +1,7 @@
 //! Queries for `doctor` whether the server has connection slots and transaction IDs left.
-use super::names;
 use crate::node::NodeContext;
 use crate::postgres::Server;
+use crate::postgres::client::bytes;
 use crate::postgres::client::session::Session;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::clients::{no_connections, wraparound};
@@ -46,7 +46,7 @@ pub(super) async fn findings(context: &NodeContext, running: Option<&Server>) ->
 }
 
 async fn of_ids(session: &Session) -> Result<Option<Finding>, Problem> {
-    let Some(row) = names::value(session, OLDEST).await? else { return Ok(None) };
+    let Some(row) = bytes::value(session, OLDEST).await? else { return Ok(None) };
     let (database, ages, version): (String, _, _) =
         serde_json::from_str(&row).context("could not parse the result")?;
     Ok(wraparound(&database, ages, version))

@@ -2,6 +2,7 @@
 //! log in again, and damaged pages.
 use crate::node::NodeContext;
 use crate::postgres::Server;
+use crate::postgres::client::bytes;
 use crate::postgres::client::session::{Session, literal};
 use surus_pure::config::PgUser;
 use surus_pure::doctor::Finding;
@@ -31,7 +32,7 @@ pub(super) async fn findings(context: &NodeContext, running: Option<&Server>) ->
 async fn query(context: &NodeContext, server: &Server) -> Result<Vec<Finding>, Problem> {
     let session = server.session("Surus doctor").await?;
     let mut found = of_roles(context, &session).await?;
-    let damaged = super::names::value(&session, DAMAGED_DATABASES).await?;
+    let damaged = bytes::value(&session, DAMAGED_DATABASES).await?;
     found.extend(damaged.map(|names| damaged_pages(&context.config(), &names)));
     Ok(found)
 }

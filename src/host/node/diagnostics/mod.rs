@@ -9,7 +9,6 @@ mod failures;
 pub mod host;
 mod inodes;
 pub(crate) mod memory;
-mod names;
 mod next_start;
 pub(crate) mod other_managers;
 pub(crate) mod server;

@@ -1,6 +1,7 @@
 //! Collects facts for `doctor` from the running PostgreSQL and its files.
 use crate::node::NodeContext;
 use crate::postgres::Server;
+use crate::postgres::client::bytes;
 use crate::postgres::client::hba_rules;
 use surus_pure::config::{PostgresSettings, overridden};
 use surus_pure::doctor::Finding;
@@ -70,7 +71,7 @@ impl ServerFacts {
         let version = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.server_version);
         let session = server.session("Surus doctor").await?;
         let mut value = async |subject: &str, query: &str| {
-            super::names::value(&session, query).await.unwrap_or_else(|problem| {
+            bytes::value(&session, query).await.unwrap_or_else(|problem| {
                 self.findings.push(unchecked(subject, problem));
                 None
             })
@@ -91,7 +92,7 @@ impl ServerFacts {
             }
             Err(problem) => self.findings.push(unchecked("pg_hba.conf", problem)),
         }
-        let rules = super::names::value(&session, TRUST_RULES).await;
+        let rules = bytes::value(&session, TRUST_RULES).await;
         self.trust_rules = Some(rules.map(Option::unwrap_or_default).map_err(String::from));
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! Reads text that need not be UTF-8. A name in a shared catalog is in the encoding of the session
 //! that created it, and a setting is in the encoding of its file.
+use super::session::Session;
+use surus_pure::problem::Problem;
 
 /// Returns the SQL expression for the unconverted bytes of the text `expression`.
 pub(crate) fn of(expression: &str) -> String {
@@ -16,4 +18,10 @@ pub(crate) fn decode(column: &str) -> Vec<u8> {
 /// Returns the text of such a column, with U+FFFD for each invalid sequence.
 pub(crate) fn text(column: &str) -> String {
     String::from_utf8_lossy(&decode(column)).into_owned()
+}
+
+/// Returns the single value of `query` as [`text`].
+pub(crate) async fn value(session: &Session, query: &str) -> Result<Option<String>, Problem> {
+    let query = format!("SELECT {}", of(&format!("({query})::text")));
+    Ok(session.value(&query).await?.as_deref().map(text))
 }

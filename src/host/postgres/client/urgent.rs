@@ -39,7 +39,7 @@ pub(crate) const WALSENDERS: &str = "SELECT pid, \
     (SELECT slot_name FROM pg_get_replication_slots() \
         WHERE active_pid = pid AND NOT temporary LIMIT 1) \
     FROM pg_stat_get_wal_senders() sender";
-pub(super) const FREE_CONNECTIONS: &str = "SELECT \
+pub(crate) const FREE_CONNECTIONS: &str = "SELECT \
     GREATEST(0, current_setting('max_connections')::int - count(*)) \
     FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'";
 

@@ -12,6 +12,7 @@ use super::transfer::{Failure, Transfer};
 use super::work::Work;
 use crate::postgres::client::error::describe_error;
 use crate::postgres::client::session::Session;
+use crate::postgres::client::urgent::FREE_CONNECTIONS;
 use surus_pure::postgres::delta::files::File;
 use surus_pure::postgres::delta::work::{Piece, UNIT_BYTES};
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -65,6 +66,10 @@ impl Work {
             Err(refusal) if refusal.is_transient() => return Ok(()),
             Err(refusal) => return Err(refusal.into()),
         };
+        // The administrator needs the last connection more than a further job does.
+        if session.value(FREE_CONNECTIONS).await?.as_deref() == Some("0") {
+            return Ok(());
+        }
         while let Some(unit) = self.next_unit() {
             let mut conflicts = 0;
             while let Err(failure) = self.transfer(&session, &unit).await {

@@ -1,6 +1,7 @@
 //! Queries a running server for what its cluster needs from a host.
 use std::path::{Path, PathBuf};
 
+use crate::postgres::client::bytes;
 use crate::postgres::client::session::{Session, literal};
 use surus_pure::doctor::next_start::files::{BadFile, Defect};
 use surus_pure::postgres::guc::settings::Parameters;
@@ -124,11 +125,14 @@ pub(crate) async fn has_entry(session: &Session, path: &str) -> Result<bool, Pro
     Ok(session.value(&query).await?.is_some())
 }
 
-/// Returns the rows of a query that have no NULL in their first `N` columns.
+/// Returns the rows of a query that have no NULL in their `N` columns. The values need not be UTF-8.
 async fn texts<const N: usize>(session: &Session, sql: &str) -> Result<Vec<[String; N]>, Problem> {
-    let rows = session.rows(sql).await?;
+    let names: [String; N] = std::array::from_fn(|at| format!("c{at}"));
+    let (values, names) = (names.each_ref().map(|it| bytes::of(it)).join(", "), names.join(", "));
+    let query = format!("SET LOCAL bytea_output = hex; SELECT {values} FROM ({sql}) q({names})");
+    let rows = session.rows(&query).await?;
     let complete = rows.iter().filter_map(|row| {
-        let cells = (0..N).map(|at| Some(row.try_get(at).ok()??.to_owned()));
+        let cells = (0..N).map(|at| row.try_get(at).ok()?.map(bytes::text));
         <[String; N]>::try_from(cells.collect::<Option<Vec<_>>>()?).ok()
     });
     Ok(complete.collect())

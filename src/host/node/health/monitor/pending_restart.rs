@@ -8,6 +8,7 @@ use crate::consensus::SetMember;
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::postgres::client::bytes;
 use crate::postgres::client::probe::await_reload;
 use crate::postgres::client::session::CONNECT_TIMEOUT;
 use crate::postgres::conf::files::ConfFiles;
@@ -119,7 +120,7 @@ fn record_pending(
 async fn pending_on(server: &Server, arguments: &[String]) -> Result<Map<String, Value>, Problem> {
     await_reload(&server.connection, CONNECT_TIMEOUT).await?;
     let session = server.session("Surus settings").await?;
-    let changed_in_files = session.value(CHANGED_IN_FILES).await?.unwrap_or_default();
+    let changed_in_files = bytes::value(&session, CHANGED_IN_FILES).await?.unwrap_or_default();
     let mut pending: Map<String, Value> = serde_json::from_str(&changed_in_files)
         .context("could not parse the list of pending settings")?;
     let config_file = session.value(CONFIG_FILE_QUERY).await?.unwrap_or_default();

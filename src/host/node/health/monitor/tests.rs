@@ -1,10 +1,9 @@
 use serde_json::json;
-use tokio::io::AsyncReadExt;
 
 use super::*;
 use crate::guard::deadline::lock;
 use crate::node::testing::{FakeNode, within};
-use crate::postgres::testing::{listening, server_with_facts};
+use crate::postgres::testing::server_with_facts;
 use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::cluster::state::Pause;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -41,16 +40,14 @@ async fn long_loop_wait_does_not_reduce_poll_rate() {
 async fn poll_timeout_is_half_of_retry_timeout() {
     let node = FakeNode::new("");
     node.configure(&json!({"ttl": 30, "loop_wait": 10, "retry_timeout": 10}));
-    let (listener, to) = listening().await;
-    node.runs_at(to);
-    let login = async {
-        let (mut client, _) = listener.accept().await.expect("a client");
-        let mut packet = [0; 4096];
-        let length = client.read(&mut packet).await.expect("the client sends a startup packet");
-        String::from_utf8_lossy(&packet[..length]).into_owned()
-    };
-    let (login, ()) = tokio::join!(login, poll(&node.context, 0));
-    assert!(login.contains("-c statement_timeout=5000"), "{login}");
+    let (sender, queries) = std::sync::mpsc::channel();
+    let login = crate::postgres::testing::server_with_row(move |query| {
+        sender.send(query.to_owned()).ok();
+        Vec::new()
+    });
+    node.runs_at(login.await);
+    poll(&node.context, 0).await;
+    assert!(queries.try_iter().any(|it| it.contains("statement_timeout = 5000; EXECUTE")));
 }
 
 /// The other members use this to determine how far the previous leader was followed.
