@@ -374,6 +374,20 @@ mod tests {
         assert!(!version.exists() && !kept("data.failed.4").exists());
     }
 
+    #[actix::test]
+    async fn diverged_data_stays_if_no_copy_could_succeed() {
+        let node =
+            FakeNode::new("  create_replica_methods: [tool]\n  tool: {command: DIR/bin/tool}\n");
+        let version = node.has_data();
+        let found = node.context.server().expect("a server").inspect().await.expect("inspected");
+        node.context.seen.borrow_mut().server.data = found.data;
+        node.context.seen.borrow_mut().node_state = Some(surus_pure::flow::node::State::Rejoining);
+        let refused = move_aside(&node.context, "diverged").await.expect_err("the tool is missing");
+        assert!(refused.says("no new copy could be made") && version.exists(), "{refused}");
+        node.install("tool", "true");
+        move_aside(&node.context, "diverged").await.expect("a copy is possible");
+    }
+
     /// Data that an operator restored while no daemon ran must not be removed as stale files (P4).
     #[actix::test]
     async fn data_replacing_unfinished_build_is_moved_aside() {

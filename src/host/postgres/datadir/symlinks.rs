@@ -167,13 +167,17 @@ impl DataDir<'_> {
     /// Removes the sockets that a killed server has left, because pg_rewind cannot overwrite them.
     /// Precondition: PostgreSQL is stopped. This call blocks.
     pub(crate) fn remove_stale_sockets(&self) -> Result<(), Problem> {
-        let files = self.files();
-        let is_stale = |path: &&PathBuf| {
-            let meta = files.at(path, || fs::symlink_metadata(path));
-            meta.is_ok_and(|it| it.file_type().is_socket())
-                && path.to_string_lossy().contains("/.s.PGSQL.")
-        };
-        files.entries(self.data_dir)?.iter().filter(is_stale).try_for_each(|it| files.remove(it))
+        let removed = self.files().below(self.data_dir, || {
+            for entry in fs::read_dir(self.data_dir)? {
+                let entry = entry?;
+                let is_postgres = entry.file_name().to_string_lossy().starts_with(".s.PGSQL.");
+                if is_postgres && entry.file_type()?.is_socket() {
+                    fs::remove_file(entry.path())?;
+                }
+            }
+            Ok(())
+        });
+        removed.context(format_args!("could not remove a socket in {}", self.data_dir.display()))
     }
 
     /// Adds write permission to a file owned by the PostgreSQL OS user. A file owned by another

@@ -110,7 +110,7 @@ pub(crate) async fn unreadable_entries(
         match texts(session, &list).await {
             Ok(rows) => pending.extend(rows.into_iter().map(|[child]| child)),
             // The path is a file, or a directory that cannot be listed.
-            Err(problem) if problem.is_of_class(&["42", "XX"]) => {
+            Err(problem) if problem.is_of_class(&["22", "42", "XX"]) => {
                 found.push(BadFile { path: path.trim_start_matches("./").into(), defect })
             }
             Err(problem) => return Err(problem),
