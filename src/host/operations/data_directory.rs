@@ -379,8 +379,13 @@ mod tests {
         let node =
             FakeNode::new("  create_replica_methods: [tool]\n  tool: {command: DIR/bin/tool}\n");
         let version = node.has_data();
-        let found = node.context.server().expect("a server").inspect().await.expect("inspected");
-        node.context.seen.borrow_mut().server.data = found.data;
+        node.context.seen.borrow_mut().server.data = DataDirectory::Present {
+            system_identifier: "7".into(),
+            timeline: 1,
+            lsn: Default::default(),
+            was_primary: true,
+            clean: true,
+        };
         node.context.seen.borrow_mut().node_state = Some(surus_pure::flow::node::State::Rejoining);
         let refused = move_aside(&node.context, "diverged").await.expect_err("the tool is missing");
         assert!(refused.says("no new copy could be made") && version.exists(), "{refused}");
