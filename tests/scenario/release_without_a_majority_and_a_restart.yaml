@@ -59,6 +59,6 @@ story:
       target: leader
 - at_ms: 32000
   fault:
-    stop:
+    kill_daemon:
       target: leader
-      ms: 10982
+      back_ms: 1000

@@ -5,6 +5,7 @@
 use crate::cluster::Millis;
 use crate::cluster::facts::{FactAdditions, Facts, Phase};
 use crate::cluster::progress::Step;
+use crate::postgres::state::PgState;
 
 /// The time since which a server has been out of service.
 #[derive(Debug, Default)]
@@ -26,8 +27,9 @@ impl Downtime {
         let recovers = FactAdditions::of(own).step.is_some_and(|it| it.step == Step::Recovery);
         let should_serve = match own.phase {
             Phase::Leading | Phase::Recovering | Phase::LeadingStandby => true,
-            // A standby leader waits in this phase between its attempts to start.
-            Phase::Idle => follows,
+            // A standby leader waits in this phase between its attempts to start. So does a
+            // primary whose data directory cannot be inspected after a failed restart.
+            Phase::Idle => follows || own.state == PgState::StartFailed,
             // The restart flow applies `primary_start_timeout` only to a primary.
             Phase::Restarting if follows && recovers => true,
             _ => return *self = Downtime::default(),
@@ -94,5 +96,13 @@ mod tests {
     fn server_with_an_outage_is_not_down() {
         let (phase, sql) = (Phase::Leading, Some(SqlFacts::default()));
         assert!(!is_overdue(vec![Facts { phase, sql, disk_hangs: true, ..Facts::default() }; 60]));
+    }
+
+    #[test]
+    fn failed_start_counts_while_primary_waits_to_retry() {
+        let own = Facts { phase: Phase::Idle, state: PgState::StartFailed, ..Facts::default() };
+        let mut downtime = Downtime::default();
+        downtime.observe(0, 5_000, &own, false);
+        assert!(downtime.exceeds(10_001, 10_000));
     }
 }
