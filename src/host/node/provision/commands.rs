@@ -1,7 +1,9 @@
 //! Checks that this host can run PostgreSQL's shell commands, in its current and in its next role.
 use crate::node::NodeContext;
 use crate::os::procfs::{self, blocking};
+use crate::postgres::client::session::Session;
 use crate::postgres::process::command::Program;
+use crate::postgres::provision::needs::Needs;
 use crate::postgres::{Server, TOOL_TIMEOUT};
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::next_start::commands::{
@@ -28,8 +30,8 @@ done"#;
 /// Returns the findings for `doctor`.
 pub(super) async fn findings(context: &NodeContext, server: &Server) -> Vec<Finding> {
     // `obstacles_of_running` reports the failure of the same query.
-    let Ok(needs) = server.own_needs().await else { return Vec::new() };
-    let mut settings = in_any_role(context, needs.settings);
+    let Ok(current) = current_settings(server).await else { return Vec::new() };
+    let mut settings = in_any_role(context, current);
     let is_on = |name: &str| {
         let value = settings.get(name).map(|value| value.to_lowercase());
         value.is_some_and(|value| !["off", "false", "no", "0"].contains(&value.as_str()))
@@ -60,13 +62,25 @@ pub(super) async fn obstacles_to_promotion(context: &NodeContext, server: &Serve
     if !context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.in_recovery) {
         return found;
     }
-    let settings = server.own_needs().await.unwrap_or_default().settings;
+    let settings = current_settings(server).await.unwrap_or_default();
     for (name, command) in settings.iter().filter(|(name, command)| is_fatal(name, command)) {
         if let Ok(Some(Finding { id, sentence, remedy, .. })) = check(server, name, command).await {
             found.push(Entry { id, blocks: true, message: format!("{sentence}; {remedy}") });
         }
     }
     found
+}
+
+/// Returns the settings in the server's files, with the restore_command that is in effect.
+/// PostgreSQL 13 keeps that command until a restart.
+async fn current_settings(server: &Server) -> Result<Parameters, Problem> {
+    let session = Session::open(&server.connection, "Surus preflight").await?;
+    let mut settings = Needs::query(&session, |_| true).await?.settings;
+    let query = "SELECT pg_catalog.current_setting('restore_command') \
+                 WHERE pg_catalog.pg_is_in_recovery()";
+    let running = session.value(query).await?.filter(|command| !command.is_empty());
+    settings.extend(running.map(|command| ("restore_command".into(), command)));
+    Ok(settings)
 }
 
 /// Adds the settings that only another role writes to the `current` ones, and omits empty values.

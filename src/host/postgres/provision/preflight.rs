@@ -41,7 +41,7 @@ impl Server {
         found
     }
 
-    pub(crate) async fn own_needs(&self) -> Result<Needs, Problem> {
+    async fn own_needs(&self) -> Result<Needs, Problem> {
         Needs::query(&self.session("Surus preflight").await?, |_| true).await
     }
 

@@ -52,7 +52,10 @@ pub fn is_fatal(setting: &str, command: &str) -> bool {
 /// Returns the finding for a `program` that PostgreSQL's `setting` needs.
 pub fn missing_program(setting: &str, program: &str) -> Finding {
     let text = format!("the program of {setting} is missing or not executable: {program}");
-    let remedy = format!("install the program on this member, or configure another {setting}");
+    let mut remedy = format!("install the program on this member, or configure another {setting}");
+    if setting == "restore_command" {
+        remedy.push_str("; PostgreSQL 13 applies a change or removal only at a restart");
+    }
     warning("missing_command", text, remedy)
 }
 
