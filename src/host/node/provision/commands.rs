@@ -1,7 +1,6 @@
 //! Checks that this host can run PostgreSQL's shell commands, in its current and in its next role.
 use crate::node::NodeContext;
 use crate::os::procfs::{self, blocking};
-use crate::postgres::client::session::Session;
 use crate::postgres::process::command::Program;
 use crate::postgres::provision::needs::Needs;
 use crate::postgres::{Server, TOOL_TIMEOUT};
@@ -74,7 +73,7 @@ pub(super) async fn obstacles_to_promotion(context: &NodeContext, server: &Serve
 /// Returns the settings in the server's files, with the restore_command that is in effect.
 /// PostgreSQL 13 keeps that command until a restart.
 async fn current_settings(server: &Server) -> Result<Parameters, Problem> {
-    let session = Session::open(&server.connection, "Surus preflight").await?;
+    let session = server.session("Surus preflight").await?;
     let mut settings = Needs::query(&session, |_| true).await?.settings;
     let query = "SELECT pg_catalog.current_setting('restore_command') \
                  WHERE pg_catalog.pg_is_in_recovery()";
