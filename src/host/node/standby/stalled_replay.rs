@@ -178,6 +178,8 @@ impl Task for RemovedWalCheck {
 #[derive(Default)]
 pub(crate) struct HistoryCheck {
     rejections: Rejections,
+    /// The range of WAL in which the last search found no commit since the start.
+    idle: Option<(Lsn, Lsn)>,
 }
 
 impl Task for HistoryCheck {
@@ -191,9 +193,10 @@ impl Task for HistoryCheck {
         let Some(sql) = context.seen.borrow().server.sql.clone() else { return Ok(()) };
         match sql.in_recovery {
             true => self.check_replay(context, &sql).await.context("could not check WAL replay"),
-            false => {
-                check_commits(context, &sql).await.context("could not search the WAL for commits")
-            }
+            false => self
+                .check_commits(context, &sql)
+                .await
+                .context("could not search the WAL for commits"),
         }
     }
 }
@@ -222,27 +225,31 @@ impl HistoryCheck {
         context.wake.poll.notify_one();
         Ok(())
     }
-}
 
-/// Records whether a primary that is behind a standby has committed anything since its start.
-async fn check_commits(context: &NodeContext, sql: &SqlFacts) -> Result<(), Problem> {
-    let config = context.config();
-    if context.seen.borrow_mut().server.contradictions.undecided(&config.name).count() == 0 {
-        return Ok(());
+    /// Records whether a primary that is behind a standby has committed anything since its start.
+    async fn check_commits(
+        &mut self,
+        context: &NodeContext,
+        sql: &SqlFacts,
+    ) -> Result<(), Problem> {
+        let config = context.config();
+        if context.seen.borrow_mut().server.contradictions.undecided(&config.name).count() == 0 {
+            self.idle = None;
+            return Ok(());
+        }
+        let range = (self.idle.map_or(sql.redo_lsn, |(begin, _)| begin), sql.flush_lsn);
+        let is_idle = match self.idle == Some(range) {
+            true => Ok(true),
+            false => context.server()?.has_no_commit_since_start(range.0).await,
+        };
+        self.idle = (is_idle == Ok(true)).then_some(range);
+        let stage = if self.idle.is_some() { Stage::Idle } else { Stage::Written };
+        for entry in context.seen.borrow_mut().server.contradictions.undecided(&config.name) {
+            entry.stage = Some(stage);
+        }
+        context.wake.poll.notify_one();
+        is_idle.map(drop)
     }
-    let server = context.server()?;
-    let search = async {
-        // Only the checkpoint of a shutdown or a crash recovery is its own redo point.
-        let is_from_start = server.control().await?.checkpoint == sql.redo_lsn;
-        Ok::<_, Problem>(is_from_start && server.wal_from(sql.timeline, sql.redo_lsn).await?.1 == 0)
-    };
-    let is_idle = search.await;
-    let stage = if is_idle == Ok(true) { Stage::Idle } else { Stage::Written };
-    for entry in context.seen.borrow_mut().server.contradictions.undecided(&config.name) {
-        entry.stage = Some(stage);
-    }
-    context.wake.poll.notify_one();
-    is_idle.map(drop)
 }
 
 /// Publishes why this member of a standby cluster cannot follow its source.

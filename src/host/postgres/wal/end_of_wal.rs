@@ -43,6 +43,24 @@ impl Server {
         scan_records(program, (timeline, begin), segment_bytes).await
     }
 
+    /// Returns true if the WAL from the segment of `from` on has the checkpoint of a shutdown or a
+    /// crash recovery, and no commit after the last such checkpoint.
+    pub(crate) async fn has_no_commit_since_start(&self, from: Lsn) -> Result<bool, Problem> {
+        let (_, last) = self.last_own_segment().await?.ok_or("pg_wal contains no WAL segment")?;
+        let (begin, mut is_idle) = (Lsn(from.0 - from.0 % last.bytes().max(1)), false);
+        let mut on_line = |_, line: &str| {
+            let Some((_, is_commit)) = wal::parse_record(line, last.bytes()) else { return true };
+            is_idle = !is_commit && (is_idle || line.contains("desc: CHECKPOINT_SHUTDOWN"));
+            false
+        };
+        let program = self.waldump(last.timeline, begin).args(last.files_from(begin));
+        let output = program.timeout(SEGMENT_READ_TIMEOUT).run_any(&mut on_line).await?;
+        match output.code == 0 || wal::last_read(&quoted(&output.tail)).is_some() {
+            true => Ok(is_idle),
+            false => Err(problem!("{}", output.failure("pg_waldump"))),
+        }
+    }
+
     /// Returns the end of the WAL on a standby that has replayed up to `replayed`. Does not modify
     /// anything.
     ///
