@@ -1,5 +1,6 @@
 //! Tests that a reload corrects each mistake in the file of a cluster that does not exist yet.
 use std::fs;
+use std::path::Path;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -10,13 +11,13 @@ use crate::admin::single_node::single_node_spec;
 use crate::harness::cluster::{Cluster, wait_until};
 use crate::harness::http;
 
-/// A path in the `bootstrap` section, a wrong value, and the text by which the mistake shows in the
-/// daemon's log or in the status of the node.
+/// A path in the `bootstrap` section, a wrong value, and a symptom. That is a text in the daemon's
+/// log or in the node's status, or the path of a file that appears.
 type Mistake<'a> = (&'a str, Value, &'a str);
 
 const LIBRARIES: &str = "dcs.postgresql.parameters.shared_preload_libraries";
 
-/// Makes each mistake in turn on one running daemon, and then loads the correct `bootstrap` section.
+/// Makes each mistake in turn on one daemon, and then loads the correct `bootstrap` section.
 fn correct_in_turn(bootstrap: &Value, mistakes: &[Mistake<'_>]) -> Option<Cluster> {
     let mut cluster = Cluster::plan(single_node_spec(
         json!({"bootstrap": bootstrap, "log": {"level": "DEBUG"}}),
@@ -32,7 +33,7 @@ fn correct_in_turn(bootstrap: &Value, mistakes: &[Mistake<'_>]) -> Option<Cluste
         }
         wait_until(&format!("`{symptom}` for {path}"), 90, || {
             let is_shown = http::get(&rest, "/patroni").is_some_and(|it| it.1.contains(symptom));
-            is_shown || cluster.nodes[0].log_count(symptom) > 0
+            is_shown || Path::new(symptom).exists() || cluster.nodes[0].log_count(symptom) > 0
         });
         fs::write(&file, &correct).expect("written");
     }
@@ -66,10 +67,11 @@ fn reload_corrects_restore_and_keeps_its_data() {
     let command = origin.restore_script(dir.path(), "restore", "sleep 2");
     let conf = json!({"restore_command": origin.restore_command()});
     let bootstrap = json!({"method": "pitr", "pitr": {"command": command, "recovery_conf": conf}});
+    let has_begun = format!("{command}.log");
     let late = json!("2099-01-01 00:00:00+00");
     let mistakes = [
         ("pitr.command", json!("sh -c 'sleep 999'"), "running custom bootstrap script"),
-        ("pitr.recovery_conf.recovery_target_name", json!("absent"), "restoring to"),
+        ("pitr.recovery_conf.recovery_target_name", json!("absent"), has_begun.as_str()),
         (LIBRARIES, json!("misspelled"), "could not access file"),
         ("pitr.recovery_conf.restore_command", json!("cp /absent/%f %p"), "would lose all changes"),
         ("pitr.recovery_conf.recovery_target_time", late, "after the last commit in the archive ("),
