@@ -1,8 +1,8 @@
 //! Applies a changed configuration file to a running attempt to create the cluster.
 //!
-//! Operations read the file when they start. These rules cover what a flow has read earlier, and the
-//! steps that a mistake keeps from ending. A finished copy or restore is kept unless the file now
-//! asks for other data (P9).
+//! Operations read the file when they start. These rules cover what a flow has read earlier, and
+//! the steps that a mistake keeps from ending. A finished copy or restore is kept unless the file
+//! now asks for other data (P9).
 use serde_json::Value;
 
 use super::Creation;
