@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::node::NodeContext;
 use crate::operations::recovery_target::publish_progress;
+use crate::postgres::datadir::bootstrap_marker::BootstrapMarker;
 use surus_pure::flow::bootstrap::RETRY_MS;
 use surus_pure::operation::Report;
 use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
@@ -35,7 +36,11 @@ pub(crate) async fn await_repair(
     let doing = String::from("blocked");
     publish_progress(context, RecoveryProgress { doing, hint, ..RecoveryProgress::default() });
     let has_replayed = ended_before_target(&context.server()?.log().log_lines());
-    let delay_ms = if has_replayed { REPLAY_RETRY_MS } else { RETRY_MS };
+    let delay_ms = if has_replayed && is_unchanged(context, method) == Ok(true) {
+        REPLAY_RETRY_MS
+    } else {
+        RETRY_MS
+    };
     let (config, due) = (context.config(), Instant::now() + Duration::from_millis(delay_ms));
     while Instant::now() < due && Arc::ptr_eq(&config, &context.config()) {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -45,6 +50,14 @@ pub(crate) async fn await_repair(
         Ok(Some(why)) => Err(why),
         Ok(None) | Err(_) => Ok(Report::Done),
     }
+}
+
+/// Returns false if a reload has changed the method since the last attempt began.
+fn is_unchanged(context: &NodeContext, name: &str) -> Result<bool, Problem> {
+    let (marker, config) = (context.server()?.data().bootstrap_marker()?, context.config());
+    let method = config.bootstrap.as_ref().and_then(|section| section.custom(name));
+    let current = method.map(BootstrapMarker::of_method);
+    Ok(marker.zip(current).is_some_and(|(marker, current)| marker.is_same_bootstrap(&current)))
 }
 
 fn why_abandoned(context: &NodeContext, name: &str) -> Result<Option<Problem>, Problem> {
