@@ -110,7 +110,7 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
         _ if is_replaced => None,
         "unchecked" if has_any(&PREVENT_CHECKS) => None,
         // These repeat the remedy of a replica, which is not to be started if it is running.
-        "no_successor" | "no_synchronous" => {
+        "no_successor" | "no_synchronous" if all.iter().any(|it| it.id == "raft_unreachable") => {
             let mut isolated = all.iter().filter(|it| it.id == "raft_unreachable");
             let remedy = isolated.find_map(|cause| {
                 let silent =
@@ -119,8 +119,8 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
             });
             Some(Finding { remedy: remedy.unwrap_or(finding.remedy.clone()), ..finding.clone() })
         }
-        // The cause must precede the lost vote.
-        "raft_unreachable" => {
+        // The cause must precede the lost vote, but not the warning about lost commits.
+        "raft_unreachable" if all.iter().all(|it| it.id != "failover") => {
             let effects = all.iter().filter(|it| ["voters", "no_quorum"].contains(&it.id.as_str()));
             let severity = effects.map(|it| it.severity).fold(finding.severity, Severity::min);
             Some(Finding { severity, ..finding.clone() })
@@ -136,7 +136,9 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
                 && all.iter().any(|it| it.id == "failover") =>
         {
             let warning = "a rejoin of the old primary discards any commits that the failover lost";
-            let remedy = format!("{warning} (see after-a-failover.md); {}", finding.remedy);
+            // The findings are arranged again when the members' reports are merged.
+            let prefix = format!("{warning} (see after-a-failover.md); ");
+            let remedy = format!("{prefix}{}", finding.remedy.trim_start_matches(prefix.as_str()));
             Some(Finding { remedy, ..finding.clone() })
         }
         "start_failed" if has_any(&PREVENT_START) => {

@@ -403,7 +403,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         for log in [
-            "FATAL:  58P01: no \"cause\"\nLOCATION:  f, a.c:1\nFATAL:  57P03: the database system is x",
+            "FATAL:  58P01: no \"cause\"\nLOCATION:  f, a.c:1\n\
+             FATAL:  57P03: the database system is x",
             "[8]:   FATAL:  no \"cause\"\n[1]:   LOG:  database system is shut down",
             "FATAL:  kein »cause«\nFATAL:  das Datenbanksystem startet",
             "p=8 ВАЖНО:  \"cause\"\np=88 ВАЖНО:  клиент\np=1 СООБЩЕНИЕ:  процесс (PID 8) 1",
