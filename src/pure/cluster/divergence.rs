@@ -88,7 +88,12 @@ impl Collision<'_> {
         if source.is_remote() {
             let (at, limit) =
                 (lineage.position, replay_limit(lineage.position, self.segment_bytes));
-            let ahead = (end > limit).then(|| format!("the remote writes at {at} on timeline {timeline}, but the local WAL extends to {end}"));
+            let ahead = (end > limit).then(|| {
+                format!(
+                    "the remote writes at {at} on timeline {timeline}, but the local WAL \
+                     extends to {end}"
+                )
+            });
             return found.or(concurrent.or(ahead).filter(|_| timeline == lineage.timeline));
         }
         let ours = (timeline, history.unwrap_or_default());

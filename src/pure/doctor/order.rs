@@ -109,6 +109,17 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
     match id {
         _ if is_replaced => None,
         "unchecked" if has_any(&PREVENT_CHECKS) => None,
+        // This finding precedes that of the failover, and may advise starting the old primary.
+        "no_successor" | "voters"
+            if finding.severity == Severity::Critical
+                && all.iter().any(|it| it.id == "failover") =>
+        {
+            let warning = "a rejoin of the old primary discards any commits that the failover lost";
+            // The findings are arranged again when the members' reports are merged.
+            let prefix = format!("{warning} (see after-a-failover.md); ");
+            let remedy = format!("{prefix}{}", finding.remedy.trim_start_matches(prefix.as_str()));
+            Some(Finding { remedy, ..finding.clone() })
+        }
         // These repeat the remedy of a replica, which is not to be started if it is running.
         "no_successor" | "no_synchronous" if all.iter().any(|it| it.id == "raft_unreachable") => {
             let mut isolated = all.iter().filter(|it| it.id == "raft_unreachable");
@@ -128,17 +139,6 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
         "disk_hangs" if is_disk_full => None,
         "start_failed" | "crashed" | "retrying" | "copy_fails" if is_disk_full => {
             let remedy = "free disk space on this member; Surus then retries automatically".into();
-            Some(Finding { remedy, ..finding.clone() })
-        }
-        // This finding precedes that of the failover, and may advise starting the old primary.
-        "no_successor" | "voters"
-            if finding.severity == Severity::Critical
-                && all.iter().any(|it| it.id == "failover") =>
-        {
-            let warning = "a rejoin of the old primary discards any commits that the failover lost";
-            // The findings are arranged again when the members' reports are merged.
-            let prefix = format!("{warning} (see after-a-failover.md); ");
-            let remedy = format!("{prefix}{}", finding.remedy.trim_start_matches(prefix.as_str()));
             Some(Finding { remedy, ..finding.clone() })
         }
         "start_failed" if has_any(&PREVENT_START) => {
