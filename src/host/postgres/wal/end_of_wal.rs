@@ -14,6 +14,10 @@ use surus_pure::problem::{Problem, problem};
 /// Part of pg_waldump's message if no WAL follows an LSN.
 const NOTHING_FOLLOWS: &str = "could not find a valid record";
 
+/// pg_waldump's descriptions of the message in Surus's own test commits. Version 13 has the second.
+const PROBES: [&str; 2] =
+    ["MESSAGE transactional, prefix \"surus\"", "MESSAGE transactional message size 0 bytes"];
+
 /// Timeout for reading a complete segment, which may be as large as 1 GB.
 const SEGMENT_READ_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -44,13 +48,16 @@ impl Server {
     }
 
     /// Returns true if the WAL from the segment of `from` on has the checkpoint of a shutdown or a
-    /// crash recovery, and no commit after the last such checkpoint.
+    /// crash recovery, and no client's commit after the last such checkpoint.
     pub(crate) async fn has_no_commit_since_start(&self, from: Lsn) -> Result<bool, Problem> {
         let (_, last) = self.last_own_segment().await?.ok_or("pg_wal contains no WAL segment")?;
         let (begin, mut is_idle) = (Lsn(from.0 - from.0 % last.bytes().max(1)), false);
+        let mut follows_probe = false;
         let mut on_line = |_, line: &str| {
             let Some((_, is_commit)) = wal::parse_record(line, last.bytes()) else { return true };
-            is_idle = !is_commit && (is_idle || line.contains("desc: CHECKPOINT_SHUTDOWN"));
+            is_idle &= !is_commit || follows_probe;
+            is_idle |= line.contains("desc: CHECKPOINT_SHUTDOWN");
+            follows_probe = PROBES.iter().any(|text| line.contains(text));
             false
         };
         let program = self.waldump(last.timeline, begin).args(last.files_from(begin));
@@ -234,6 +241,25 @@ async fn scan_records(
 mod tests {
     use super::*;
     use crate::postgres::testing::with_programs;
+
+    #[tokio::test]
+    async fn only_commit_of_client_ends_idle_start() {
+        let (start, probe) = ("CHECKPOINT_SHUTDOWN", PROBES[0]);
+        let head =
+            "rmgr: Transaction len (rec/tot): 34/ 34, tx: 7, lsn: 0/3000060, prev 0/28, desc:";
+        for (records, is_idle) in [
+            (["COMMIT", start, "CHECKPOINT_ONLINE"], true),
+            ([start, probe, "COMMIT"], true),
+            ([start, "COMMIT", probe], false),
+            ([probe; 3], false),
+        ] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let script = records.map(|it| format!("echo '{head} {it}'")).join("; ");
+            let server = with_programs(dir.path(), &[("pg_waldump", script.as_str())]);
+            crate::postgres::testing::write_segment(&server, 3);
+            assert_eq!(server.has_no_commit_since_start(Lsn(0x300_0060)).await, Ok(is_idle));
+        }
+    }
 
     /// The operator uses this count to decide whether the data of a former leader can be discarded.
     #[tokio::test]
