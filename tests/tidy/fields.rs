@@ -9,8 +9,6 @@ use super::source::{Modules, is_within, modules, parse};
 const READ_BY_METHODS: &[&str] = &[
     "create_replica_methods", // Postgresql::methods
     "restore_args",           // restore::method
-    "restore_method",         // restore::method
-    "spare_methods",          // Postgresql::method
 ];
 
 /// Returns the public fields in `pure/config` that no other module mentions, sorted by name.

@@ -175,7 +175,7 @@ async fn collision(
     let observed = Collision {
         cluster: &view.cluster,
         in_standby_cluster: context.dynamic().standby_cluster.is_some(),
-        source,
+        source: (!source.is_remote()).then_some(source.member.as_str()),
         lineage,
         source_beside_on: reported_sql(&view, source).map_or(0, |sql| sql.beside_on),
         source_writes,

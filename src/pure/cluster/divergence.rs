@@ -5,7 +5,6 @@
 use crate::cluster::facts::Facts;
 use crate::cluster::standby::repair::{is_source, may_be_timeline_of_other_site};
 use crate::cluster::state::ClusterState;
-use crate::operation::Source;
 use crate::postgres::wal::local::LocalWal;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::position::replay_limit;
@@ -37,7 +36,8 @@ impl<E> Verdict<E> {
 pub struct Collision<'a> {
     pub cluster: &'a ClusterState,
     pub in_standby_cluster: bool,
-    pub source: &'a Source,
+    /// The name of the source, or `None` for the remote of a standby cluster.
+    pub source: Option<&'a str>,
     /// The source's position must have been read after `end`.
     pub lineage: &'a Lineage,
     /// The timeline that the source has written without a lease, or 0.
@@ -60,7 +60,7 @@ impl Collision<'_> {
     /// Returns true if only the WAL can decide. Two sites assign timeline IDs independently. If
     /// both are promoted at the same LSN, even their history files are equal.
     pub fn needs_wal(&self) -> bool {
-        let has_two_sites = self.source.is_remote()
+        let has_two_sites = self.source.is_none()
             || self.in_standby_cluster
             || may_be_timeline_of_other_site(self.cluster, self.history.unwrap_or_default());
         has_two_sites && self.without_wal().is_none()
@@ -85,7 +85,7 @@ impl Collision<'_> {
         let disputed = || format!("timeline {timeline} has two different histories");
         let found = found.or(self.is_disputed.then(disputed));
         let concurrent = self.concurrent_writes.clone().filter(|_| self.source_writes);
-        if source.is_remote() {
+        if source.is_none() {
             let (at, limit) =
                 (lineage.position, replay_limit(lineage.position, self.segment_bytes));
             let ahead = (end > limit).then(|| {
@@ -97,7 +97,7 @@ impl Collision<'_> {
             return found.or(concurrent.or(ahead).filter(|_| timeline == lineage.timeline));
         }
         let ours = (timeline, history.unwrap_or_default());
-        let beside = self.cluster.timeline_collision(&source.member, self.source_beside_on, ours);
+        let beside = self.cluster.timeline_collision(source?, self.source_beside_on, ours);
         // A standby leader may have everything that this member wrote as a primary.
         found.or(beside.or(concurrent).filter(|_| !self.in_standby_cluster))
     }
@@ -156,7 +156,7 @@ mod tests {
         let observed = Collision {
             cluster: &ClusterState::default(),
             in_standby_cluster: true,
-            source: &Source::default(),
+            source: None,
             lineage: &Lineage { timeline: 1, ..Lineage::default() },
             source_beside_on: 0,
             source_writes: false,

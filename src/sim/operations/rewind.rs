@@ -116,7 +116,6 @@ pub(super) fn conflicting_history(
     let ours = host.postgres.cluster()?;
     let (timeline, way) = (ours.wal.timeline(), ours.wal.history());
     let (daemon, member) = (host.daemon.as_ref()?, world.hosts.get(from));
-    let named = |it: &Host| Source { member: it.name.clone(), ..Source::default() };
     let writes = |it: &Host| sql(it, &world.ctx).is_some_and(|sql| sql.writes_on(theirs.timeline));
     let was_second_primary = host.disk.beside == Some((ours.copy, timeline));
     let left = if was_second_primary { LastRun::CrashedPrimary } else { ours.last_run() };
@@ -124,7 +123,7 @@ pub(super) fn conflicting_history(
     let observed = Collision {
         cluster: daemon.core.cluster(),
         in_standby_cluster: follows_remote(host),
-        source: &member.map_or_else(|| Source::remote("remote", 5432, None), named),
+        source: member.map(|it| it.name.as_str()),
         lineage: theirs,
         source_beside_on: member.map_or(0, facts::second_primary_timeline),
         source_writes: member.is_none_or(writes),

@@ -3,12 +3,11 @@ use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::client::bytes;
 use crate::postgres::client::session::Session;
+use crate::postgres::client::spare::TOO_MANY_CONNECTIONS;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::clients::{no_connections, wraparound};
 use surus_pure::doctor::next_start::unchecked;
 use surus_pure::problem::{Problem, ResultExt};
-
-const TOO_MANY_CONNECTIONS: &str = "53300";
 
 /// Describes the sessions if only reserved connection slots are free. `pg_stat_activity` would wait
 /// for a lock on `pg_authid`.

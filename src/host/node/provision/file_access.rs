@@ -1,8 +1,8 @@
 //! Checks that pg_rewind can use the files of both servers, before a rewind and for `doctor`.
-use super::free_space::classify;
 use crate::node::{NodeContext, source};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::postgres::client::error::classify;
 use crate::postgres::client::session::Session;
 use crate::postgres::datadir::access::Side;
 use crate::postgres::provision::needs::{Reader, has_entry, unreadable_entries};

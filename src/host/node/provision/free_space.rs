@@ -6,7 +6,7 @@ use crate::node::archive::pending_wal;
 use crate::node::provision::preflight::{PlannedCopy, has_usable_data};
 use crate::node::source;
 use crate::postgres::Server;
-use crate::postgres::client::error::Refusal;
+use crate::postgres::client::error::classify;
 use crate::postgres::provision::rewind_space::source_files;
 use crate::postgres::wal::prune::retained_wal_bytes;
 use surus_pure::cluster::facts::Phase;
@@ -138,15 +138,6 @@ pub(crate) async fn for_rewind_from(
         growth = server.rewind_growth(files).await?;
     }
     server.check_growth(growth).await
-}
-
-/// Separates errors that the source will report again from a lost connection (SQLSTATE class 08 or
-/// none), a cancelled statement or a shutdown (class 57).
-pub(super) fn classify(problem: Problem) -> Refusal {
-    match problem.sqlstate().is_none() || problem.is_of_class(&["08", "57"]) {
-        true => Refusal::Failed(problem),
-        false => Refusal::Denied(problem),
-    }
 }
 
 /// Checks the free space for a new base backup in addition to the data to be moved aside.

@@ -73,6 +73,15 @@ pub(crate) fn refusal(address: &str, error: &tokio_postgres::Error) -> Refusal {
     }
 }
 
+/// Separates errors that the server will report again from a lost connection (SQLSTATE class 08 or
+/// none), a cancelled statement or a shutdown (class 57).
+pub(crate) fn classify(problem: Problem) -> Refusal {
+    match problem.sqlstate().is_none() || problem.is_of_class(&["08", "57"]) {
+        true => Refusal::Failed(problem),
+        false => Refusal::Denied(problem),
+    }
+}
+
 /// Converts the error of a statement, and keeps its SQLSTATE.
 pub(crate) fn statement_error(error: &tokio_postgres::Error) -> Problem {
     Problem::new(describe_error(error)).with_sqlstate(error.code().map_or("", SqlState::code))

@@ -17,7 +17,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct Kept {
-    pub(super) to: Connection,
+    to: Connection,
     name: &'static str,
     /// The statements that run after each login.
     setup: String,

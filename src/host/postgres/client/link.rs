@@ -13,12 +13,12 @@ use tokio_postgres::{CancelToken, Client, SimpleQueryMessage};
 use super::connect::{self, Open};
 use super::error::statement_error;
 use super::permits;
-use super::session::CONNECT_TIMEOUT;
 use crate::postgres::Connection;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The time that a statement gets to finish before each request to cancel it.
 const CANCEL_DELAY: Duration = Duration::from_millis(250);
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What happens to an unfinished statement when its connection is dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) enum Access {
 pub(super) struct Link {
     pub(super) client: Client,
     driver: Option<JoinHandle<()>>,
-    to: Connection,
+    pub(super) to: Connection,
     on_drop: OnDrop,
     /// True from the start of a statement until its result has arrived.
     is_unfinished: AtomicBool,
@@ -133,7 +133,7 @@ impl Drop for Link {
 }
 
 async fn cancel(to: &Connection, token: CancelToken) {
-    let sent = timeout(CONNECT_TIMEOUT, connect::cancel(to, &token)).await;
+    let sent = timeout(CANCEL_TIMEOUT, connect::cancel(to, &token)).await;
     if let Err(problem) = sent.unwrap_or_else(|_| Err("timed out".into())) {
         tracing::debug!(%problem, "could not cancel a statement");
     }

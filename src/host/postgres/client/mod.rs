@@ -13,4 +13,5 @@ mod permits;
 pub mod probe;
 pub(crate) mod served_certificate;
 pub mod session;
+pub(crate) mod spare;
 pub(crate) mod urgent;

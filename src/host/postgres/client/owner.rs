@@ -13,9 +13,9 @@ use super::error::Refusal;
 use super::kept::Kept;
 use super::link::Access;
 use super::session::Session;
-use super::{permits, urgent};
+use super::{spare, urgent};
 use crate::postgres::{Connection, Server};
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::Problem;
 
 pub(crate) const HEARTBEAT: &str = "Surus heartbeat";
 const WORK: &str = "Surus work";
@@ -23,7 +23,6 @@ const WORK: &str = "Surus work";
 const WORK_SETTINGS: &str = "SET lock_timeout = 100";
 /// The interval between two rehearsals. `VACUUM FULL` of a catalog empties its caches.
 const REHEARSAL_INTERVAL: Duration = Duration::from_secs(30);
-const TOO_MANY_CONNECTIONS: &str = "53300";
 
 /// The session of the last rehearsal, and its time.
 type Rehearsed = Option<(Weak<Session>, Instant)>;
@@ -65,6 +64,9 @@ impl Owner {
 
     /// Opens the missing session in the background, and keeps the catalog caches of both filled.
     pub(crate) fn maintain(self: Arc<Self>) {
+        if let Some(session) = self.urgent().current() {
+            spare::count_with(&session.link);
+        }
         let Ok(mut rehearsed) = self.rehearsed.clone().try_lock_owned() else { return };
         tokio::spawn(async move {
             for (kept, last) in [&self.heartbeat, &self.work].into_iter().zip(rehearsed.iter_mut())
@@ -86,32 +88,12 @@ impl Owner {
 }
 
 fn usable(kept: &Kept) -> Option<Arc<Session>> {
-    kept.current().filter(|session| !session.is_stuck())
+    kept.current().filter(|session| !session.link.is_stuck())
 }
 
 /// Returns the monitoring session if it is open. A statement that waits in it delays a failover.
 pub fn session() -> Option<Arc<Session>> {
     usable(OWNER.with_borrow(Clone::clone)?.urgent())
-}
-
-/// Refuses a further session on the daemon's server that would take the last free connection.
-pub(super) async fn ensure_spare_connection(to: &Connection) -> Result<(), Refusal> {
-    let Some(owner) = OWNER.with_borrow(Clone::clone) else { return Ok(()) };
-    let own = &owner.heartbeat.to;
-    let is_own = (&own.host, own.port) == (&to.host, to.port);
-    let Some(session) = usable(owner.urgent()).filter(|_| is_own) else { return Ok(()) };
-    // Without a count, PostgreSQL's own limit decides.
-    let free = session.value(urgent::FREE_CONNECTIONS).await.ok().flatten();
-    // A backend that has not completed its login is missing from the count.
-    if free.and_then(|it| it.parse::<usize>().ok()).is_some_and(|it| it <= 1 + permits::held(own)) {
-        let problem = problem!(
-            "{}:{} has too many clients; Surus leaves the last connection to the administrator",
-            to.host,
-            to.port
-        );
-        return Err(Refusal::Denied(problem.with_sqlstate(TOO_MANY_CONNECTIONS)));
-    }
-    Ok(())
 }
 
 impl Server {
@@ -135,7 +117,7 @@ impl Server {
     /// Returns a second session, for an urgent statement that waits. It has no timeout.
     pub(crate) async fn preemptive_session(&self) -> Result<Session, Refusal> {
         let kept = self.second_session();
-        match kept.as_ref().filter(|work| !work.is_stuck()) {
+        match kept.as_ref().filter(|work| !work.link.is_stuck()) {
             Some(work) => Ok(work.share(Access::Preemptive, 0)),
             None => self.new_or_second_session(WORK, Access::Preemptive).await,
         }
@@ -169,6 +151,7 @@ mod tests {
             let connection = server_with_row(move |_| vec![free.into()]).await;
             let owner = Owner::keep(&connection, String::new);
             tokio::try_join!(owner.heartbeat.get(), owner.work.get()).expect("two sessions");
+            owner.maintain();
             let other = Connection { database: "app".into(), ..connection.clone() };
             assert_eq!(Session::open(&other, "test").await.is_ok(), is_admitted);
             let server = Server { connection, ..Server::example(dir.path()) };

@@ -8,7 +8,7 @@ use tokio_postgres::{Client, Config, SimpleQueryMessage, SimpleQueryRow};
 
 use super::error::Refusal;
 use super::link::{Access, Link, OnDrop};
-use super::{connect, owner};
+use super::{connect, spare};
 use crate::postgres::Connection;
 use surus_pure::postgres::guc::session_options::{
     LATER_TIMEOUTS, NO_EVENT_TRIGGERS, STATEMENT_MS, session_options,
@@ -24,7 +24,7 @@ const ATTEMPTS_MAX: u32 = 15;
 
 /// An open connection. It is closed on drop, unless the daemon keeps it for other tasks.
 pub struct Session {
-    link: Arc<Link>,
+    pub(super) link: Arc<Link>,
     /// Client-side timeout for a statement, if any.
     limit: Option<Duration>,
     /// For a shared connection: the kind of access, and the `statement_timeout` in ms.
@@ -71,11 +71,6 @@ impl Session {
     /// Returns another handle of a shared session, with the statement timeout of `to`.
     pub(crate) fn with_timeout_of(&self, to: &Connection) -> Session {
         self.share(Access::Short, to.statement_ms.unwrap_or(STATEMENT_MS))
-    }
-
-    /// Returns true if a statement that has made a caller time out is still running.
-    pub(super) fn is_stuck(&self) -> bool {
-        self.link.is_stuck()
     }
 
     /// Like [`Session::open`], with one `timeout` for the login and for each statement.
@@ -139,7 +134,7 @@ impl Session {
         statement_ms: u32,
         limits: (Duration, Option<Duration>),
     ) -> Result<Session, Refusal> {
-        owner::ensure_spare_connection(to).await?;
+        spare::ensure(to).await?;
         Box::pin(Self::log_in(to, name, statement_ms, limits)).await
     }
 

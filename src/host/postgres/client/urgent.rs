@@ -5,6 +5,7 @@
 //! must therefore be part of the [`rehearsal`].
 use super::bytes;
 use super::session::literal;
+use super::spare::FREE_CONNECTIONS;
 use surus_pure::node::held_replay::Sessions;
 
 /// Makes the following statements fail at once if a catalog is locked, without a line in the log.
@@ -39,9 +40,6 @@ pub(crate) const WALSENDERS: &str = "SELECT pid, \
     (SELECT slot_name FROM pg_get_replication_slots() \
         WHERE active_pid = pid AND NOT temporary LIMIT 1) \
     FROM pg_stat_get_wal_senders() sender";
-pub(crate) const FREE_CONNECTIONS: &str = "SELECT \
-    GREATEST(0, current_setting('max_connections')::int - count(*)) \
-    FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'";
 
 pub(crate) const BACKEND_PID: &str = "SELECT pg_backend_pid()";
 pub(crate) const IS_ANY_COMMIT_WAITING: &str =

@@ -12,7 +12,7 @@ use super::transfer::{Failure, Transfer};
 use super::work::Work;
 use crate::postgres::client::error::describe_error;
 use crate::postgres::client::session::Session;
-use crate::postgres::client::urgent::FREE_CONNECTIONS;
+use crate::postgres::client::spare::FREE_CONNECTIONS;
 use surus_pure::postgres::delta::files::File;
 use surus_pure::postgres::delta::work::{Piece, UNIT_BYTES};
 use surus_pure::problem::{Problem, ResultExt, problem};

@@ -168,7 +168,9 @@ impl Polls {
         let senders: Vec<WalsenderRow> =
             rows::parse(column(row, "replication")).ok_or(UNPARSABLE)?;
         let mut names = self.remembered().names.clone();
-        names.refresh(session, &slots, &senders).await;
+        let databases = Vec::from_iter(slots.iter().filter_map(|row| row.datoid.as_deref()));
+        let roles = Vec::from_iter(senders.iter().filter_map(|row| row.usesysid.as_deref()));
+        names.refresh(session, &databases, &roles).await;
         facts.slots = rows::slots(slots, &names);
         facts.replication = rows::walsenders(senders, &names);
         let mut remembered = self.remembered();

@@ -1,7 +1,6 @@
 //! Looks up the names of databases and roles, which are the only facts that need a catalog.
 use std::collections::BTreeMap;
 
-use super::rows::{SlotRow, WalsenderRow};
 use crate::postgres::client::bytes;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::client::urgent::WITHOUT_WAITING;
@@ -16,21 +15,14 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// Reads the names in the rows. No decision depends on a role, so its name is read only once.
-    pub(super) async fn refresh(
-        &mut self,
-        session: &Session,
-        slots: &[SlotRow],
-        senders: &[WalsenderRow],
-    ) {
-        let databases = Vec::from_iter(slots.iter().filter_map(|row| row.datoid.as_deref()));
+    /// Reads the names of these OIDs. No decision depends on a role, so its name is read only once.
+    pub(super) async fn refresh(&mut self, session: &Session, databases: &[&str], roles: &[&str]) {
         if !databases.is_empty() {
-            read(session, ("pg_database", "datname"), &databases, &mut self.databases).await;
+            read(session, ("pg_database", "datname"), databases, &mut self.databases).await;
         }
-        let roles = Vec::from_iter(senders.iter().filter_map(|row| row.usesysid.as_deref()));
         self.roles.retain(|oid, _| roles.contains(&oid.as_str()));
         if !roles.iter().all(|oid| self.roles.contains_key(*oid)) {
-            read(session, ("pg_roles", "rolname"), &roles, &mut self.roles).await;
+            read(session, ("pg_roles", "rolname"), roles, &mut self.roles).await;
         }
     }
 
