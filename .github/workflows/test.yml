@@ -59,6 +59,7 @@ jobs:
           - exhaustive-disk
           - exhaustive-crash
           - differential
+          - trouble
           - busy
           - large
           - seeds
