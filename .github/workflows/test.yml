@@ -59,9 +59,9 @@ jobs:
           - exhaustive-disk
           - exhaustive-crash
           - differential
-          - trouble
           - busy
           - large
+          - trouble
           - seeds
           - upgrade-0.2.0
           - upgrade-0.4.0

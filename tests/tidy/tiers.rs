@@ -70,7 +70,9 @@ fn full_tier_repeats_only_parts_that_have_not_passed_on_this_commit() {
     let (code, all) = checkout.run("full");
     assert_eq!(code, Some(1));
     checkout.stub("scripts/install-conda", "true");
-    let failed = ["pg13", "pg14", "pg15", "pg16", "pg17", "pg18", "pg19", "xfs", "btrfs", "builds"];
+    let failed = [
+        "pg13", "pg14", "pg15", "pg16", "pg17", "pg18", "pg19", "trouble", "xfs", "btrfs", "builds",
+    ];
     assert_eq!(checkout.run("full"), (Some(0), failed.map(String::from).to_vec()));
     assert_eq!(checkout.run("full"), (Some(0), Vec::new()));
     checkout.shell("mkdir src && touch src/new.rs && scripts/test part core 'test(one)'");

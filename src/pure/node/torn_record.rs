@@ -27,16 +27,16 @@ pub struct Fork {
     pub next: u32,
 }
 
-impl Fork {
-    /// Returns the switch at which a standby must leave its timeline to follow `source`, unless it
-    /// has diverged.
-    pub fn ahead_of(local: &LocalWal, source: &Lineage) -> Option<Fork> {
-        let switch = source.history.iter().find(|it| it.timeline == local.timeline)?;
-        let can_follow = matches!(local.end, LastRun::Standby { .. })
-            && !divergence(local.timeline, local.history.as_deref(), local.end, source).yes;
-        Fork::at(switch.at, source.timeline, &source.history).filter(|_| can_follow)
-    }
+/// Returns the switch at which a standby must leave its timeline to follow `source`, unless it
+/// has diverged.
+pub fn next_fork(local: &LocalWal, source: &Lineage) -> Option<Fork> {
+    let switch = source.history.iter().find(|it| it.timeline == local.timeline)?;
+    let can_follow = matches!(local.end, LastRun::Standby { .. })
+        && !divergence(local.timeline, local.history.as_deref(), local.end, source).yes;
+    Fork::at(switch.at, source.timeline, &source.history).filter(|_| can_follow)
+}
 
+impl Fork {
     /// Returns the switch at `position` in `history`, the history of `timeline`.
     pub fn at(position: Lsn, timeline: u32, history: &[Switch]) -> Option<Fork> {
         let switch = *history.iter().find(|switch| switch.at == position)?;

@@ -252,7 +252,7 @@ impl Lab {
     fn add_unreadable(&self, k: usize) {
         let path = self.cluster.nodes[k].data().join(UNREADABLE);
         fs::write(&path, "saved").expect("written");
-        fs::set_permissions(path, PermissionsExt::from_mode(0)).expect("chmod");
+        fs::set_permissions(path, PermissionsExt::from_mode(0o000)).expect("chmod");
     }
 
     fn remove_unreadable(&self, k: usize) {

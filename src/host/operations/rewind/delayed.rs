@@ -6,7 +6,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::provision::basebackup::Remote;
 use surus_pure::node::repair::Symptom;
-use surus_pure::node::torn_record::Fork;
+use surus_pure::node::torn_record::next_fork;
 use surus_pure::postgres::wal::local::LocalWal;
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, ResultExt};
@@ -22,12 +22,12 @@ pub(super) async fn keep_delay(
     local: &LocalWal,
     has_diverged: bool,
 ) -> Result<bool, Problem> {
-    let fork = Fork::ahead_of(local, source);
+    let fork = next_fork(local, source);
     if fork.is_none() && !has_diverged || !is_delayed(context, server).await {
         return Ok(false);
     }
     if has_diverged && context.seen.borrow().server.postmaster_alive {
-        return Ok(Fork::ahead_of(&server.local_wal(source, None).await?, source).is_some());
+        return Ok(next_fork(&server.local_wal(source, None).await?, source).is_some());
     }
     let Some(fork) = fork.filter(|_| !has_diverged) else {
         context.warn_once(
