@@ -346,7 +346,7 @@ async fn prepare_recovery(
 /// Removes the marker file of an unfinished bootstrap. Precondition: all other steps are complete.
 pub async fn seal_cluster(context: &Rc<NodeContext>) -> Result<Report, Problem> {
     let server = context.server()?;
-    server.files().remove(&server.state_dir.join(APPENDED_HBA))?;
+    server.files().remove_durably(&server.state_dir.join(APPENDED_HBA))?;
     server.seal().await?;
     context.seen.borrow_mut().server.data = server.inspect().await?.data;
     Ok(Report::Done)
