@@ -70,6 +70,15 @@ impl Implementation<Names, Input<ClusterInit>> for ClusterInit {
             (Action::NoteProblem, Input::Failed { problem, .. }) => {
                 self.problem = problem.to_string()
             }
+            (Action::NoteProblem, Input::Elapsed { delay, .. }) => {
+                let awaited = match delay {
+                    Delay::GuardTimeout => "the guard or the system identifier",
+                    Delay::StartTimeout => "PostgreSQL",
+                    Delay::CreateTimeout => "the initial data",
+                    Delay::PublishTimeout => "the Raft log entry that creates the cluster",
+                };
+                self.problem = format!("timed out waiting for {awaited}");
+            }
             (Action::NameMissingMethod, _) => {
                 self.problem = String::from(
                     "standby_cluster has no host to copy from, and none of its \
