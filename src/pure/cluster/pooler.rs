@@ -53,7 +53,7 @@ impl Drain {
 
     /// Returns the flow's delay, which ends the wait if the operation itself hangs.
     pub(crate) fn delay_ms(drain: Option<Drain>) -> Millis {
-        drain.map_or(0, |drain| drain.timeout_ms) + 1_000
+        drain.map_or(0, |drain| drain.timeout_ms).saturating_add(1_000)
     }
 
     /// Evaluates the members' answers to `hold`. A member without a report is not awaited, but a

@@ -137,7 +137,7 @@ impl Flow for Demote {
     fn delay(&self, delay: Delay) -> Millis {
         match delay {
             Delay::HoldTimeout => Drain::delay_ms(self.drain),
-            Delay::StopTimeout => (self.stop_ms + 15_000).max(60_000),
+            Delay::StopTimeout => self.stop_ms.saturating_add(15_000).max(60_000),
             Delay::GuardTimeout => 10_000,
             Delay::ShipTimeout => 60_000,
         }

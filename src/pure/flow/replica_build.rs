@@ -48,6 +48,7 @@ pub struct ReplicaBuild {
     pub node: String,
     /// The methods in the order in which they are tried. The list is never empty, and is refreshed
     /// from the configuration for each round.
+    #[serde(deserialize_with = "choice::nonempty")]
     pub methods: Vec<Method>,
     /// The permission to empty the data directory.
     pub permission: WipePermission,

@@ -131,7 +131,7 @@ impl Flow for Restart {
         match delay {
             Delay::HoldTimeout => Drain::delay_ms(self.drain),
             Delay::LeaveDelay => LEAVE_MS,
-            Delay::StopTimeout => (self.stop_ms + 15_000).max(120_000),
+            Delay::StopTimeout => self.stop_ms.saturating_add(15_000).max(120_000),
             Delay::GuardTimeout => 10_000,
             Delay::StartTimeout => self.start_timeout_ms,
         }

@@ -112,7 +112,7 @@ impl Flow for Switchover {
             Delay::HoldTimeout => Drain::delay_ms(self.drain),
             Delay::AwaitAnyTimeout => 1_000,
             Delay::CheckpointTimeout => 120_000,
-            Delay::StopTimeout => (self.stop_ms + 15_000).max(60_000),
+            Delay::StopTimeout => self.stop_ms.saturating_add(15_000).max(60_000),
             Delay::AwaitTimeout => 5_000,
             Delay::FollowTimeout => readiness::WAIT_MS,
             Delay::ProposeTimeout => 10_000,

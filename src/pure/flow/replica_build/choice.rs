@@ -1,8 +1,16 @@
 //! Chooses the sources and the methods of a replica build.
+use serde::de::{Deserialize, Deserializer, Error};
+
 use super::{BASEBACKUP, Event, ReplicaBuild};
 use crate::config::DELTA;
 use crate::machine::Input;
 use crate::operation::{BUILT_IN_DELTA, Method, Offer, OfferKind, ReinitOptions, Source};
+
+/// Reads the methods of a journal record. A record without any is damaged, and cannot be resumed.
+pub(super) fn nonempty<'de, D: Deserializer<'de>>(record: D) -> Result<Vec<Method>, D::Error> {
+    let methods = Some(Vec::deserialize(record)?).filter(|methods| !methods.is_empty());
+    methods.ok_or_else(|| Error::invalid_length(0, &"at least one replica method"))
+}
 
 impl ReplicaBuild {
     /// Returns the index of the next method that can run in this round.
