@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use surus::host::node::state::method_history::TriedMethods;
 use surus::host::node::state::scheduled_restart::ScheduledRestart;
 use surus::host::os::private_file;
@@ -21,6 +21,11 @@ use surus::pure::consensus::recovery::quorum_loss::last_state;
 use surus::pure::consensus::recovery::snapshot_file::Saved;
 use surus::pure::patroni::{cluster, metrics, why};
 use surus::sim::plan::scenario::Scenario;
+use surus_host::postgres::Server;
+use surus_pure::cluster::facts::FactAdditions;
+use surus_pure::config::ReplicaMethod;
+use surus_pure::config::value::method_options::restore_origin;
+use surus_pure::consensus::message::PeerMessage;
 use surus_pure::dump::recent::{Logs, Severity};
 use surus_pure::flow::any::resume;
 use surus_pure::patroni::bodies::cluster::Cluster;
@@ -31,7 +36,8 @@ use tempfile::TempDir;
 use crate::consensus::peers::{hello, node_with};
 use crate::ports::free_ports;
 
-const RELEASES: [&str; 7] = ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"];
+const RELEASES: [&str; 8] =
+    ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"];
 const NODES: [&str; 3] = ["n1", "n2", "witness"];
 /// Frame types.
 const HELLO: u8 = 1;
@@ -83,7 +89,9 @@ impl StateDir {
 /// A different digest would split a cluster during its rolling upgrade.
 #[test]
 fn state_has_the_digest_that_its_release_reported() {
-    for release in ["0.2.0", "0.1.0-then-0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"] {
+    for release in
+        ["0.2.0", "0.1.0-then-0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"]
+    {
         let digests = read_json(&sample(release, "digests.json"));
         for node in NODES {
             let state = StateDir::unpack(release, node).replay();
@@ -165,6 +173,95 @@ fn diagnosis_of_0_8_0_is_read() {
 }
 
 #[test]
+fn fault_reports_of_0_9_0_keep_their_facts() {
+    let expected = [
+        ("/contradictions/ahead/0/stage", json!("idle")),
+        ("/contradictions/stuck", json!({"at": 50_851_072, "differs": true})),
+        ("/contradictions/ahead/0/stage", json!("replaced")),
+        ("/contradictions/is_timeline_unknown", json!(true)),
+        ("/slot_gaps/0", json!({"slot": "kept", "bytes": 9_168_752, "client": "absent"})),
+        ("/slot_gaps/0/client", json!("connected")),
+        ("/slot_gaps/0/client", json!("disconnected")),
+        ("/disconnected_slots", json!(["kept"])),
+        ("/step/step", json!("catchup")),
+        ("/waiting_commits", json!(1)),
+        ("/unarchived_wal", json!(["000000010000000000000001", 4])),
+        ("/candidacy/log_end", json!([7, 23])),
+        ("/remote_activity", json!("unconfirmed")),
+        ("/remote_activity", json!("advancing")),
+        ("/remote_activity", json!("sending")),
+        ("/remote_activity/primary", json!("127.0.0.1:27100")),
+        ("/slot_gaps/0/client", json!("member")),
+        ("/failure/kind", json!("superseded")),
+    ];
+    let text = fs::read_to_string(sample("0.9.0", "fault-reports.jsonl")).expect("the file exists");
+    assert_eq!(text.lines().count(), expected.len());
+    for (line, (path, value)) in text.lines().zip(expected) {
+        let Ok(PeerMessage::Facts(facts)) = check_peer_message(line.as_bytes(), 1) else {
+            panic!("not a valid report: {line}");
+        };
+        let read = json!(FactAdditions::of(&facts));
+        assert_eq!(read.pointer(path), Some(&value), "{path}");
+        let sent: Value = line.parse().expect("valid JSON");
+        let name = path.split('/').nth(1).expect("the name of a fact");
+        assert_eq!(read[name], sent["facts"][name], "{name}");
+    }
+}
+
+/// Returns the body of `GET /why` for a saved state of 0.9.0, on `n2` as a healthy replica.
+fn explain_snapshot(name: &str) -> Value {
+    let path = sample("0.9.0", name);
+    let text = fs::read_to_string(&path).expect("the file exists");
+    let saved = Saved::read(&text).expect("a valid snapshot");
+    assert_eq!(saved.sealed(), read_json(&path));
+    let mut node = crate::rest::node::replica().leaderless();
+    let (id, _) = saved.state.member_named("n2").expect("a member");
+    let mut report = node.view.facts.remove(&node.view.own_id).expect("a report");
+    (report.facts.raft_id, report.facts.name) = (id, "n2".into());
+    (node.view.own_id, node.view.own_name) = (id, "n2".into());
+    (node.view.facts, node.view.cluster) = ([(id, report)].into(), saved.state);
+    json!(why::explain(&node.snapshot(), true))
+}
+
+#[test]
+fn verdict_of_0_9_0_on_diverged_member_is_read() {
+    let why = explain_snapshot("diverged-snapshot.json");
+    assert!(why["last_change"]["loss"].to_string().contains("n2 had diverged"), "{why:#}");
+}
+
+#[test]
+fn verdict_of_0_9_0_on_member_behind_handover_is_read() {
+    let why = explain_snapshot("handover-snapshot.json");
+    let obstacle = "n2 has not received the WAL up to the handover token";
+    assert!(why.to_string().contains(obstacle), "{why:#}");
+}
+
+/// A replica would otherwise lose its restore_command in the upgrade.
+#[test]
+fn restore_origin_of_0_9_0_identifies_its_method() {
+    let stored = fs::read_to_string(sample("0.9.0", "markers/restore_command.method"));
+    let (name, command) = ("from_backup".into(), "/tmp/golden/fetch-backup --latest".into());
+    let method = ReplicaMethod { name, command, ..ReplicaMethod::default() };
+    assert_eq!(stored.expect("the file exists"), restore_origin(&method));
+}
+
+#[test]
+fn base_backup_of_0_9_0_is_distinguished_from_manual_backup() {
+    let own = fs::read_to_string(sample("0.9.0", "markers/backup_label")).expect("the file exists");
+    for (label, is_foreign) in [(own.replace("Surus replica", "manual"), true), (own, false)] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        server.mark_unfinished("basebackup").expect("marked");
+        fs::create_dir_all(server.data_dir.join("global")).expect("mkdir");
+        for name in ["backup_manifest", "global/pg_control"] {
+            fs::write(server.data_dir.join(name), "").expect("written");
+        }
+        fs::write(server.data_dir.join("backup_label"), &label).expect("written");
+        assert_eq!(server.has_foreign_data(), Ok(is_foreign), "{label}");
+    }
+}
+
+#[test]
 fn saved_snapshots_are_read_without_loss() {
     let saved = RELEASES[1..].iter().map(|release| sample(release, "saved-snapshot.json"));
     for path in saved.chain([sample("0.5.0", "markers/daily-snapshot.json")]) {
@@ -233,7 +330,9 @@ fn cutover_of_0_5_0_is_read_in_every_stage() {
 
 #[test]
 fn entries_that_raise_the_feature_level_are_read() {
-    for (release, level) in [("0.6.0", "0.6.0"), ("0.7.0", "0.7.0"), ("0.8.0", "0.7.0")] {
+    for (release, level) in
+        [("0.6.0", "0.6.0"), ("0.7.0", "0.7.0"), ("0.8.0", "0.7.0"), ("0.9.0", "0.7.0")]
+    {
         for node in NODES {
             let state = StateDir::unpack(release, node).replay();
             assert_eq!(state.feature_level(), level, "{release} {node}");
@@ -261,7 +360,7 @@ fn cutover_of_0_5_0_has_the_same_rest_bodies_in_every_stage() {
         let sentences = ["goal", "step", "next"];
         assert_has_values(&before["surus"]["cutover"], &now["surus"]["cutover"], &sentences, &name);
 
-        let now = serde_json::json!(why::explain(&node.snapshot(), true));
+        let now = json!(why::explain(&node.snapshot(), true));
         let before = read_json(&at.join("why.json"));
         let is_cutover = |why: &Value| why["last_change"]["title"].to_string().contains("Cutover");
         assert_eq!(is_cutover(&before), is_cutover(&now), "{name}");
@@ -361,7 +460,7 @@ fn flags_of_0_1_0_are_hidden_aliases() {
 #[test]
 fn dump_keeps_every_configuration_key_of_0_1_0() {
     let dir = StateDir::unpack("0.1.0", "witness");
-    let config = serde_json::json!({
+    let config = json!({
         "scope": "golden",
         "name": "witness",
         "restapi": {"listen": format!("127.0.0.1:{}", free_ports(1)[0])},

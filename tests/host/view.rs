@@ -42,7 +42,7 @@ fn column(rows: &Value, key: &str) -> Value {
 
 #[test]
 fn dumps_of_earlier_releases_open() {
-    for release in ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"] {
+    for release in ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"] {
         let dir = unpack(release);
         for n1 in ["n1/running-dump.json", "n1/dump.json"] {
             let data = view(dir.path(), &["n2/dump.json", n1, "witness/dump.json"]);

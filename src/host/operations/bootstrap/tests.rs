@@ -207,6 +207,22 @@ async fn bootstrap_pg_hba_is_appended_to_initdb_rules() {
     }
 }
 
+#[actix::test]
+async fn pg_hba_lines_appended_by_0_9_0_are_removed() {
+    let node = FakeNode::new("");
+    let server = node.context.server().expect("a server");
+    let sample = crate::testing::golden("0.9.0/markers").join(APPENDED_HBA);
+    let record = std::fs::read_to_string(sample).expect("the file exists");
+    let path = server.state_dir.join(APPENDED_HBA);
+    server.files().write_state_file(&path, &record).expect("written");
+    let (file, own) = (node.dir.path().join("data/pg_hba.conf"), "local all all trust");
+    let appended = "host replication replicator 127.0.0.1/32 scram-sha-256\n\
+                    host all all 127.0.0.1/32 scram-sha-256";
+    std::fs::write(&file, format!("{own}\n{appended}\n")).expect("written");
+    append_hba(&node.context, &[]).await.expect("the file is writable");
+    assert_eq!(std::fs::read_to_string(&file).expect("the file exists"), own);
+}
+
 /// Otherwise the conflict would show only after initdb, whose result would be moved aside.
 #[actix::test]
 async fn port_in_use_is_detected_on_listen_address() {

@@ -108,6 +108,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn restore_origin_of_0_9_0_is_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let sample = crate::testing::golden("0.9.0/markers").join(RESTORE_ORIGIN);
+        std::fs::copy(sample, server.state_dir.join(RESTORE_ORIGIN)).expect("copied");
+        let origin = "from_backup\n/tmp/golden/fetch-backup".to_owned();
+        assert_eq!(server.restore_origin(), Ok(Some(origin)));
+    }
+
+    #[tokio::test]
     async fn restore_command_of_tool_is_saved_until_next_copy() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
