@@ -4,7 +4,8 @@
 //! isolation, using `replica_build`.
 use std::io;
 
-use surus::pure::flow::replica_build::{Delay, Event, ReplicaBuild, State};
+use surus::pure::chart::{Name, Names};
+use surus::pure::flow::replica_build::{self, Delay, Event, ReplicaBuild, State};
 use surus::pure::machine::{Effect, Input, Journal, Machine, Record};
 use surus::pure::operation::{
     Offer, OfferKind, Operation, ReinitOptions, Report, Source, WipePermission,
@@ -208,6 +209,31 @@ fn unknown_or_non_resting_state_resumes_in_initial_state() {
         let (machine, effects) = Machine::resume(record);
         assert_eq!(machine.state(), State::Waiting, "from {gone}");
         assert!(matches!(effects[..], [Effect::Wake { .. }]), "{effects:?}");
+    }
+}
+
+/// A chart's tables are indexed by the numbers of its names.
+#[test]
+fn state_index_matches_position_in_chart() {
+    for (position, &(state, name)) in State::ALL.iter().enumerate() {
+        assert_eq!((state.index(), state.text()), (position, name));
+    }
+}
+
+/// The initial state must be safe to enter from any condition, because a later chart may no longer
+/// have the recorded state.
+#[test]
+fn every_record_can_be_resumed_in_some_state() {
+    for &(state, name) in State::ALL {
+        let (_, step) = Machine::start(knowledge());
+        let record = Record { to: name.to_owned(), ..step.record };
+        let (machine, _) = Machine::resume(record);
+        let row = &replica_build::Names::CHART.states[machine.state().index()];
+        assert!(row.initial.is_none(), "resumed in the compound state {state}");
+        assert!(
+            machine.is_ended() || !machine.waiting_for().is_empty(),
+            "{state} waits for nothing"
+        );
     }
 }
 

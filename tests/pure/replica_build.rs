@@ -1,5 +1,5 @@
 //! Step-by-step tests of replica builds: the choice of method and source, the handling of failures,
-//! and operator options. The flow tests check the safety of complete runs.
+//! and operator options. `properties/replica_build.rs` checks complete runs.
 mod delta;
 mod lost_source;
 mod source_ranking;
