@@ -6,7 +6,7 @@ use crate::model::host::Host;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::flow::node::State;
 use surus_pure::operation::Operation;
-use surus_pure::suspension::{Action, Order, StopReason};
+use surus_pure::suspension::{Order, StopReason};
 
 /// Returns true if the host runs a primary under the lease that is current in the Raft log.
 fn is_rightful_primary(checks: &Checks, host: &Host) -> bool {
@@ -39,12 +39,7 @@ pub(crate) fn operation_begins(
 ) {
     let demotes = matches!(operation, Operation::StopPostgres { .. })
         && host.state() == Some(State::Demoting);
-    // The daemon can notice the end of `primary_suspend_timeout`, or of the wait for a restarted
-    // daemon, before the guard's next poll.
-    let is_stopped_anyway = matches!(
-        host.guard_action(ctx),
-        None | Some(Action::Stop(StopReason::Limit | StopReason::DaemonExited))
-    );
+    let is_stopped_anyway = host.guard_action(ctx).is_none();
     let is_suspended = host.postgres.is_suspended() && !is_stopped_anyway;
     let is_kept = is_suspended && matches!(host.guard.order, Order::Suspend { .. });
     if demotes && is_kept && is_rightful_primary(checks, host) {

@@ -41,12 +41,13 @@ impl Host {
     }
 
     /// Returns true if the guard has suspended PostgreSQL. A daemon that asks just after the
-    /// deadline waits for the guard, so a suspension that is due counts as well.
+    /// deadline waits for the guard, so a suspension that is due counts as well. A stop that is
+    /// due does not end the suspension, because its reason can disappear before the guard's poll.
     pub(crate) fn guard_has_suspended(&self, ctx: &Context) -> bool {
         match self.guard_action(ctx) {
             Some(Action::Suspend) => true,
-            Some(Action::Run) => self.postgres.is_suspended(),
-            Some(Action::Stop(_)) | None => false,
+            Some(Action::Run | Action::Stop(_)) => self.postgres.is_suspended(),
+            None => false,
         }
     }
 
