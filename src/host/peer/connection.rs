@@ -1,5 +1,7 @@
 //! Runs a peer connection after its handshake: reads until it closes, writes queued frames and
 //! keeps the `Hello` of both sides up to date.
+mod early_vote;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,6 +19,7 @@ use super::routes::Routes;
 use super::tls::Tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Reader, Wire, Writer};
 use crate::peer::frame::Frame;
+use early_vote::EarlyVote;
 use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -181,14 +184,18 @@ async fn read(
 ) -> String {
     let mut challenge = tokio::time::interval(CHALLENGE_INTERVAL);
     challenge.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut received = LastReport::default();
+    let (mut received, mut early) = (LastReport::default(), EarlyVote::default());
     loop {
         let open = inbound.as_ref().filter(|inbound| !inbound.is_confirmed());
         let nonce = open.map(|inbound| inbound.nonce.clone());
+        if let Some(event) = early.take_due(nonce.is_none()) {
+            context.events.send(event).await.ok();
+        }
         let wire = tokio::select! {
             _ = challenge.tick(), if nonce.is_some() => {
                 let frame = Frame::Challenge(nonce.unwrap_or_default());
                 context.routes.send_to_id(peer.hello.raft_id, &frame);
+                early.count_challenge();
                 continue;
             }
             changed = changed(&mut context) => {
@@ -205,6 +212,7 @@ async fn read(
                 Ok(None) => continue,
                 Err(why) => return why.into(),
             };
+        let Some(event) = early.filter(event) else { continue };
         if context.events.send(event).await.is_err() {
             return "this node is shutting down".to_owned();
         }
