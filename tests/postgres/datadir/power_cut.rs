@@ -1,5 +1,4 @@
-//! Tests that data restored by an operator's command, and WAL that could not be archived, survive a
-//! power failure.
+//! Tests that new or restored data, and WAL that could not be archived, survive a power failure.
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
@@ -29,6 +28,28 @@ async fn finished_restore_survives_power_failure() {
     assert_eq!(marker.map(|marker| marker.phase), Some(Phase::Restored));
     let version = std::fs::read_to_string(server.data_dir.join("PG_VERSION"));
     assert_eq!(version.expect("the file exists"), "15\n");
+}
+
+/// Surus flushes the files instead of the tool.
+#[tokio::test]
+async fn initdb_and_base_backup_survive_power_failure() {
+    let Some(mut fixture) = Fixture::new() else { return };
+    let Some(disk) = large_disk_with_power(fixture.dir.path(), 256) else { return };
+    let from = remote(&fixture.primary("source").await, "replicator");
+    for name in ["created", "copied"] {
+        let mut server = fixture.server(name);
+        own(&server, &disk.mount);
+        server.data_dir = disk.mount.join(name);
+        match name {
+            "created" => server.initdb(&[], "boss", None).await.expect("initdb"),
+            _ => server.basebackup(&from, &[], &mut |_| {}).await.expect("copied"),
+        }
+        let pg_class = || fs::read(server.data_dir.join("base/1/1259")).expect("the file exists");
+        let before = pg_class();
+        disk.cut_power().expect("cut the power");
+        disk.restore_power().expect("no process is using the disk");
+        assert!(pg_class() == before, "{name}");
+    }
 }
 
 /// The WAL may be on a separate disk, which syncing the data directory does not cover.

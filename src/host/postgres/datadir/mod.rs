@@ -2,6 +2,7 @@
 //! any data (P4).
 pub(crate) mod access;
 pub mod bootstrap_marker;
+pub(crate) mod bulk_sync;
 pub mod copy_id;
 mod disk_step;
 pub mod external_dirs;

@@ -169,12 +169,16 @@ impl DataDir<'_> {
             external_dirs(files, self.data_dir, None)?.into_iter().map(|one| one.target);
         for dir in std::iter::once(self.data_dir.to_owned()).chain(elsewhere) {
             if files.exists(&dir)? {
-                let flushed = files.below(&dir, || Ok(syncfs(std::fs::File::open(&dir)?)?));
-                flushed
-                    .context(format_args!("could not sync the file system of {}", dir.display()))?;
+                self.sync_file_system(&dir)?;
             }
         }
         Ok(())
+    }
+
+    /// Syncs the file system that contains `dir`. This call blocks.
+    pub(super) fn sync_file_system(&self, dir: &Path) -> Result<(), Problem> {
+        let flushed = self.files().below(dir, || Ok(syncfs(std::fs::File::open(dir)?)?));
+        flushed.context(format_args!("could not sync the file system of {}", dir.display()))
     }
 }
 

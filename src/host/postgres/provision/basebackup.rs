@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::progress::{CopyEvent, CopyProgress, OnCopyEvent, ThroughputMeter};
 use super::tablespaces::{StagedTablespace, waldir_of};
 use crate::os::procfs::blocking;
+use crate::postgres::datadir::bulk_sync::BulkSync;
 use crate::postgres::datadir::foreign_data::BACKUP_LABEL;
 use crate::postgres::datadir::inspect::{COPIED, Presence};
 use crate::postgres::datadir::remove::make_data_dir;
@@ -65,8 +66,13 @@ impl Server {
         let options = self.basebackup_options(options).await?;
         self.write_passfile(&from.passfile).await?;
         let target = self.begin_populate("basebackup").await?;
-        let options = self.with_usable_waldir(self.with_previous_waldir(options).await?).await?;
+        let mut options =
+            self.with_usable_waldir(self.with_previous_waldir(options).await?).await?;
         let staged = self.prepare_tablespaces(from, &options, &target.path).await?;
+        let sync = match from.tablespaces.is_empty() {
+            true => BulkSync::begin(self, &target.path, &mut options).await?,
+            false => None,
+        };
         let mut program = self
             .tool("pg_basebackup")
             // A timeout that suits a standby would end the copy when its disk stalls.
@@ -100,26 +106,25 @@ impl Server {
             })
             .await;
         let server = self.clone();
-        match copied {
-            Ok(_) => {
-                let path = target.path.clone();
-                let place = move || {
-                    server.data().place_tablespaces(&staged, &path)?;
-                    // The tablespaces are now reachable through symlinks, and a stale record would
-                    // get them removed later.
-                    server.data().forget_tablespaces()
-                };
-                self.held.changing(place).await??;
-                self.finish_copy(target).await
+        if let Err(problem) = copied {
+            if found_directory_in_use {
+                // Something else has written to the directory since the check.
+                blocking(move || server.data().forget_tablespaces()).await??;
             }
-            Err(problem) => {
-                if found_directory_in_use {
-                    // Something else has written to the directory since the check.
-                    blocking(move || server.data().forget_tablespaces()).await??;
-                }
-                Err(problem)
-            }
+            return Err(problem);
         }
+        if let Some(sync) = sync {
+            Box::pin(sync.finish(self)).await?;
+        }
+        let path = target.path.clone();
+        let place = move || {
+            server.data().place_tablespaces(&staged, &path)?;
+            // The tablespaces are now reachable through symlinks, and a stale record would get them
+            // removed later.
+            server.data().forget_tablespaces()
+        };
+        self.held.changing(place).await??;
+        self.finish_copy(target).await
     }
 
     /// Records the external directories of a copy into `target`, and returns the tablespaces that

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::os::procfs::{self, blocking, kill_all};
 use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase};
+use crate::postgres::datadir::bulk_sync::BulkSync;
 use crate::postgres::process::command::{Output, Program, expand_option, option_name};
 use crate::postgres::{Connection, Server, TOOL_TIMEOUT};
 use crate::progress::RunningStep;
@@ -43,12 +44,16 @@ impl Server {
         }
         let bootstrap_marker = BootstrapMarker::of_initdb();
         let target = self.begin_populate(&bootstrap_marker.text()).await?;
-        let options = self.with_usable_waldir(options).await?;
+        let mut options = self.with_usable_waldir(options).await?;
+        let sync = BulkSync::begin(self, &target.path, &mut options).await?;
         let mut program = self.initdb_program().args(initdb_arguments(&options, superuser));
         if let Some(password) = password {
             program = program.secret_arg("pwfile", &format!("{}\n", password.0))?;
         }
         let output = program.arg("-D").arg(&target.path).run().await?;
+        if let Some(sync) = sync {
+            Box::pin(sync.finish(self)).await?;
+        }
         self.finish_populate(target, bootstrap_marker.at(Phase::Restored).text()).await?;
         // initdb has set the mode of the staging directory only, if one was used.
         self.apply_group_access(false).await?;
