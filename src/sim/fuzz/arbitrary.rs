@@ -1,24 +1,74 @@
 //! Builds flow inputs from fuzzer bytes. Only a few names and numbers are used, so that related
 //! values often match.
+//!
+//! A new field or variant of an input must not compile until it is generated. Each struct is
+//! therefore built by a literal without `..`, and each enum by `any_variant!`.
 use super::bytes::Bytes;
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::cluster::standby::remote::RemoteRelation;
-use surus_pure::cluster::state::{FailoverRequest, Status, Sync};
-use surus_pure::cluster::sync::SyncStep;
-use surus_pure::node::situation::{HandOver, LeaseStatus, OperatorRequests, Situation};
+use surus_pure::cluster::pooler::Drain;
+use surus_pure::cluster::state::{FailoverRequest, Status};
 use surus_pure::operation::{
-    Inspection, Method, Offer, OfferKind, Ran, ReinitOptions, RejoinRules, Release, Remote, Report,
+    BUILT_IN_DELTA, Inspection, Method, Ran, ReinitOptions, RejoinRules, Release, Remote, Report,
     Source, StartAs, StartFault, StopMode, WipePermission,
 };
 use surus_pure::postgres::guc::recovery_target::RecoveryEnd;
 use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::timeline_history::Switch;
+use surus_pure::problem::Problem;
+
+/// Builds one of the listed variants. It fails to compile unless all variants are listed.
+macro_rules! any_variant {
+    ($b:ident, $enum:ident: $($variant:ident $({$($named:tt)*})? $(($($unnamed:tt)*))?),+ $(,)?) => {{
+        let builders: &[fn(&mut Bytes) -> $enum] = &[$(
+            |#[allow(unused_variables)] $b| $enum::$variant $({$($named)*})? $(($($unnamed)*))?
+        ),+];
+        let value = $b.one_of(builders)($b);
+        match value {
+            $($enum::$variant { .. })|+ => value,
+        }
+    }};
+}
+
+mod cues;
+mod situation;
+mod start;
+
+pub(super) use cues::cutover_event;
+pub use situation::situation;
+pub(super) use start::{flow_input, local};
 
 pub fn name(b: &mut Bytes) -> String {
-    b.one_of(&["n1", "n2", "n3", ""]).to_owned()
+    text(b, &["n1", "n2", "n3", ""])
+}
+
+fn text(b: &mut Bytes, all: &[&str]) -> String {
+    b.one_of(all).to_owned()
 }
 
 fn identifier(b: &mut Bytes) -> String {
-    b.one_of(&["7001", "7002", ""]).to_owned()
+    text(b, &["7001", "7002", ""])
+}
+
+fn timestamp(b: &mut Bytes) -> String {
+    text(b, &["2030-01-01T00:00:00+00:00", ""])
+}
+
+fn small(b: &mut Bytes) -> u32 {
+    b.number() as u32
+}
+
+/// Returns a flag that is usually false, for a condition that ends most states.
+fn rarely(b: &mut Bytes) -> bool {
+    b.below(8) == 7
+}
+
+pub(super) fn problem(b: &mut Bytes) -> Problem {
+    match b.below(8) {
+        // This message is longer than a record's cause may be.
+        7 => "é".repeat(501).into(),
+        6 => Problem::new("disk full").with_sqlstate("53100"),
+        _ => text(b, &["disk full", "", "gone"]).into(),
+    }
 }
 
 pub fn lsn(b: &mut Bytes) -> Lsn {
@@ -26,15 +76,19 @@ pub fn lsn(b: &mut Bytes) -> Lsn {
 }
 
 pub fn source(b: &mut Bytes) -> Source {
+    let port = 5432 + u16::from(rarely(b));
     if b.below(4) == 3 {
-        return Source::remote("there", 5432, b.some(name));
+        return Source::remote("there", port, b.some(name));
     }
-    Source { member: name(b), host: "127.0.0.1".to_owned(), port: 5432, slot: b.some(name) }
+    Source { member: name(b), host: text(b, &["127.0.0.1", "::1"]), port, slot: b.some(name) }
+}
+
+fn method_name(b: &mut Bytes) -> String {
+    text(b, &["basebackup", "barman", "wal_e", BUILT_IN_DELTA, "delta", "initdb"])
 }
 
 pub fn method(b: &mut Bytes) -> Method {
-    let name = b.one_of(&["basebackup", "barman", "wal_e"]).to_owned();
-    Method { name, keep_data: b.flag(), no_leader: b.flag() }
+    Method { name: method_name(b), keep_data: b.flag(), no_leader: b.flag() }
 }
 
 pub fn methods(b: &mut Bytes) -> Vec<Method> {
@@ -46,17 +100,17 @@ pub fn remote(b: &mut Bytes) -> Remote {
 }
 
 pub fn permission(b: &mut Bytes) -> WipePermission {
-    match b.below(3) {
-        0 => WipePermission::OwnLeftovers,
-        1 => WipePermission::Operator { what: "reinit".to_owned() },
-        _ => WipePermission::NewerCopyElsewhere { leader: name(b), epoch: b.number() },
-    }
+    any_variant!(b, WipePermission:
+        OwnLeftovers,
+        Operator { what: "reinit".to_owned() },
+        NewerCopyElsewhere { leader: name(b), epoch: b.number() },
+    )
 }
 
 pub fn reinit(b: &mut Bytes) -> ReinitOptions {
     ReinitOptions {
         from_leader: b.flag(),
-        method: b.some(|b| method(b).name),
+        method: b.some(method_name),
         source: b.some(name),
         keep_data: b.some(Bytes::flag),
     }
@@ -74,7 +128,7 @@ pub fn rules(b: &mut Bytes) -> RejoinRules {
 }
 
 pub fn mode(b: &mut Bytes) -> StopMode {
-    b.one_of(&[StopMode::Fast, StopMode::Immediate])
+    any_variant!(b, StopMode: Fast, Immediate)
 }
 
 pub fn release(b: &mut Bytes) -> Release {
@@ -82,31 +136,35 @@ pub fn release(b: &mut Bytes) -> Release {
 }
 
 pub fn status(b: &mut Bytes) -> Status {
-    Status { optime: lsn(b), timeline: b.number() as u32 }
+    Status { optime: lsn(b), timeline: small(b) }
+}
+
+fn drain(b: &mut Bytes) -> Drain {
+    Drain { timeout_ms: b.number(), required: b.flag() }
 }
 
 pub fn start_as(b: &mut Bytes) -> StartAs {
-    match b.below(3) {
-        0 => StartAs::Primary { epoch: b.number() },
-        1 => StartAs::Standby { source: b.some(source) },
-        _ => StartAs::Restored { epoch: b.number(), method: method(b).name },
-    }
+    any_variant!(b, StartAs:
+        Primary { epoch: b.number() },
+        Standby { source: b.some(source) },
+        Restored { epoch: b.number(), method: method_name(b) },
+    )
 }
 
 fn data(b: &mut Bytes) -> DataDirectory {
-    match b.below(5) {
-        0 => DataDirectory::Unknown,
-        1 => DataDirectory::Empty,
-        2 => DataDirectory::Incomplete,
-        3 => DataDirectory::Broken { problem: "pg_control is short".to_owned() },
-        _ => DataDirectory::Present {
+    any_variant!(b, DataDirectory:
+        Present {
             system_identifier: identifier(b),
-            timeline: b.number() as u32,
+            timeline: small(b),
             lsn: lsn(b),
             was_primary: b.flag(),
             clean: b.flag(),
         },
-    }
+        Unknown,
+        Empty,
+        Incomplete,
+        Broken { problem: problem(b).into() },
+    )
 }
 
 pub fn inspection(b: &mut Bytes) -> Inspection {
@@ -121,120 +179,43 @@ pub fn inspection(b: &mut Bytes) -> Inspection {
 
 /// Returns an arbitrary report, including reports that the current operation never produces.
 pub fn report(b: &mut Bytes) -> Report {
-    match b.below(13) {
-        0 => Report::Inspected(inspection(b)),
-        1 => Report::At { timeline: b.number() as u32, lsn: lsn(b) },
-        2 => Report::Identified { system_identifier: identifier(b) },
-        3 => Report::Diverged { yes: b.flag(), because: "of timeline 2".to_owned() },
-        4 => Report::Ran(Ran { program: "initdb".to_owned(), code: 0, tail: b.few(2, name) }),
-        5 => Report::Recovered(recovery_end(b)),
-        6 => {
-            let flow = b.one_of(&["demote", "bootstrap", "replica_build", "rejoin"]).to_owned();
-            let state = b.one_of(&["demoted", "streaming", "must_rebuild", "", "x"]).to_owned();
-            Report::Ended { flow, state }
-        }
-        7 => Report::Applied,
-        8 => Report::Received { by: name(b) },
-        9 => Report::Examined(b.one_of(&[
-            StartFault::Elsewhere,
-            StartFault::Unclear,
-            StartFault::Copy,
-        ])),
-        11 => Report::Rejected(name(b).into()),
-        12 => Report::LimitsTooLow,
-        _ => Report::Done,
-    }
+    any_variant!(b, Report:
+        Inspected(inspection(b)),
+        Done,
+        At { timeline: small(b), lsn: lsn(b) },
+        Promoted { timeline: small(b), way: b.few(2, |b| Switch { timeline: small(b), at: lsn(b) }) },
+        HasLed,
+        Identified { system_identifier: identifier(b) },
+        Diverged { yes: b.flag(), because: problem(b).into() },
+        Resumable,
+        Examined(any_variant!(b, StartFault: Elsewhere, Unclear, Copy)),
+        Ran(Ran { program: method_name(b), code: b.number() as i32, tail: b.few(2, name) }),
+        Recovered(recovery_end(b)),
+        Ended {
+            flow: text(b, surus_pure::flow::any::IDS),
+            state: text(b, &["demoted", "streaming", "diverged", "declined", "left_alone", ""]),
+        },
+        Received { by: name(b) },
+        Applied,
+        Rejected(problem(b)),
+        LimitsTooLow,
+    )
 }
 
 pub fn recovery_end(b: &mut Bytes) -> RecoveryEnd {
-    let (timeline, lsn, time) = (b.number() as u32, lsn(b), None);
-    let asked = b.one_of(&["", "recovery_target_lsn = 0/3", "recovery_target = x"]).to_owned();
-    let reached = b.one_of(&["", "after LSN 0/3", "no recovery target"]).to_owned();
-    RecoveryEnd { timeline, lsn, time, asked, reached }
+    RecoveryEnd {
+        timeline: small(b),
+        lsn: lsn(b),
+        time: b.some(timestamp),
+        asked: text(b, &["", "recovery_target_lsn = 0/3", "recovery_target = x"]),
+        reached: text(b, &["", "after LSN 0/3", "no recovery target"]),
+    }
 }
 
 pub fn request(b: &mut Bytes) -> FailoverRequest {
-    FailoverRequest { leader: b.some(name), candidate: b.some(name), scheduled_at: None }
-}
-
-fn sync_step(b: &mut Bytes) -> SyncStep {
-    let sync = sync(b);
-    match b.flag() {
-        true => SyncStep::Publish(Some(sync)),
-        false => SyncStep::Apply(sync.sync_standby.join(",")),
-    }
-}
-
-fn sync(b: &mut Bytes) -> Sync {
-    let (sync_standby, leader) = (b.few(2, name), name(b));
-    Sync { sync_standby, leader, ..Sync::default() }
-}
-
-fn lease_status(b: &mut Bytes) -> LeaseStatus {
-    match b.below(4) {
-        0 => LeaseStatus::Nobody,
-        1 => LeaseStatus::Theirs { leader: b.some(name) },
-        _ => LeaseStatus::Mine { epoch: b.number(), creates: b.flag() },
-    }
-}
-
-fn remote_relation(b: &mut Bytes) -> RemoteRelation {
-    b.one_of(&[
-        RemoteRelation::Unknown,
-        RemoteRelation::Silent,
-        RemoteRelation::Foreign,
-        RemoteRelation::Same,
-    ])
-}
-
-fn offer(b: &mut Bytes) -> Offer {
-    let kind = b.one_of(&[OfferKind::CloneFrom, OfferKind::Leader, OfferKind::Member]);
-    Offer { source: source(b), kind }
-}
-
-/// Returns an arbitrary situation, including impossible ones. The corpus depends on the order in
-/// which the bytes are consumed.
-pub fn situation(b: &mut Bytes) -> Situation {
-    let mut s = Situation::default();
-    s.cluster.config_version = b.number() % 8;
-    s.lease = lease_status(b);
-    s.cluster.system_identifier = b.some(identifier);
-    s.upstream = b.some(source);
-    s.clone_offers = b.few(2, offer);
-    s.local.postmaster_alive = b.flag();
-    s.local.guarded = b.flag();
-    s.local.in_recovery = b.some(Bytes::flag);
-    s.hand_over = b.some(|b| HandOver { request: request(b), candidate: b.some(name) });
-    s.requests = requests(b);
-    s.policy.pre_promote = b.flag();
-    s.sync.step = b.some(sync_step);
-    s.standby.remote = b.some(remote);
-    s.standby.relation = remote_relation(b);
-    s.standby.behind_remote = b.flag();
-    s.local.timeline = b.below(9) as u32;
-    s.cluster.reserved_timeline = b.below(9) as u32;
-    s.standby.remote_writes = b.flag();
-    s.standby.may_be_promoted = b.flag();
-    s.standby.never_followed = b.flag();
-    s.policy.another_can_lead = b.flag();
-    let data = b.below(8);
-    (s.local.data_is_back, s.local.data_is_gone) = (data == 6, data == 7);
-    s.timeline_behind_since = b.some(|b| b.below(4) as u32);
-    s.timeline_diverged_from = b.some(|b| b.below(4) as u32);
-    s.sync.version = b.below(4) as u64;
-    s.sync.barrier = b.some(sync);
-    s.local.armed = b.some(Bytes::number);
-    s.local.foreign = b.below(8) == 7;
-    s.standby.remote_timeline = b.below(6) as u32;
-    s
-}
-
-fn requests(b: &mut Bytes) -> OperatorRequests {
-    OperatorRequests {
-        restart: b.flag(),
-        reinitialize: b.flag(),
-        build: ReinitOptions::default(),
-        cancel_build: b.below(8) == 7,
-        stop: b.below(4) == 3,
+    FailoverRequest {
+        leader: b.some(name),
+        candidate: b.some(name),
+        scheduled_at: b.some(timestamp),
     }
 }

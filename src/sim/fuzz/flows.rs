@@ -3,107 +3,59 @@
 //! This environment is harsher than the real one: results arrive for past visits, reports have the
 //! wrong kind, situations contradict each other, and the process dies at any time. The contract of
 //! [`surus_pure::machine`] must still hold; see `Run::check_step`.
-use serde_json::Value;
+use std::any::Any;
+use std::io;
 
 use super::Memory;
 use super::arbitrary;
 use super::bytes::Bytes;
 use surus_pure::chart::{Name, Names};
-use surus_pure::flow::bootstrap::{Bootstrap, Limits};
-use surus_pure::flow::cluster_init::ClusterInit;
-use surus_pure::flow::demote::Demote;
-use surus_pure::flow::node::Node;
-use surus_pure::flow::promote::Promote;
-use surus_pure::flow::rejoin::Rejoin;
-use surus_pure::flow::replica_build::ReplicaBuild;
-use surus_pure::flow::restart::Restart;
-use surus_pure::flow::standby_leader::StandbyLeader;
-use surus_pure::flow::switchover::Switchover;
-use surus_pure::machine::added;
-use surus_pure::machine::any::Occurrence;
-use surus_pure::machine::{Effect, Flow, FollowsSituation, Input, Machine, Record};
+use surus_pure::flow::any::{self, StartedMachine};
+use surus_pure::flow::cutover::Cutover;
+use surus_pure::flow::rollout::Rollout;
+use surus_pure::machine::any::{AnyJournal, JournalEntry, Occurrence};
+use surus_pure::machine::{self, Effect, Flow, FollowsSituation, Input, Machine, Record, added};
 
-/// The first byte selects the flow, the next bytes are its initial knowledge, and the rest are its
-/// inputs.
+/// The first bytes select a flow and its arguments, and the rest are its inputs.
 pub fn inputs(bytes: &[u8]) {
+    struct Feed<'a>(JournalEntry, Bytes<'a>);
+
+    impl any::Visitor for Feed<'_> {
+        type Output = ();
+
+        fn visit<F: FollowsSituation>(mut self) {
+            let json = self.0.value.read().expect("a record is serializable").to_string();
+            resumed::<F>(
+                serde_json::from_str(&json).expect("the first record parses"),
+                &mut self.1,
+            );
+        }
+    }
+
     let mut b = Bytes::new(bytes);
-    match b.below(10) {
-        0 => run(Node::default(), &mut b),
-        1 => {
-            let knowledge = cluster_init(&mut b);
-            run(knowledge, &mut b);
-        }
-        2 => {
-            let knowledge = bootstrap(&mut b);
-            run(knowledge, &mut b);
-        }
-        3 => {
-            let (permission, methods) = (arbitrary::permission(&mut b), arbitrary::methods(&mut b));
-            let reinit = arbitrary::reinit(&mut b);
-            run(ReplicaBuild::new("n1", permission, methods, reinit), &mut b);
-        }
-        4 => {
-            let knowledge = Rejoin::new(arbitrary::source(&mut b), arbitrary::rules(&mut b));
-            run(knowledge, &mut b);
-        }
-        5 => {
-            let knowledge = promote(&mut b);
-            run(knowledge, &mut b);
-        }
-        6 => {
-            let knowledge = demote(&mut b);
-            run(knowledge, &mut b);
-        }
-        7 => {
-            let (epoch, candidate) = (b.number(), b.some(arbitrary::name));
-            run(Switchover::new(epoch, candidate), &mut b);
-        }
-        8 => {
-            let (start_as, crashed) = (arbitrary::start_as(&mut b), b.flag());
-            run(Restart::new(start_as, crashed, 60_000), &mut b);
-        }
-        _ => {
-            let knowledge = StandbyLeader::new(b.number(), arbitrary::remote(&mut b));
-            run(knowledge, &mut b);
+    let (_, entry) = start(&mut b);
+    any::visit(entry.flow, Feed(entry, b)).expect("the flow is registered");
+}
+
+/// Starts an arbitrary flow as the daemon does. Returns the machine and its first record.
+pub fn start(b: &mut Bytes) -> (StartedMachine, JournalEntry) {
+    struct Last(Option<JournalEntry>);
+
+    impl AnyJournal for Last {
+        fn append(&mut self, entry: JournalEntry) -> io::Result<()> {
+            self.0 = Some(entry);
+            Ok(())
         }
     }
-}
 
-fn cluster_init(b: &mut Bytes) -> ClusterInit {
-    ClusterInit {
-        epoch: b.number(),
-        node: arbitrary::name(b),
-        has_data: b.flag(),
-        runs: b.flag(),
-        remote: b.some(arbitrary::remote),
-        config: Value::Null,
-        system_identifier: String::new(),
-        problem: String::new(),
-    }
-}
-
-fn bootstrap(b: &mut Bytes) -> Bootstrap {
-    let methods = b.few(3, |b| arbitrary::method(b).name);
-    let (epoch, has_script) = (b.number(), b.flag());
-    Bootstrap { epoch, has_script, methods, limits: Limits::default(), ..Bootstrap::default() }
-}
-
-fn promote(b: &mut Bytes) -> Promote {
-    Promote {
-        epoch: b.number(),
-        node: arbitrary::name(b),
-        pre_promote: b.flag(),
-        start_needed: b.flag(),
-        set_aside: b.below(9) as u32,
-        timeline: b.number() as u32,
-        way: Vec::new(),
-    }
-}
-
-fn demote(b: &mut Bytes) -> Demote {
-    let (mode, release) = (arbitrary::mode(b), b.some(arbitrary::release));
-    let (shutdown, hands_over) = (b.some(arbitrary::status), b.some(Bytes::number));
-    Demote { shutdown, hands_over, ..Demote::new(mode, release, 0) }
+    let mut journal = Last(None);
+    let started = match b.below(8) {
+        0 => any::start_node(&mut journal),
+        1 => machine::any::start(Cutover::default(), &mut journal),
+        2 => machine::any::start(Rollout::default(), &mut journal),
+        _ => any::start(arbitrary::flow_input(b), arbitrary::local(b), &mut journal),
+    };
+    (started.expect("the in-memory journal never fails"), journal.0.expect("a start is journaled"))
 }
 
 /// A machine, its persisted record and its most recent effects.
@@ -113,41 +65,41 @@ struct Run<F: Flow> {
     requested: Vec<Effect<F>>,
 }
 
-fn run<F: FollowsSituation>(knowledge: F, b: &mut Bytes) {
-    let (machine, step) = Machine::start(knowledge);
-    let mut disk = Memory(String::new());
-    let requested = step.persist(&mut disk).expect("the in-memory journal never fails");
-    let mut run = Run { machine, disk, requested };
-    run.check_effects();
-    feed_inputs(&mut run, b);
-}
-
-/// Resumes a machine from `record` and fuzzes it in the same way.
+/// Resumes a machine from `record` and feeds it the remaining bytes.
 pub fn resumed<F: FollowsSituation>(record: Record<F>, b: &mut Bytes) {
     let (machine, requested) = Machine::resume(record);
     let mut run = Run { machine, disk: Memory(String::new()), requested };
     run.persist_resumed();
-    feed_inputs(&mut run, b);
-}
-
-fn feed_inputs<F: FollowsSituation>(run: &mut Run<F>, b: &mut Bytes) {
     while !b.is_empty() {
-        match b.below(8) {
-            0 => run.crash_and_resume(),
-            1 => {
-                let stale = b.number().wrapping_add(run.machine.visit() + 1);
-                run.deliver(answer(stale, b));
-            }
-            2..=4 => run.deliver(answer(run.machine.visit(), b)),
-            _ => {
-                let situation = arbitrary::situation(b);
-                let died = b.below(4) == 3;
-                let situation = Occurrence::Situation(&situation);
-                let what = if died { Occurrence::PostgresDied } else { situation };
-                run.deliver(run.machine.knowledge().event_of(what).map(Input::Event));
-            }
+        match next_input(&run.machine, b) {
+            Some(Input::Start) => run.crash_and_resume(),
+            Some(input) => run.deliver(input),
+            None => {}
         }
     }
+}
+
+/// Returns an arbitrary input, or `None` for an occurrence that the flow ignores. [`Input::Start`]
+/// stands for a restart of the daemon.
+pub fn next_input<F: FollowsSituation>(machine: &Machine<F>, b: &mut Bytes) -> Option<Input<F>> {
+    match b.below(16) {
+        0..=7 => event(machine.knowledge(), b).map(Input::Event),
+        8..=13 => Some(answer(machine.visit(), b)),
+        14 => Some(answer(b.number().wrapping_add(machine.visit() + 1), b)),
+        _ => Some(Input::Start),
+    }
+}
+
+fn event<F: FollowsSituation>(knowledge: &F, b: &mut Bytes) -> Option<F::Event> {
+    // Only this flow has an event that does not come from an occurrence.
+    if F::ID == Cutover::ID {
+        return (&arbitrary::cutover_event(b) as &dyn Any).downcast_ref().cloned();
+    }
+    let situation = (b.below(8) != 7).then(|| arbitrary::situation(b));
+    // The pattern fails to compile if there is a new kind of occurrence.
+    let what @ (Occurrence::PostgresDied | Occurrence::Situation(_)) =
+        situation.as_ref().map_or(Occurrence::PostgresDied, Occurrence::Situation);
+    knowledge.event_of(what)
 }
 
 fn state_name<F: Flow>(machine: &Machine<F>) -> &'static str {
@@ -155,18 +107,17 @@ fn state_name<F: Flow>(machine: &Machine<F>) -> &'static str {
 }
 
 /// Returns an input for this visit: a report, a failure or one of the chart's delays.
-fn answer<F: Flow>(visit: u64, b: &mut Bytes) -> Option<Input<F>> {
+fn answer<F: Flow>(visit: u64, b: &mut Bytes) -> Input<F> {
     let delays = F::Names::CHART.delays.len();
-    Some(match b.below(4) {
-        0 => Input::Failed { visit, problem: b.one_of(&["disk full", "", "gone"]).into() },
-        1 if delays > 0 => Input::Elapsed { visit, delay: Name::at(b.below(delays)) },
+    match b.below(4) {
+        1 => Input::Failed { visit, problem: arbitrary::problem(b) },
+        2 if delays > 0 => Input::Elapsed { visit, delay: Name::at(b.below(delays)) },
         _ => Input::Done { visit, report: arbitrary::report(b) },
-    })
+    }
 }
 
 impl<F: Flow> Run<F> {
-    fn deliver(&mut self, input: Option<Input<F>>) {
-        let Some(input) = input else { return };
+    fn deliver(&mut self, input: Input<F>) {
         let before = self.machine.clone();
         let waited = self.waits_for(&input);
         let Some(step) = self.machine.handle(input.clone()) else {

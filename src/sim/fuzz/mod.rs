@@ -4,6 +4,9 @@
 //! wrapper in `fuzz/fuzz_targets/` calls it under libFuzzer, and `scripts/fuzz` runs all targets.
 //! Targets for parsers that only the host uses are in `surus_host::fuzz`. Inputs that have exposed
 //! a bug are kept in `fuzz/corpus/`.
+//!
+//! `fuzz/Cargo.toml` compiles this directory as a separate library, so it must not use the rest of
+//! the simulator.
 use std::io;
 
 use serde::Deserialize;
