@@ -1,3 +1,3 @@
 //! Checks that any text parses to a renderable, executable chart or to a list of errors.
 #![no_main]
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::sim::fuzz::chart::source(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus_fuzz::chart::source(bytes));

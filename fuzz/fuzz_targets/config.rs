@@ -1,3 +1,3 @@
 //! Checks that any file and environment yield a configuration or a list of errors.
 #![no_main]
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::sim::fuzz::config::file(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus_fuzz::config::file(bytes));

@@ -1,3 +1,3 @@
 //! Checks that each flow's machine keeps its invariants under any sequence of events and results.
 #![no_main]
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::sim::fuzz::flows::inputs(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus_fuzz::flows::inputs(bytes));

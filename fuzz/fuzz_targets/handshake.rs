@@ -1,3 +1,3 @@
 //! Checks that every connection is rejected unless the peer authenticates as required.
 #![no_main]
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::host::fuzz::handshake(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus_host::fuzz::handshake(bytes));

@@ -1,3 +1,3 @@
 //! Checks that every REST request gets a response.
 #![no_main]
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus::sim::fuzz::rest::request(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| surus_fuzz::rest::request(bytes));

@@ -81,7 +81,7 @@ lint() {
     check cargo fmt --all --check
     check cargo clippy --locked --all-targets -- -D warnings
     wait "$installer" || { cat "$target/install.log" >&2; exit 1; }
-    check shellcheck .ci/run .github/run-in-debian scripts/{benchmark,build-release,package,test,unpack-package} \
+    check shellcheck .ci/run .github/run-in-debian fuzz/instrument scripts/{benchmark,build-release,package,test,unpack-package} \
         scripts/install-{conda,patroni,postgresql-19,test-programs} scripts/test-runner scripts/tiers/*.sh \
         packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh \
         packaging/helm/scripts/*.sh tests/kubernetes/node.sh

@@ -164,6 +164,6 @@ check_builds() {
     check "${cargo[@]}" check --locked "${ALL_TESTS[@]}"
     check "${cargo[@]}" check --locked --bin surus --no-default-features
     check env "PATH=$tools/rust-$version/bin:$PATH" sh -c 'packaging/licenses.py >/dev/null'
-    check "${cargo[@]}" check --manifest-path fuzz/Cargo.toml --config profile.dev.opt-level=0
+    check "${cargo[@]}" check --manifest-path fuzz/Cargo.toml
     check "$tools/actionlint/bin/actionlint"
 }

@@ -99,12 +99,14 @@ fn corpus_inputs_do_not_panic() {
 /// A target without a fuzzer binary is never fuzzed, and a target that no test calls is forgotten.
 #[test]
 fn every_target_has_fuzzer_binary() {
-    let manifest = fs::read_to_string(fuzz_dir().join("Cargo.toml")).expect("fuzz/Cargo.toml");
-    let binaries: Vec<&str> = manifest
+    let read = |file| fs::read_to_string(fuzz_dir().join(file)).expect("the manifest exists");
+    let manifests = read("Cargo.toml") + &read("host/Cargo.toml");
+    let mut binaries: Vec<&str> = manifests
         .lines()
         .filter_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'))
-        .filter(|name| *name != "surus-fuzz")
+        .filter(|name| !name.starts_with("surus-fuzz"))
         .collect();
+    binaries.sort_unstable();
     let names: Vec<&str> = targets().iter().map(|(name, _)| *name).collect();
     assert_eq!(binaries, names);
     for name in names {
