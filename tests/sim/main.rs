@@ -21,3 +21,4 @@ mod round_trips;
 mod scenarios;
 mod silent_hosts;
 mod size;
+mod transitions;
