@@ -161,9 +161,9 @@ fn interrupted_return_without_archive_is_rewound() {
 }
 
 /// An operator starts the primary on older files during a pause, which Surus cannot prevent.
-#[test]
-fn replica_ahead_of_primary_keeps_its_data_and_can_take_over() {
-    let Some(mut cluster) = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }) else { return };
+/// Returns the cluster, its primary and the replica with the lost rows.
+fn revert_primary_in_pause() -> Option<(Cluster, usize, usize)> {
+    let mut cluster = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() })?;
     let (primary, replica) = (cluster.leader(), 1 - cluster.leader());
     ctl(&cluster, primary, &["pause", "--wait"]);
     pg_ctl(&cluster, primary, &["stop"]);
@@ -173,11 +173,33 @@ fn replica_ahead_of_primary_keeps_its_data_and_can_take_over() {
         cluster.wait_same_rows();
         pg_ctl(cluster, primary, &["stop"]);
     });
-    let rows = cluster.stored(replica);
     pg_ctl(&cluster, primary, &["start"]);
     wait_diverged(&cluster, replica);
     ctl(&cluster, primary, &["resume", "--wait"]);
+    assert!(cluster.stored(replica).len() >= 5000, "the replica keeps its rows");
+    Some((cluster, primary, replica))
+}
 
+/// The primary's WAL has overwritten the replica's, so PostgreSQL would panic in a promotion.
+#[test]
+fn replica_stays_readable_after_reverted_primary_has_passed_it() {
+    let Some((cluster, primary, replica)) = revert_primary_in_pause() else { return };
+    let (rows, name) = (cluster.stored(replica), cluster.nodes[replica].name.clone());
+    cluster.nodes[primary].column("CREATE TABLE other AS SELECT 1").expect("a write succeeds");
+    insert(&cluster, primary, 50_000);
+    wait_until("the end of the replay", 60, || {
+        wait_diverged(&cluster, replica).contains("first copy the rows")
+    });
+    let (_, refusal) = cluster.ctl(replica, &["failover", "--candidate", &name, "--force"]);
+    assert!(refusal.contains("#a-replica-has-other-data"), "{refusal}");
+    insert(&cluster, primary, 1);
+    assert_eq!(cluster.stored(replica), rows);
+}
+
+#[test]
+fn replica_ahead_of_primary_keeps_its_data_and_can_take_over() {
+    let Some((mut cluster, primary, replica)) = revert_primary_in_pause() else { return };
+    let rows = cluster.stored(replica);
     insert(&cluster, primary, 1);
     wait_until("the refusal of a switchover", 30, || {
         cluster.ctl(primary, &["switchover", "--dry-run"]).1.contains("diverged")

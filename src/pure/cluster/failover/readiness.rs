@@ -5,6 +5,7 @@
 use std::fmt;
 
 use super::eligibility::may_lead;
+use crate::cluster::consistency::stuck;
 use crate::cluster::facts::slot_gap::SlotClient;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{FactAdditions, Facts};
@@ -31,6 +32,7 @@ pub(crate) enum Obstacle {
     StreamingDisabled,
     Delayed { delay_ms: Millis, backlog_bytes: u64 },
     NoStandby,
+    CannotReplay,
     NotStreaming,
     NotReceiving,
     Conflict,
@@ -66,6 +68,10 @@ impl fmt::Display for Obstacle {
                 backlog_bytes >> 20
             ),
             Obstacle::NoStandby => f.write_str("it does not report a running standby"),
+            Obstacle::CannotReplay => f.write_str(
+                "it cannot replay the primary's WAL; see \
+                 docs/troubleshooting.md#a-replica-has-other-data",
+            ),
             Obstacle::NotStreaming => f.write_str("it is not streaming WAL; see its log"),
             Obstacle::NotReceiving => f.write_str("it has not received the primary's latest WAL"),
             Obstacle::Conflict => f.write_str(
@@ -113,6 +119,7 @@ fn obstacle(
             Obstacle::Delayed { delay_ms: sql.apply_delay_ms, backlog_bytes: bytes }
         }
         () if sql.replay_conflict => Obstacle::Conflict,
+        () if must_stream && stuck(standby).is_some() => Obstacle::CannotReplay,
         () if must_stream && !sql.streams_on(sql.timeline) => Obstacle::NotStreaming,
         () if checkpoint.is_some_and(|(on, end)| !sql.has_received(on, end)) => {
             Obstacle::NotReceiving

@@ -82,7 +82,13 @@ pub(super) fn diverged(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> 
             let remedy = "wait until Surus has rewound or rebuilt the member";
             Diagnosis::wait(Cause::Diverged, found.to_string(), remedy)
         }
-        (Contradiction::Ahead(_), _) if stuck(facts).is_some() => fault(new_copy),
+        // The WAL receiver has overwritten WAL that a promotion or a restart reads again.
+        (Contradiction::Ahead(_) | Contradiction::OtherWal(_), _) if stuck(facts).is_some() => {
+            fault(format!(
+                "first copy the rows that you need from {name}, which may not survive a restart \
+                 or a promotion; then {new_copy}"
+            ))
+        }
         (Contradiction::Ahead(_), _) => fault(format!(
             "the primary may have lost commits, so compare the data first; to continue with the \
              data of {name}, run `surus ctl failover {scope} --candidate {name}`; to continue with \
