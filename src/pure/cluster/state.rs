@@ -287,6 +287,12 @@ impl ClusterState {
         }
     }
 
+    /// Returns the last failed attempt to create the cluster, unless the cluster exists. A member
+    /// also records a failure if the entry that creates the cluster commits after its timeout.
+    pub(crate) fn failed_creation(&self) -> Option<&InitializeFailure> {
+        self.initialize_failure.as_ref().filter(|_| self.initialize == Initialize::Absent)
+    }
+
     /// Returns Patroni's `initialize` key: absent, empty during creation, or the system identifier.
     pub fn initialize_key(&self) -> Option<String> {
         match (&self.initialize, &self.lease) {

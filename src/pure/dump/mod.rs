@@ -101,7 +101,7 @@ fn waiting_for(snapshot: &Snapshot) -> Vec<String> {
     if !snapshot.fresh() {
         waits.push("a quorum: a majority of the voters has not responded within ttl".to_owned());
     }
-    if let Some(failure) = &cluster.initialize_failure {
+    if let Some(failure) = cluster.failed_creation() {
         waits.push(format!(
             "cluster creation: attempt {} on {} failed: {}",
             failure.attempts, failure.node, failure.reason

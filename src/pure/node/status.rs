@@ -171,8 +171,8 @@ impl StatusFacts<'_> {
         if let Some(obstacle) = self.joining.filter(|_| !exists) {
             return format!("{name}; not in a cluster yet, waiting for {obstacle}");
         }
-        match &self.cluster.initialize_failure {
-            Some(failure) if !exists => format!(
+        match self.cluster.failed_creation() {
+            Some(failure) => format!(
                 "{name}; could not create the cluster on {} (attempt {}): {}",
                 failure.node, failure.attempts, failure.reason
             ),

@@ -230,7 +230,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
         cutover: cutover::status(snapshot),
         joining: snapshot.view.joining.clone(),
         standby: standby::remote(snapshot),
-        initialize_failure: cluster.initialize_failure.clone().map(|it| FailedBootstrap {
+        initialize_failure: cluster.failed_creation().cloned().map(|it| FailedBootstrap {
             node: it.node,
             reason: it.reason,
             attempts: it.attempts,

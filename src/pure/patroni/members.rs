@@ -145,7 +145,7 @@ fn tolerance_message(
              without a majority; start the other voters",
             alive.len()
         ),
-        Some(0) if voters == 2 => {
+        Some(0) if voters == 2 && snapshot.view.cluster.members.len() == 2 => {
             format!("{head}: losing either voter stops writes, which a witness would prevent")
         }
         Some(0) if voters == 1 => format!("{head}: there is no other voter that could take over"),

@@ -109,7 +109,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
         sql_failure: facts.and_then(|facts| Some(facts.sql_failure.as_ref()?.text.clone())),
         recovery: json!(facts.and_then(|facts| facts.recovery.as_ref())),
         apply_delay_ms: facts.and_then(|it| it.sql.as_ref()).map_or(0, |sql| sql.apply_delay_ms),
-        initialize_failure: json!(view.cluster.initialize_failure),
+        initialize_failure: json!(view.cluster.failed_creation()),
         build: facts.and_then(|facts| facts.build.as_deref().cloned()),
         step: facts.and_then(|facts| FactAdditions::of(facts).step),
     }

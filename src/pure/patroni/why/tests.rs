@@ -279,6 +279,19 @@ fn first_start_is_critical_only_if_it_fails() {
 }
 
 #[test]
+fn late_failure_of_completed_creation_is_not_shown() {
+    let mut made = after(unreachable());
+    made.view.cluster.initialize_failure.get_or_insert_default().reason = "no reply".into();
+    let is_shown = |made: &Fixture| {
+        [cluster::body, crate::patroni::status::body]
+            .map(|body| !body(&made.snapshot())["surus"]["initialize_failure"].is_null())
+    };
+    assert_eq!(is_shown(&made), [false; 2]);
+    made.view.cluster.initialize = Initialize::Absent;
+    assert_eq!(is_shown(&made), [true; 2]);
+}
+
+#[test]
 fn promotion_is_checked_for_election_and_for_requests() {
     let checks = |made: &Fixture| {
         let it = explain(&made.snapshot(), false).members.remove(2);
