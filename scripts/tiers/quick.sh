@@ -1,9 +1,8 @@
 # The tests that scripts/test runs without arguments. They need neither root nor nextest.
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2154 # scripts/test sets `target`.
 
-# The packages whose unit tests run, and the other test binaries that run.
-readonly QUICK_PACKAGES=(surus surus-pure surus-sim)
-readonly QUICK_BINARIES=(chart pure sim)
+# The test binaries that run in addition to the unit tests of surus-pure.
+readonly QUICK_BINARIES=(chart pure)
 # One real cluster each for initdb, a restore, a replica build, a failover and a standby cluster.
 readonly QUICK_CLUSTERS=(
     provision::bring_up::three_new_nodes_form_cluster
@@ -15,8 +14,7 @@ readonly QUICK_CLUSTERS=(
 
 # Prints the nextest filter that selects the same tests.
 quick_filter() {
-    printf 'none()'
-    printf ' or kind(lib) and package(=%s)' "${QUICK_PACKAGES[@]}"
+    printf 'kind(lib) and package(=surus-pure)'
     printf ' or binary(=%s)' "${QUICK_BINARIES[@]}"
     printf ' or binary(cluster) and test(=%s)' "${QUICK_CLUSTERS[@]}"
 }
@@ -33,15 +31,18 @@ quick_clusters() {
 }
 
 tier_quick() {
-    local targets=("${QUICK_PACKAGES[@]/#/--package=}" --lib "${QUICK_BINARIES[@]/#/--test=}")
+    local targets=("${QUICK_BINARIES[@]/#/--test=}")
     # With this variable set, a missing prerequisite fails a test instead of skipping it.
     export SURUS_WITHOUT=${SURUS_WITHOUT:-}
     scripts/install-postgresql
     timed cargo test --locked --no-run "${targets[@]}" --test=cluster
     check cargo test --locked --no-fail-fast --quiet "${targets[@]}"
+    check cargo unit surus-pure --locked --quiet
+    # The program contains the simulator, so this sample needs no further build.
+    check "$target/debug/surus" sim --seeds "$((PROPTEST_RNG_SEED * 1000))..$((PROPTEST_RNG_SEED * 1000 + 20))"
     check quick_clusters
     not_run+=(
-        "the other tests that need only Rust, such as those of the daemon's components: use cargo test"
+        "the other tests that need only Rust, such as those of the simulator and the commands: use cargo test"
         "the lints, and the tests that need root, more programs or more servers: use scripts/test ci"
     )
 }

@@ -21,7 +21,7 @@ impl Checkout {
                      scripts/install-conda scripts/install-patroni scripts/install-postgresql \
                      scripts/install-test-programs scripts/mutations tests/package/run.py \
                      scripts/install-postgresql-19 packaging/licenses.py \
-                     .ci/run scripts/package target/release/surus \
+                     .ci/run scripts/package target/debug/surus target/release/surus \
                      tests/backup/run.py tests/kubernetes/run.py tests/soak/main.py \
                      tests/watchdog/run.py target/lint/bin/python \
                      target/conda/actionlint/bin/actionlint target/conda/rust-1.0/bin/cargo \
