@@ -75,7 +75,7 @@ fn invalid_for_type(raft: &Raft<MemoryLog>, message: &Message) -> Option<String>
         MessageType::MsgTransferLeader => transfer_to_non_leader(raft, message),
         MessageType::MsgTimeoutNow
         | MessageType::MsgRequestVoteResponse
-        | MessageType::MsgRequestPreVoteResponse => makes_leader_too_early(raft),
+        | MessageType::MsgRequestPreVoteResponse => makes_leader_too_early(raft, message),
         _ => None,
     }
 }
@@ -143,8 +143,10 @@ fn transfer_to_non_leader(raft: &Raft<MemoryLog>, message: &Message) -> Option<S
 /// Rejects a message that could make this node leader before its log is persisted. A node requests
 /// votes only when its log is on disk, so a correct response arrives after the write. A leader is
 /// exempt, because it receives the remaining responses while it writes its first entry.
-fn makes_leader_too_early(raft: &Raft<MemoryLog>) -> Option<String> {
-    let too_early = raft.state != StateRole::Leader && has_unpersisted_entries(raft);
+fn makes_leader_too_early(raft: &Raft<MemoryLog>, message: &Message) -> Option<String> {
+    // Such a message makes even a leader campaign, and a single voter wins immediately.
+    let campaigns = message.msg_type == MessageType::MsgTimeoutNow && message.term > raft.term;
+    let too_early = (campaigns || raft.state != StateRole::Leader) && has_unpersisted_entries(raft);
     too_early.then(|| String::from("would make this node the leader before its log is persisted"))
 }
 
