@@ -98,7 +98,11 @@ fn blocked_log_causes_one_failover_and_only_without_commits() {
     let code = |k: usize, path| http::get(&cluster.nodes[k].rest(), path).map(|(code, _)| code);
     // A restart ends this fault. Without the tag, a quick restart could win the election.
     cluster.edit(first, &json!({"tags": {"nofailover": true}}));
+    let load_time = || cluster.nodes[first].sql("SELECT pg_conf_load_time()").expect("a time");
+    let before = load_time();
     cluster.nodes[first].signal(Signal::HUP);
+    // The postmaster logs a reload, so it would block too.
+    wait_until("the reload", 30, || load_time() != before);
 
     let writers = cluster.writers();
     wait_until("some writes", 30, || writers.acked().len() > 10);
