@@ -1,4 +1,5 @@
 //! Checks that this host can run PostgreSQL's shell commands, in its current and in its next role.
+use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::os::procfs::{self, blocking};
 use crate::postgres::process::command::Program;
@@ -61,9 +62,13 @@ pub(super) async fn obstacles_to_promotion(context: &NodeContext, server: &Serve
     if !context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.in_recovery) {
         return found;
     }
-    let settings = current_settings(server).await.unwrap_or_default();
-    for (name, command) in settings.iter().filter(|(name, command)| is_fatal(name, command)) {
-        if let Ok(Some(Finding { id, sentence, remedy, .. })) = check(server, name, command).await {
+    // A failed check is only logged, because a server that admits no login can still be promoted.
+    let settings = current_settings(server).await.or_unknown("read the recovery commands");
+    for (name, command) in
+        settings.iter().flatten().filter(|(name, command)| is_fatal(name, command))
+    {
+        let checked = check(server, name, command).await.or_unknown(&format!("check {name}"));
+        if let Some(Some(Finding { id, sentence, remedy, .. })) = checked {
             found.push(Entry { id, blocks: true, message: format!("{sentence}; {remedy}") });
         }
     }
