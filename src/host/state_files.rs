@@ -32,6 +32,8 @@ pub(crate) const PROMOTED: &str = "postmaster.promoted";
 pub(crate) const POOLER: &str = "pooler.json";
 /// Exists if this node has continued a reverted Raft log as its only voter.
 pub(crate) const REVERTED: &str = "reverted";
+/// The finding that this member has WAL which the primary lacks, or `null`.
+pub(crate) const AHEAD: &str = "ahead.json";
 /// The scheduled restart.
 pub(crate) const SCHEDULED_RESTART: &str = "restart.json";
 /// The replica methods that have built this node.
@@ -40,7 +42,8 @@ pub(crate) const TRIED_METHODS: &str = "tried-methods.json";
 pub(crate) const PATRONI_HISTORY: &str = surus_pure::adoption::history::SAVED;
 
 /// The files above that are read only if no other OS user has access to them.
-pub(crate) const PRIVATE: [&str; 8] = [
+pub(crate) const PRIVATE: [&str; 9] = [
+    AHEAD,
     REST_CERTIFICATE,
     KEY_SINCE,
     GUARD,

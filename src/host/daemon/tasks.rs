@@ -16,8 +16,8 @@ use crate::node::maintenance::cutover;
 use crate::node::maintenance::{daily_snapshot, log_size};
 use crate::node::slots::{logical, physical};
 use crate::node::standby::{
-    foreign_history, held_replay, recovery, source_check, stale_connection, stalled_replay,
-    streaming_check, torn_record,
+    foreign_history, held_replay, protected_wal, recovery, source_check, stale_connection,
+    stalled_replay, streaming_check, torn_record,
 };
 use crate::node::task::{Task, detach, repeat};
 use crate::operations::guard;
@@ -53,6 +53,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<pending_wal::RetainedWal>(context);
     start::<physical::WalRelease>(context);
     start::<postmaster_probe::PostmasterProbe>(context);
+    start::<protected_wal::WalProtection>(context);
     start::<recovery::RecoveryWatch>(context);
     start::<rejoin_note::RejoinNote>(context);
     start::<restored_data::SuppliedData>(context);

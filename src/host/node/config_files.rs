@@ -11,6 +11,7 @@ mod recovery;
 mod refused;
 
 use crate::node::NodeContext;
+use crate::node::standby::protected_wal;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
@@ -171,7 +172,7 @@ async fn files_in_role(
 }
 
 /// Sets the restore_command of a site that the cluster no longer follows, or clears a
-/// restore_command that prevented PostgreSQL from starting.
+/// restore_command that prevented PostgreSQL from starting or that would overwrite local WAL.
 fn adjust_restore_command(
     context: &NodeContext,
     server: &Server,
@@ -187,6 +188,7 @@ fn adjust_restore_command(
     recovery.extend(left.map(|command| (RESTORE_COMMAND.to_owned(), command)));
     let view = context.view();
     let is_disabled = context.seen.borrow().archive_bypass.is_command_disabled()
+        || protected_wal::protected(context).is_some()
         || view.cluster.awaits_first_promotion(&view.own_name, control.position().0);
     if standby.is_some() && is_disabled {
         recovery.insert(RESTORE_COMMAND.to_owned(), String::new());
@@ -299,7 +301,7 @@ fn recovery(
 ) -> Result<Parameters, Problem> {
     let name = application_name_at(source, &context.config(), dynamic);
     let passfile = config.pgpass.display().to_string();
-    let conninfo = source.map(|source| {
+    let conninfo = source.filter(|_| protected_wal::protected(context).is_none()).map(|source| {
         let host = match source.is_remote() {
             true => context.seen.borrow().remote_hosts.preference.hosts(&source.host),
             false => source.host.clone(),

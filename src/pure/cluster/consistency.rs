@@ -13,7 +13,7 @@ use super::divergence::Verdict;
 use super::facts::contradiction::{Ahead, Contradictions, ObservedCopy, Stage, Stuck};
 use super::facts::sql::SqlFacts;
 use super::facts::{FactAdditions, Facts};
-use super::state::{ClusterState, CopyId};
+use super::state::{ClusterState, CopyId, FailoverRequest};
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::position::replay_limit;
 use crate::postgres::wal::timeline_history::{Switch, passed_fork};
@@ -43,7 +43,7 @@ pub fn review(
     earlier: &[&Facts],
     segment_bytes: u64,
 ) -> Contradictions {
-    if own.copy == 0 {
+    if own.copy == 0 || cluster.member_named(own.name).is_none() {
         return known.clone();
     }
     let others = || earlier.iter().filter_map(|facts| Polled::of(facts));
@@ -236,6 +236,43 @@ pub(crate) fn has_misleading_position(member: &Facts, cluster: &ClusterState) ->
 pub(crate) fn must_be_named(member: &Facts, cluster: &ClusterState) -> bool {
     has_misleading_position(member, cluster)
         || matches!(Contradiction::of(member, cluster), Some(Contradiction::PastFork(_)))
+}
+
+/// Returns true if the member has intact WAL that the primary lacks. It can never catch up.
+pub(crate) fn is_ahead(member: &Facts, cluster: &ClusterState) -> bool {
+    matches!(Contradiction::of(member, cluster), Some(Contradiction::Ahead(_)))
+        && stuck(member).is_none()
+}
+
+/// Returns true if `request` chooses the history of `member` over the primary's. The member then
+/// needs none of the primary's WAL.
+pub(crate) fn is_chosen_history(
+    request: Option<&FailoverRequest>,
+    member: &Facts,
+    cluster: &ClusterState,
+) -> bool {
+    request.is_some_and(|it| it.leader.is_none() && it.candidate.as_ref() == Some(&member.name))
+        && is_ahead(member, cluster)
+}
+
+/// Returns the WAL of a standby that must neither stream nor read the archive. Both replace a segment
+/// from its start. The standby could then neither restart nor be promoted, although it may have the
+/// only copy of acknowledged commits (P4).
+pub fn wal_to_protect<'a>(
+    known: &'a Contradictions,
+    cluster: &ClusterState,
+    (name, copy): (&str, CopyId),
+) -> Option<&'a ObservedCopy> {
+    let entry = known.unshared_wal(name).filter(|it| it.standby.copy == copy)?;
+    // A disconnected standby would leave the synchronous set, and could no longer be elected.
+    let may_be_elected = entry.stage <= Some(Stage::Idle)
+        && cluster.sync.iter().flat_map(|sync| &sync.sync_standby).any(|it| it == name);
+    let has_peer_as_leader = known.ahead.iter().any(|it| {
+        let peer = it.standby.member.as_str();
+        it.primary.copy == entry.primary.copy && peer != name && cluster.leader() == Some(peer)
+    });
+    let is_overwritten = known.stuck.is_some_and(|it| it.differs);
+    (!may_be_elected && !has_peer_as_leader && !is_overwritten).then_some(&entry.standby)
 }
 
 /// Adds `known` to a finished report, with a notice for the member list.

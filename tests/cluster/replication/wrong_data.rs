@@ -160,46 +160,100 @@ fn interrupted_return_without_archive_is_rewound() {
     assert_interrupted_returns_are_rewound(false);
 }
 
-/// An operator starts the primary on older files during a pause, which Surus cannot prevent.
+/// Gives the stopped primary of a paused cluster older files. The lost WAL begins with `statement`.
 /// Returns the cluster, its primary and the replica with the lost rows.
-fn revert_primary_in_pause() -> Option<(Cluster, usize, usize)> {
+fn revert_stopped_primary(statement: &str) -> Option<(Cluster, usize, usize)> {
     let mut cluster = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() })?;
     let (primary, replica) = (cluster.leader(), 1 - cluster.leader());
     ctl(&cluster, primary, &["pause", "--wait"]);
     pg_ctl(&cluster, primary, &["stop"]);
     revert_after(&mut cluster, primary, |cluster| {
         pg_ctl(cluster, primary, &["start"]);
+        cluster.nodes[primary].column(statement).expect("the statement succeeds");
         insert(cluster, primary, 5000);
         cluster.wait_same_rows();
         pg_ctl(cluster, primary, &["stop"]);
     });
+    Some((cluster, primary, replica))
+}
+
+/// An operator starts the primary on older files, which Surus cannot prevent.
+fn revert_primary_in_pause(statement: &str) -> Option<(Cluster, usize, usize)> {
+    let (cluster, primary, replica) = revert_stopped_primary(statement)?;
     pg_ctl(&cluster, primary, &["start"]);
     wait_diverged(&cluster, replica);
-    ctl(&cluster, primary, &["resume", "--wait"]);
+    wait_until("the end of the replication", 30, || {
+        cluster.nodes[replica].sql("SHOW primary_conninfo").as_deref() == Some("")
+    });
     assert!(cluster.stored(replica).len() >= 5000, "the replica keeps its rows");
     Some((cluster, primary, replica))
 }
 
-/// The primary's WAL has overwritten the replica's, so PostgreSQL would panic in a promotion.
+const SWITCH: &str = "SELECT pg_switch_wal()";
+
+/// After the restart, the positions no longer show that the replica was ahead.
 #[test]
-fn replica_stays_readable_after_reverted_primary_has_passed_it() {
-    let Some((cluster, primary, replica)) = revert_primary_in_pause() else { return };
-    let (rows, name) = (cluster.stored(replica), cluster.nodes[replica].name.clone());
+fn replica_ahead_survives_later_writes_and_restart_of_all_nodes() {
+    let Some((mut cluster, primary, replica)) = revert_primary_in_pause(SWITCH) else { return };
+    let rows = cluster.stored(replica);
+    ctl(&cluster, primary, &["resume", "--wait"]);
+    cluster.nodes[primary].column(SWITCH).expect("the segment is switched");
     cluster.nodes[primary].column("CREATE TABLE other AS SELECT 1").expect("a write succeeds");
     insert(&cluster, primary, 50_000);
+    for k in [replica, primary] {
+        cluster.nodes[k].kill();
+    }
+    for k in [primary, replica] {
+        cluster.start(k);
+    }
+    wait_until("a write", 60, || cluster.nodes[primary].column("DROP TABLE other").is_some());
+    follow(&cluster, replica, &wait_diverged(&cluster, replica), "--force");
+    assert_eq!(cluster.leader(), replica);
+    assert_eq!(cluster.stored(replica), rows);
+    cluster.wait_same_rows();
+    assert!(cluster.nodes[primary].dir.join("data.diverged").exists(), "the other history is kept");
+}
+
+#[test]
+fn replica_follows_primary_that_gets_its_files_back() {
+    let Some((cluster, primary, _)) = revert_primary_in_pause(SWITCH) else { return };
+    pg_ctl(&cluster, primary, &["stop"]);
+    let data = cluster.nodes[primary].data();
+    fs::rename(&data, cluster.root().join("saved")).expect("move the data");
+    fs::rename(cluster.root().join("discarded"), &data).expect("move the data");
+    pg_ctl(&cluster, primary, &["start"]);
+    ctl(&cluster, primary, &["resume", "--wait"]);
+    insert(&cluster, primary, 1);
+    cluster.wait_same_rows();
+    assert_eq!(cluster.wait_settled(60), primary);
+}
+
+/// The primary passes the replica before any daemon can compare them, and overwrites its WAL.
+/// PostgreSQL would panic in a promotion.
+#[test]
+fn replica_stays_readable_after_reverted_primary_has_passed_it() {
+    let Some((mut cluster, primary, replica)) = revert_stopped_primary("SELECT 1") else { return };
+    let (rows, name) = (cluster.stored(replica), cluster.nodes[replica].name.clone());
+    cluster.nodes[primary].stop(60);
+    pg_ctl(&cluster, primary, &["start"]);
+    cluster.nodes[primary].column("CREATE TABLE other AS SELECT 1").expect("a write succeeds");
+    insert(&cluster, primary, 50_000);
+    cluster.start(primary);
     wait_until("the end of the replay", 60, || {
         wait_diverged(&cluster, replica).contains("first copy the rows")
     });
-    let (_, refusal) = cluster.ctl(replica, &["failover", "--candidate", &name, "--force"]);
-    assert!(refusal.contains("#a-replica-has-other-data"), "{refusal}");
+    let (code, refusal) =
+        cluster.ctl(replica, &["--strict", "failover", "--candidate", &name, "--force"]);
+    assert!(code != 0 && refusal.contains("412"), "{refusal}");
     insert(&cluster, primary, 1);
     assert_eq!(cluster.stored(replica), rows);
 }
 
 #[test]
 fn replica_ahead_of_primary_keeps_its_data_and_can_take_over() {
-    let Some((mut cluster, primary, replica)) = revert_primary_in_pause() else { return };
+    let Some((mut cluster, primary, replica)) = revert_primary_in_pause("SELECT 1") else { return };
     let rows = cluster.stored(replica);
+    ctl(&cluster, primary, &["resume", "--wait"]);
     insert(&cluster, primary, 1);
     wait_until("the refusal of a switchover", 30, || {
         cluster.ctl(primary, &["switchover", "--dry-run"]).1.contains("diverged")

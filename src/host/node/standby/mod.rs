@@ -2,6 +2,7 @@
 pub(crate) mod foreign_history;
 pub(crate) mod held_replay;
 pub mod paused_replay;
+pub(crate) mod protected_wal;
 pub(crate) mod recovery;
 pub(crate) mod repair;
 pub mod restore_command;

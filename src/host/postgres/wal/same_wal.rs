@@ -11,11 +11,14 @@ use crate::postgres::{Server, Wal};
 use surus_pure::postgres::wal;
 use surus_pure::postgres::wal::continuity::Path;
 use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::position::Segments;
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The lengths of a checkpoint record and an end-of-recovery record. Both contain a time.
 const RECORD_BYTES: std::ops::RangeInclusive<u32> = 40..=256;
+/// The compared end of the local WAL, which usually includes the checksums of several records.
+const TAIL_BYTES: u64 = 512;
 /// pg_rewind calls the same function, so the rewind role may call it.
 const READ: &str = "SELECT pg_catalog.pg_read_binary_file('pg_wal/' || $1::text, $2, $3, true)";
 
@@ -48,10 +51,7 @@ impl Server {
                 ours.timeline_at(lsn) == theirs.timeline_at(lsn) && end <= lineage.position
             };
             let Some(record) = record.filter(is_claimed) else { return Ok(None) };
-            let (name, offset, length) = (theirs.file_of(lsn), offset as i64, record.len() as i64);
-            let row = session.client().query_one(READ, &[&name, &offset, &length]).await;
-            let found = row.and_then(|row| row.try_get::<_, Option<Vec<u8>>>(0));
-            Ok(found.map_err(|error| describe_error(&error))?.map(|found| found == record))
+            has_bytes(session, (&theirs.file_of(lsn), offset), &record).await
         };
         if let Some(first) = history.last()
             && compare(first.at).await? == Some(false)
@@ -60,6 +60,39 @@ impl Server {
         }
         compare(control.checkpoint).await
     }
+
+    /// Returns true if the server of `session` has the last bytes of the local WAL, which ends at
+    /// `end` on `timeline`.
+    pub(crate) async fn shares_wal_before(
+        &self,
+        session: &Session,
+        lineage: &Lineage,
+        (timeline, end): (u32, Lsn),
+    ) -> Result<bool, Problem> {
+        let segment_bytes = self.control().await?.wal_segment_bytes.max(1);
+        let theirs = Path::new(lineage.timeline, &lineage.history, segment_bytes);
+        let last = Lsn(end.0.saturating_sub(1));
+        let used = last.0 % segment_bytes + 1;
+        let offset = used.saturating_sub(TAIL_BYTES);
+        let local = self.read_wal((timeline, segment_bytes), move |wal| {
+            let mut bytes = vec![0; (used - offset) as usize];
+            Ok(wal.segments.read(&wal.path.file_of(last), offset, &mut bytes)?.then_some(bytes))
+        });
+        let Some(bytes) = local.await? else { return Ok(false) };
+        Ok(has_bytes(session, (&theirs.file_of(last), offset), &bytes).await? == Some(true))
+    }
+}
+
+/// Returns whether the server of `session` has `bytes` in a segment, or `None` if it lacks the file.
+async fn has_bytes(
+    session: &Session,
+    (file, offset): (&str, u64),
+    bytes: &[u8],
+) -> Result<Option<bool>, Problem> {
+    let (offset, length) = (offset as i64, bytes.len() as i64);
+    let row = session.client().query_one(READ, &[&file, &offset, &length]).await;
+    let found = row.and_then(|row| row.try_get::<_, Option<Vec<u8>>>(0));
+    Ok(found.map_err(|error| describe_error(&error))?.map(|found| found == bytes))
 }
 
 impl Wal<'_> {

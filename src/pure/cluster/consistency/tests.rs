@@ -128,6 +128,25 @@ fn standby_may_replace_reverted_primary_until_that_commits() {
 }
 
 #[test]
+fn standby_that_is_ahead_takes_no_wal() {
+    let leader = report(1, primary(1, 1, 60), &[&standby(2, 1, 100), &standby(3, 1, 100)]);
+    let is_protected = |cluster: &ClusterState, stage, copy| {
+        let mut known = FactAdditions::of(&leader).contradictions.clone();
+        known.ahead[0].stage = Some(stage);
+        wal_to_protect(&known, cluster, ("n2", copy)).is_some()
+    };
+    assert!(is_protected(&led_by(1), Stage::Idle, 2));
+    assert!(is_protected(&led_by(2), Stage::Written, 2), "a promotion reads the archive");
+    assert!(!is_protected(&led_by(1), Stage::Written, 9), "the member has a new copy");
+    assert!(!is_protected(&led_by(3), Stage::Written, 2), "the leader was ahead too");
+    assert!(!is_protected(&led_by(1), Stage::Replaced, 2));
+    let mut synchronous = led_by(1);
+    synchronous.sync.get_or_insert_default().sync_standby.push("n2".into());
+    assert!(!is_protected(&synchronous, Stage::Idle, 2));
+    assert!(is_protected(&synchronous, Stage::Written, 2));
+}
+
+#[test]
 fn findings_outlast_the_primary() {
     let cluster = ClusterState { lease: None, ..led_by(1) };
     let leader = report(1, primary(1, 1, 60), &[&standby(2, 1, 100)]);

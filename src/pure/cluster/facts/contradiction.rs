@@ -76,6 +76,16 @@ impl Contradictions {
         self.ahead.iter_mut().filter(is_open)
     }
 
+    /// Returns the entry that shows WAL of the member `standby` on the primary's own timeline, unless
+    /// that WAL has become the cluster's history.
+    pub fn unshared_wal(&self, standby: &str) -> Option<&Ahead> {
+        self.ahead.iter().find(|it| {
+            it.standby.member == standby
+                && it.standby.timeline == it.primary.timeline
+                && it.stage != Some(Stage::Replaced)
+        })
+    }
+
     /// Returns true if the WAL of `copy` on `timeline` may differ from the leader's before the
     /// switch point. After a takeover, that applies to the former primary's standbys too.
     pub fn disputes(&self, copy: CopyId, timeline: u32) -> bool {

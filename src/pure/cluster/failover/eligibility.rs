@@ -12,7 +12,7 @@
 
 use super::last_leader::LastLeader;
 use super::timelines::Timelines;
-use crate::cluster::consistency::must_be_named;
+use crate::cluster::consistency::{is_ahead, must_be_named, stuck};
 use crate::cluster::facts::outage::Component;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::state::{ClusterState, FailoverRequest, Member, Sync};
@@ -205,6 +205,9 @@ pub fn eligible(
         effective_position(election, candidate.member, timeline, position)?;
     check_same_cluster(election, facts)?;
     let holds_all = check_synchronous(election, all, candidate, (effective_timeline, position))?;
+    if election.wants(candidate.member) && election.forced && is_ahead(facts, election.cluster) {
+        return Ok((effective_timeline, position));
+    }
     if !holds_all || election.leader_runs {
         check_lag(election, candidate.member, facts, (timeline, position))?;
     }
@@ -234,7 +237,10 @@ fn has_timeline_collision(election: &Election, member: &Member, facts: &Facts) -
 
 /// A standby cluster needs a leader for its repair, so any of its members may be elected.
 fn has_other_history(election: &Election, member: &Member, facts: &Facts) -> bool {
-    let is_exempt = election.wants(member) && election.forced || election.is_standby_cluster();
+    // A promotion would panic on the overwritten WAL, and the rows could then no longer be read.
+    let is_overwritten = stuck(facts).is_some_and(|it| it.differs);
+    let is_exempt = election.wants(member) && election.forced && !is_overwritten
+        || election.is_standby_cluster();
     !is_exempt && must_be_named(facts, election.cluster)
 }
 

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use super::eligibility::may_lead;
-use crate::cluster::consistency::stuck;
+use crate::cluster::consistency::{is_chosen_history, stuck};
 use crate::cluster::facts::slot_gap::SlotClient;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{FactAdditions, Facts};
@@ -187,7 +187,11 @@ impl CandidateWait {
                     continue;
                 }
             };
-            let Some(found) = obstacle(primary, facts, checkpoint, self.target) else {
+            let found = match is_chosen_history(cluster.failover.as_ref(), facts, cluster) {
+                true => obstacle(None, facts, None, None),
+                false => obstacle(primary, facts, checkpoint, self.target),
+            };
+            let Some(found) = found else {
                 return Readiness::Ready(name.to_owned());
             };
             reasons.push(found.describe(name));

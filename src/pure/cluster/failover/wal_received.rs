@@ -2,6 +2,7 @@
 //! an eligible member has received all of the leader's WAL, no acknowledged commit can be lost.
 use super::eligibility::may_lead;
 use crate::cluster::RaftId;
+use crate::cluster::consistency::is_chosen_history;
 use crate::cluster::facts::Facts;
 use crate::cluster::state::ClusterState;
 use crate::postgres::wal::lsn::Lsn;
@@ -30,7 +31,11 @@ pub fn receiver<'a>(
         |member: &String| sync_set.is_none_or(|sync| sync.sync_standby.contains(member));
     awaited(cluster, name).iter().find_map(|id| {
         let member = &cluster.members[id];
-        let sql = may_lead(member, facts_of(id)).ok()?.sql.as_ref()?;
+        let facts = may_lead(member, facts_of(id)).ok()?;
+        let sql = facts.sql.as_ref()?;
+        if is_chosen_history(cluster.failover.as_ref(), facts, cluster) {
+            return Some(member.name.as_str());
+        }
         let qualifies = name.is_some() || is_synchronous(&member.name);
         (qualifies && sql.has_received(timeline, end)).then_some(member.name.as_str())
     })

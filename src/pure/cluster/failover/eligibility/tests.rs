@@ -301,7 +301,7 @@ fn diverged_member_needs_failover_that_names_it() {
             Some(Stuck { at: Lsn(8), differs });
         for request in [(false, false), (true, false), (false, true), (true, true)] {
             (case.wanted, case.forced) = request;
-            assert_eq!(case.evaluate().is_ok(), request == (true, true), "{request:?}");
+            assert_eq!(case.evaluate().is_ok(), !differs && request == (true, true), "{request:?}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Explains to the client why the candidates of a switchover cannot take over quickly.
 use super::verdicts;
+use crate::cluster::consistency::is_chosen_history;
 use crate::cluster::failover::eligibility::may_lead;
 use crate::cluster::failover::readiness::{Obstacle, reported_obstacle};
 use crate::cluster::state::FailoverRequest;
@@ -37,7 +38,9 @@ fn obstacles<'a>(view: &'a View, request: &FailoverRequest) -> Vec<(&'a str, Obs
     others
         .filter(|(_, member)| is_candidate(request, &member.name))
         .filter_map(|(id, member)| {
-            let standby = may_lead(member, facts(id)).ok()?;
+            let standby = may_lead(member, facts(id)).ok();
+            let standby =
+                standby.filter(|it| !is_chosen_history(Some(request), it, &view.cluster))?;
             Some((member.name.as_str(), reported_obstacle(facts(&lease.holder)?, standby)?))
         })
         .collect()

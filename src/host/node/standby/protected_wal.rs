@@ -1,0 +1,127 @@
+//! Keeps all WAL away from a standby that has WAL which the primary lacks, by the rule in
+//! [`consistency::wal_to_protect`]. The finding is stored, so that it also applies after a reboot.
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::node::task::{Schedule, Scope, Task};
+use crate::node::{NodeContext, source};
+use crate::os::private_file;
+use crate::os::procfs::blocking;
+use crate::state_files::AHEAD;
+use surus_pure::cluster::consistency;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::cluster::facts::contradiction::{Ahead, ObservedCopy};
+use surus_pure::problem::{Problem, ResultExt};
+
+/// Adopts the finding that an earlier daemon has stored.
+pub(crate) async fn load(context: &NodeContext) {
+    let path = file(context);
+    match blocking(move || read(&path)).await.flatten() {
+        Ok(stored) => {
+            let server = &mut context.seen.borrow_mut().server;
+            server.contradictions.ahead.extend(stored.clone());
+            server.protection.stored = stored;
+        }
+        Err(problem) => tracing::warn!("{problem}; check that this member has the primary's data"),
+    }
+}
+
+fn file(context: &NodeContext) -> PathBuf {
+    context.config().raft.data_dir.join(AHEAD)
+}
+
+fn read(path: &Path) -> Result<Option<Ahead>, Problem> {
+    let action = format!("could not read {}", path.display());
+    let text = private_file::read(path).context(&action)?;
+    text.map_or(Ok(None), |text| serde_json::from_str(&text).context(&action))
+}
+
+/// Returns the WAL because of which this standby must use neither its upstream nor its archive.
+pub(crate) fn protected(context: &NodeContext) -> Option<ObservedCopy> {
+    let (view, seen) = (context.view(), context.seen.borrow());
+    let own = (view.own_name.as_str(), seen.local_copy.id);
+    let wal = consistency::wal_to_protect(&seen.server.contradictions, &view.cluster, own)?;
+    let is_shared = seen.server.protection.shared.as_ref() == Some(wal);
+    (!is_shared && seen.phase() != Phase::Building).then(|| wal.clone())
+}
+
+/// Stores the finding, and has the configuration files rewritten when the protection begins or ends.
+#[derive(Default)]
+pub(crate) struct WalProtection {
+    is_active: bool,
+}
+
+impl Task for WalProtection {
+    const SCOPE: Scope = Scope::Always;
+    const RUNS_AT_START: bool = true;
+
+    fn schedule(&self, _: &NodeContext) -> Schedule {
+        Schedule::Every(Duration::from_secs(1))
+    }
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let wal = protected(context);
+        if std::mem::replace(&mut self.is_active, wal.is_some()) != self.is_active {
+            if self.is_active {
+                tracing::warn!("stopping replication, which would overwrite this member's WAL");
+            }
+            context.seen.borrow_mut().versions.applied = None;
+            context.wake.housekeeping.set(true);
+            context.wake.cycle.notify_one();
+        }
+        let stored = store(context).await;
+        if let Some(wal) = wal
+            && upstream_has(context, &wal).await.context("could not compare the upstream's WAL")?
+        {
+            tracing::info!("resuming replication, because the upstream has the same WAL");
+            context.seen.borrow_mut().server.protection.shared = Some(wal);
+        }
+        stored
+    }
+}
+
+async fn store(context: &NodeContext) -> Result<(), Problem> {
+    let name = &context.view().own_name;
+    let found = context.seen.borrow().server.contradictions.unshared_wal(name).cloned();
+    if found != context.seen.borrow().server.protection.stored {
+        let (path, text) = (file(context), serde_json::json!(found).to_string());
+        let action = format!("could not write {}", path.display());
+        blocking(move || private_file::write_durably(&path, &text)).await?.context(action)?;
+        context.seen.borrow_mut().server.protection.stored = found;
+    }
+    Ok(())
+}
+
+async fn upstream_has(context: &Rc<NodeContext>, wal: &ObservedCopy) -> Result<bool, Problem> {
+    let (view, upstream) = (context.view(), context.flows.borrow().upstream_in_use().flatten());
+    let position = |name| Some(context.reports(&view).named(name)?.sql.as_ref()?.position());
+    let Some(upstream) = upstream.as_ref().filter(|it| position(&it.member) >= Some(wal.end))
+    else {
+        return Ok(false);
+    };
+    let server = context.server()?;
+    let lineage = server.lineage(&source::replication_remote(context, upstream).await?).await?;
+    let session = source::rewind_session(&context.postgresql()?, upstream).await?;
+    server.shares_wal_before(&session, &lineage, (wal.timeline, wal.end)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finding_of_0_9_0_is_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (path, sample) = (dir.path().join(AHEAD), crate::testing::golden("0.9.0/markers"));
+        assert_eq!(read(&path), Ok(None));
+        let stored = |text: &str| {
+            private_file::write(&path, text).expect("the file is written");
+            read(&path)
+        };
+        let text = std::fs::read_to_string(sample.join(AHEAD)).expect("the sample exists");
+        assert!(stored(&text).expect("valid").is_some_and(|it| it.standby.end > it.primary.end));
+        assert_eq!(stored("null"), Ok(None));
+        assert!(stored("{").is_err());
+    }
+}
