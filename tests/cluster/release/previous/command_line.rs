@@ -104,12 +104,15 @@ fn commands_without_a_cluster_keep_their_exit_codes() {
 }
 
 /// The scenarios whose expectations a later version does not meet, with that version.
-const RETIMED: [(&str, &str); 2] = [
+const RETIMED: [(&str, &str); 3] = [
     // A suspended former primary restarts only when it learns that its lease has ended, so the
     // promotion comes later.
     ("leader_leads_again_and_is_cut_off_at_once.yaml", "0.6.0"),
     // The stall exceeds the default `primary_suspend_timeout` of 30 s.
     ("stall_of_all_links.yaml", "0.7.0"),
+    // The candidate has all WAL, and the lost release of the lease is repeated. The switchover
+    // therefore completes when the links return, instead of waiting for the lease to expire.
+    ("cut_off_while_it_stops_to_hand_over.yaml", "0.9.0"),
 ];
 
 #[test]
