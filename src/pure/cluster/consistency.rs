@@ -257,13 +257,15 @@ pub(crate) fn is_chosen_history(
 
 /// Returns the WAL of a standby that must neither stream nor read the archive. Both replace a segment
 /// from its start. The standby could then neither restart nor be promoted, although it may have the
-/// only copy of acknowledged commits (P4).
+/// only copy of acknowledged commits (P4). A standby cluster repairs its members from the other site.
 pub fn wal_to_protect<'a>(
     known: &'a Contradictions,
     cluster: &ClusterState,
     (name, copy): (&str, CopyId),
 ) -> Option<&'a ObservedCopy> {
-    let entry = known.unshared_wal(name).filter(|it| it.standby.copy == copy)?;
+    let entry = known
+        .unshared_wal(name)
+        .filter(|it| it.standby.copy == copy && cluster.standby.is_none())?;
     // A disconnected standby would leave the synchronous set, and could no longer be elected.
     let may_be_elected = entry.stage <= Some(Stage::Idle)
         && cluster.sync.iter().flat_map(|sync| &sync.sync_standby).any(|it| it == name);

@@ -163,7 +163,8 @@ fn interrupted_return_without_archive_is_rewound() {
 /// Gives the stopped primary of a paused cluster older files. The lost WAL begins with `statement`.
 /// Returns the cluster, its primary and the replica with the lost rows.
 fn revert_stopped_primary(statement: &str) -> Option<(Cluster, usize, usize)> {
-    let mut cluster = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() })?;
+    let file = json!({"postgresql": {"recovery_conf": {"restore_command": "false"}}});
+    let mut cluster = Cluster::start_all(Spec { nodes: 2, file, ..Spec::steady() })?;
     let (primary, replica) = (cluster.leader(), 1 - cluster.leader());
     ctl(&cluster, primary, &["pause", "--wait"]);
     pg_ctl(&cluster, primary, &["stop"]);
@@ -185,6 +186,8 @@ fn revert_primary_in_pause(statement: &str) -> Option<(Cluster, usize, usize)> {
     wait_until("the end of the replication", 30, || {
         cluster.nodes[replica].sql("SHOW primary_conninfo").as_deref() == Some("")
     });
+    let command = "SELECT setting FROM pg_file_settings WHERE name = 'restore_command'";
+    assert_eq!(cluster.nodes[replica].sql(command).as_deref(), Some(""));
     assert!(cluster.stored(replica).len() >= 5000, "the replica keeps its rows");
     Some((cluster, primary, replica))
 }

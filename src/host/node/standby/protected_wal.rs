@@ -2,7 +2,7 @@
 //! [`consistency::wal_to_protect`]. The finding is stored, so that it also applies after a reboot.
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::node::task::{Schedule, Scope, Task};
 use crate::node::{NodeContext, source};
@@ -12,7 +12,12 @@ use crate::state_files::AHEAD;
 use surus_pure::cluster::consistency;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::contradiction::{Ahead, ObservedCopy};
+use surus_pure::operation::Source;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
+
+/// Each comparison logs in to the upstream twice.
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Adopts the finding that an earlier daemon has stored.
 pub(crate) async fn load(context: &NodeContext) {
@@ -50,6 +55,7 @@ pub(crate) fn protected(context: &NodeContext) -> Option<ObservedCopy> {
 #[derive(Default)]
 pub(crate) struct WalProtection {
     is_active: bool,
+    compared_at: Option<Instant>,
 }
 
 impl Task for WalProtection {
@@ -71,11 +77,16 @@ impl Task for WalProtection {
             context.wake.cycle.notify_one();
         }
         let stored = store(context).await;
-        if let Some(wal) = wal
-            && upstream_has(context, &wal).await.context("could not compare the upstream's WAL")?
+        let is_due = self.compared_at.is_none_or(|at| at.elapsed() >= COMPARISON_INTERVAL);
+        if let Some(wal) = wal.filter(|_| is_due)
+            && let Some(upstream) = upstream_beyond(context, wal.end)
         {
-            tracing::info!("resuming replication, because the upstream has the same WAL");
-            context.seen.borrow_mut().server.protection.shared = Some(wal);
+            self.compared_at = Some(Instant::now());
+            let is_shared = has_wal(context, &upstream, &wal).await;
+            if is_shared.context("could not compare the WAL with the upstream")? {
+                tracing::info!("resuming replication, because the upstream has the same WAL");
+                context.seen.borrow_mut().server.protection.shared = Some(wal);
+            }
         }
         stored
     }
@@ -93,13 +104,18 @@ async fn store(context: &NodeContext) -> Result<(), Problem> {
     Ok(())
 }
 
-async fn upstream_has(context: &Rc<NodeContext>, wal: &ObservedCopy) -> Result<bool, Problem> {
-    let (view, upstream) = (context.view(), context.flows.borrow().upstream_in_use().flatten());
-    let position = |name| Some(context.reports(&view).named(name)?.sql.as_ref()?.position());
-    let Some(upstream) = upstream.as_ref().filter(|it| position(&it.member) >= Some(wal.end))
-    else {
-        return Ok(false);
-    };
+/// Returns the upstream if it reports WAL up to `end`.
+fn upstream_beyond(context: &NodeContext, end: Lsn) -> Option<Source> {
+    let (view, upstream) = (context.view(), context.flows.borrow().upstream_in_use()??);
+    let position = context.reports(&view).named(&upstream.member)?.sql.as_ref()?.position();
+    (position >= end).then_some(upstream)
+}
+
+async fn has_wal(
+    context: &Rc<NodeContext>,
+    upstream: &Source,
+    wal: &ObservedCopy,
+) -> Result<bool, Problem> {
     let server = context.server()?;
     let lineage = server.lineage(&source::replication_remote(context, upstream).await?).await?;
     let session = source::rewind_session(&context.postgresql()?, upstream).await?;

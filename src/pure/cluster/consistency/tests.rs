@@ -140,6 +140,8 @@ fn standby_that_is_ahead_takes_no_wal() {
     assert!(!is_protected(&led_by(1), Stage::Written, 9), "the member has a new copy");
     assert!(!is_protected(&led_by(3), Stage::Written, 2), "the leader was ahead too");
     assert!(!is_protected(&led_by(1), Stage::Replaced, 2));
+    let demoted = ClusterState { standby: Some(Default::default()), ..led_by(2) };
+    assert!(!is_protected(&demoted, Stage::Written, 2));
     let mut synchronous = led_by(1);
     synchronous.sync.get_or_insert_default().sync_standby.push("n2".into());
     assert!(!is_protected(&synchronous, Stage::Idle, 2));
