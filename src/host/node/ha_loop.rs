@@ -174,6 +174,8 @@ pub fn refresh_dynamic(context: &Rc<NodeContext>) {
         dynamic.refuse_commands();
     }
     for warning in &dynamic.warnings {
+        // The parser's warnings already name their source.
+        let warning = warning.trim_start_matches("dynamic configuration: ");
         tracing::warn!("dynamic configuration: {warning}");
     }
     // The request for a promotion changes no file, and a reload would prolong the pause of writes.
