@@ -13,6 +13,7 @@ use crate::model::handover::FOREVER;
 use crate::model::host::Host;
 use crate::model::remote_site::RoleSwap;
 use crate::plan::standby_section;
+use crate::postgres::replication::transfer_ms;
 use crate::postgres::wal::{Wal, lsn_of};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::RemoteFacts;
@@ -44,6 +45,9 @@ pub(super) fn begin(world: &mut World, until: Millis) {
     // The last record represents the shutdown checkpoint.
     world.remote.write(world.ctx.next_serial());
     world.remote.writable = false;
+    let received = world.hosts.iter().filter_map(|host| Some(host.postgres.cluster()?.wal.len()));
+    let lag = received.min().map_or(0, |len| world.remote.wal.len().saturating_sub(len));
+    world.ctx.handover.caught_up_at = world.ctx.now + transfer_ms(&world.ctx, lag);
     enter(world, RoleSwap::Leaving(until), "the other site is demoted");
 }
 

@@ -11,6 +11,8 @@ pub(crate) const FOREVER: Millis = Millis::MAX;
 pub(crate) struct Handover {
     /// The beginning of the current stage of the role swap.
     pub stage_began_at: Millis,
+    /// The expected time at which all members have the WAL of the demoted other site.
+    pub caught_up_at: Millis,
     /// The last time at which the operator had work left.
     pub busy_at: Millis,
     /// The earliest time of the operator's next command.

@@ -13,6 +13,8 @@ use surus_pure::operation::Source;
 
 /// The maximum time that a standby needs to connect to its upstream server, in ms.
 const CONNECTS_MS_MAX: Millis = 200;
+/// The most WAL records that a standby receives at once.
+const BATCH_RECORDS_MAX: usize = 30;
 
 /// The interval at which an idle standby repeats its status report, which may have been lost.
 const REPORTS_MS: Millis = 200;
@@ -93,6 +95,11 @@ pub fn stream(world: &mut World, at: usize) {
     }
 }
 
+/// Returns the average time in which a standby receives this many WAL records.
+pub(crate) fn transfer_ms(ctx: &Context, records: usize) -> Millis {
+    (records / BATCH_RECORDS_MAX) as Millis * ctx.plan.stream_ms_max
+}
+
 /// Returns false if recovery is blocked. A standby that is not streaming first tries its archive.
 fn may_receive(host: &mut Host, ctx: &mut Context) -> bool {
     let Some(server) = host.postgres.server.as_ref().filter(|it| it.accepts) else { return false };
@@ -139,7 +146,7 @@ fn stream_from(world: &mut World, at: usize, from: usize) {
     let free = upstream.flushed().saturating_sub(ours.wal.len() + held_back);
     let count = match world.ctx.is_slow_receiver(Some(at)) {
         true => usize::from(world.ctx.rng.in_thousand(SLOW_RATE)).min(free),
-        false => (1 + world.ctx.rng.below(30)).min(free),
+        false => (1 + world.ctx.rng.below(BATCH_RECORDS_MAX)).min(free),
     };
     let records = theirs.wal.after(ours.wal.len(), count);
     let (now, postgres) = (world.ctx.now, &mut world.hosts[at].postgres);
@@ -154,7 +161,7 @@ fn stream_from(world: &mut World, at: usize, from: usize) {
 
 /// Streams WAL from the other site to a standby that is a copy of that site.
 fn stream_from_remote(world: &mut World, at: usize) {
-    let count = 1 + world.ctx.rng.below(30);
+    let count = 1 + world.ctx.rng.below(BATCH_RECORDS_MAX);
     let remote = &world.remote;
     let Some(ours) = world.hosts[at].postgres.cluster() else { return };
     let same = remote.is_available() && ours.system_identifier == remote.system_identifier;

@@ -39,6 +39,9 @@ pub(crate) fn overdue(world: &World) -> Option<String> {
             let name = straggler(world).map_or("the cluster", |host| &host.name);
             format!("{name} does not follow the other site")
         }
+        RoleSwap::Leaving(_) if ctx.now < ctx.handover.caught_up_at + RECOVERY_MS_MAX => {
+            return None;
+        }
         RoleSwap::Leaving(_) => "the handover to this site has not ended".into(),
         RoleSwap::Away(until) if ctx.now < until + RECOVERY_MS_MAX => return None,
         RoleSwap::Away(_) => "the other site cannot follow this site".into(),

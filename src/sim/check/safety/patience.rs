@@ -222,7 +222,10 @@ fn has_lost_source(world: &World, step: &Running, watch: &Watch) -> bool {
         let remote = &world.remote;
         let serves = remote.is_available() && (remote.writable || step.kind != Kind::Rewind);
         // Only the leader of a cluster that remains a standby cluster copies the other site.
-        return !serves || !world.checks.only_follows() || watch.lease != world.checks.lease;
+        let hands_over = watch.orders.0.is_some()
+            && world.hosts[step.node].state() == Some(State::ReleasingLease);
+        let remains_leader = watch.lease == world.checks.lease && !hands_over;
+        return !serves || !world.checks.only_follows() || !remains_leader;
     }
     // A base backup can be resumed, but pg_rewind must outlast a network outage.
     let is_connected = step.kind == Kind::Rewind || world.network.reaches(step.node, from);
