@@ -11,7 +11,6 @@ mod recovery;
 mod refused;
 
 use crate::node::NodeContext;
-use crate::node::standby::protected_wal;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
@@ -20,6 +19,9 @@ use crate::postgres::upgrade::unlogged;
 use former_archive::RESTORE_COMMAND;
 use overrides::{log_overrides, origin_limit, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
+use surus_pure::cluster::consistency;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::cluster::facts::contradiction::ObservedCopy;
 use surus_pure::cluster::slots::logical;
 use surus_pure::cluster::standby::application_name;
 use surus_pure::cluster::sync::names_before_promotion;
@@ -188,7 +190,7 @@ fn adjust_restore_command(
     recovery.extend(left.map(|command| (RESTORE_COMMAND.to_owned(), command)));
     let view = context.view();
     let is_disabled = context.seen.borrow().archive_bypass.is_command_disabled()
-        || protected_wal::protected(context).is_some()
+        || protected_wal(context).is_some()
         || view.cluster.awaits_first_promotion(&view.own_name, control.position().0);
     if standby.is_some() && is_disabled {
         recovery.insert(RESTORE_COMMAND.to_owned(), String::new());
@@ -301,7 +303,7 @@ fn recovery(
 ) -> Result<Parameters, Problem> {
     let name = application_name_at(source, &context.config(), dynamic);
     let passfile = config.pgpass.display().to_string();
-    let conninfo = source.filter(|_| protected_wal::protected(context).is_none()).map(|source| {
+    let conninfo = source.filter(|_| protected_wal(context).is_none()).map(|source| {
         let host = match source.is_remote() {
             true => context.seen.borrow().remote_hosts.preference.hosts(&source.host),
             false => source.host.clone(),
@@ -415,6 +417,27 @@ pub fn operator_sets_names(context: &NodeContext) -> bool {
     let cluster = &context.view().cluster;
     let off = context.dynamic().synchronous_mode == SynchronousMode::Off;
     cluster.config.is_none() || off && cluster.sync.is_none()
+}
+
+/// Has the HA loop write the files again.
+pub(crate) fn request_rewrite(context: &NodeContext) {
+    context.seen.borrow_mut().versions.applied = None;
+    context.wake.housekeeping.set(true);
+    context.wake.cycle.notify_one();
+}
+
+/// Returns the WAL because of which this standby must use neither its upstream nor its archive.
+pub(crate) fn protected_wal(context: &NodeContext) -> Option<ObservedCopy> {
+    let (view, seen) = (context.view(), context.seen.borrow());
+    let own = (view.own_name.as_str(), seen.local_copy.id);
+    let wal = consistency::wal_to_protect(&seen.server.contradictions, &view.cluster, own)?;
+    let is_shared = seen.server.shared_wal.as_ref() == Some(wal);
+    (!is_shared && seen.phase() != Phase::Building).then(|| wal.clone())
+}
+
+/// Records that the upstream has the protected WAL too.
+pub(crate) fn end_protection(context: &NodeContext, wal: ObservedCopy) {
+    context.seen.borrow_mut().server.shared_wal = Some(wal);
 }
 
 #[cfg(test)]

@@ -1,16 +1,15 @@
 //! Keeps all WAL away from a standby that has WAL which the primary lacks, by the rule in
-//! [`consistency::wal_to_protect`]. The finding is stored, so that it also applies after a reboot.
+//! [`config_files::protected_wal`]. The finding is stored, so that it also applies after a reboot.
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use super::stalled_replay;
 use crate::node::task::{Schedule, Scope, Task};
-use crate::node::{NodeContext, source};
+use crate::node::{NodeContext, config_files, source};
 use crate::os::private_file;
 use crate::os::procfs::blocking;
 use crate::state_files::AHEAD;
-use surus_pure::cluster::consistency;
-use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::contradiction::{Ahead, ObservedCopy};
 use surus_pure::operation::Source;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -23,11 +22,7 @@ const COMPARISON_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) async fn load(context: &NodeContext) {
     let path = file(context);
     match blocking(move || read(&path)).await.flatten() {
-        Ok(stored) => {
-            let server = &mut context.seen.borrow_mut().server;
-            server.contradictions.ahead.extend(stored.clone());
-            server.protection.stored = stored;
-        }
+        Ok(stored) => stalled_replay::adopt_finding(context, stored),
         Err(problem) => tracing::warn!("{problem}; check that this member has the primary's data"),
     }
 }
@@ -42,19 +37,12 @@ fn read(path: &Path) -> Result<Option<Ahead>, Problem> {
     text.map_or(Ok(None), |text| serde_json::from_str(&text).context(&action))
 }
 
-/// Returns the WAL because of which this standby must use neither its upstream nor its archive.
-pub(crate) fn protected(context: &NodeContext) -> Option<ObservedCopy> {
-    let (view, seen) = (context.view(), context.seen.borrow());
-    let own = (view.own_name.as_str(), seen.local_copy.id);
-    let wal = consistency::wal_to_protect(&seen.server.contradictions, &view.cluster, own)?;
-    let is_shared = seen.server.protection.shared.as_ref() == Some(wal);
-    (!is_shared && seen.phase() != Phase::Building).then(|| wal.clone())
-}
-
 /// Stores the finding, and has the configuration files rewritten when the protection begins or ends.
 #[derive(Default)]
 pub(crate) struct WalProtection {
     is_active: bool,
+    /// The contents of the file, or `None` before the first run.
+    stored: Option<Option<Ahead>>,
     compared_at: Option<Instant>,
 }
 
@@ -67,16 +55,14 @@ impl Task for WalProtection {
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
-        let wal = protected(context);
+        let wal = config_files::protected_wal(context);
         if std::mem::replace(&mut self.is_active, wal.is_some()) != self.is_active {
             if self.is_active {
                 tracing::warn!("stopping replication, which would overwrite this member's WAL");
             }
-            context.seen.borrow_mut().versions.applied = None;
-            context.wake.housekeeping.set(true);
-            context.wake.cycle.notify_one();
+            config_files::request_rewrite(context);
         }
-        let stored = store(context).await;
+        let stored = store(context, &mut self.stored).await;
         let is_due = self.compared_at.is_none_or(|at| at.elapsed() >= COMPARISON_INTERVAL);
         if let Some(wal) = wal.filter(|_| is_due)
             && let Some(upstream) = upstream_beyond(context, wal.end)
@@ -85,21 +71,26 @@ impl Task for WalProtection {
             let is_shared = has_wal(context, &upstream, &wal).await;
             if is_shared.context("could not compare the WAL with the upstream")? {
                 tracing::info!("resuming replication, because the upstream has the same WAL");
-                context.seen.borrow_mut().server.protection.shared = Some(wal);
+                config_files::end_protection(context, wal);
             }
         }
         stored
     }
 }
 
-async fn store(context: &NodeContext) -> Result<(), Problem> {
+async fn store(context: &NodeContext, stored: &mut Option<Option<Ahead>>) -> Result<(), Problem> {
+    if stored.is_none() {
+        let path = file(context);
+        // `load` has reported an unreadable file, which only a new finding replaces.
+        *stored = Some(blocking(move || read(&path)).await?.unwrap_or_default());
+    }
     let name = &context.view().own_name;
     let found = context.seen.borrow().server.contradictions.unshared_wal(name).cloned();
-    if found != context.seen.borrow().server.protection.stored {
+    if stored.as_ref() != Some(&found) {
         let (path, text) = (file(context), serde_json::json!(found).to_string());
         let action = format!("could not write {}", path.display());
         blocking(move || private_file::write_durably(&path, &text)).await?.context(action)?;
-        context.seen.borrow_mut().server.protection.stored = found;
+        *stored = Some(found);
     }
     Ok(())
 }

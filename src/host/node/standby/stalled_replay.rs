@@ -8,7 +8,7 @@ use crate::node::{NodeContext, remote_choice, source};
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::facts::contradiction::{Stage, Stuck};
+use surus_pure::cluster::facts::contradiction::{Ahead, Stage, Stuck};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::doctor::wal::wal_removed;
 use surus_pure::node::catch_up::{
@@ -267,4 +267,9 @@ fn upstream_while_stalled(context: &NodeContext) -> Option<Source> {
     let seen = context.seen.borrow();
     let is_stalled = seen.phase().serves() && seen.server.sql.as_ref()?.reception_stalled;
     context.flows.borrow().upstream_in_use().flatten().filter(|_| is_stalled)
+}
+
+/// Adds the finding that an earlier daemon has stored to the evidence.
+pub(super) fn adopt_finding(context: &NodeContext, stored: Option<Ahead>) {
+    context.seen.borrow_mut().server.contradictions.ahead.extend(stored);
 }

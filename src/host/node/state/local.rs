@@ -17,7 +17,7 @@ use crate::postgres::conf::validate::Verdict;
 use crate::postgres::datadir::copy_id::SecondPrimary;
 use crate::postgres::provision::progress::CopyProgress;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::facts::contradiction::{Ahead, Contradictions, ObservedCopy};
+use surus_pure::cluster::facts::contradiction::{Contradictions, ObservedCopy};
 use surus_pure::cluster::facts::outage::{Outage, Symptom};
 use surus_pure::cluster::facts::poll_sequence::PollSequence;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
@@ -191,7 +191,8 @@ pub struct Observed {
     pub(crate) replay: Option<Replay>,
     /// The evidence that a standby does not have the primary's data.
     pub(crate) contradictions: Contradictions,
-    pub(crate) protection: Protection,
+    /// Protected WAL that the upstream has too, as after a return to the right volume.
+    pub(crate) shared_wal: Option<ObservedCopy>,
     /// True if the stop for a rejoin must discard the changes that were replayed only in memory.
     pub(crate) skips_restartpoint: bool,
     /// Progress of a standby's WAL reception.
@@ -210,15 +211,6 @@ pub struct Observed {
     /// True from the launch of a standby until a callback has reported its start. The recovery may
     /// outlast the operation.
     pub(crate) start_is_unreported: bool,
-}
-
-/// What this daemon has done about the finding that its standby is ahead.
-#[derive(Debug, Default)]
-pub(crate) struct Protection {
-    /// The finding in the state directory.
-    pub(crate) stored: Option<Ahead>,
-    /// The WAL that the upstream has turned out to have, as after a return to the right volume.
-    pub(crate) shared: Option<ObservedCopy>,
 }
 
 /// The end of the WAL that a standby had when its recovery started.
