@@ -55,7 +55,9 @@ impl LastLeader {
         let ends = previous::recorded(cluster).filter_map(|it| it.end).chain(stored);
         let current = self.current_timeline(cluster);
         let ends = ends.filter(|(on, _)| *on == current || *on > current && self.on == 0);
-        ends.map(|(_, at)| at).fold(known, Lsn::max)
+        // A leader that never reported a position had all WAL before its timeline.
+        let start = timelines.began(current).filter(|_| self.on < current).map(|it| it.at);
+        ends.map(|(_, at)| at).chain(start).fold(known, Lsn::max)
     }
 
     /// Returns the oldest timeline that no later leader or cutover is known to have superseded.
