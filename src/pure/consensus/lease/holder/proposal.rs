@@ -25,7 +25,8 @@ impl Holder {
     /// that receives an expired deadline still needs time to stop PostgreSQL.
     pub fn retime(&mut self, ctx: &Context) -> Option<Command> {
         let lease = ctx.cluster.lease.as_ref()?;
-        let held = self.held.as_ref()?;
+        // A longer ttl would delay the failover for which the holder withholds its renewals.
+        let held = self.held.as_ref().filter(|held| !held.is_yielding)?;
         let wanted = ctx.dynamic.ttl_ms;
         let settled = wanted == lease.ttl_ms && lease.lowest_ms.is_none();
         if ctx.cluster.config.is_none() || settled {
