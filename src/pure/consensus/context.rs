@@ -4,6 +4,9 @@ use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
 
+/// The shortest time in ms after which a write to the Raft log counts as stalled.
+pub(super) const STUCK_MS_MIN: Millis = 5000;
+
 /// Raft ticks per wakeup. A tick rarely triggers anything, and wakeups dominate idle CPU time.
 pub const TICKS_PER_WAKEUP: u64 = 2;
 
@@ -84,7 +87,7 @@ impl<'a> Context<'a> {
 
     /// Returns the time in ms after which a Raft log write is considered stuck instead of slow.
     pub fn stuck_ms(&self) -> Millis {
-        (2 * self.ttl_ms()).max(5000)
+        (2 * self.ttl_ms()).max(STUCK_MS_MIN)
     }
 
     /// Returns the maximum number of voters. Further members remain learners.

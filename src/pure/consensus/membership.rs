@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use raft::eraftpb::ConfChangeType;
 
-use super::context::Context;
+use super::context::{Context, STUCK_MS_MIN};
 use super::event::ConsensusEvent;
 use super::io::Outbox;
 use super::lease;
@@ -252,12 +252,14 @@ impl Membership {
     fn step_down_when_disk_stuck(&mut self, ctx: &Context, tools: &mut MembershipTools) {
         let Some(since) = tools.raft.stuck_since() else { return };
         let bound = ctx.stuck_ms();
+        // This node applies only what it has written, so it could not complete a failover (P10).
+        let is_overtaken = tools.raft.group().is_some_and(|it| it.has_unwritten_commit());
         if ctx.now > since + 2 * bound
             && let Some(group) = tools.raft.group_mut()
         {
             group.step_down();
             tools.out.emit_event(ConsensusEvent::SteppedDown);
-        } else if ctx.now > since + bound {
+        } else if ctx.now > since + if is_overtaken { STUCK_MS_MIN } else { bound } {
             self.transfer_to_best_voter(ctx, tools);
         }
     }

@@ -109,6 +109,11 @@ impl Group {
         self.held.stuck_since()
     }
 
+    /// Returns true if the other voters have committed an entry that this node has not written.
+    pub(crate) fn has_unwritten_commit(&self) -> bool {
+        self.commit() > self.raw.raft.raft_log.persisted
+    }
+
     /// Marks all writes up to `number` as durable, and returns the messages waiting for them.
     pub fn persisted(&mut self, number: u64) -> Vec<Message> {
         let Released { last, installed, messages } = self.held.release(number);
