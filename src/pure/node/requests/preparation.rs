@@ -11,7 +11,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::stop::CHECKPOINT_STANDSTILL_MS;
 use crate::flow::node::State;
 use crate::node::situation::{HandOver, Situation};
-use clients::ClientWait;
+use clients::{ClientWait, Verdict};
 
 /// The reason for a planned stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +78,10 @@ impl StopPreparation {
             }
             _ => is_primary,
         };
+        // The wait for clients has withheld the request, which still needs its checkpoint (P9).
+        if serves && self.running().is_some() && self.clients.verdict() == Some(Verdict::Wait) {
+            return None;
+        }
         let known = self.run.take();
         if let Some(run) = &known {
             keep_candidate(s, run.hand_over.as_ref(), run.outcome.is_some(), cluster);
