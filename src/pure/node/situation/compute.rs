@@ -260,7 +260,11 @@ fn handover_for_missing_wal(s: &Sources) -> Option<HandOver> {
         return None;
     }
     let request = FailoverRequest::default();
-    let has_wal = |candidate: &Candidate| candidate.fresh.and_then(holds) == Some(true);
+    // A member on an older timeline may have diverged, and a demoted site cannot repair it (P11).
+    let token = s.cluster.standby.as_ref().and_then(|it| it.order.as_ref()?.token.as_ref());
+    let timeline = token.filter(|_| is_wanted).map(|token| token.timeline);
+    let is_current = |facts: &&Facts| facts.sql.as_ref().map(|sql| sql.timeline) >= timeline;
+    let has_wal = |it: &Candidate| it.fresh.filter(is_current).and_then(holds) == Some(true);
     let candidate = successor(s, &request, has_wal)?;
     Some(HandOver { request, candidate: Some(candidate) })
 }
