@@ -67,7 +67,7 @@ pub(super) async fn obstacles_to_promotion(context: &NodeContext, server: &Serve
     for (name, command) in
         settings.iter().flatten().filter(|(name, command)| is_fatal(name, command))
     {
-        let checked = check(server, name, command).await.or_unknown(&format!("check {name}"));
+        let checked = check(server, name, command).await.or_unknown(format!("check {name}"));
         if let Some(Some(Finding { id, sentence, remedy, .. })) = checked {
             found.push(Entry { id, blocks: true, message: format!("{sentence}; {remedy}") });
         }
