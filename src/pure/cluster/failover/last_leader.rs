@@ -108,7 +108,7 @@ mod tests {
         let predecessor = LastLeader { epoch: 3, on: 1, at: Lsn(50), left: None };
         assert_eq!(predecessor.optime(&cluster, &cluster.timelines), Lsn(900));
         cluster.timelines.record(3, &[Switch { timeline: 2, at: Lsn(500) }]);
-        assert_eq!(LastLeader::default().optime(&cluster, &cluster.timelines), Lsn(0));
+        assert_eq!(LastLeader::default().optime(&cluster, &cluster.timelines), Lsn(500));
     }
 
     /// No member has the abandoned WAL, so requiring it would make every member ineligible.

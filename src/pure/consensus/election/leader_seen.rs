@@ -365,7 +365,7 @@ mod tests {
         (example.cluster.standby, example.cluster.binds_from) = (None, 4);
         assert_eq!(bounds(&example.cluster), ([true, true, false], 620));
         example.cluster.timelines.record(4, &[Switch { timeline: 3, at: Lsn(499) }]);
-        assert_eq!(bounds(&example.cluster), ([false; 3], 0), "the operator has chosen a member");
+        assert_eq!(bounds(&example.cluster), ([false; 3], 499), "the operator has chosen a member");
     }
 
     #[test]

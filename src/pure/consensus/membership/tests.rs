@@ -384,7 +384,7 @@ fn arbiter_with_stalled_disk_transfers_then_steps_down() {
         })
     };
     let bound = example.at(0).stuck_ms();
-    assert_eq!((after(bound), after(bound + 1)), ((false, true), (true, true)));
+    assert_eq!((after(5_000), after(5_001)), ((false, true), (true, true)));
     assert_eq!((after(2 * bound), after(2 * bound + 1)), ((true, true), (false, false)));
 }
 

@@ -187,7 +187,11 @@ impl<'a> Contest<'a> {
     pub(super) fn lag(&self, candidate: &Candidate) -> Option<u64> {
         let facts = candidate.fresh.filter(|it| !must_be_named(it, &self.snapshot.view.cluster))?;
         let sql = valid_sql_facts(facts)?;
-        let optime = Some(self.election(candidate, None).optime).filter(|at| *at > Lsn(0))?;
+        // Without any reported position, the start of the timeline says nothing about the loss.
+        let is_unreported = self.last.on == 0 && self.snapshot.view.cluster.status.optime == Lsn(0);
+        let start = self.timelines.newest().and_then(|it| self.timelines.began(it));
+        let unknown = start.filter(|_| is_unreported).map_or(Lsn(0), |it| it.at);
+        let optime = Some(self.election(candidate, None).optime).filter(|at| *at > unknown)?;
         let (_, shared) = self.timelines.shared_position(sql.timeline, sql.position())?;
         Some(optime.since(shared))
     }
