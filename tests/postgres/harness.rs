@@ -112,6 +112,10 @@ impl Fixture {
         facts_when(&replica, |facts| facts.replication_state.as_deref() == Some("streaming")).await;
         sql(&replica, "SELECT pg_catalog.pg_wal_replay_pause()").await;
         sql(&primary, "CREATE TABLE t AS SELECT 1 AS x").await;
+        // The first poll prunes catalog pages. Without a later commit, the flushed WAL could end
+        // inside a record.
+        facts(&primary).await;
+        sql(&primary, "INSERT INTO t VALUES (2)").await;
         let end = facts(&primary).await.flush_lsn;
         facts_when(&replica, |facts| facts.receive_lsn >= end).await;
         (primary, replica, end)

@@ -87,7 +87,7 @@ fn primary_keeps_its_timeline_unless_archive_has_later_wal() {
     boot(&mut cluster);
     archive_row(&cluster, 3);
     assert_eq!(cluster.stored(0), [1, 2, 3].into());
-    assert!(cluster.timeline(0) > 1);
+    wait_until("a checkpoint on a new timeline", 30, || cluster.timeline(0) > 1);
 }
 
 #[test]
