@@ -2,6 +2,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::RaftId;
+use crate::cluster::consistency::must_be_named;
 use crate::cluster::cutover::{Cutover, Job, Stage};
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::pooler::Drain;
@@ -186,6 +187,8 @@ fn furthest<'a>(
         (None, DataDirectory::Present { timeline, lsn, .. }) => Some((*timeline, *lsn)),
         (None, _) => None,
     };
+    // An undo could not elect a member that has diverged.
+    let report = |id| report(id).filter(|facts| !must_be_named(facts, cluster));
     let current = cluster.members.iter().filter(|(_, it)| cluster.withheld(&it.name).is_none());
     let positions = current.filter_map(|(id, it)| Some((position(report(*id)?)?, &it.name)));
     let winners = cluster.decisions.iter().rev().filter_map(|it| it.winner.as_ref());
