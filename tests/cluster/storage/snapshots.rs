@@ -5,6 +5,7 @@ use std::process::Command;
 
 use serde_json::json;
 
+use crate::admin::shutdown::voters;
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
 
 fn start(nodes: usize) -> Option<Cluster> {
@@ -98,6 +99,8 @@ fn cold_copies_roll_forward_or_return_to_their_time() {
     let other = cluster.others(chosen)[0];
     // The first stop moves the primary to the other member, and the second one moves it back.
     for k in [chosen, other] {
+        // The only voter would keep its vote, and could elect itself after the revert.
+        wait_until("two voters", 60, || voters(&cluster, k) == 2);
         assert_eq!(cluster.nodes[k].stop(60), Some(0));
         take_snapshot(&cluster, k);
         cluster.start(k);

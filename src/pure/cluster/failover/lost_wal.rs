@@ -22,7 +22,7 @@ const REPORT_MS: Millis = 2 * POLL_MS_MAX;
 pub struct Written {
     pub timeline: u32,
     pub lsn: Lsn,
-    /// The standby that has this WAL, or `None` if only the primary's own report is remembered.
+    /// Who has this WAL, or `None` if only the primary's own report is remembered.
     standby: Option<String>,
 }
 
@@ -107,7 +107,14 @@ impl Evidence<'_> {
             let is_ours = on == timeline || on == cluster.leader_timeline();
             is_ours.then(|| Written { timeline: on, lsn, standby: Some(it.name.clone()) })
         });
-        self.reported().chain(received).max()
+        // After a restore of all hosts, another member's Raft log can be newer than this data.
+        let newest = cluster.timelines.newest();
+        let begun =
+            newest.filter(|on| *on > timeline && *on >= cluster.binds_from).and_then(|on| {
+                let lsn = cluster.timelines.began(on)?.at;
+                Some(Written { timeline: on, lsn, standby: Some("the cluster".into()) })
+            });
+        self.reported().chain(received).chain(begun).max()
     }
 
     /// Returns true if a standby has been the primary under this lease, and its WAL may end before

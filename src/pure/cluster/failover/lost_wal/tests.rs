@@ -35,6 +35,16 @@ fn primary_behind_its_standby_does_not_start() {
 }
 
 #[test]
+fn primary_before_recorded_timeline_does_not_start() {
+    let mut cluster = cluster();
+    cluster.timelines.record(2, &[Switch { timeline: 1, at: Lsn(500) }]);
+    let starts = |end| may_start(&cluster, &Facts::default(), end);
+    assert_eq!([(1, 500), (2, 500), (3, 400)].map(starts), [false, true, true]);
+    cluster.binds_from = 3;
+    assert!(may_start(&cluster, &Facts::default(), (1, 500)), "a cutover has left that history");
+}
+
+#[test]
 fn wal_of_another_history_does_not_prevent_start() {
     let changes: [fn(&mut SqlFacts); 5] = [
         |sql| sql.timeline = 2,
