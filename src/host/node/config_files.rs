@@ -419,7 +419,7 @@ pub fn operator_sets_names(context: &NodeContext) -> bool {
     cluster.config.is_none() || off && cluster.sync.is_none()
 }
 
-/// Has the HA loop write the files again.
+/// Requests that the HA loop rewrite the configuration files.
 pub(crate) fn request_rewrite(context: &NodeContext) {
     context.seen.borrow_mut().versions.applied = None;
     context.wake.housekeeping.set(true);

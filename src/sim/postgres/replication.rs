@@ -13,7 +13,7 @@ use surus_pure::operation::Source;
 
 /// The maximum time that a standby needs to connect to its upstream server, in ms.
 const CONNECTS_MS_MAX: Millis = 200;
-/// The most WAL records that a standby receives at once.
+/// The maximum number of WAL records in one batch.
 const BATCH_RECORDS_MAX: usize = 30;
 
 /// The interval at which an idle standby repeats its status report, which may have been lost.

@@ -22,7 +22,7 @@ const REPORT_MS: Millis = 2 * POLL_MS_MAX;
 pub struct Written {
     pub timeline: u32,
     pub lsn: Lsn,
-    /// Who has this WAL, or `None` if only the primary's own report is remembered.
+    /// The standby or cluster that has this WAL, or `None` if only the primary reported it.
     standby: Option<String>,
 }
 

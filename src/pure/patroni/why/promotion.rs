@@ -187,7 +187,7 @@ impl<'a> Contest<'a> {
     pub(super) fn lag(&self, candidate: &Candidate) -> Option<u64> {
         let facts = candidate.fresh.filter(|it| !must_be_named(it, &self.snapshot.view.cluster))?;
         let sql = valid_sql_facts(facts)?;
-        // Without any reported position, the start of the timeline says nothing about the loss.
+        // If the primary reported no position, the loss after the switch point is unknown.
         let is_unreported = self.last.on == 0 && self.snapshot.view.cluster.status.optime == Lsn(0);
         let start = self.timelines.newest().and_then(|it| self.timelines.began(it));
         let unknown = start.filter(|_| is_unreported).map_or(Lsn(0), |it| it.at);
