@@ -312,11 +312,14 @@ async fn prepare_recovery(
         ));
     }
     let phase = known.map_or(Phase::Restored, |known| known.phase);
-    let mut files = recovery_files(context, server, method).await?;
     let mut record = match phase >= Phase::Recovering {
         true => server.data().restore_record()?,
         false => Some(RestoreRecord::new(launch::read_backup(server).await?)),
     };
+    if record.as_ref().is_some_and(|it| it.target.is_some() || it.must_reach_end) {
+        server.resume_interrupted_recovery().await?;
+    }
+    let mut files = recovery_files(context, server, method).await?;
     if let Some(record) = &mut record {
         record.update(method, &server.control().await?.settings);
         files.arguments.extend(raised_arguments(&files.arguments, &record.limits));

@@ -8,7 +8,7 @@ use super::origin::Origin;
 use crate::admin::scripts::{lines, script, scripts};
 use crate::admin::single_node::{leads, single_node_spec};
 use crate::harness::cluster::{Cluster, wait_until};
-use crate::harness::http;
+use crate::harness::{http, process};
 
 /// Returns a method that restores `origin` and logs each run to `NAME.log` in `dir`.
 fn method(origin: &Origin, (dir, name): (&Path, &str), more: &str, mut conf: Value) -> Value {
@@ -134,7 +134,8 @@ fn blocked_restore_is_replaced_when_its_command_changes() {
     assert_eq!((runs(dir.path(), "broken"), runs(dir.path(), "fixed")), (1, 1));
 }
 
-/// PostgreSQL pauses where the WAL raises a limit; PostgreSQL 13 exits there.
+/// PostgreSQL pauses where the WAL raises a limit; PostgreSQL 13 exits there. The host then fails
+/// during the end-of-recovery checkpoint, when recovery.signal no longer exists.
 /// Spec: B-22.
 #[test]
 fn recovery_continues_to_target_after_wal_raises_limit() {
@@ -145,11 +146,27 @@ fn recovery_continues_to_target_after_wal_raises_limit() {
     origin.stop();
     origin.start();
     origin.sql("INSERT INTO t VALUES (4)");
-    origin.sql("SELECT pg_create_restore_point('later'), pg_switch_wal()");
+    origin.sql("SELECT pg_create_restore_point('later')");
+    origin.sql("INSERT INTO t VALUES (5)");
+    origin.sql("SELECT pg_switch_wal()");
     origin.stop();
     let conf = json!({"recovery_target_name": "later", "recovery_target_action": "pause"});
     let pitr = method(&origin, (dir.path(), "restore"), "", conf);
-    let Some(cluster) = started(json!({"method": "pitr", "pitr": pitr})) else { return };
+    let Some(mut cluster) = started(json!({"method": "pitr", "pitr": pitr})) else { return };
+    let resume = |cluster: &Cluster| cluster.nodes[0].sql("SELECT pg_wal_replay_resume()::text");
     wait_for_hint(&cluster, "paused at its target");
+
+    let checkpointer = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'";
+    let pid = cluster.nodes[0].sql(checkpointer).and_then(|pid| pid.parse().ok());
+    process::signal(pid.expect("a checkpointer"), rustix::process::Signal::STOP);
+    resume(&cluster).expect("the server responds");
+    let history = cluster.nodes[0].data().join("pg_wal/00000002.history");
+    wait_until("the new timeline", 30, || history.exists());
+    cluster.nodes[0].kill();
+    cluster.start(0);
+    wait_for_hint(&cluster, "paused at its target");
+    resume(&cluster).expect("the server responds");
+    wait_until("the node to become leader", 60, || leads(&cluster));
     assert_eq!((rows(&cluster).as_deref(), runs(dir.path(), "restore")), (Some("1,2,3,4"), 1));
+    assert_eq!(cluster.timeline(0), 2);
 }

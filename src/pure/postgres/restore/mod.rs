@@ -4,3 +4,4 @@ pub mod backup;
 pub mod disk_space;
 pub mod missing_wal;
 pub mod server_log;
+pub mod unfinished_timeline;
