@@ -45,6 +45,13 @@ impl StandbyLeader {
         StandbyLeader { epoch, remote, hand_over: None, timeline: 0, config_version: 0 }
     }
 
+    fn allows_added(&self, guard: AddedGuard, input: &Input<Self>) -> bool {
+        let Input::Event(Event::SituationChanged(s)) = input else { return false };
+        match guard {
+            AddedGuard::GuardIsArmed => s.local.armed.is_some(),
+        }
+    }
+
     fn evaluate_guard(&self, guard: Guard, s: &Situation) -> bool {
         let same = s.standby.remote.as_ref() == Some(&self.remote);
         let has_relation = |relation| same && s.standby.relation == relation;

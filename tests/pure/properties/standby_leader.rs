@@ -160,9 +160,14 @@ fn stalled_standby_is_examined_again(run: &Run) {
 }
 
 /// P8: The flow first tries to disarm the guard, which would stop a standby if the daemon crashed.
+/// It tries again while the guard is armed.
 fn guard_is_disarmed_first(run: &Run) {
     for step in run.each(|it| it.begins.is_some() && !begins!(it, DisarmGuard)) {
         assert!(step.past().any(|it| finished!(it, DisarmGuard)));
+    }
+    for step in run.each(|it| it.from == "leading_standbys" && it.sees(|s| s.local.armed.is_some()))
+    {
+        assert_ne!(step.to, "leading_standbys");
     }
 }
 
@@ -304,5 +309,6 @@ fn any_situation(log: &Log, remote: &Remote, is_requested: bool, random: &mut Ra
     let mut situation = Situation { lease, standby, hand_over, ..Situation::default() };
     situation.cluster.config_version = log.cluster.config_version;
     (situation.local.timeline, situation.local.postmaster_alive) = (2, !random.fault(12));
+    situation.local.armed = random.fault(10).then_some(EPOCH);
     situation
 }
