@@ -376,8 +376,8 @@ pub struct RemoteFacts {
     pub accepts_writes: Option<bool>,
     /// Error messages, the most severe first.
     pub problems: Vec<String>,
-    /// Number of consecutive polls that found this cluster's slot on the remote in use by another
-    /// server, capped at [`SLOT_BUSY_POLLS`](crate::cluster::standby::remote::SLOT_BUSY_POLLS).
+    /// 1 if this cluster's slot on the remote may be in use by another server, and
+    /// [`SLOT_BUSY_POLLS`](crate::cluster::standby::remote::SLOT_BUSY_POLLS) once that is confirmed.
     #[serde(default)]
     pub slot_busy_looks: u8,
 }

@@ -13,6 +13,7 @@ pub mod outage;
 pub mod peer;
 pub mod remote;
 pub mod repair;
+pub mod slot_holder;
 
 use serde_json::{Value, json};
 

@@ -18,7 +18,7 @@ use surus_pure::cluster::standby::activity::{Activity, CONFIRMATION_MS, Search, 
 use surus_pure::cluster::standby::choice::{Preference, is_standby};
 use surus_pure::cluster::standby::handover::Token;
 use surus_pure::cluster::standby::outage;
-use surus_pure::cluster::standby::remote::{RemoteRelation, SLOT_BUSY_POLLS};
+use surus_pure::cluster::standby::remote::RemoteRelation;
 use surus_pure::cluster::standby::repair::outdated_record;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::config::StandbyCluster;
@@ -268,8 +268,10 @@ async fn add_streaming_problems(
     }
     if facts.relation(context.view().cluster.system_identifier()) == RemoteRelation::Same {
         match ensure_slot(context, server, section, facts).await {
-            Ok(true) => facts.slot_busy_looks = SLOT_BUSY_POLLS.min(facts.slot_busy_looks + 1),
-            Ok(false) => facts.slot_busy_looks = 0,
+            Ok(holder) => {
+                let slot = &mut context.seen.borrow_mut().remote_hosts.slot_holder;
+                facts.slot_busy_looks = slot.observe(clock::now(), facts.slot_busy_looks, holder);
+            }
             Err(problem) => facts.problems.push(problem.into()),
         }
     }
@@ -325,7 +327,7 @@ async fn propose(context: &NodeContext, command: Option<Command>) {
     }
 }
 
-/// Returns how many consecutive inspections under the same configuration found the slot in use.
+/// Returns `slot_busy_looks` of the last inspection, if that had the same configuration.
 fn slot_busy_count(context: &NodeContext, config_version: u64) -> u8 {
     let seen = context.seen.borrow();
     let last = seen.remote.as_ref().filter(|facts| facts.config_version == config_version);
@@ -377,17 +379,18 @@ async fn add_remote_problems(
     }
 }
 
-/// Creates the slot on the remote if it is missing. Returns true if another server is using it.
+/// Creates the slot on the remote if it is missing. Returns the connection that holds it, unless
+/// the local server is known to stream through it.
 async fn ensure_slot(
     context: &Rc<NodeContext>,
     server: &Server,
     section: &StandbyCluster,
     facts: &RemoteFacts,
-) -> Result<bool, Problem> {
+) -> Result<Option<String>, Problem> {
     let slots = context.settings().use_slots != Some(false);
-    let Some(slot) = section.primary_slot_name.as_ref().filter(|_| slots) else { return Ok(false) };
+    let Some(slot) = section.primary_slot_name.as_ref().filter(|_| slots) else { return Ok(None) };
     if streams(context) && !facts.slot_is_taken() {
-        return Ok(false);
+        return Ok(None);
     }
     let hosts = section.host.as_deref().unwrap_or_default();
     let source = narrowed(Source::remote(hosts, section.port.unwrap_or(5432), None), facts);
@@ -395,9 +398,9 @@ async fn ensure_slot(
     match server.ensure_remote_slot(&from, slot).await {
         Ok(true) => {
             tracing::info!(slot, remote = facts.address, "created the slot on the remote");
-            Ok(false)
+            Ok(None)
         }
-        Ok(false) => server.remote_slot_is_busy(&from, slot).await,
+        Ok(false) => server.remote_slot_holder(&from, slot).await,
         Err(problem) => Err(problem!(
             "slot `{slot}` does not exist on the remote {} and could not be created: {problem}",
             facts.address

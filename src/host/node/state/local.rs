@@ -31,6 +31,7 @@ use surus_pure::cluster::slots::retention::Space;
 use surus_pure::cluster::standby::activity::{Activity, UnlistedPrimary, Watch};
 use surus_pure::cluster::standby::choice::Preference;
 use surus_pure::cluster::standby::peer::PeerState;
+use surus_pure::cluster::standby::slot_holder::SlotHolder;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::cluster::stop::StopSignals;
 use surus_pure::cluster::sync::removal::Removals;
@@ -126,6 +127,7 @@ pub(crate) struct RemoteHosts {
     pub(crate) watch: Watch,
     pub(crate) unlisted: UnlistedPrimary,
     pub(crate) activity: Option<Activity>,
+    pub(crate) slot_holder: SlotHolder,
 }
 
 /// This node's part in a rolling restart.

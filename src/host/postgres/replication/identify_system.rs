@@ -25,9 +25,9 @@ use surus_pure::postgres::wal::timeline_history::{
 use surus_pure::problem::{Problem, problem};
 
 /// SQLSTATE for an object in use. Codes are matched because messages may be in any language.
-const OBJECT_IN_USE: &str = "55006";
-/// SQLSTATE for a duplicate object. It includes the colon that follows it in a verbose message,
-/// because a slot name may contain the same digits.
+const OBJECT_IN_USE: &str = "55006:";
+/// SQLSTATE for a duplicate object. Both codes include the colon that follows them in a verbose
+/// message, because a slot name may contain the same digits.
 const DUPLICATE_OBJECT: &str = "42710:";
 /// psql's exit code for a failed connection.
 const NO_CONNECTION: i32 = 2;
@@ -94,19 +94,28 @@ impl Server {
         output.successful(&name).map(|_| true)
     }
 
-    /// Returns true if a client is streaming through this slot on the server at `from`. The check
-    /// tries to acquire the slot at an LSN that no server reaches, so nothing is sent and the slot
-    /// is unchanged.
+    /// Returns true if a client is streaming through this slot on the server at `from`.
     pub async fn remote_slot_is_busy(&self, from: &Remote, slot: &str) -> Result<bool, Problem> {
+        Ok(self.remote_slot_holder(from, slot).await?.is_some())
+    }
+
+    /// Returns a text that identifies the connection that holds this slot on the server at `from`.
+    /// The text is the server's error, which names the PID in any language. The check tries to
+    /// acquire the slot at an LSN that no server reaches, so nothing is sent or changed.
+    pub(crate) async fn remote_slot_holder(
+        &self,
+        from: &Remote,
+        slot: &str,
+    ) -> Result<Option<String>, Problem> {
         self.write_passfile(&from.passfile).await?;
         let take = format!("START_REPLICATION SLOT {} PHYSICAL FFFFFFFF/0", identifier(slot));
-        let program = self.psql_command(from, &take).args(["-v", "VERBOSITY=sqlstate"]);
+        let program = self.psql_command(from, &take).args(["-v", "VERBOSITY=verbose"]);
         let output = program.run_any(&mut |_, _| true).await?;
         if output.code == NO_CONNECTION || output.code < 0 {
             let failure = output.failure("psql");
             return Err(problem!("could not determine whether slot `{slot}` is in use: {failure}"));
         }
-        Ok(quoted(&output.tail).contains(OBJECT_IN_USE))
+        Ok(output.tail.into_iter().find(|line| line.contains(OBJECT_IN_USE)))
     }
 
     /// Compares the stopped cluster's history with that of `leader`. `replayed` is the last known

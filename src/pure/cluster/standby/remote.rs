@@ -24,8 +24,8 @@ pub enum RemoteRelation {
     Same,
 }
 
-/// Number of consecutive polls that must find the slot in use. A single poll may still see the
-/// connection of the previous standby leader.
+/// The minimum number of consecutive polls that must find the slot in use. A single poll may still
+/// see the connection of the previous standby leader.
 pub const SLOT_BUSY_POLLS: u8 = 2;
 
 impl RemoteFacts {

@@ -11,11 +11,11 @@ use surus_pure::cluster::state::Initialize;
 const IDENTITY: &str = "7000000000000000007";
 
 /// A fake `psql` for remotes. No server responds at 10.1.0.1, and a standby responds at 10.1.0.2.
-/// While the file `taken` exists, another server is streaming through the slot.
+/// While the file `taken` exists, the process that it names is streaming through the slot.
 const PSQL: &str = r#"echo "$*" >> DIR/asked
 case "$*" in
 *10.1.0.1*) exit 2;;
-*START_REPLICATION*) echo 'ERROR:  55006' >&2; exit 1;;
+*START_REPLICATION*) echo "ERROR:  55006: in use by $(cat DIR/taken)" >&2; exit 1;;
 *CREATE_REPLICATION*) test ! -e DIR/taken || { echo 'ERROR:  42710: it exists' >&2; exit 1; };;
 *) printf '7000000000000000007|3|0/3000148|\n160001\n'
    case "$*" in *10.1.0.2*) echo on;; *) echo off;; esac;;
@@ -64,7 +64,7 @@ async fn writable_remote_host_is_followed_with_slot() {
 async fn busy_remote_slot_is_reported_until_free() {
     let node = node("10.1.0.3");
     let taken = node.dir.path().join("taken");
-    fs::write(&taken, "").expect("written");
+    fs::write(&taken, "1").expect("written");
     let inspect = async || {
         let before = query_count(&node, CREATE);
         let facts =
@@ -76,6 +76,11 @@ async fn busy_remote_slot_is_reported_until_free() {
         (1, 0, 1),
         "the previous standby leader may still be using the slot"
     );
+    let confirmation = || tokio::time::sleep(Duration::from_millis(2_100));
+    confirmation().await;
+    fs::write(&taken, "2").expect("written");
+    assert_eq!(inspect().await, (1, 0, 1), "the local WAL receiver may be reconnecting");
+    confirmation().await;
     assert_eq!(inspect().await, (2, 1, 1));
     assert_eq!(inspect().await, (2, 1, 1), "the count saturates");
     fs::remove_file(&taken).expect("the file exists");
