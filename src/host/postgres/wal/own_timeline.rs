@@ -6,7 +6,6 @@ use std::path::Path;
 
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::conf::files::Signal;
 use surus_pure::postgres::restore::unfinished_timeline::is_unfinished;
 use surus_pure::postgres::wal::continuity::can_reach;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -73,7 +72,7 @@ impl Server {
                     tracing::warn!("PostgreSQL crashed at the end of recovery; resuming recovery");
                     let segments = paths.iter().filter(|path| timeline_of(path) == Some(timeline));
                     segments.chain([history]).try_for_each(|path| files.remove_durably(path))?;
-                    return server.data().write_signal(Signal::Recovery);
+                    return files.write(&server.data_dir.join("recovery.signal"), "");
                 }
             }
             Ok(())
