@@ -47,8 +47,19 @@ impl StandbyLeader {
 
     fn allows_added(&self, guard: AddedGuard, input: &Input<Self>) -> bool {
         let Input::Event(Event::SituationChanged(s)) = input else { return false };
+        // The chart tries this guard before those of the enclosing state, which must not starve.
+        let is_urgent = [
+            Guard::NoLongerLeads,
+            Guard::PromotionIsDue,
+            Guard::RemoteChanged,
+            Guard::RemoteIsForeign,
+        ]
+        .into_iter()
+        .any(|guard| self.evaluate_guard(guard, s));
         match guard {
-            AddedGuard::GuardIsArmed => s.local.armed.is_some(),
+            AddedGuard::GuardIsArmed => {
+                s.local.armed.is_some() && !is_urgent && s.hand_over.is_none()
+            }
         }
     }
 
