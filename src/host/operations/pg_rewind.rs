@@ -10,7 +10,7 @@ use crate::log::warn_once::OrUnknown;
 use crate::node::archive::pending_wal;
 use crate::node::health::remote_monitor;
 use crate::node::provision::{file_access, free_space};
-use crate::node::remote_choice::narrowed;
+use crate::node::remote_choice::{POLL_TIMEOUT, choose, narrowed};
 use crate::node::source;
 use crate::node::{NodeContext, config_files};
 use crate::os::clock;
@@ -22,6 +22,7 @@ use crate::postgres::provision::basebackup::Remote;
 use crate::progress::TRANSFER_STANDSTILL;
 use surus_pure::cluster::failover::data_loss::divergence_point;
 use surus_pure::cluster::rewind::{Attempt, Setback, Verdict, is_source_lost};
+use surus_pure::cluster::standby::remote::RemoteRelation;
 use surus_pure::config::{CommandOption, HostPort, Postgresql};
 use surus_pure::node::catch_up::fork_segment;
 use surus_pure::operation::{Report, Source};
@@ -96,14 +97,16 @@ async fn back_off(context: &NodeContext, leader: Option<&str>) {
 async fn try_rewind(context: &Rc<NodeContext>, mut source: Source) -> Result<(), Setback> {
     let (server, own) = (context.server()?, context.postgresql()?);
     let _doing = context.override_state(PgState::Starting);
-    let was_leader = context.view().cluster.leader() == Some(source.member.as_str());
     if source.is_remote() {
         let facts = remote_monitor::must_be_same_cluster(context).await?;
         if facts.accepts_writes != Some(true) {
             return Err(Setback::Blocked("the remote does not accept writes".into()));
         }
         source = narrowed(source, &facts);
+    } else if let Some(primary) = substitute_for_standby(context, &server, &source).await? {
+        source = primary;
     }
+    let was_leader = context.view().cluster.leader() == Some(source.member.as_str());
     prepare(context, &server, &source).await?;
     let program = program(&server, &own, &source).await.map_err(|problem| {
         let is_missing = server.tool("pg_rewind").missing().is_some();
@@ -138,6 +141,27 @@ async fn try_rewind(context: &Rc<NodeContext>, mut source: Source) -> Result<(),
     let copy = &mut context.seen.borrow_mut().local_copy;
     (copy.id, copy.is_flushed) = (id, true);
     Ok(())
+}
+
+/// Returns the other site's primary if `member` of a standby cluster is on that primary's timeline,
+/// and pg_rewind cannot read from a standby. That is the case on PostgreSQL 13.
+async fn substitute_for_standby(
+    context: &NodeContext,
+    server: &Server,
+    member: &Source,
+) -> Result<Option<Source>, Problem> {
+    let Some(section) = context.dynamic().standby_cluster.clone() else { return Ok(None) };
+    let Some(hosts) = section.host.as_deref() else { return Ok(None) };
+    if server.major().await? >= 14 {
+        return Ok(None);
+    }
+    let (facts, view) = (choose(context, &section, POLL_TIMEOUT).await?.facts, context.view());
+    let followed = context.reports(&view).named(&member.member).and_then(|it| it.sql.as_ref());
+    let is_usable = facts.relation(view.cluster.system_identifier()) == RemoteRelation::Same
+        && facts.accepts_writes == Some(true)
+        && followed.is_some_and(|sql| sql.timeline == facts.timeline);
+    let remote = Source::remote(hosts, section.port.unwrap_or(5432), None);
+    Ok(is_usable.then(|| narrowed(remote, &facts)))
 }
 
 /// Archives pending WAL, writes a standby's configuration files and prepares the source.
