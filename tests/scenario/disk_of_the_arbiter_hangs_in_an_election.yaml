@@ -2,9 +2,10 @@ scenario: >-
   An arbiter that cannot write its Raft log gives way, so that the elected member can use its lease.
 source: promise P10
 cluster:
-  seed: 10000127632
-  config: {ttl: 30, failsafe_mode: true}
+  seed: 2
+  config: {ttl: 30}
   witnesses: 2
+  flush_ms_max: 600
 story:
 - {at_ms: 4347, fault: {isolate: {target: leader, ms: 69953}}}
-- {at_ms: 67819, fault: {stick_disk: {target: n1, ms: 110191}}}
+- {at_ms: 67819, fault: {stick_disk: {target: arbiter, ms: 110191}}}

@@ -126,7 +126,11 @@ impl Membership {
         self.check_leave_requests(ctx, tools);
         self.track_unresponsive_voters(ctx, tools);
         self.transfer_around_failed_link(ctx, tools);
-        if !ctx.role.is_settled || ctx.now < self.step_at + STEP_MS {
+        if ctx.now < self.step_at + STEP_MS {
+            return;
+        }
+        // An arbiter that cannot write neither settles nor completes a membership change.
+        if self.step_down_when_disk_stuck(ctx, tools) || !ctx.role.is_settled {
             return;
         }
         self.step_at = ctx.now;
@@ -147,7 +151,6 @@ impl Membership {
         } else {
             self.transfer_away_from_holders_site(ctx, tools);
         }
-        self.step_down_when_disk_stuck(ctx, tools);
     }
 
     fn track_unresponsive_voters(&mut self, ctx: &Context, tools: &MembershipTools) {
@@ -248,20 +251,25 @@ impl Membership {
         }
     }
 
-    /// Transfers leadership, and later steps down, if this node cannot write its Raft log.
-    fn step_down_when_disk_stuck(&mut self, ctx: &Context, tools: &mut MembershipTools) {
-        let Some(since) = tools.raft.stuck_since() else { return };
+    /// Transfers leadership, and later steps down, if this node cannot write its Raft log. Returns
+    /// true in that case.
+    fn step_down_when_disk_stuck(&mut self, ctx: &Context, tools: &mut MembershipTools) -> bool {
+        let Some(since) = tools.raft.stuck_since() else { return false };
         let bound = ctx.stuck_ms();
         // This node applies only what it has written, so it could not complete a failover (P10).
         let is_overtaken = tools.raft.group().is_some_and(|it| it.has_unwritten_commit());
+        if ctx.now <= since + if is_overtaken { STUCK_MS_MIN } else { bound } {
+            return false;
+        }
         if ctx.now > since + 2 * bound
             && let Some(group) = tools.raft.group_mut()
         {
             group.step_down();
             tools.out.emit_event(ConsensusEvent::SteppedDown);
-        } else if ctx.now > since + if is_overtaken { STUCK_MS_MIN } else { bound } {
+        } else if !tools.raft.group().is_some_and(|it| it.is_transferring()) {
             self.transfer_to_best_voter(ctx, tools);
         }
+        true
     }
 
     /// Transfers the arbiter role to `to` and restarts the interval between automatic transfers.
@@ -288,22 +296,24 @@ impl Membership {
     }
 }
 
-/// Returns the best other voter that has the complete log and satisfies `is_suitable`. Another site
-/// than the lease holder's is preferred, and then a witness. The holder is the last choice.
+/// Returns the best other voter that is up to date and satisfies `is_suitable`. Another site than
+/// the lease holder's is preferred, and then a witness. The holder is the last choice.
 fn successor(
     ctx: &Context,
     tools: &MembershipTools,
     is_suitable: impl Fn(RaftId) -> bool,
 ) -> Option<RaftId> {
     let (gossip, group) = (tools.gossip, tools.raft.group()?);
-    let last = group.log().last().0;
+    // An arbiter that cannot apply its proposals repeats them, so no voter would ever have them all.
+    // Raft accepts no proposal during a transfer, and sends the successor the rest.
+    let needed = if group.has_unwritten_commit() { group.commit() } else { group.log().last().0 };
     let holder = ctx.cluster.lease.as_ref().map(|l| l.holder);
     group
         .voters()
         .iter()
         .copied()
         .filter(|id| *id != ctx.own.id && gossip.is_connected(*id))
-        .filter(|id| group.progress(*id).is_some_and(|(at, recent)| recent && at == last))
+        .filter(|id| group.progress(*id).is_some_and(|(at, recent)| recent && at >= needed))
         .filter(|id| !gossip.is_leaving(*id) && !ctx.cluster.is_without_vote(*id))
         .filter(|id| is_suitable(*id))
         .max_by_key(|id| {
