@@ -66,6 +66,8 @@ pub fn review(
             fork_from_leader(cluster, leader.sql, own.sql)
         }
         _ if !own.sql.in_recovery || cluster.standby.is_some() => None,
+        // A cutover has made this member's history the cluster's.
+        _ if cluster.awaits_first_promotion(own.name, own.sql.timeline) => None,
         // The finding must outlast the primary, because the next election reads it.
         _ => known
             .past_fork

@@ -1,4 +1,6 @@
 use super::*;
+use crate::cluster::cutover::Step;
+use crate::cluster::cutover::tests::{restore_steps, take, three};
 use crate::cluster::state::{Lease, Member, Purpose};
 use crate::postgres::wal::DEFAULT_SEGMENT_BYTES;
 
@@ -57,6 +59,23 @@ fn replay_past_fork_contradicts_primary() {
     delayed.sql.as_mut().expect("facts").receive_lsn = Lsn(500);
     assert!(is_clear(&report(1, delayed, &[&leader])), "the WAL has not been replayed");
     assert!(is_clear(&report(1, standby(2, 2, 108), &[&leader])));
+}
+
+/// The reserve has seen the restored primary before it learned of the switch.
+#[test]
+fn undo_ends_finding_of_reserve() {
+    let known = Contradictions { past_fork: Some(FORK), ..Contradictions::default() };
+    let reserve = standby(1, 1, 108);
+    let finding = |cluster: &ClusterState| {
+        let own = Polled::of(&reserve).expect("the server responds");
+        review(&known, cluster, own, &[], DEFAULT_SEGMENT_BYTES).past_fork
+    };
+    let mut cluster = three(serde_json::json!({}));
+    take(&mut cluster, restore_steps());
+    assert_eq!(finding(&cluster), Some(FORK));
+    let switch = Step::Switch { epoch: None, reserve: Some("n2".into()) };
+    take(&mut cluster, [Step::Undo, Step::Released { copy: 1 }, switch]);
+    assert_eq!(finding(&cluster), None);
 }
 
 #[test]
