@@ -10,3 +10,4 @@ mod position;
 pub mod prune;
 mod same_wal;
 pub(crate) mod timeline_fork;
+mod unfinished_timeline;

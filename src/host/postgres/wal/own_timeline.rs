@@ -6,10 +6,8 @@ use std::path::Path;
 
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use surus_pure::postgres::restore::unfinished_timeline::is_unfinished;
 use surus_pure::postgres::wal::continuity::can_reach;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::postgres::wal::timeline_history::file_number;
 use surus_pure::problem::Problem;
 
 impl Server {
@@ -52,37 +50,10 @@ impl Server {
         };
         self.held.changing(remove).await?
     }
-
-    /// Returns a stopped server to archive recovery if it crashed while it was ending that recovery.
-    /// The unfinished timeline has no commit. It is removed, because recovery would follow it and
-    /// then miss the record that marks the target.
-    pub(crate) async fn resume_interrupted_recovery(&self) -> Result<(), Problem> {
-        let (server, control) = (self.clone(), self.control().await?);
-        let resume = move || {
-            let (files, wal_dir) = (server.files(), server.wal().wal_dir());
-            let exists = |name: &str| files.exists(&server.data_dir.join(name));
-            if exists("recovery.signal")? || exists("standby.signal")? {
-                return Ok(());
-            }
-            let paths = files.entries(&wal_dir)?;
-            for history in paths.iter().rev() {
-                let name = history.file_name().and_then(|name| name.to_str());
-                let Some(timeline) = name.and_then(file_number) else { continue };
-                if is_unfinished(&control, &server.own_history(timeline)?.unwrap_or_default()) {
-                    tracing::warn!("PostgreSQL crashed at the end of recovery; resuming recovery");
-                    let segments = paths.iter().filter(|path| timeline_of(path) == Some(timeline));
-                    segments.chain([history]).try_for_each(|path| files.remove_durably(path))?;
-                    return files.write(&server.data_dir.join("recovery.signal"), "");
-                }
-            }
-            Ok(())
-        };
-        self.held.changing(resume).await?
-    }
 }
 
 /// Returns the timeline in the name of a segment file.
-fn timeline_of(path: &Path) -> Option<u32> {
+pub(super) fn timeline_of(path: &Path) -> Option<u32> {
     let name = path.file_name()?.to_str().filter(|name| name.len() == 24)?;
     u32::from_str_radix(name.get(..8)?, 16).ok()
 }
