@@ -160,6 +160,13 @@ async fn substitute_for_standby(
     let is_usable = facts.relation(view.cluster.system_identifier()) == RemoteRelation::Same
         && facts.accepts_writes == Some(true)
         && followed.is_some_and(|sql| sql.timeline == facts.timeline);
+    if !is_usable && followed.is_some_and(|sql| sql.in_recovery) {
+        tracing::warn!(
+            "pg_rewind of PostgreSQL 13 cannot read from the standby {}, and standby_cluster.host \
+             names no reachable primary on that standby's timeline",
+            member.member
+        );
+    }
     let remote = Source::remote(hosts, section.port.unwrap_or(5432), None);
     Ok(is_usable.then(|| narrowed(remote, &facts)))
 }
