@@ -2,6 +2,7 @@
 use raft::eraftpb::{Message, MessageType};
 
 use super::context::Context;
+use super::context::STUCK_MS_MIN;
 use super::election::ending::with_record;
 use super::event::ConsensusEvent;
 use super::io::{Input, Output, Step};
@@ -125,6 +126,9 @@ impl Consensus {
             let ((index, term), voters) = (group.log().last(), group.voters().to_vec());
             FactAdditions::of_mut(&mut facts).candidacy =
                 Some(Candidacy { voters, log_end: (term, index) });
+        }
+        if self.raft.stuck_since().is_some_and(|since| now >= since + ttl_ms.max(STUCK_MS_MIN)) {
+            FactAdditions::of_mut(&mut facts).raft_log_hangs = true;
         }
         self.requests.annotate(&mut facts);
         // The leader must learn of a stop before PostgreSQL stops, to replace a synchronous standby.

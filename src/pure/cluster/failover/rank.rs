@@ -54,12 +54,15 @@ pub fn furthest<'a>(
     best.map(|(_, name)| name.as_str())
 }
 
-/// The sort key of a candidate. The criteria, in order, are: named by the operator, no failed
-/// promotion, timeline, WAL position, number of ready logical slots, WAL for the permanent slots
-/// in use, site, priority, replay backlog, WAL for other slots, and having been the primary.
+/// The sort key of a candidate. The criteria, in order, are: named by the operator, a working Raft
+/// log, no failed promotion, timeline, WAL position, number of ready logical slots, WAL for the
+/// permanent slots in use, site, priority, replay backlog, WAL for other slots, and having been the
+/// primary.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score {
     wanted: bool,
+    /// A member whose Raft log hangs would be chosen again and again without using its lease.
+    writes_log: bool,
     failed: Reverse<u32>,
     /// `slots`, `stranded` and `in_site` while a leader with a site is running. They then come
     /// first, because the candidate receives all WAL before it takes over.
@@ -104,6 +107,7 @@ fn evaluate(
     let was_primary = false;
     Ok(Score {
         wanted,
+        writes_log: !candidate.fresh.is_some_and(|facts| FactAdditions::of(facts).raft_log_hangs),
         failed,
         planned,
         timeline,
@@ -194,6 +198,11 @@ fn reason_for_winning(own: &Score, others: &[(&Score, &str)], site: &str) -> Str
     if own.wanted {
         return "was named by the operator".to_owned();
     }
+    let ranks_higher =
+        |it: &Score| !it.writes_log && Score { writes_log: true, ..it.clone() } >= *own;
+    if let Some((_, name)) = others.iter().find(|(it, _)| own.writes_log && ranks_higher(it)) {
+        return format!("is preferred because the Raft log of {name} hangs");
+    }
     if others.iter().any(|(other, _)| other.wal_position() > own.wal_position()) {
         return "is preferred over a member that is further ahead but whose last promotion failed"
             .to_owned();
@@ -222,6 +231,9 @@ fn reason_for_winning(own: &Score, others: &[(&Score, &str)], site: &str) -> Str
 fn reason_for_losing(own: &Score, winner: &Score, name: &str, site: &str) -> String {
     if winner.wanted {
         return format!("is eligible, but {name} was named by the operator");
+    }
+    if winner.writes_log != own.writes_log {
+        return format!("is eligible, but ranks after {name} because its own Raft log hangs");
     }
     if winner.failed != own.failed {
         return format!(
