@@ -6,11 +6,13 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::{Map, json};
 
 use super::observer::{Observed, Observer};
 use super::slow_io::SlowIo;
 use crate::harness::cluster::{Cluster, Spec, merge, wait_until};
+use crate::harness::process;
 use crate::harness::sessions::{Load, Sessions};
 use crate::harness::sql::Sql;
 
@@ -125,6 +127,15 @@ impl Large {
         observed
     }
 
+    /// Commits a transaction that no standby receives. Without one, the primary needs no rewind.
+    fn diverge(&self, primary: usize) {
+        let processes = process::of(&self.cluster.nodes[primary].data()).into_iter();
+        for pid in processes.filter(|pid| process::title(*pid).contains("walsender")) {
+            process::signal(pid, Signal::STOP);
+        }
+        self.run("SET synchronous_commit = local; CREATE TABLE lost ()");
+    }
+
     fn ctl(&self, args: &[&str]) {
         let (code, output) = self.cluster.ctl(0, &[&["--strict"], args, &["--force"]].concat());
         assert_eq!(code, 0, "{args:?}: {output}");
@@ -180,6 +191,7 @@ fn large_server_completes_every_long_step() {
 
     // A rewound or copied data directory has never been shut down.
     let observed = large.event("a failover", 20, |large, primary| {
+        large.diverge(primary);
         large.cluster.nodes[primary].kill();
         large.run("UPDATE logged SET updates = updates");
         large.cluster.start(primary);
