@@ -35,6 +35,10 @@ fn hung_state_disk_interrupts_neither_writes_nor_raft() {
     std::thread::sleep(2 * ttl);
     let late = Instant::now();
     wait_until("writes long after the disk hung", 10, || writers.acked_since(late) > 50);
+    wait_until("the report that ranks this node last in an election", 30, || {
+        let dump = cluster.nodes[other].dump();
+        dump.is_some_and(|dump| dump.to_string().contains(r#""raft_log_hangs":true"#))
+    });
     drop(frozen);
 
     let (now, stall) = (cluster.wait_settled(60), watch.longest());
