@@ -18,6 +18,7 @@ use crate::operations::propose::propose_entry;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::upgrade::{NewCluster, new_suffix};
 use crate::postgres::wal::archive_history::Archiving;
+use crate::postgres::wal::archiver::ArchiveState;
 use crate::progress::RunningStep;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -113,22 +114,18 @@ async fn archive(context: &NodeContext, record: &Cutover, job: &Restore) -> Resu
     }
     session.run("SET synchronous_commit = local; SELECT pg_catalog.txid_current()").await?;
     let switch = "SELECT pg_catalog.pg_walfile_name(pg_catalog.pg_switch_wal())";
-    let file = literal(&session.value(switch).await?.unwrap_or_default());
+    let file = session.value(switch).await?.unwrap_or_default();
     if matches!(server.archiving().await?, Archiving::Off | Archiving::Waiting) {
         return Ok(());
     }
-    let query = format!(
-        "SELECT last_archived_wal >= {file} COLLATE \"C\", archived_count \
-         FROM pg_catalog.pg_stat_archiver"
-    );
     let step = RunningStep::begin_in_background(progress::Step::Archiving);
     while context.view().cluster.cutover().is_some_and(|it| it.version == record.version) {
-        let rows = session.rows(&query).await?;
-        let column = |at: usize| rows.first().and_then(|row| row.get(at));
-        if column(0) == Some("t") {
+        // `last_archived_wal` would not show the segment once a history file has followed it.
+        if server.archive_state(&file).await? != ArchiveState::Waiting {
             break;
         }
-        step.observe(Measure { work: column(1).and_then(|count| count.parse().ok()), share: None });
+        let count = session.value("SELECT archived_count FROM pg_catalog.pg_stat_archiver").await?;
+        step.observe(Measure { work: count.and_then(|count| count.parse().ok()), share: None });
         if let Err(problem) = step.check(ARCHIVE_STANDSTILL) {
             tracing::warn!("{problem}; the restore begins without the latest WAL");
             break;
