@@ -144,7 +144,9 @@ pub fn run(cluster: &Cluster, k: usize, statement: &str) {
 pub fn ctl(cluster: &Cluster, k: usize, wanted: i32, words: &[&str]) -> String {
     let (code, output) = cluster.ctl(k, words);
     println!("$ surus ctl {}\n{output}", words.join(" "));
-    assert_eq!(code, wanted, "{words:?}: {output}");
+    // The summary of a test run shows only the first lines of this message.
+    let error = output.lines().find(|line| line.starts_with("Error:")).unwrap_or_default();
+    assert_eq!(code, wanted, "{words:?}: {error}\n{output}");
     output
 }
 
