@@ -1,4 +1,5 @@
 //! Tests `host::postgres` against a real PostgreSQL.
+mod archiver;
 #[path = "../common/contract.rs"]
 mod contract;
 mod control_file;

@@ -153,7 +153,8 @@ impl Postmaster<'_> {
         Ok(!exists("standby.signal")? && !exists("recovery.signal")?)
     }
 
-    fn process(&self, matches_title: fn(&str) -> bool) -> Result<Option<i32>, Problem> {
+    /// Returns the server process whose title satisfies the predicate, if any.
+    pub(crate) fn process(&self, matches_title: fn(&str) -> bool) -> Result<Option<i32>, Problem> {
         for pid in self.presence()?.others {
             let title = read(pid, "cmdline")?.unwrap_or_default();
             if matches_title(&String::from_utf8_lossy(&title)) {

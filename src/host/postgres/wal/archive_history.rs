@@ -19,16 +19,16 @@ use surus_pure::problem::Problem;
 /// Maximum number of timeline IDs below the leader's whose histories are archived after a
 /// promotion.
 const HISTORIES_MAX: usize = 64;
-/// The same limit if the server's archiver is used. No WAL is archived while it retries a rejected
-/// file.
-const HISTORIES_BY_SERVER_MAX: usize = 8;
+/// Maximum number of rejected files in one attempt. No WAL is archived while the server's archiver
+/// retries such a file. A library is offered no more files, because it also gets the duplicates.
+const REJECTIONS_MAX: usize = 8;
 /// Number of history files that are written to pg_wal per lock acquisition. All other changes to
 /// the data directory wait for that lock, as do commits that need a new synchronous_standby_names.
 const HISTORY_BATCH_SIZE: u32 = 16;
 /// Timeout for one run of archive_command on a file of a few lines.
 const ARCHIVE_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// The same timeout for the server's archiver.
-const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same timeout for archive_library.
+const LIBRARY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of archiving the histories below the leader's timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +41,15 @@ pub enum HistoryArchiving {
     Lost,
     /// The timeline IDs whose histories could not be archived, and the last error.
     Lacks(Vec<u32>, String),
+}
+
+/// The reason why a history file is passed to the archive.
+#[derive(Clone, Copy, PartialEq)]
+enum Offer {
+    /// The archive lacks the file.
+    Missing,
+    /// The archive probably has the file, but no restore_command can confirm that.
+    Repeated,
 }
 
 const ARCHIVING_QUERY: &str = "SELECT pg_catalog.current_setting('archive_mode'), \
@@ -115,7 +124,7 @@ impl Server {
         }
         // PostgreSQL skips the history if archiving was off when the timeline started.
         if state != ArchiveState::Archived
-            && let Err(problem) = self.archive_by(archiving, timeline).await
+            && let Err(problem) = self.archive_by(archiving, timeline, Offer::Missing).await
         {
             // Without the leader's history, a reader would mistake a skipped ID for the newest
             // timeline.
@@ -141,12 +150,13 @@ impl Server {
         reader: Option<&str>,
     ) -> Result<HistoryArchiving, Problem> {
         let parents = timeline_history::parse(own)?;
-        let offered =
-            if *archiving == Archiving::Library { HISTORIES_BY_SERVER_MAX } else { HISTORIES_MAX };
+        let offered = if *archiving == Archiving::Library { REJECTIONS_MAX } else { HISTORIES_MAX };
         let (mut missing, mut last_error) = (Vec::new(), String::new());
         let (mut may_be_archived, started) = (false, Instant::now());
         for number in (2..timeline).rev().take(offered) {
-            if may_be_archived && started.elapsed() > ARCHIVE_COMMAND_TIMEOUT {
+            if missing.len() >= REJECTIONS_MAX
+                || may_be_archived && started.elapsed() > ARCHIVE_COMMAND_TIMEOUT
+            {
                 break;
             }
             if self.is_archived_on_request(&name(number)).await? {
@@ -159,14 +169,13 @@ impl Server {
                 may_be_archived |= is_ancestor;
                 continue;
             }
-            match self.archive_history(archiving, (number, is_ancestor), own).await {
+            // The leader of an ancestor archived its history and then the earlier ones, unless it
+            // failed in between. They are offered again, and the archive rejects any that it has.
+            let is_repeated = reader.is_none() && (is_ancestor || may_be_archived);
+            let offer = if is_repeated { Offer::Repeated } else { Offer::Missing };
+            match self.archive_history(archiving, (number, is_ancestor), own, offer).await {
                 Ok(()) => {}
-                // The leader of that timeline archived its history and then the earlier ones,
-                // unless it failed in between. They are offered again, and the archive rejects any
-                // that it already has.
-                Err(_) if reader.is_none() && (is_ancestor || may_be_archived) => {
-                    may_be_archived = true;
-                }
+                Err(_) if is_repeated => may_be_archived = true,
                 Err(problem) => {
                     missing.push(number);
                     last_error = problem.into();
@@ -188,16 +197,17 @@ impl Server {
         archiving: &Archiving,
         (number, is_ancestor): (u32, bool),
         own: &str,
+        offer: Offer,
     ) -> Result<(), Problem> {
         let (path, lineage) = (file(&self.wal().wal_dir(), number), before(own, number));
         // A daemon that exited during archiving may have left the leader's history in the file.
         let is_skipped = |text: String| is_placeholder(&text) || !is_ancestor && text == lineage;
         if !self.read_history(number).await?.is_none_or(is_skipped) {
-            return self.archive_by(archiving, number).await;
+            return self.archive_by(archiving, number, offer).await;
         }
         let (to, server) = (path.clone(), self.clone());
         self.held.changing(move || server.files().write(&to, &lineage)).await??;
-        let archived = self.archive_by(archiving, number).await;
+        let archived = self.archive_by(archiving, number, offer).await;
         let server = self.clone();
         self.held.changing(move || server.files().write(&path, PLACEHOLDER_HISTORY)).await??;
         archived
@@ -211,13 +221,26 @@ impl Server {
     }
 
     /// Archives the history file of a timeline as it is in pg_wal, and marks it as archived.
-    async fn archive_by(&self, archiving: &Archiving, number: u32) -> Result<(), Problem> {
-        match archiving {
-            Archiving::Command(command) => {
-                self.archive_by_command(command, &name(number), ARCHIVE_COMMAND_TIMEOUT).await
-            }
-            _ => self.archive_by_server(&name(number), ARCHIVER_TIMEOUT).await,
+    ///
+    /// The server's archiver runs archive_command, so that two runs do not overlap. An expected
+    /// rejection would count in `pg_stat_archiver`, so Surus makes a repeated offer itself if the
+    /// archiver is idle.
+    async fn archive_by(
+        &self,
+        archiving: &Archiving,
+        number: u32,
+        offer: Offer,
+    ) -> Result<(), Problem> {
+        let file = name(number);
+        let Archiving::Command(command) = archiving else {
+            return self.archive_by_server(&file, LIBRARY_TIMEOUT).await;
+        };
+        if !self.may_have_archiver().await
+            || offer == Offer::Repeated && self.wait_for_idle_archiver().await?
+        {
+            return self.archive_by_command(command, &file, ARCHIVE_COMMAND_TIMEOUT).await;
         }
+        self.archive_by_server(&file, ARCHIVE_COMMAND_TIMEOUT).await
     }
 }
 

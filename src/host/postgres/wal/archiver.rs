@@ -1,8 +1,9 @@
 //! Requests the archiving of files with `.ready` files, as PostgreSQL does. Only the server's
 //! archiver can call archive_library, and an asynchronous archive_command ignores other files.
+//! The archiver also runs one command at a time, which a command with a temporary file may need.
 //!
 //! The archiver handles history files first and then the oldest segment, and does not continue
-//! until that file is archived. A request that the library rejects is therefore withdrawn. If this
+//! until that file is archived. A request that the archive rejects is therefore withdrawn. If this
 //! daemon exits first, the next run of the daemon or the next server start withdraws it.
 use std::fs;
 use std::path::PathBuf;
@@ -11,13 +12,18 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
 use crate::os::procfs::blocking;
+use crate::postgres::client::session::literal;
 use crate::postgres::{Server, Wal};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Polling interval for a file that is waiting to be archived.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum wait for the end of a command that the server's archiver is running.
-const ARCHIVER_COMMAND_WAIT: Duration = Duration::from_secs(10);
+/// Maximum wait for the end of the archiver's current command, or of its backlog.
+const ARCHIVER_WAIT: Duration = Duration::from_secs(10);
+/// Polling interval for a failure in `pg_stat_archiver`.
+const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// After a failure, PostgreSQL makes two more attempts at one-second intervals.
+const RETRIES_DURATION: Duration = Duration::from_secs(3);
 /// Contents of the `.ready` files that Surus writes. PostgreSQL's are empty.
 const OWN_STATUS_CONTENT: &str = "surus\n";
 /// Held while the archiver has a request from this daemon. Any other `.ready` file written by Surus
@@ -40,10 +46,10 @@ pub(crate) enum ArchiveState {
 impl Server {
     /// Asks the running server to archive a file in pg_wal within `at_most`, which should exceed
     /// the time of PostgreSQL's three attempts at one-second intervals. The request is withdrawn if
-    /// the library rejects the file.
+    /// the archive rejects the file.
     ///
     /// # Errors
-    /// Returns an error if no server is running or the library does not archive the file.
+    /// Returns an error if no server is running or the server does not archive the file.
     pub(crate) async fn archive_by_server(
         &self,
         file: &str,
@@ -52,10 +58,16 @@ impl Server {
         let _request = REQUEST_LOCK.lock().await;
         let (server, name) = (self.clone(), file.to_owned());
         self.held.changing(move || server.wal().request_archiving(&name)).await??;
-        let archived = self.wait_until_archived(file, at_most).await;
+        let archived = tokio::select! {
+            archived = self.wait_until_archived(file, at_most) => archived,
+            () = self.wait_until_rejected(file) => {
+                Err("PostgreSQL could not archive the file; see its log".into())
+            }
+        };
         if archived.is_err() {
             let (server, name) = (self.clone(), file.to_owned());
             self.held.changing(move || server.wal().withdraw(&name)).await??;
+            self.wait_for_archiver_command().await;
             // Wake the archiver, which sleeps for a minute after three failures.
             self.reload().await.ok();
         }
@@ -98,15 +110,34 @@ impl Server {
         if self.archive_state(file).await? == ArchiveState::Archived { Ok(()) } else { archived }
     }
 
+    /// Returns true unless the server is known to have no archiver process.
+    pub(super) async fn may_have_archiver(&self) -> bool {
+        let server = self.clone();
+        blocking(move || server.postmaster().process(is_archiver)).await != Ok(Ok(None))
+    }
+
+    /// Waits until no file is waiting to be archived. Returns false if that takes too long.
+    pub(super) async fn wait_for_idle_archiver(&self) -> Result<bool, Problem> {
+        let started = Instant::now();
+        while started.elapsed() < ARCHIVER_WAIT {
+            let server = self.clone();
+            if blocking(move || server.wal().waiting_for_archive()).await??.is_empty() {
+                return Ok(true);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(false)
+    }
+
     /// Waits until the command that the server's archiver is running now, if any, has ended.
     async fn wait_for_archiver_command(&self) {
         let running = async || {
             let server = self.clone();
-            let find = move || server.postmaster().child_of(|title| title.contains(": archiver"));
+            let find = move || server.postmaster().child_of(is_archiver);
             blocking(find).await.ok()?.ok()?
         };
         let (Some(run), started) = (running().await, Instant::now()) else { return };
-        while started.elapsed() < ARCHIVER_COMMAND_WAIT && running().await == Some(run) {
+        while started.elapsed() < ARCHIVER_WAIT && running().await == Some(run) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -188,11 +219,29 @@ impl Server {
                     );
                 }
                 ArchiveState::Waiting if started.elapsed() > at_most => {
-                    return Err(
-                        "archive_library did not archive the file; see the PostgreSQL log".into()
-                    );
+                    return Err(problem!("PostgreSQL did not archive the file within {at_most:?}"));
                 }
                 ArchiveState::Waiting => tokio::time::sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Waits until the archiver has failed on the file, and has had time for its other attempts.
+    async fn wait_until_rejected(&self, file: &str) {
+        let started = Instant::now();
+        let has_failed = async || {
+            let session = self.session("Surus archive").await.ok()?;
+            let (name, elapsed_ms) = (literal(file), started.elapsed().as_millis());
+            let query = format!(
+                "SELECT last_failed_wal = {name} AND last_failed_time > pg_catalog.now() - \
+                 interval '{elapsed_ms} ms' FROM pg_catalog.pg_stat_archiver"
+            );
+            session.value(&query).await.ok()?
+        };
+        loop {
+            tokio::time::sleep(FAILURE_POLL_INTERVAL).await;
+            if has_failed().await.as_deref() == Some("t") {
+                return tokio::time::sleep(RETRIES_DURATION).await;
             }
         }
     }
@@ -221,6 +270,10 @@ impl Server {
         copied.context(format_args!("could not copy {file} back into pg_wal"))?;
         self.files().sync_dir(&wal)
     }
+}
+
+fn is_archiver(title: &str) -> bool {
+    title.contains(": archiver")
 }
 
 impl Wal<'_> {

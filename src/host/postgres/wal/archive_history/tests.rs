@@ -196,7 +196,7 @@ async fn histories_are_written_under_the_data_lock() {
     );
     let marker = dir.path().join("asked");
     let command = by(&format!("touch {}", marker.display()));
-    let archives = server.archive_history(&command, (3, false), own);
+    let archives = server.archive_history(&command, (3, false), own, Offer::Missing);
     assert_eq!(appears_before_lock_release(&server, &marker, archives).await, (false, Ok(())));
     assert!(marker.exists() && file(&wal, 3).exists());
 }
