@@ -246,7 +246,7 @@ impl Server {
         self.checkpoint().await
     }
 
-    async fn running_postmaster(&self) -> Result<Arc<ProcessHandle>, Problem> {
+    pub(crate) async fn running_postmaster(&self) -> Result<Arc<ProcessHandle>, Problem> {
         self.postmaster_handle()
             .await?
             .ok_or_else(|| problem!("PostgreSQL is not running on {}", self.data_dir.display()))

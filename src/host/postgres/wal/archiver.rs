@@ -9,6 +9,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use tokio::sync::Mutex;
 
 use crate::os::procfs::blocking;
@@ -68,8 +69,8 @@ impl Server {
             let (server, name) = (self.clone(), file.to_owned());
             self.held.changing(move || server.wal().withdraw(&name)).await??;
             self.wait_for_archiver_command().await;
-            // Wake the archiver, which sleeps for a minute after three failures.
-            self.reload().await.ok();
+            // The archiver sleeps for a minute after three failures.
+            self.wake_archiver().await.ok();
         }
         archived
     }
@@ -183,7 +184,7 @@ impl Server {
         let _no_request = REQUEST_LOCK.lock().await;
         let server = self.clone();
         if self.held.changing(move || server.wal().withdraw_all()).await?? {
-            self.reload().await.ok();
+            self.wake_archiver().await.ok();
         }
         Ok(())
     }
@@ -204,9 +205,21 @@ impl Server {
         .await?
     }
 
-    /// Wakes the archiver with a reload, and waits until it has marked the file as archived.
-    async fn wait_until_archived(&self, file: &str, at_most: Duration) -> Result<(), Problem> {
+    /// Makes the archiver look for `.ready` files now instead of within a minute.
+    async fn wake_archiver(&self) -> Result<(), Problem> {
         self.reload().await?;
+        // On PostgreSQL 13, the archiver does not look for files after a reload.
+        let (server, postmaster) = (self.clone(), self.running_postmaster().await?);
+        let pid = blocking(move || server.postmaster().process(is_archiver)).await??;
+        match pid.map(|pid| postmaster.child(pid)).transpose()?.flatten() {
+            Some(archiver) => archiver.signal(Signal::USR1).context("could not wake the archiver"),
+            None => Ok(()),
+        }
+    }
+
+    /// Wakes the archiver, and waits until it has marked the file as archived.
+    async fn wait_until_archived(&self, file: &str, at_most: Duration) -> Result<(), Problem> {
+        self.wake_archiver().await?;
         let started = Instant::now();
         loop {
             match self.archive_state(file).await? {
@@ -272,8 +285,9 @@ impl Server {
     }
 }
 
+/// A cluster or role can have the same name. A colon or the client's address then follows it.
 fn is_archiver(title: &str) -> bool {
-    title.contains(": archiver")
+    title.rsplit_once(": archiver").is_some_and(|(_, rest)| !rest.contains([':', '[', '(']))
 }
 
 impl Wal<'_> {
@@ -315,6 +329,19 @@ impl Wal<'_> {
 mod tests {
     use super::*;
     use crate::postgres::testing::Process;
+
+    #[test]
+    fn archiver_is_not_confused_with_cluster_or_role() {
+        for (title, expected) in [
+            ("postgres: archiver ", true),
+            ("postgres: archiver: archiver failed on 00000002.history", true),
+            ("postgres: archiver: checkpointer ", false),
+            ("postgres: main: archiver shop [local] idle", false),
+            ("postgres: main: archiver shop 127.0.0.1(40112) idle", false),
+        ] {
+            assert_eq!(is_archiver(title), expected, "{title}");
+        }
+    }
 
     /// Otherwise PostgreSQL would archive its own segment instead of the preserved one, which would
     /// then be removed. Promise P4.
