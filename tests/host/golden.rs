@@ -193,6 +193,7 @@ fn fault_reports_of_0_9_0_keep_their_facts() {
         ("/remote_activity/primary", json!("127.0.0.1:27100")),
         ("/slot_gaps/0/client", json!("member")),
         ("/failure/kind", json!("superseded")),
+        ("/raft_log_hangs", json!(true)),
     ];
     let text = fs::read_to_string(sample("0.9.0", "fault-reports.jsonl")).expect("the file exists");
     assert_eq!(text.lines().count(), expected.len());
