@@ -101,5 +101,7 @@ fn reload_corrects_standby_cluster_and_keeps_its_copy() {
     origin.sql("CREATE TABLE t AS SELECT 1");
     wait_until("the row", 30, || cluster.nodes[0].sql("TABLE t").is_some());
     let log = fs::read_to_string(origin.path("tool/log")).expect("the source has a log");
-    assert_eq!(log.matches("command: BASE_BACKUP").count(), 1, "{log}");
+    // A server that lacks a compression method refuses the command before it sends any data.
+    let refused = log.matches("ERROR:  invalid compression specification").count();
+    assert_eq!(log.matches("command: BASE_BACKUP").count(), 1 + refused, "{log}");
 }
