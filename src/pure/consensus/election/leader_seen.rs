@@ -177,6 +177,10 @@ impl LeaderSeen {
         let end = wal_end::reported(ctx.cluster, facts);
         let Some(position) = end.filter(|_| !ctx.cluster.only_follows(ctx.dynamic)) else { return };
         let epoch = ctx.cluster.epoch;
+        // A stopped server does not report that an operator has promoted it since its lease ended.
+        if self.last.epoch == epoch && (1..position.0).contains(&self.last.on) {
+            return;
+        }
         // A newly elected standby has not written, so its predecessor's position still applies. A
         // primary can also run as a standby under its own lease, after a reboot.
         if ctx.cluster.lease.is_some()
@@ -205,8 +209,11 @@ impl LeaderSeen {
 
     /// Takes the leader's position from the writing member that has its name. A daemon that has
     /// lost its state directory returns under a new ID, and a pause lets its server keep writing.
+    /// In failsafe mode, a primary also keeps writing after its lease has expired.
     fn observe_primary_by_name(&mut self, cluster: &ClusterState, facts: &Facts) {
-        let is_leader = cluster.epoch == self.last.epoch && cluster.leader() == Some(&facts.name);
+        let former = || cluster.failsafe.as_ref().and_then(|_| lease_history::last_winner(cluster));
+        let is_leader = cluster.epoch == self.last.epoch
+            && cluster.leader().or_else(former) == Some(&facts.name);
         let sql = facts.sql.as_ref().filter(|sql| is_leader && sql.writes_on(self.last.on));
         let is_ours = |sql: &&SqlFacts| cluster.system_identifier() == Some(&sql.system_identifier);
         if let Some(sql) = sql.filter(is_ours) {

@@ -24,12 +24,14 @@ pub(super) fn lost_bytes(election: &Election, all: &[Candidate], name: &str, pos
 }
 
 /// Returns the timeline that the leader of the synchronous set has written, if no daemon remembers
-/// its reports. A leader that has named its standbys has been promoted.
+/// its reports. A leader that has named its standbys has been promoted. If an operator has promoted
+/// it again since, it led on the parent timeline.
 fn own_timeline(election: &Election, all: &[Candidate], name: &str) -> Option<u32> {
     let cluster = election.cluster;
     cluster.sync.as_ref().filter(|sync| sync.timeline == 0 && cluster.standby.is_none())?;
-    let timeline = all.iter().find(|it| it.member.name == name)?.fresh?.sql.as_ref()?.timeline;
-    (timeline >= election.timeline.max(cluster.binds_from)).then_some(timeline)
+    let sql = all.iter().find(|it| it.member.name == name)?.fresh?.sql.as_ref()?;
+    let timeline = if sql.wrote_without_lease() { sql.left?.timeline } else { sql.timeline };
+    (sql.timeline >= election.timeline.max(cluster.binds_from)).then_some(timeline)
 }
 
 /// Describes the refusal `why` if its cause is lost WAL. The released [`Ineligible`] shows that only

@@ -211,3 +211,32 @@ fn last_primary_that_lost_wal_proves_nothing() {
     assert_eq!(are_eligible(0, [500, 600]), [false, false], "all daemons have restarted");
     assert_eq!(are_eligible(8192, [500, 500]), [true, true], "the last record is incomplete");
 }
+
+/// No daemon remembers the leader's timeline, and a standby has followed its manual promotion.
+#[test]
+fn wal_after_manual_promotion_is_not_lost_wal() {
+    let mut leader = healthy();
+    leader.cluster.sync = Some(Sync { leader: "b".into(), ..Sync::default() });
+    (leader.sql().beside_on, leader.sql().left) = (3, Some(Switch { timeline: 2, at: Lsn(100) }));
+    let election = Election {
+        cluster: &leader.cluster,
+        dynamic: &leader.dynamic,
+        timelines: &leader.cluster.timelines,
+        optime: Lsn(0),
+        timeline: 3,
+        led_on: None,
+        wanted: None,
+        forced: false,
+        leader_runs: false,
+    };
+    for (timeline, lost) in [(3, 0), (2, 4_999_900)] {
+        let mut standby = healthy();
+        (standby.member.name, standby.sql().timeline) = ("c".into(), timeline);
+        let all = [(2, &leader), (3, &standby)].map(|(id, it)| Candidate {
+            id,
+            member: &it.member,
+            fresh: it.facts.as_ref(),
+        });
+        assert_eq!(reverted::lost_bytes(&election, &all, "b", Lsn(100)), lost, "{timeline}");
+    }
+}
