@@ -83,13 +83,30 @@ const INITIAL_INCIDENTS: [&[Incident]; 11] = [
     &[PostgresDies],
 ];
 
-/// Returns a standby cluster in steady state, and its leader.
-fn standby_cluster(seed: u64) -> (World, usize) {
+fn new_standby_cluster(seed: u64) -> World {
     let mut plan = Plan::quiet(seed, 3);
     plan.config["standby_cluster"] = standby_section();
     plan.read_config();
     plan.heal_at = HEAL_MS;
-    let mut world = World::new(plan);
+    World::new(plan)
+}
+
+/// Returns a new standby cluster whose leader is about to fail to disarm its guard, and that leader.
+/// The guard is armed only for the creation of the cluster.
+fn cluster_with_armed_guard(seed: u64) -> (World, usize) {
+    let mut world = new_standby_cluster(seed);
+    while current_state(&world) != "disarming" {
+        assert!(world.now() < READY_MS, "{}", world.describe_state());
+        world.step().expect("no fault has been injected");
+    }
+    let holder = world.holder().expect("there is a lease holder");
+    apply_incident(&mut world, holder, OperationsFail);
+    (world, holder)
+}
+
+/// Returns a standby cluster in steady state, and its leader.
+fn standby_cluster(seed: u64) -> (World, usize) {
+    let mut world = new_standby_cluster(seed);
     while world.now() < READY_MS {
         world.step().expect("no fault has been injected");
     }
@@ -146,7 +163,7 @@ fn ask_for_switchover(world: &mut World, holder: usize, candidate: Option<&str>)
 fn cluster_recovers_from_any_event_in_every_state() {
     let states = resting_states(StandbyLeader::ID);
     let count = INITIAL_INCIDENTS.len() * states.len() * ALL.len();
-    let walked = run_cases(count as u64, |number| {
+    let mut walked = run_cases(count as u64, |number| {
         let (first, rest) =
             (number as usize % INITIAL_INCIDENTS.len(), number as usize / INITIAL_INCIDENTS.len());
         let (target_state, then) = (&states[rest % states.len()], ALL[rest / states.len()]);
@@ -161,6 +178,12 @@ fn cluster_recovers_from_any_event_in_every_state() {
         apply_incident(&mut world, holder, then);
         run_until_recovered(world, HEAL_MS + 3_000).map_err(|why| format!("{case}: {why}"))
     });
+    walked.extend(run_cases(ALL.len() as u64, |number| {
+        let then = ALL[number as usize];
+        let (mut world, holder) = cluster_with_armed_guard(number);
+        apply_incident(&mut world, holder, then);
+        run_until_recovered(world, HEAL_MS + 3_000).map_err(|why| format!("armed, {then:?}: {why}"))
+    }));
     // No member is promoted while the remote site is ahead. If the Raft log rejects a command, a
     // newer lease has made it obsolete, and the flow learns of that lease first.
     let never = [
