@@ -177,7 +177,7 @@ impl LeaderSeen {
         let end = wal_end::reported(ctx.cluster, facts);
         let Some(position) = end.filter(|_| !ctx.cluster.only_follows(ctx.dynamic)) else { return };
         let epoch = ctx.cluster.epoch;
-        // A stopped server does not report that an operator has promoted it since its lease ended.
+        // WAL on a later timeline does not count, because an operator may have promoted the server.
         if self.last.epoch == epoch && (1..position.0).contains(&self.last.on) {
             return;
         }
