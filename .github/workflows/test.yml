@@ -69,6 +69,7 @@ jobs:
           - upgrade-0.6.0
           - upgrade-0.7.0
           - upgrade-0.8.0
+          - upgrade-0.9.0
           - patroni
           - package
           - backup
