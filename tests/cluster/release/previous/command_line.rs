@@ -126,7 +126,7 @@ fn charts_and_scenarios_are_still_accepted() {
         for file in files {
             let check = |program: &Path| run(program, dir.path(), &[command[0], command[1], &file]);
             let now = check(&Node::program());
-            let applies = |(name, since)| file.ends_with(name) && release.version.as_str() < since;
+            let applies = |(name, since)| file.ends_with(name) && release.precedes(since);
             let is_retimed =
                 RETIMED.into_iter().any(applies) && now.stdout.contains("expectation is broken");
             if now.code != Some(0) && !is_retimed && check(&release.program).code == Some(0) {

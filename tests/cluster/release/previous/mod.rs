@@ -30,6 +30,14 @@ impl Release {
         Some(Release { version: version(&program), source, program })
     }
 
+    /// Returns true if this release is older than `version`. As text, 0.10.0 would precede 0.9.0.
+    fn precedes(&self, version: &str) -> bool {
+        let numbers = |version: &str| -> Vec<u32> {
+            version.split('.').map(|part| part.parse().expect("a number")).collect()
+        };
+        numbers(&self.version) < numbers(version)
+    }
+
     /// Returns the files with this extension in a directory of the checkout.
     fn files(&self, directory: &str, extension: &str) -> Vec<String> {
         let entries = std::fs::read_dir(self.source.join(directory)).expect("the directory exists");
