@@ -5,16 +5,27 @@ failed=()
 panics=()
 not_run=()
 durations=()
+steps=()
 # Cargo's default selection lacks tests/cluster and tests/postgres.
 readonly ALL_TESTS=(--lib --bins --test '*')
 readonly VERSIONS_DIR=${PG_VERSIONS_DIR:-/opt/postgresql}
 
-# Runs a command and reports its duration.
+# Prints the seconds of CPU time that this machine has used. A process's own count would miss
+# PostgreSQL, whose processes are not its children.
+cpu_seconds() {
+    awk -v hertz="$(getconf CLK_TCK)" '/^cpu / { print int(($2 + $3 + $4 + $7 + $8) / hertz) }' /proc/stat
+}
+
+# Runs a command, and reports its duration whether or not it succeeds.
 timed() {
-    local start=$SECONDS
-    echo "+ $*"
-    "$@" </dev/null || return
+    local start=$SECONDS command="$*" cpu code=0
+    cpu=$(cpu_seconds)
+    echo "+ $command"
+    "$@" </dev/null || code=$?
+    cpu=$(($(cpu_seconds) - cpu))
     echo "  took $((SECONDS - start)) s"
+    steps+=("$(printf '%8d %8d  %.90s' $((SECONDS - start)) "$cpu" "${command//"$target"/target}")")
+    return $code
 }
 
 # Runs a check. A failure is recorded for the summary, and the remaining checks still run.
@@ -66,45 +77,6 @@ on_postgresql() {
     SURUS_NEW_BIN_DIR=$new PATH="$programs:$PATH" "${@:2}"
 }
 
-lint() {
-    # RustSec's database is on GitHub, which CI cannot reach, so only a local copy is used.
-    local advisories=${SURUS_ADVISORIES:-${CARGO_HOME:-$HOME/.cargo}/advisory-db} installer
-    local node_modules=$target/lint-js/node_modules
-    local python=(scripts/{check-test-filters,mutations,record-api} packaging/licenses.py tests/package)
-    local mypy=("$target/lint/bin/mypy" --strict --scripts-are-modules --cache-dir "$target/lint/cache")
-    cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
-    # Installation mostly waits for the network, so it runs concurrently with clippy.
-    mkdir -p "$target"
-    echo "Installing the missing programs of scripts/install-test-programs, which include Chromium, Barman and npm."
-    install_programs >"$target/install.log" 2>&1 &
-    installer=$!
-    check cargo fmt --all --check
-    check cargo clippy --locked --all-targets -- -D warnings
-    wait "$installer" || { cat "$target/install.log" >&2; exit 1; }
-    check shellcheck .ci/run .github/run-in-debian fuzz/instrument scripts/{benchmark,build-release,package,test,unpack-package} \
-        scripts/install-{conda,patroni,postgresql-19,test-programs} scripts/test-runner scripts/tiers/*.sh \
-        packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh \
-        packaging/helm/scripts/*.sh tests/kubernetes/node.sh
-    check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/{backup,durability,kubernetes,patroni/migration,soak} \
-        tests/watchdog benches/{copy,pooler}
-    check "${mypy[@]}" "${python[@]}"
-    check "${mypy[@]}" benches/copy
-    check "${mypy[@]}" tests/durability
-    MYPYPATH=tests/package check "${mypy[@]}" tests/backup
-    MYPYPATH=tests/package check "${mypy[@]}" tests/watchdog
-    MYPYPATH=tests/backup:tests/package check "${mypy[@]}" tests/soak
-    MYPYPATH=tests/patroni/migration check "${mypy[@]}" --follow-imports silent benches/pooler
-    NODE_PATH=$node_modules check "$node_modules/.bin/eslint" --config .config/eslint.cjs src/host/rest/ui/assets
-    check "$node_modules/.bin/tsc" --project .config/tsconfig.json
-    ! wants helm || check "$target/lint/bin/python" tests/kubernetes/chart.py
-    check "$target/lint/bin/python" tests/kubernetes/job.py
-    if [ -d "$advisories" ]; then
-        check scripts/audit --no-fetch --db "$advisories"
-    else
-        not_run+=("the vulnerability audit: no copy of RustSec's database in $advisories")
-    fi
-}
-
 # Records the tests that a profile excludes, counted by test binary and top-level module.
 list_excluded() {
     mapfile -t -O "${#not_run[@]}" not_run < <(
@@ -121,6 +93,8 @@ summarize() {
         printf '\nSlowest tests:\n'
         printf '%s\n' "${durations[@]}" | sort -rn | sed -n '1,20s/^./  &/p'
     fi
+    printf '\n%8s %8s  %s\n' 'Wall (s)' 'CPU (s)' Step
+    printf '%s\n' "${steps[@]}"
     [ -z "${SURUS_WITHOUT:-}" ] || not_run+=("tests that need $SURUS_WITHOUT (SURUS_WITHOUT)")
     if [ ${#not_run[@]} -gt 0 ]; then
         printf '\nNot run:\n'

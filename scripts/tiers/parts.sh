@@ -22,7 +22,10 @@ is_part() {
 
 run_part() {
     case $1 in
-        lint) lint ;;
+        lint)
+            lint_without_build
+            lint_with_build
+            ;;
         core)
             install_programs
             check nextest core

@@ -11,12 +11,6 @@ current_commit() {
     echo "$commit${SURUS_WITHOUT:+ without $SURUS_WITHOUT}"
 }
 
-# Prints the seconds of CPU time that this machine has used. A process's own count would miss
-# PostgreSQL, whose processes are not its children.
-cpu_seconds() {
-    awk -v hertz="$(getconf CLK_TCK)" '/^cpu / { print int(($2 + $3 + $4 + $7 + $8) / hertz) }' /proc/stat
-}
-
 # Runs a part. Its result is recorded unless a filter narrows it.
 part() {
     local commit cpu verdict=passed

@@ -88,13 +88,30 @@ fn gate_adds_failed_and_affected_parts_and_status_shows_their_commits() {
     let candidate = head();
     checkout.stub("scripts/install-conda", "true");
     checkout.shell(&format!("touch fix && {COMMIT}"));
-    let parts = ["sample", "pg14", "upgrade-0.8.0", "package", "helm"].map(String::from);
+    let parts = ["sample", "pg14", "upgrade-0.9.0", "package", "helm"].map(String::from);
     assert_eq!(checkout.run("gate helm"), (Some(0), parts.to_vec()));
     let row = |part: &str| checkout.shell(&format!("scripts/test status | grep '^{part} '")).1;
     assert!(row("soak").ends_with(&candidate) && row("pg14").ends_with(&head()));
     assert_eq!(checkout.run("gate hlem"), (Some(2), Vec::new()));
     checkout.stub(".ci/run", "false");
     assert_eq!(checkout.run("gate").0, Some(1));
+}
+
+#[test]
+fn ci_stops_at_the_first_stage_that_fails() {
+    let Some(checkout) = Checkout::new() else { return };
+    checkout.shell(&format!("rm .ci/run && cp '{}/.ci/run' .ci", super::root().display()));
+    let run_with_failing = |program: &str| {
+        checkout.stub(program, "false");
+        let (code, output) = checkout.shell(".ci/run");
+        assert_eq!(code, Some(1), "{output}");
+        output
+    };
+    let output = run_with_failing("scripts/check-test-filters");
+    assert!(output.contains("+ cargo clippy"), "{output}");
+    assert!(output.ends_with("\nFAILED: scripts/check-test-filters\n"), "{output}");
+    let output = run_with_failing("bin/shellcheck");
+    assert!(output.contains("Wall (s)") && !output.contains("+ cargo clippy"), "{output}");
 }
 
 #[test]
