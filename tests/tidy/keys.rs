@@ -1,7 +1,7 @@
 //! Checks `docs/reference/patroni-keys.md` against the handling of each Patroni key, variable and tag.
 //!
-//! Each row has an example value. A supported key changes the configuration without a diagnostic.
-//! Every other key causes a warning or an error that gives the key's location.
+//! `patroni_keys.txt` has an example value for each key. A supported key changes the configuration
+//! without a diagnostic. Every other key causes a warning or an error that gives the key's location.
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -12,6 +12,10 @@ use surus::pure::config::{Config, Dynamic, Fault, read_parts, yaml_value};
 use super::{assert_current, assert_none, read};
 
 const DOCUMENT: &str = "docs/reference/patroni-keys.md";
+const EXAMPLES: &str = "tests/tidy/patroni_keys.txt";
+/// The line with which the generated part of a section begins.
+const TABLE_HEADER: &str = "| Key | Status | Remark |";
+const COLUMNS_MAX: usize = 120;
 
 const SUPPORTED: &str = "supported";
 const IGNORED: &str = "ignored";
@@ -95,45 +99,92 @@ fn expand(name: &str) -> Vec<String> {
     choices.split(',').flat_map(|choice| expand(&format!("{before}{choice}{after}"))).collect()
 }
 
-/// Returns the row with the key's actual status, or `None` if `line` is not a row. The first value
-/// is the sort key: rejected keys, ignored keys, supported keys with a remark, and then the rest.
-fn regenerate(line: &str, check: fn(&str, &Value) -> Outcome) -> Option<([bool; 3], String)> {
-    let cells: Vec<&str> = line.strip_prefix("| `")?.strip_suffix(" |")?.split(" | ").collect();
-    let [name, example, _, remark] = cells[..] else { panic!("expected four cells: {line}") };
-    let name = name.trim_end_matches('`');
-    let value = yaml_value(example.trim_matches('`')).unwrap_or_else(|it| panic!("{line}: {it}"));
-    let mut outcomes: Vec<Outcome> = expand(name).iter().map(|key| check(key, &value)).collect();
+/// Keys that have the same status and the same remark.
+struct Row {
+    names: Vec<String>,
+    status: &'static str,
+    remark: String,
+}
+
+/// Applies the example in a line of [`EXAMPLES`], and returns the key's actual status.
+fn examine(line: &str, check: fn(&str, &Value) -> Outcome) -> Row {
+    let mut cells = line.split('|').map(str::trim);
+    let key = cells.next().expect("a key");
+    let example = cells.next().unwrap_or_else(|| panic!("{key} has no example value"));
+    let remark = cells.next().unwrap_or_default();
+    let name = cells.next().unwrap_or(key);
+    let value = yaml_value(example).unwrap_or_else(|error| panic!("{line}: {error}"));
+    let mut outcomes: Vec<Outcome> = expand(key).iter().map(|key| check(key, &value)).collect();
     outcomes.dedup();
     let [(status @ (SUPPORTED | IGNORED | REJECTED), message)] = &outcomes[..] else {
-        panic!("{name}: {outcomes:?}");
+        panic!("{key}: {outcomes:?}");
     };
     let remark = if message.is_empty() { remark } else { message };
     let remark = REPEATED.iter().fold(remark.to_owned(), |text, part| text.replace(part, ""));
-    let order = [*status != REJECTED, *status != IGNORED, remark.is_empty()];
-    Some((order, format!("| `{name}` | {example} | {status} | {remark} |\n")))
+    Row { names: vec![format!("`{name}`")], status, remark }
+}
+
+/// Returns one row for each key that [`EXAMPLES`] has under `heading`.
+fn examine_section(heading: &str, check: fn(&str, &Value) -> Outcome) -> Vec<Row> {
+    let examples = read(EXAMPLES);
+    let lines = examples.lines().skip_while(|line| *line != heading).skip(1);
+    lines.take_while(|line| !line.is_empty()).map(|line| examine(line, check)).collect()
+}
+
+/// Merges the rows that have the same status and remark, and sorts the rejected keys first.
+fn merge(rows: Vec<Row>) -> Vec<Row> {
+    let mut merged: Vec<Row> = Vec::new();
+    for row in rows {
+        match merged.iter_mut().find(|it| it.status == row.status && it.remark == row.remark) {
+            Some(earlier) if earlier.names.contains(&row.names[0]) => {}
+            Some(earlier) => earlier.names.extend(row.names),
+            None => merged.push(row),
+        }
+    }
+    merged.sort_by_key(|row| (row.status != REJECTED, row.status != IGNORED));
+    merged
+}
+
+/// Returns a table of the keys that have a remark, followed by the names of the other keys.
+fn render(rows: Vec<Row>) -> String {
+    let mut table = format!("{TABLE_HEADER}\n|---|---|---|\n");
+    let mut list = vec![String::from("Supported as in Patroni:")];
+    for Row { names, status, remark } in merge(rows) {
+        let names = names.join(", ");
+        if status != SUPPORTED || !remark.is_empty() {
+            table += &format!("| {names} | {status} | {remark} |\n");
+            continue;
+        }
+        for word in names.split(' ') {
+            match list.last_mut() {
+                Some(line) if line.len() + word.len() < COLUMNS_MAX => *line += &format!(" {word}"),
+                _ => list.push(word.to_owned()),
+            }
+        }
+    }
+    format!("{table}\n{}.\n", list.join("\n"))
 }
 
 /// Spec: CK-1, CK-2, CK-3, CK-5, HA-1, PR-14.
 #[test]
 fn every_patroni_key_is_supported_or_reported() {
-    let mut check: fn(&str, &Value) -> Outcome = in_file;
-    let (mut expected, mut rows) = (String::new(), Vec::new());
-    // The additional empty line ends the last table.
-    for line in read(DOCUMENT).lines().chain([""]) {
-        match line {
-            "## Dynamic configuration" => check = in_dynamic,
-            "## Environment variables" => check = in_environment,
-            _ => {}
+    let file = examine_section("## Configuration file", in_file);
+    let dynamic = examine_section("## Dynamic configuration", in_dynamic);
+    let mut variables = examine_section("## Environment variables", in_environment);
+    for variable in variables.iter_mut().filter(|it| it.status != SUPPORTED) {
+        if file.iter().any(|key| key.remark == variable.remark) {
+            variable.remark = String::from("like the corresponding key in the file");
         }
-        if let Some(row) = regenerate(line, check) {
-            rows.push(row);
-            continue;
-        }
-        rows.sort_by_key(|(order, _)| *order);
-        expected.extend(rows.drain(..).map(|(_, row)| row));
-        expected.extend([line, "\n"]);
     }
-    expected.pop();
+    let page = read(DOCUMENT);
+    let mut parts = page.split(TABLE_HEADER);
+    let mut expected = parts.next().expect("an introduction").to_owned();
+    for rows in [file, dynamic, variables] {
+        let old = parts.next().expect("each section has a table");
+        expected += &render(rows);
+        // The heading and the introduction of the next section are kept.
+        expected += old.find("\n## ").map_or("", |start| &old[start..]);
+    }
     assert_current(DOCUMENT, &expected);
 }
 
