@@ -1,6 +1,6 @@
 """Measures the delta copy beside pg_basebackup and pgBackRest, and prints a Markdown table.
 
-docs/benchmarks.md describes the method. A missed target is shown in the table; the exit code is 1
+docs/dev/benchmarks.md has the method. A missed target is shown in the table; the exit code is 1
 only if a program fails or a copy is wrong.
 """
 

@@ -1,6 +1,6 @@
 """Measures what clients notice of a switchover, with and without PgBouncer, and beside Patroni.
 
-docs/benchmarks.md describes the method. A missed target is shown below the table; the exit code is
+docs/dev/benchmarks.md has the method. A missed target is shown below the table; the exit code is
 1 only if a program or a switchover fails.
 """
 
