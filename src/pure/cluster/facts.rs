@@ -8,6 +8,7 @@ pub mod failure;
 pub mod outage;
 pub mod poll_sequence;
 pub(super) mod pooler;
+pub mod remote_activity;
 pub mod slot_gap;
 pub mod sql;
 

@@ -5,10 +5,10 @@ use super::candidacy::Candidacy;
 use super::contradiction::Contradictions;
 use super::failure::Failure;
 use super::outage::{self, Outage};
+use super::remote_activity::Activity;
 use super::slot_gap::SlotGap;
 use crate::cluster::progress::StepReport;
 use crate::cluster::slots::retention::Space;
-use crate::cluster::standby::activity::Activity;
 use crate::postgres::wal::lsn::Lsn;
 
 /// The newer part of a member's report. [`FactAdditions::of`] returns it.

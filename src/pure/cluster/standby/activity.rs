@@ -2,14 +2,14 @@
 //!
 //! Its primary can be missing from `standby_cluster.host`, or be unreachable from this site. A
 //! demoted site and a site that has lost its primary also consist of standbys, but their WAL ends.
-use serde::{Deserialize, Serialize};
-
 use crate::cluster::Millis;
 use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::state::ClusterState;
 use crate::config::{HostPort, StandbyCluster};
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
+
+pub use crate::cluster::facts::remote_activity::Activity;
 
 /// The shortest observation that shows that the WAL of the other site has ended.
 pub const CONFIRMATION_MS: Millis = 1_000;
@@ -23,35 +23,6 @@ const FAILED_SEARCH_MS: Millis = 20_000;
 
 /// A timeline and a WAL position.
 type Position = (u32, Lsn);
-
-/// A reason to postpone a promotion although no listed host accepts writes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Activity {
-    /// A listed standby streams from the primary at this address.
-    Primary(String),
-    /// The listed standbys keep receiving WAL.
-    Advancing,
-    /// A listed standby has WAL that this cluster is still receiving.
-    Sending,
-    /// The standbys have not been observed for long enough.
-    Unconfirmed,
-}
-
-impl Activity {
-    /// Describes the evidence that the other site accepts writes, if there is any.
-    pub fn evidence_of_writes(&self) -> Option<String> {
-        match self {
-            Activity::Primary(at) => {
-                Some(format!("its primary {at} is not in standby_cluster.host"))
-            }
-            Activity::Advancing => Some(String::from(
-                "its WAL is advancing, so its primary is unreachable or not in standby_cluster.host",
-            )),
-            Activity::Sending | Activity::Unconfirmed => None,
-        }
-    }
-}
 
 /// The observations of consecutive polls that found only standbys.
 #[derive(Clone, Copy, Debug, Default)]
