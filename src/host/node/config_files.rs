@@ -9,6 +9,7 @@ mod prerequisites;
 mod proposed;
 mod recovery;
 mod refused;
+mod sources;
 
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
@@ -16,34 +17,24 @@ use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
 use crate::postgres::conf::validate::{Scope, Subject};
 use crate::postgres::upgrade::unlogged;
-use former_archive::RESTORE_COMMAND;
 use overrides::{log_overrides, origin_limit, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
+use sources::RoleSettings;
 use surus_pure::cluster::consistency;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::contradiction::ObservedCopy;
 use surus_pure::cluster::slots::logical;
-use surus_pure::cluster::standby::application_name;
 use surus_pure::cluster::sync::names_before_promotion;
-use surus_pure::config::value::method_options::keeps_restore_command;
-use surus_pure::config::{
-    Config, Dynamic, HostPort, PostgresSettings, Postgresql, SynchronousMode,
-};
+use surus_pure::config::{Dynamic, PostgresSettings, SynchronousMode};
 use surus_pure::flow::node::State;
 use surus_pure::operation::Source;
-use surus_pure::postgres::conninfo::PrimaryConninfo;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::guc::entries::{Kind, of_server};
-use surus_pure::postgres::guc::recovery::{
-    Upstream, ignored_target, setting_in, standby_parameters,
-};
+use surus_pure::postgres::guc::recovery::{ignored_target, setting_in};
 use surus_pure::postgres::guc::settings;
-use surus_pure::postgres::guc::settings::{
-    Parameters, command_line, conf_settings, conf_text, with_default,
-};
+use surus_pure::postgres::guc::settings::{Parameters, command_line, conf_settings, conf_text};
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::version::Feature;
-use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
 pub(crate) use apply::try_apply_configuration;
@@ -53,8 +44,18 @@ pub(crate) use for_patroni::leave_conninfo_for_patroni;
 pub use former_archive::{former_archive_is_obsolete, needs_former_archive};
 pub(crate) use overrides::may_be_set;
 pub use proposed::check_settings;
+pub(crate) use recovery::recovery_files_with;
 pub use recovery::{recovery_files, restored};
 pub(super) use refused::omission;
+pub(crate) use sources::{StartLimits, kept_restore_command};
+
+/// What a single start needs in addition to the configuration.
+#[derive(Default)]
+struct Additions {
+    limits: StartLimits,
+    /// Groups of settings that end postgresql.conf in this order, and so override all others.
+    last: Vec<Parameters>,
+}
 
 /// Renders the configuration files for a role without writing them. `standby` is `None` for a
 /// primary; for a standby it holds the upstream, if there is one.
@@ -66,38 +67,56 @@ pub async fn files(
     server: &Server,
     standby: Option<&Option<Source>>,
 ) -> Result<ConfFiles, Problem> {
+    files_with(context, server, standby, &Additions::default()).await
+}
+
+/// Renders the files of a standby again for a start with `limits`. The arguments that the caller
+/// has added to the `earlier` files are kept.
+pub(crate) async fn files_with_limits(
+    context: &NodeContext,
+    server: &Server,
+    upstream: &Option<Source>,
+    earlier: &ConfFiles,
+    limits: StartLimits,
+) -> Result<ConfFiles, Problem> {
+    if limits == StartLimits::default() {
+        return Ok(earlier.clone());
+    }
+    let additions = Additions { limits, ..Additions::default() };
+    let mut files = files_with(context, server, Some(upstream), &additions).await?;
+    for argument in &earlier.arguments {
+        let name = argument.split('=').next();
+        if !files.arguments.iter().any(|rendered| rendered.split('=').next() == name) {
+            files.arguments.push(argument.clone());
+        }
+    }
+    Ok(files)
+}
+
+async fn files_with(
+    context: &NodeContext,
+    server: &Server,
+    standby: Option<&Option<Source>>,
+    additions: &Additions,
+) -> Result<ConfFiles, Problem> {
     // Files written during a promotion are in effect when the server accepts its first write.
     let is_promoted = context.seen.borrow().node_state == Some(State::Promoting);
     let role = match standby {
         Some(_) if !is_promoted => context.standby_role(),
         _ => Role::Primary,
     };
-    let mut files = files_in_role(context, server, standby, role).await?;
-    if standby.is_none() {
-        let slots = context.seen.borrow().settings.awaited_slots.clone();
-        set_awaited_slots(&mut files, slots.as_deref());
-    }
-    Ok(files)
+    files_in_role(context, server, standby, role, additions).await
 }
 
 /// The parameter that lists the slots that logical decoding consumers wait for (PostgreSQL 17+).
 pub const AWAITED_SLOTS: &str = "synchronized_standby_slots";
-
-/// Sets [`AWAITED_SLOTS`] in the files of a primary. A value set by the operator in any file takes
-/// precedence. A standby's files list no slots, because its own slot would be in the list after
-/// promotion and its consumers would wait forever.
-fn set_awaited_slots(files: &mut ConfFiles, slots: Option<&str>) {
-    let slots = slots.filter(|slots| !slots.is_empty());
-    if let (Some(text), Some(slots)) = (&mut files.postgresql_conf, slots) {
-        *text = with_default(text, AWAITED_SLOTS, slots);
-    }
-}
 
 async fn files_in_role(
     context: &NodeContext,
     server: &Server,
     standby: Option<&Option<Source>>,
     role: Role,
+    additions: &Additions,
 ) -> Result<ConfFiles, Problem> {
     // Take the sequence number first, so that a higher number never reflects older state.
     let number = server.held.next_conf_generation();
@@ -105,10 +124,9 @@ async fn files_in_role(
     let version = server.version().await?;
     let control = control(server).await?;
     let (settings, dynamic) = (context.settings().in_role(role), context.dynamic());
-    let standby_names = names_before_promotion(&context.view().cluster, &context.dynamic());
     let sync_names = match standby {
         None => synchronous_standby_names(context, server)?,
-        Some(_) => standby_names.map(str::to_owned),
+        Some(_) => names_before_promotion(&context.view().cluster, &dynamic).map(str::to_owned),
     };
     let config_dir = server.config_dir().display().to_string();
     let synchronizes_slots = standby.is_some() && needs_slot_worker(context);
@@ -144,58 +162,44 @@ async fn files_in_role(
     let subject = Subject { entries, scope: Scope::Stored, segment_bytes, base };
     let verdict = refused::check(context, server, subject).await;
     omit_refused(&mut parameters, &verdict, &[Kind::Parameter]);
-    context.seen.borrow_mut().settings.vetted = Some(parameters.clone());
+    record_rendered(context, &parameters, rendered.raised);
     parameters.extend(names);
     suspend_archiving(server, &mut parameters)?;
-    context.seen.borrow_mut().settings.raised = rendered.raised;
-    let mut recovery = match standby {
-        Some(source) => recovery(context, &config, &settings, &dynamic, version, source.as_ref())?,
-        None => Parameters::new(),
+    let inputs = sources::Inputs { settings: &settings, control: &control, verdict: &verdict };
+    let RoleSettings { mut recovery, configured, defaults: role_defaults, target } = match standby {
+        Some(upstream) => inputs.of_standby(context, server, upstream, additions.limits).await?,
+        None => inputs.of_primary(context),
     };
-    used.extend(recovery.clone());
+    defaults.extend(role_defaults);
+    used.extend(configured);
     log_overrides(context, server, &settings, used).await;
-    omit_refused(&mut recovery, &verdict, &[Kind::Recovery, Kind::StandbyCluster]);
-    adjust_restore_command(context, server, standby, &control, &mut recovery)?;
     keep_delay_instead_of_target(context, server, &settings, &mut recovery)?;
     unlogged::restore_at_promotion(server, &control, &mut recovery)?;
     let include = base.map_or_else(|| server.conf().base_conf(), |path| path.display().to_string());
-    let text = conf_settings(&defaults) + &conf_text(&include, &parameters, &recovery);
+    let last: String = additions.last.iter().map(conf_settings).collect();
+    let text = conf_settings(&defaults) + &conf_text(&include, &parameters, &recovery) + &last;
     Ok(ConfFiles {
         postgresql_conf: Some(text),
         pg_hba: hba_text(server, entries, &verdict),
         pg_ident: ident_text(entries, &verdict),
         hba_where_missing: bootstrap_hba(context, &settings),
         signal: if standby.is_some() { Signal::Standby } else { Signal::None },
-        arguments: command_line(&parameters),
+        arguments: command_line(&parameters).into_iter().chain(target).collect(),
         keep_auto_conf: false,
         owns_sync_names: sync_names.is_some(),
         number,
     })
 }
 
-/// Sets the restore_command of a site that the cluster no longer follows, or clears a
-/// restore_command that prevented PostgreSQL from starting or that would overwrite local WAL.
-fn adjust_restore_command(
+/// Records the parameters that PostgreSQL has accepted, and the limits that a standby must raise.
+fn record_rendered(
     context: &NodeContext,
-    server: &Server,
-    standby: Option<&Option<Source>>,
-    control: &Control,
-    recovery: &mut Parameters,
-) -> Result<(), Problem> {
-    let left = match standby {
-        Some(_) => former_archive::former_archive_command(context, server, control)?,
-        None => None,
-    };
-    context.seen.borrow_mut().settings.keeps_left_archive = left.is_some();
-    recovery.extend(left.map(|command| (RESTORE_COMMAND.to_owned(), command)));
-    let view = context.view();
-    let is_disabled = context.seen.borrow().archive_bypass.is_command_disabled()
-        || protected_wal(context).is_some()
-        || view.cluster.awaits_first_promotion(&view.own_name, control.position().0);
-    if standby.is_some() && is_disabled {
-        recovery.insert(RESTORE_COMMAND.to_owned(), String::new());
-    }
-    Ok(())
+    vetted: &Parameters,
+    raised: Vec<(String, String, String)>,
+) {
+    let settings = &mut context.seen.borrow_mut().settings;
+    settings.vetted = Some(vetted.clone());
+    settings.raised = raised;
 }
 
 /// Turns archiving off while a restore can still be rejected. PostgreSQL keeps the completed files
@@ -291,80 +295,6 @@ pub async fn write_standby_files(
 /// that the start can reuse the result. Writes no files.
 pub async fn prevalidate(context: &NodeContext, server: &Server, source: &Source) {
     files(context, server, Some(&Some(source.clone()))).await.ok();
-}
-
-fn recovery(
-    context: &NodeContext,
-    config: &Postgresql,
-    settings: &PostgresSettings,
-    dynamic: &Dynamic,
-    version: Version,
-    source: Option<&Source>,
-) -> Result<Parameters, Problem> {
-    let name = application_name_at(source, &context.config(), dynamic);
-    let passfile = config.pgpass.display().to_string();
-    let conninfo = source.filter(|_| protected_wal(context).is_none()).map(|source| {
-        let host = match source.is_remote() {
-            true => context.seen.borrow().remote_hosts.preference.hosts(&source.host),
-            false => source.host.clone(),
-        };
-        let upstream = HostPort { host, port: source.port };
-        let has_password = config.replication.password.is_some();
-        PrimaryConninfo {
-            upstream: &upstream,
-            user: &config.replication,
-            database: &config.database,
-            passfile: has_password.then_some(passfile.as_str()),
-            application_name: &name,
-            version,
-        }
-        .text()
-    });
-    let leads = context.standby_role() == Role::StandbyLeader;
-    let remote = dynamic.standby_cluster.as_ref().filter(|_| source.is_some_and(Source::is_remote));
-    let slot_is_configured = remote.is_some_and(|section| section.primary_slot_name.is_some());
-    let slot = source.and_then(|s| s.slot.as_deref());
-    let mut parameters = standby_parameters(
-        &settings.recovery_conf,
-        Upstream {
-            primary_conninfo: conninfo.as_deref().unwrap_or(""),
-            primary_slot_name: slot,
-            lacks_its_slot: slot_is_configured
-                && slot.is_none()
-                && settings.use_slots != Some(false),
-            standby_cluster: dynamic.standby_cluster.as_ref(),
-            leads_standby_cluster: leads,
-        },
-    );
-    if !parameters.contains_key(RESTORE_COMMAND)
-        && context.configured_restore_command().is_none()
-        && let Some(kept) = kept_restore_command(context, config, dynamic)?
-    {
-        parameters.insert(RESTORE_COMMAND.into(), kept);
-    }
-    Ok(parameters)
-}
-
-/// Returns the restore_command that came with this copy, unless its method is no longer configured.
-pub(crate) fn kept_restore_command(
-    context: &NodeContext,
-    own: &Postgresql,
-    dynamic: &Dynamic,
-) -> Result<Option<String>, Problem> {
-    let (server, standby) = (context.server()?, dynamic.standby_cluster.as_ref());
-    let Some(command) = server.fallback_restore_command(standby.is_some())? else {
-        return Ok(None);
-    };
-    let origin = server.restore_origin()?.or_else(|| context.tried_methods.borrow().latest());
-    Ok(keeps_restore_command(own, standby, &origin.unwrap_or_default()).then_some(command))
-}
-
-/// Returns this standby's application_name on the upstream.
-fn application_name_at(source: Option<&Source>, config: &Config, dynamic: &Dynamic) -> String {
-    match source.is_some_and(Source::is_remote) {
-        true => application_name::expand(dynamic.standby_cluster.as_ref(), config),
-        false => config.name.clone(),
-    }
 }
 
 const SETTING: &str = "synchronous_standby_names";

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::node::config_files::{self, recovery_files, restored};
+use crate::node::config_files::{self, recovery_files_with, restored};
 use crate::operations::recovery_target::{launch, options};
 use crate::operations::{data_directory, guard, inspect};
 use crate::postgres::conf::files::{ConfFiles, Signal};
@@ -319,7 +319,7 @@ async fn prepare_recovery(
     if record.as_ref().is_some_and(|it| it.target.is_some() || it.must_reach_end) {
         server.resume_interrupted_recovery().await?;
     }
-    let mut files = recovery_files(context, server, method).await?;
+    let mut files = recovery_files_with(context, server, method, mode.overrides()).await?;
     if let Some(record) = &mut record {
         record.update(method, &server.control().await?.settings);
         files.arguments.extend(raised_arguments(&files.arguments, &record.limits));
@@ -329,8 +329,6 @@ async fn prepare_recovery(
     files.arguments.push("--lc_messages=C".into());
     if let Mode::Restore { job, reserved_timeline } = mode {
         files.arguments.extend(isolation::arguments(server).await?);
-        // An operator's `pg_ctl start` does not repeat the arguments.
-        files.postgresql_conf.iter_mut().for_each(|text| text.push_str("listen_addresses = ''\n"));
         server.wal().reserve_timeline(job.timeline, *reserved_timeline)?;
     }
     if phase >= Phase::Recovering && !server.data().is_unreplayed_backup()? {

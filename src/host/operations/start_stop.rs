@@ -162,10 +162,11 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
     context.seen.borrow_mut().server.start_is_unreported = standby.is_some();
     // Each enclosing future copies this large one, which overflows the stack of a debug build.
     let begun = Box::pin(async {
-        match found {
-            Found::Blocked => restore_command::start_without(context, &server, &files, ready)
-                .await
-                .map(|()| false),
+        match (found, standby) {
+            (Found::Blocked, Some(upstream)) => {
+                let started = restore_command::start_without(context, &server, upstream, &files);
+                started.await.map(|()| false)
+            }
             _ => restore_command::start(context, &server, &files, (standby, ready)).await,
         }
     });

@@ -20,6 +20,7 @@ pub mod situation;
 pub mod slots;
 pub mod source_check;
 pub mod stale_connection;
+pub mod standby;
 pub mod status;
 pub mod tenure;
 pub mod torn_record;

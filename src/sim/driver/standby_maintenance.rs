@@ -15,6 +15,7 @@ use surus_pure::node::archive_bypass::{RUNNING_RESTORE_MS_MAX, Standby};
 use surus_pure::node::recovery::restarts_without_archive;
 use surus_pure::node::recovery_timeline::Target;
 use surus_pure::node::repair::{self, Repair, Symptom};
+use surus_pure::node::standby::wal_sources::Restrictions;
 use surus_pure::node::status;
 use surus_pure::node::torn_record::Fork;
 use surus_pure::postgres::version::Version;
@@ -25,6 +26,13 @@ const VERSION: Version = Version(150_000);
 /// Returns a simulated standby as the input of the archive bypass rules.
 pub(crate) fn standby<'a>(tags: &'a Tags, dynamic: &'a Dynamic, phase: Phase) -> Standby<'a> {
     Standby { tags, dynamic, phase, version: VERSION }
+}
+
+/// Returns the findings of the host's daemon that restrict its standby's sources of WAL.
+pub(crate) fn restrictions(host: &Host) -> Restrictions {
+    let is_disabled = |daemon: &Daemon| daemon.archive_bypass.is_command_disabled();
+    let bypasses_archive = host.daemon.as_ref().is_some_and(is_disabled);
+    Restrictions { bypasses_archive, ..Restrictions::default() }
 }
 
 /// Runs one round. Returns true if it requested a restart or made PostgreSQL exit.
@@ -145,9 +153,10 @@ fn maintain_archive_bypass(host: &mut Host, ctx: &Context) {
     let streams = sql.is_some_and(|sql| sql.replication_state.as_deref() == Some("streaming"));
     archive_bypass.record_streaming(streams);
     archive_bypass.reenable_if_due(now, phase, streams, None);
+    let lacks_archive = restrictions(host).bypasses_archive;
     let server = host.postgres.server.as_mut().filter(|server| server.accepts);
     if let Some(server) = server.filter(|_| phase == Phase::Following) {
         // The files are rewritten.
-        server.recovery.lacks_archive = archive_bypass.is_command_disabled();
+        server.recovery.lacks_archive = lacks_archive;
     }
 }

@@ -2,7 +2,7 @@
 use std::rc::Rc;
 
 use super::refused::warn_about_rejected_rule;
-use super::{files, files_in_role};
+use super::{Additions, files, files_in_role};
 use crate::node::NodeContext;
 use crate::node::health::{disk_space, monitor};
 use crate::node::hooks::callbacks;
@@ -29,7 +29,9 @@ pub async fn apply_as_primary(
         return Ok(None);
     }
     let upstream = context.flows.borrow().upstream_in_use().flatten();
-    let files = files_in_role(context, server, Some(&upstream), Role::Primary).await?;
+    let files =
+        files_in_role(context, server, Some(&upstream), Role::Primary, &Additions::default())
+            .await?;
     server.reload_with(&files).await?;
     Ok(Some(files))
 }

@@ -4,10 +4,9 @@ use super::control;
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use surus_pure::postgres::format::controldata::Control;
+use surus_pure::postgres::guc::inherited::RESTORE_COMMAND;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
-
-pub(super) const RESTORE_COMMAND: &str = "restore_command";
 
 /// Returns the previously followed site's restore_command from the last written files. The
 /// configuration no longer contains it, but PostgreSQL needs it until a leader of this cluster

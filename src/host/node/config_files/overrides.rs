@@ -19,9 +19,7 @@ pub(super) fn take_defaults(
     parameters: &mut Parameters,
 ) -> Parameters {
     let is_set = |name: &str| settings.parameter(name).is_some_and(|value| !value.is_null());
-    // A replica that has lost its upstream retries twice per second.
-    let mut defaults = Parameters::from([("wal_retrieve_retry_interval".into(), "500ms".into())]);
-    defaults.retain(|name, _| !is_set(name));
+    let mut defaults = Parameters::new();
     if !is_set(WAL_KEEP_SIZE) && !is_set("wal_keep_segments") {
         defaults.extend(parameters.remove_entry(WAL_KEEP_SIZE));
     }

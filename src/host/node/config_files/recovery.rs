@@ -1,6 +1,7 @@
 //! Renders PostgreSQL's configuration files for the recovery of a restored cluster.
 use super::inherited::{override_inherited, read};
-use crate::node::{NodeContext, config_files};
+use super::{Additions, files_with};
+use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
 use crate::postgres::datadir::bootstrap_marker::Phase;
@@ -71,8 +72,18 @@ pub async fn recovery_files(
     server: &Server,
     method: &CustomMethod,
 ) -> Result<ConfFiles, Problem> {
+    recovery_files_with(context, server, method, Parameters::new()).await
+}
+
+/// Like [`recovery_files`], with `overrides` at the end of postgresql.conf.
+pub(crate) async fn recovery_files_with(
+    context: &NodeContext,
+    server: &Server,
+    method: &CustomMethod,
+    overrides: Parameters,
+) -> Result<ConfFiles, Problem> {
     let own = context.postgresql()?;
-    let (mut files, _) = prepare(context, server, method).await?;
+    let (mut files, _) = prepare(context, server, method, overrides).await?;
     let addresses = addresses(&server.connection.host, own.port).await;
     let hba = trusting(&own.superuser.username, &own.replication.username, &addresses);
     files.arguments.push(format!("--hba_file={}", server.write_trusting_hba(hba).await?));
@@ -91,13 +102,14 @@ pub(super) async fn files_for_manual_restore(
     let recovery_conf = Some(section).filter(|section| !section.is_empty());
     let method =
         CustomMethod { keep_existing_recovery_conf: true, recovery_conf, ..Default::default() };
-    prepare(context, server, &method).await
+    prepare(context, server, &method, Parameters::new()).await
 }
 
 async fn prepare(
     context: &NodeContext,
     server: &Server,
     method: &CustomMethod,
+    overrides: Parameters,
 ) -> Result<(ConfFiles, Restored), Problem> {
     let mut settings = read(context, server).await?;
     let (how, kept) = plan(server, method, &settings)?;
@@ -109,12 +121,10 @@ async fn prepare(
     let own = if is_own || has_begun(server)? { Own::All } else { Own::Only(Vec::new()) };
     override_inherited(context, server, settings, (own, kept)).await?;
     server.apply_group_access(false).await?;
-    let mut files = config_files::files(context, server, None).await?;
-    if let Some(text) = &mut files.postgresql_conf {
-        // PostgreSQL rejects an empty target that follows another kind of target.
-        let defaults = conf_settings(&target_defaults(&how.parameters));
-        text.push_str(&format!("\n# recovery\n{defaults}{}", conf_settings(&how.parameters)));
-    }
+    // PostgreSQL rejects an empty target that follows another kind of target.
+    let last = vec![target_defaults(&how.parameters), how.parameters.clone(), overrides];
+    let additions = Additions { last, ..Additions::default() };
+    let mut files = files_with(context, server, None, &additions).await?;
     let control = server.control().await?;
     files.arguments.extend(raised_arguments(&files.arguments, &control.settings));
     files.arguments.extend(how.arguments.clone());

@@ -3,17 +3,41 @@ use serde_json::json;
 use super::*;
 use crate::node::testing::FakeNode;
 
-#[test]
-fn wal_retrieve_retry_interval_default_can_be_overridden() {
-    let interval = |given: Option<&str>| {
-        let parameters = given.map(|given| ("wal_retrieve_retry_interval".into(), given.into()));
-        let settings = PostgresSettings {
-            parameters: parameters.into_iter().collect(),
-            ..PostgresSettings::default()
-        };
-        take_defaults(&settings, &mut Parameters::new()).remove("wal_retrieve_retry_interval")
+#[actix::test]
+async fn retry_interval_is_shortened_unless_set_or_archive_is_only_source() {
+    let interval = async |more: &str, config: serde_json::Value| {
+        let node = FakeNode::new(more);
+        node.install_programs();
+        node.configure(&config);
+        let server = node.context.server().expect("the node has a server");
+        let text = files(&node.context, &server, Some(&None)).await.expect("files").postgresql_conf;
+        let text = text.expect("postgresql.conf is rendered");
+        assert!(text.matches("wal_retrieve_retry_interval").count() <= 1);
+        setting_in(&text, "wal_retrieve_retry_interval")
     };
-    assert_eq!((interval(None), interval(Some("5s"))), (Some("500ms".into()), None));
+    let set = json!({"postgresql": {"parameters": {"wal_retrieve_retry_interval": "5s"}}});
+    assert_eq!(interval("", json!({})).await.as_deref(), Some("500ms"));
+    assert_eq!(interval("", set).await.as_deref(), Some("5s"));
+    assert_eq!(interval("", json!({"standby_cluster": {"restore_command": "get"}})).await, None);
+    assert_eq!(interval("tags: {nostream: true}\n", json!({})).await, None);
+}
+
+#[actix::test]
+async fn limits_of_start_are_rendered_and_keep_added_arguments() {
+    let node = FakeNode::new("  recovery_conf: {restore_command: fetch}\n");
+    node.install_programs();
+    let (context, server) = (&node.context, node.context.server().expect("the node has a server"));
+    let mut earlier = files(context, &server, Some(&None)).await.expect("files");
+    earlier.arguments.push("--added=1".into());
+    let limits = StartLimits { without_archive: true, last_timeline: Some(3) };
+    let files = files_with_limits(context, &server, &None, &earlier, limits).await.expect("files");
+    let text = files.postgresql_conf.expect("postgresql.conf is rendered");
+    assert_eq!(text.matches("restore_command").count(), 1, "{text}");
+    assert_eq!(setting_in(&text, "restore_command").as_deref(), Some(""));
+    assert_eq!(files.arguments.len(), earlier.arguments.len() + 1);
+    assert!(
+        files.arguments.ends_with(&["--recovery_target_timeline=3".into(), "--added=1".into()])
+    );
 }
 
 /// The replicated state relies on commits having waited for the standbys that Surus listed, even
@@ -46,18 +70,19 @@ async fn operator_sync_names_apply_until_surus_manages_them() {
 }
 
 /// PostgreSQL uses the last value read, and the operator's file is included after Surus's default.
-#[test]
-fn operator_synchronized_standby_slots_take_precedence() {
-    let base = "include 'postgresql.base.conf'\n";
-    let text = |slots: Option<&str>| {
-        let postgresql_conf = Some(base.to_owned());
-        let mut files = ConfFiles { postgresql_conf, ..ConfFiles::default() };
-        set_awaited_slots(&mut files, slots);
-        files.postgresql_conf.expect("postgresql.conf is rendered")
-    };
-    let ours = format!("synchronized_standby_slots = 'n2, n3'\n{base}");
-    assert_eq!(text(Some("n2, n3")), ours);
-    assert_eq!([text(Some("")), text(None)], [base, base]);
+#[actix::test]
+async fn operator_synchronized_standby_slots_take_precedence() {
+    let node = FakeNode::new("");
+    node.install_programs();
+    let server = node.context.server().expect("the node has a server");
+    for (slots, expected) in [(Some("n2, n3"), Some("n2, n3")), (Some(""), None), (None, None)] {
+        node.context.seen.borrow_mut().settings.awaited_slots = slots.map(str::to_owned);
+        let text = files(&node.context, &server, None).await.expect("files").postgresql_conf;
+        let text = text.expect("postgresql.conf is rendered");
+        let (above, below) = text.split_once("\ninclude ").expect("the file has an include");
+        assert_eq!(setting_in(above, AWAITED_SLOTS).as_deref(), expected);
+        assert_eq!(setting_in(below, AWAITED_SLOTS), None);
+    }
 }
 
 #[actix::test]
@@ -123,7 +148,7 @@ async fn kept_restore_command_ends_with_its_method() {
         let (server, own) =
             (context.server().expect("a server"), context.postgresql().expect("a section"));
         let applies =
-            || super::kept_restore_command(context, &own, &dynamic).map(|it| it.is_some());
+            || sources::kept_restore_command(context, &own, &dynamic).map(|it| it.is_some());
         server.save_restore_command(Some("get %f".into())).await.expect("saved");
         context.tried_methods.borrow_mut().record("tool", 1);
         assert_eq!(applies(), Ok(true), "a manual restore has no method");

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
+use crate::node::config_files::StartLimits;
 use crate::node::standby::repair;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
@@ -30,20 +31,17 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks of the archive while neither the server nor the timeline changes.
 const CHECK_INTERVAL_MS: Millis = 30_000;
 const ARCHIVE: &str = "the WAL archive";
-const TARGET_OPTION: &str = "--recovery_target_timeline=";
 const SETTINGS_QUERY: &str = "SELECT pg_catalog.current_setting('recovery_target_timeline'), \
     pg_catalog.current_setting('restore_command')";
 
-/// Changes the `files` of a standby that is about to start, so that it follows no foreign timeline.
-/// Returns true if this required disabling restore_command.
-pub(crate) async fn avoid_at_start(
+/// Returns the limits with which a standby that is about to start follows no foreign timeline.
+/// `command` is its restore_command, if it starts with one.
+pub(crate) async fn limits_at_start(
     context: &NodeContext,
     server: &Server,
-    files: &mut ConfFiles,
+    command: Option<String>,
     has_upstream: bool,
-) -> bool {
-    let conf = files.postgresql_conf.as_deref().unwrap_or_default();
-    let command = setting_in(conf, "restore_command").filter(|command| !command.is_empty());
+) -> StartLimits {
     let timeout = if has_upstream { START_TIMEOUT } else { URGENT_START_TIMEOUT };
     // The future is large, and would otherwise be part of every start's stack frame.
     let find = |command| Box::pin(find_target(context, server, command, timeout));
@@ -59,20 +57,20 @@ pub(crate) async fn avoid_at_start(
     if collides || found.is_err() && command.is_some() {
         found = find(None).await;
     }
-    if collides {
-        files.postgresql_conf.get_or_insert_default().push_str("restore_command = ''\n");
-    }
-    files.arguments.retain(|argument| !argument.starts_with(TARGET_OPTION));
     let fixed = match found {
         Ok(None) => Box::pin(target_before_fork(context, server, command.as_deref())).await,
         found => found.ok().flatten().and_then(|(_, target)| target.fixed()),
     };
     if let Some(timeline) = fixed {
         tracing::info!("starting PostgreSQL with recovery_target_timeline = {timeline}");
-        // On the command line, the value reaches neither a backup nor the next start.
-        files.arguments.push(format!("{TARGET_OPTION}{timeline}"));
     }
-    collides
+    StartLimits { without_archive: collides, last_timeline: fixed }
+}
+
+/// Returns the restore_command that `files` set, unless it is empty.
+pub(crate) fn command_in(files: &ConfFiles) -> Option<String> {
+    let command = setting_in(files.postgresql_conf.as_deref()?, "restore_command")?;
+    (!command.is_empty()).then_some(command)
 }
 
 /// Returns the target with which a standby cluster's diverged member can start, so that it serves

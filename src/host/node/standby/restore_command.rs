@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::log::warn_once::OrUnknown;
+use crate::node::config_files::{StartLimits, files_with_limits};
 use crate::node::standby::foreign_history;
 use crate::node::standby::streaming_check::streams;
 use crate::node::task::detach;
@@ -41,23 +42,23 @@ pub async fn start(
     files: &ConfFiles,
     (standby, ready): (Option<&Option<Source>>, Ready),
 ) -> Result<bool, Problem> {
-    let mut files = files.clone();
-    if let Some(upstream) = standby
-        && foreign_history::avoid_at_start(context, server, &mut files, upstream.is_some()).await
-    {
-        disable_restore_command(context);
-        return server.start(&files, RECOVERY_MAX, ready).await.map(|_| false);
-    }
-    let files = &files;
-    let patience = match standby {
-        Some(upstream) => restore_timeout(context, server, files, upstream.is_some()).await?,
-        None => None,
-    };
-    let Some(patience) = patience else {
+    let Some(upstream) = standby else {
         return server.start(files, RECOVERY_MAX, ready).await.map(|_| true);
     };
+    let command = foreign_history::command_in(files);
+    let limits =
+        foreign_history::limits_at_start(context, server, command, upstream.is_some()).await;
+    let limited = &Box::pin(files_with_limits(context, server, upstream, files, limits)).await?;
+    if limits.without_archive {
+        disable_restore_command(context);
+        return server.start(limited, RECOVERY_MAX, ready).await.map(|_| false);
+    }
+    let Some(patience) = restore_timeout(context, server, limited, upstream.is_some()).await?
+    else {
+        return server.start(limited, RECOVERY_MAX, ready).await.map(|_| true);
+    };
     let first_error = tokio::select! {
-        started = server.start(files, RECOVERY_MAX, ready) => {
+        started = server.start(limited, RECOVERY_MAX, ready) => {
             let Err(problem) = started else { return Ok(true) };
             let in_recovery = server.exited_in_archive_recovery().await;
             if in_recovery.or_unknown("determine why PostgreSQL exited") != Some(true) {
@@ -71,7 +72,7 @@ pub async fn start(
         }
     };
     server.stop(StopMode::Fast, Some(Duration::from_millis(FAST_STOP_MS_MAX))).await?;
-    start_without(context, server, files, ready).await?;
+    start_without(context, server, upstream, files).await?;
     // Only a successful second start points to restore_command as the cause.
     if let Some(problem) = first_error {
         tracing::warn!(%problem, "PostgreSQL started only without restore_command");
@@ -83,15 +84,15 @@ pub async fn start(
 pub(crate) async fn start_without(
     context: &Rc<NodeContext>,
     server: &Server,
+    upstream: &Option<Source>,
     files: &ConfFiles,
-    ready: Ready,
 ) -> Result<(), Problem> {
-    let mut without = files.clone();
-    without.postgresql_conf.get_or_insert_default().push_str("restore_command = ''\n");
     // The first start may have copied a foreign history file to pg_wal.
-    foreign_history::avoid_at_start(context, server, &mut without, false).await;
+    let limits = foreign_history::limits_at_start(context, server, None, false).await;
+    let limits = StartLimits { without_archive: true, ..limits };
+    let without = Box::pin(files_with_limits(context, server, upstream, files, limits)).await?;
     disable_restore_command(context);
-    server.start(&without, RECOVERY_MAX, ready).await?;
+    server.start(&without, RECOVERY_MAX, Ready::Accepting).await?;
     Ok(())
 }
 

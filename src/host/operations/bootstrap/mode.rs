@@ -5,6 +5,7 @@ use surus_pure::config::{Bootstrap, CreateMethod, CustomMethod};
 use surus_pure::problem::{Problem, problem};
 
 use crate::node::NodeContext;
+use surus_pure::postgres::guc::settings::Parameters;
 
 /// What the data directory is used for. It is determined once, when an operation starts.
 #[derive(Debug)]
@@ -20,6 +21,15 @@ impl Mode {
         match context.restore() {
             Some((job, reserved_timeline)) => Mode::Restore { job, reserved_timeline },
             None => Mode::Member,
+        }
+    }
+
+    /// Returns the settings that end postgresql.conf. A restore's server must stay unreachable after
+    /// an operator's `pg_ctl start`, which does not repeat the arguments.
+    pub(crate) fn overrides(&self) -> Parameters {
+        match self {
+            Mode::Member => Parameters::new(),
+            Mode::Restore { .. } => Parameters::from([("listen_addresses".into(), String::new())]),
         }
     }
 

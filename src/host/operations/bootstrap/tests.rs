@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::*;
 use crate::guard::Guard;
+use crate::node::config_files::recovery_files;
 use crate::node::testing::FakeNode;
 use crate::os::clock;
 use crate::postgres::testing::{control_data, install};

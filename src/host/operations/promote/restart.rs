@@ -8,9 +8,11 @@ use crate::node::standby::{foreign_history, restore_command};
 use crate::node::{NodeContext, config_files};
 use crate::operations::guard;
 use crate::operations::start_stop::ensure_same_cluster;
+use crate::postgres::Server;
+use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::postmaster::start::Ready;
 use surus_pure::config::FAST_STOP_MS_MAX;
-use surus_pure::operation::{Source, StopMode};
+use surus_pure::operation::StopMode;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
 
@@ -23,7 +25,7 @@ const FAST_STOP_MAX: Duration = Duration::from_millis(FAST_STOP_MS_MAX);
 /// Returns an error if the server does not stop, the guard is no longer armed, or the server does
 /// not start again.
 pub async fn restart_without_archive(context: &Rc<NodeContext>) -> Result<(), Problem> {
-    restart(context, Some(&None), Ready::Accepting, "restore_command = ''\n").await
+    restart(context, RestartAs::StandbyWithoutArchive).await
 }
 
 /// Restarts a standby that exited during its promotion and needs its restore_command.
@@ -31,7 +33,7 @@ pub async fn restart_without_archive(context: &Rc<NodeContext>) -> Result<(), Pr
 /// # Errors
 /// See [`restart_without_archive`].
 pub async fn restart_with_archive(context: &Rc<NodeContext>) -> Result<(), Problem> {
-    restart(context, Some(&None), Ready::Accepting, "").await
+    restart(context, RestartAs::Standby).await
 }
 
 /// Restarts a server that has finished recovery except for its recovery_end_command, which hangs or
@@ -41,32 +43,46 @@ pub async fn restart_with_archive(context: &Rc<NodeContext>) -> Result<(), Probl
 /// Returns an error if the server does not stop, the guard is no longer armed, or the server does
 /// not start again.
 pub async fn restart_without_end_command(context: &Rc<NodeContext>) -> Result<(), Problem> {
-    restart(context, None, Ready::ReadWrite, "").await
+    restart(context, RestartAs::Primary).await
 }
 
-async fn restart(
-    context: &Rc<NodeContext>,
-    standby: Option<&Option<Source>>,
-    ready: Ready,
-    last_line: &str,
-) -> Result<(), Problem> {
+#[derive(Clone, Copy, PartialEq)]
+enum RestartAs {
+    Primary,
+    Standby,
+    StandbyWithoutArchive,
+}
+
+async fn restart(context: &Rc<NodeContext>, role: RestartAs) -> Result<(), Problem> {
     let server = context.server()?;
     let _doing = context.override_state(PgState::Restarting);
     server.stop(StopMode::Fast, Some(FAST_STOP_MAX)).await?;
     restore_command::reset_restore_override(context);
     let server = context.listening_as_configured()?;
     ensure_same_cluster(context, &server).await?;
-    let mut files = config_files::files(context, &server, standby).await?;
-    if let Some(text) = &mut files.postgresql_conf {
-        text.push_str(last_line);
-    }
-    if standby.is_some() {
-        foreign_history::avoid_at_start(context, &server, &mut files, false).await;
-    }
+    let (files, ready) = match role {
+        RestartAs::Primary => {
+            (config_files::files(context, &server, None).await?, Ready::ReadWrite)
+        }
+        _ => (Box::pin(standby_files(context, &server, role)).await?, Ready::Accepting),
+    };
     // Check again, because the shutdown took time and the new server is about to accept writes.
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     server.start(&files, RECOVERY_MAX, ready).await?;
     context.seen.borrow_mut().server.postmaster_alive = true;
     context.wake.postmaster.notify_one();
     Ok(())
+}
+
+async fn standby_files(
+    context: &NodeContext,
+    server: &Server,
+    role: RestartAs,
+) -> Result<ConfFiles, Problem> {
+    let files = config_files::files(context, server, Some(&None)).await?;
+    let without_archive = role == RestartAs::StandbyWithoutArchive;
+    let command = if without_archive { None } else { foreign_history::command_in(&files) };
+    let mut limits = foreign_history::limits_at_start(context, server, command, false).await;
+    limits.without_archive |= without_archive;
+    config_files::files_with_limits(context, server, &None, &files, limits).await
 }
