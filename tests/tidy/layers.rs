@@ -108,7 +108,7 @@ const POSTGRES: Rows = &[
     ("datadir", "client conf process"),
     ("recovery", "client conf process"),
     ("wal", "client process datadir recovery"),
-    ("provision", "client conf process datadir recovery"),
+    ("provision", "client conf process datadir recovery local_files"),
     ("replication", "client process provision"),
     ("postmaster", "client conf process datadir"),
     ("delta", "client datadir"),

@@ -19,6 +19,12 @@ pub fn file_name(timeline: u32, lsn: Lsn, segment_bytes: u64) -> String {
     format!("{timeline:08X}{:08X}{:08X}", number / per_half.max(1), number % per_half.max(1))
 }
 
+/// Returns true for the name of a working directory that WAL-E or WAL-G creates in `pg_wal`. It
+/// holds prefetched segments or the status of uploads, which are useless without that WAL.
+pub fn is_tool_directory(name: &str) -> bool {
+    [".wal-e", ".wal-g", "walg_data"].contains(&name)
+}
+
 /// Returns true for the name of a file that PostgreSQL archives: a complete or partial segment, a
 /// timeline history file or a backup history file.
 pub fn is_file_name(name: &str) -> bool {

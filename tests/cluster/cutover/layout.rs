@@ -1,57 +1,31 @@
 //! Restores on a member with its own configuration files, mount points and limited disk space.
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::json;
 
 use super::fixture::{self, Tool, assert_replicas_match, back_up, ctl, run, script};
-use crate::disk::{self, text, unshare_mounts};
+use crate::disk;
 use crate::harness::cluster::{Cluster, Spec, major_version, wait_until};
-use crate::harness::node::Node;
-use crate::prerequisite::require;
+use crate::harness::mounted::Mounted;
 use crate::provision::origin::is_installed;
 
-/// A cluster whose third node has small file systems, which are private to the test.
-struct Mounted {
-    cluster: Cluster,
-    mounts: Vec<PathBuf>,
+/// Mounts a file system on each of these entries of the third node's directory.
+fn mount_on_third_node(cluster: Cluster, names: &[&str]) -> Option<Mounted> {
+    let dirs = names.iter().map(|name| cluster.nodes[2].dir.join(name)).collect();
+    Mounted::new(cluster, dirs)
 }
 
-impl Mounted {
-    /// Mounts a file system on each of these entries of the node's directory.
-    fn new(cluster: Cluster, names: &[&str]) -> Option<Mounted> {
-        let mut mounted = Mounted { cluster, mounts: Vec::new() };
-        require("loop-devices", unshare_mounts())?;
-        for name in names {
-            let dir = mounted.cluster.nodes[2].dir.join(name);
-            fs::create_dir_all(&dir).expect("create the directory");
-            require("loop-devices", disk::mount_volume(&dir, 350))?;
-            mounted.cluster.chown_to_daemon_user(&dir);
-            mounted.mounts.push(dir);
-        }
-        Some(mounted)
+/// Starts the cluster, and returns a leader other than the third node.
+fn start_with_other_leader(cluster: &mut Cluster) -> usize {
+    if fixture::start(cluster) == 2 {
+        ctl(cluster, 2, 0, &["switchover", "--force"]);
     }
-
-    /// Starts the cluster, and returns a leader other than the third node.
-    fn start(&mut self) -> usize {
-        if fixture::start(&mut self.cluster) == 2 {
-            ctl(&self.cluster, 2, 0, &["switchover", "--force"]);
-        }
-        self.cluster.wait_settled(60)
-    }
+    cluster.wait_settled(60)
 }
 
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        self.cluster.nodes.iter_mut().for_each(Node::kill);
-        for dir in &self.mounts {
-            disk::run("umount", &["-l", text(dir)]).ok();
-        }
-    }
-}
-
-fn has_pgbackrest() -> bool {
+pub fn has_pgbackrest() -> bool {
     // Debian's pgBackRest supports no later version.
     is_installed("pgbackrest") && major_version().is_some_and(|major| major <= 15)
 }
@@ -71,7 +45,7 @@ fn restore(cluster: &Cluster, (leader, on): (usize, usize), wanted: i32, words: 
 #[test]
 fn restore_keeps_mount_points_and_configuration_of_member() {
     let planned = has_pgbackrest().then(|| fixture::plan(Tool::Pgbackrest, Spec::steady()));
-    let Some(mut mounted) = planned.flatten().and_then(|it| Mounted::new(it, &["data", "wal"]))
+    let Some(mut mounted) = planned.flatten().and_then(|it| mount_on_third_node(it, &["data", "wal"]))
     else {
         return;
     };
@@ -86,7 +60,7 @@ fn restore_keeps_mount_points_and_configuration_of_member() {
     let initdb = json!([{"waldir": wal}, "data-checksums"]);
     let file = json!({"postgresql": {"basebackup": options}, "bootstrap": {"initdb": initdb}});
     cluster.edit(2, &file);
-    let leader = mounted.start();
+    let leader = start_with_other_leader(&mut mounted.cluster);
     let cluster = &mounted.cluster;
     back_up(cluster, Tool::Pgbackrest, leader);
     append(cluster, &data.join("tuning.inc"), "work_mem = 7MB");
@@ -175,7 +149,7 @@ fn restore_that_could_not_serve_fails_before_switch() {
 #[test]
 fn restore_that_fills_disk_of_daemon_fails() {
     let planned = fixture::plan(Tool::Script, Spec::steady());
-    let Some(mut mounted) = planned.and_then(|it| Mounted::new(it, &["disk"])) else { return };
+    let Some(mut mounted) = planned.and_then(|it| mount_on_third_node(it, &["disk"])) else { return };
     let [data, state] = ["data", "state"].map(|name| mounted.mounts[0].join(name));
     let text = format!("cat /dev/zero > {}/large", data.display());
     let fill = script(&mounted.cluster.nodes[2].dir, "fill", &text);
@@ -184,7 +158,7 @@ fn restore_that_fills_disk_of_daemon_fails() {
         "raft": {"data_dir": state},
     });
     mounted.cluster.edit(2, &file);
-    let leader = mounted.start();
+    let leader = start_with_other_leader(&mut mounted.cluster);
     let output = restore(&mounted.cluster, (leader, 2), 1, &["--verify"]);
     assert!(output.contains("the disk is full"), "{output}");
     assert_replicas_match(&mounted.cluster, leader, None);

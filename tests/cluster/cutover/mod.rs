@@ -2,6 +2,6 @@
 pub(crate) mod fixture;
 mod histories;
 mod isolation;
-mod layout;
+pub(crate) mod layout;
 mod restore;
 pub(crate) mod upgrade;

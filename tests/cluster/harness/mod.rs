@@ -11,3 +11,4 @@ pub(crate) mod sites;
 pub(crate) mod sql;
 pub(crate) mod state_disks;
 pub(crate) mod writers;
+pub(crate) mod mounted;

@@ -19,3 +19,4 @@ pub(crate) mod replica_methods;
 pub(crate) mod restore;
 pub(crate) mod rewind;
 pub(crate) mod wiped;
+pub(crate) mod layouts;

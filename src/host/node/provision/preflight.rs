@@ -131,6 +131,9 @@ async fn check_methods(
             if method.name == BASEBACKUP || command.is_some() {
                 found.extend(server.obstacles_to_removal().await);
             }
+            if command.is_some() {
+                found.extend(server.obstacles_to_wal_placement(&copy.options).await);
+            }
             found.extend(copy.lack_of_space(true).await.map(Obstacle::Space));
         }
         found.extend(copy.obstacles(&method.name).await);

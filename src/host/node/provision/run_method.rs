@@ -15,7 +15,7 @@ use crate::postgres::provision::custom_method;
 use crate::postgres::provision::progress::{CopyEvent, CopyProgress, ThroughputMeter};
 use crate::progress::{INTERVAL, RunningStep, TRANSFER_STANDSTILL};
 use surus_pure::cluster::progress::{Measure, Step};
-use surus_pure::config::ReplicaMethod;
+use surus_pure::config::{CommandOption, ReplicaMethod};
 use surus_pure::problem::Problem;
 
 /// Minimum interval between size measurements of a custom method's data. The actual interval is at
@@ -101,9 +101,10 @@ pub async fn run_method(
     let mut on_news = move |news| {
         sender.send(news).ok();
     };
+    let options = CommandOption::arguments(&context.postgresql()?.basebackup);
     let step = RunningStep::begin(Step::BaseBackup);
     tokio::select! {
-        ran = server.run_method_as(&step, &call, remote, &mut on_news) => ran.map(|_| ()),
+        ran = server.run_method_as(&step, &call, remote, &options, &mut on_news) => ran.map(|_| ()),
         never = track_size(context, server, &step, receiver) => match never {},
     }
 }

@@ -21,3 +21,4 @@ mod space_watch;
 pub(crate) mod staging;
 pub(crate) mod symlinks;
 pub(crate) mod tls_files;
+mod wal_directory;

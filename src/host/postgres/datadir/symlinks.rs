@@ -205,15 +205,18 @@ impl DataDir<'_> {
 
     /// Returns `dir` if it is empty, or else an empty `pg_wal` subdirectory. pg_basebackup requires
     /// an empty directory, but a mount point contains `lost+found`.
-    fn empty_dir_in(&self, dir: &Path) -> io::Result<Option<PathBuf>> {
+    fn empty_dir_in(&self, dir: &Path) -> Result<Option<PathBuf>, Problem> {
         let files = self.files();
-        let is_empty = |dir: &Path| files.below(dir, || Ok(fs::read_dir(dir)?.next().is_none()));
-        if is_empty(dir)? {
+        if !files.exists(dir)? {
+            return Ok(None);
+        }
+        if self.waldir_entries(dir)?.is_empty() {
             return Ok(Some(dir.to_owned()));
         }
         let inside = dir.join(WAL);
-        files.below(dir, || create_dirs(&inside, 0o777))?;
-        Ok(is_empty(&inside)?.then_some(inside))
+        let created = files.below(dir, || create_dirs(&inside, 0o777));
+        created.context(format_args!("could not create {}", inside.display()))?;
+        Ok(self.waldir_entries(&inside)?.is_empty().then_some(inside))
     }
 
     /// Returns the paths and targets of the recorded symlinks.

@@ -6,6 +6,7 @@ use super::local::{entries, metadata};
 use super::source::ServerFacts;
 use surus_pure::postgres::delta::files;
 use surus_pure::postgres::delta::protocol::Request;
+use surus_pure::postgres::wal::is_tool_directory;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub(super) const WAL: &str = "pg_wal";
@@ -99,7 +100,10 @@ impl Links {
         let is_own = link.exists
             || request.claimed.iter().any(|claimed| resolved(claimed) == link.location)
             || self.dropped.iter().any(|dropped| dropped.location == link.location);
-        let is_data = |name: &std::ffi::OsString| !files::is_preserved(&name.to_string_lossy());
+        let is_data = |name: &std::ffi::OsString| {
+            let name = name.to_string_lossy();
+            !(files::is_preserved(&name) || link.path == WAL && is_tool_directory(&name))
+        };
         if !is_own && entries(root)?.iter().any(is_data) {
             return Err(problem!(
                 "{}, the location of {}, is not empty and does not belong to this member; empty \

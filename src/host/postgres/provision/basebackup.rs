@@ -198,15 +198,17 @@ impl Server {
         from: &Remote,
         on_event: OnCopyEvent<'_>,
     ) -> Result<Output, Problem> {
-        self.run_method_as(&RunningStep::begin(Step::BaseBackup), call, from, on_event).await
+        self.run_method_as(&RunningStep::begin(Step::BaseBackup), call, from, &[], on_event).await
     }
 
-    /// Like [`Server::run_method`], and counts the method's work as progress of `step`.
+    /// Like [`Server::run_method`], and counts the method's work as progress of `step`. `options`
+    /// are those of pg_basebackup, whose `waldir` also receives the WAL of a method.
     pub(crate) async fn run_method_as(
         &self,
         step: &RunningStep,
         call: &Call<'_>,
         from: &Remote,
+        options: &[String],
         on_event: OnCopyEvent<'_>,
     ) -> Result<Output, Problem> {
         self.write_passfile(&from.passfile).await?;
@@ -221,9 +223,11 @@ impl Server {
             let server = self.clone();
             blocking(move || server.data().check_no_moved_aside_inside()).await??;
         }
-        self.save_tls_files().await;
+        self.save_local_files().await;
         let absent = self.data_dir_is_left_absent(call.keep_data).await?;
+        let wal_location = self.wal_location().await?;
         let target = self.begin_restore(call.name).await?;
+        let waldir = self.reserve_waldir(wal_location, options).await?;
         if call.keep_data {
             // A killed server may have left its lock file, which tools would mistake for a running
             // server.
@@ -238,9 +242,13 @@ impl Server {
             .await;
         if result.is_err() {
             self.make_absent_data_dir().await;
+            self.release_linked_waldir().await;
         }
         let output = result?;
         self.adopt_created_dir(absent).await?;
+        if let Some(waldir) = waldir {
+            self.fill_waldir(waldir).await?;
+        }
         self.finish_restore(target, COPIED.to_owned()).await?;
         Ok(output)
     }
@@ -374,7 +382,7 @@ impl DataDir<'_> {
     /// of a manually emptied data directory, or of an interrupted base backup.
     fn waldir_is_free(&self, waldir: &Path) -> Result<(), Problem> {
         let waldir = self.usable_waldir(waldir)?;
-        match self.first_foreign(self.files().entries(&real_path(&waldir)?)?)? {
+        match self.first_foreign(self.waldir_entries(&real_path(&waldir)?)?)? {
             None => Ok(()),
             Some(path) => Err(problem!(
                 "postgresql.basebackup: waldir {} is not empty (it contains {}); empty it or \

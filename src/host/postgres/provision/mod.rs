@@ -13,3 +13,4 @@ mod rewind_marker;
 pub(crate) mod rewind_space;
 pub(crate) mod single_user;
 pub mod tablespaces;
+pub(crate) mod wal_placement;

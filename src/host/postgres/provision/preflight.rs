@@ -144,8 +144,22 @@ impl Server {
         let mut found = Vec::from_iter(self.unwritable(&waldir).await);
         let occupied = move |server: &Server| {
             let dir = server.data().usable_waldir(&waldir)?;
-            let first = server.files().entries(&dir)?.into_iter().next();
+            let first = server.data().waldir_entries(&dir)?.into_iter().next();
             Ok(Vec::from_iter(first.map(|path| occupied_by(&dir, &path))))
+        };
+        found.extend(self.examine(occupied).await);
+        found
+    }
+
+    /// Returns what would prevent the WAL of a replica method from being moved to the `waldir` in
+    /// `options`, once this node's data has been removed.
+    pub(crate) async fn obstacles_to_wal_placement(&self, options: &[String]) -> Vec<Obstacle> {
+        let Some(waldir) = waldir_of(options) else { return Vec::new() };
+        let mut found = Vec::from_iter(self.unwritable(&waldir).await);
+        let occupied = move |server: &Server| {
+            let dir = server.data().usable_waldir(&waldir)?;
+            let foreign = server.data().foreign_wal_in(&dir)?;
+            Ok(Vec::from_iter(foreign.map(|path| occupied_by(&dir, &path))))
         };
         found.extend(self.examine(occupied).await);
         found

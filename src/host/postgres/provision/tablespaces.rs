@@ -76,14 +76,19 @@ impl StagedTablespace {
 }
 
 impl Server {
-    /// Replaces the `--waldir` in `options` with the result of [`DataDir::usable_waldir`].
+    /// Replaces the `--waldir` in `options` with the result of [`DataDir::usable_waldir`], and
+    /// removes what backup tools have left there.
     pub(crate) async fn with_usable_waldir(
         &self,
         mut options: Vec<String>,
     ) -> Result<Vec<String>, Problem> {
         let Some(waldir) = waldir_of(&options) else { return Ok(options) };
         let server = self.clone();
-        let usable = blocking(move || server.data().usable_waldir(&waldir)).await??;
+        let prepare = move || {
+            let usable = server.data().usable_waldir(&waldir)?;
+            server.data().remove_tool_dirs(&usable).map(|()| usable)
+        };
+        let usable = self.held.changing(prepare).await??;
         options.retain(|option| !option.starts_with("--waldir="));
         options.push(format!("--waldir={}", usable.display()));
         Ok(options)
@@ -170,14 +175,6 @@ impl DataDir<'_> {
         Ok(paths.into_iter().find(|path| !ours.contains(path)))
     }
 
-    /// Returns the directory for the WAL if `waldir` is configured. That is its subdirectory
-    /// `pg_wal` if it has entries such as `lost+found`, which the tools reject. This call blocks.
-    pub(crate) fn usable_waldir(&self, waldir: &Path) -> Result<PathBuf, Problem> {
-        let (visible, inside) = (self.files().entries(waldir)?, waldir.join("pg_wal"));
-        let is_nested = visible.contains(&inside) || self.entry_count(waldir)? > visible.len();
-        Ok(if is_nested { inside } else { waldir.to_owned() })
-    }
-
     /// Returns the number of entries in a directory, including hidden ones.
     pub(crate) fn entry_count(&self, dir: &Path) -> Result<usize, Problem> {
         match self.files().below(dir, || Ok(fs::read_dir(dir)?.count())) {
@@ -211,6 +208,12 @@ impl DataDir<'_> {
             true => self.forget_tablespaces(),
             false => self.files().write_state_file(&self.state_dir.join(TABLESPACES), &lines),
         }
+    }
+
+    /// Records that the WAL in `dir` belongs to the copy that is about to begin. This call blocks.
+    pub(super) fn claim_waldir(&self, dir: &Path) -> Result<(), Problem> {
+        let line = format!("{WAL_KEY} {}\n", dir.display());
+        self.files().write_state_file(&self.state_dir.join(TABLESPACES), &line)
     }
 
     /// Returns the external directories of an interrupted base backup. This call blocks.

@@ -3,20 +3,17 @@
 //!
 //! Neither is in the WAL, so the backup has another member's version from an earlier time. They are
 //! saved in the state directory, because `--overwrite` leaves no previous data to read them from.
-use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use surus_pure::postgres::guc::inherited::RESTORE_COMMAND;
 use surus_pure::postgres::guc::recovery::{without, without_recovery};
-use surus_pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt};
 
-use crate::os::fs::{create_dirs, sync_name};
-use crate::postgres::datadir::external_dirs::{external_dirs, wal_in};
-use crate::postgres::datadir::move_aside::retarget_symlink;
+use crate::os::fs::create_dirs;
+use crate::postgres::datadir::external_dirs::wal_in;
 use crate::postgres::datadir::remove::{STAGING, make_data_dir, remove, remove_durably};
-use crate::postgres::datadir::staging::move_up;
+use crate::postgres::provision::wal_placement::foreign_wal_error;
 use crate::postgres::{Server, local_files};
 use crate::state_files::MEMBER_FILES;
 
@@ -75,11 +72,6 @@ impl Server {
         Ok(index.unwrap_or_default().lines().nth(1).map(PathBuf::from))
     }
 
-    fn linked_waldir(&self) -> Result<Option<PathBuf>, Problem> {
-        let found = external_dirs(self.files(), &self.data_dir, None)?;
-        Ok(found.into_iter().find(|dir| dir.wal).map(|dir| dir.target))
-    }
-
     /// Replaces the backup's configuration files with the member's. This call blocks.
     pub(super) fn apply_member_configuration(&self) -> Result<(), Problem> {
         let (files, saved) = (self.files(), self.state_dir.join(MEMBER_FILES));
@@ -109,51 +101,13 @@ impl Server {
         let made = files.as_postgres_user(|| create_dirs(wal, 0o777));
         made.context(format_args!("could not create the WAL directory {}", wal.display()))?;
         remove(files, &wal.join(STAGING))?;
+        self.data().remove_tool_dirs(wal)?;
         let present = wal_in(files, wal)?;
         // A method that reuses the data directory may replace the link, and would orphan this WAL.
         if self.linked_waldir()?.as_deref() == Some(wal) {
             return present.iter().try_for_each(|path| remove(files, path));
         }
-        present.first().map_or(Ok(()), |path| {
-            Err(problem!(
-                "this member's WAL directory contains {}, which belongs to another data directory; \
-                 move those files away",
-                path.display()
-            ))
-        })
-    }
-
-    /// Moves the restored WAL to the member's WAL directory `wal`. The link is created first, so
-    /// that deleting an interrupted restore also deletes the WAL. This call blocks.
-    pub(super) fn place_wal(&self, wal: &Path) -> Result<(), Problem> {
-        let (files, link) = (self.files(), self.data_dir.join("pg_wal"));
-        match self.linked_waldir()? {
-            Some(target) if target == wal => return Ok(()),
-            Some(target) if target == wal.join(STAGING) => {
-                retarget_symlink(files, &link, wal)?;
-                return move_up(files, &target, wal);
-            }
-            Some(target) => {
-                let (target, wal) = (target.display(), wal.display());
-                tracing::warn!("the restore method has linked pg_wal to {target} instead of {wal}");
-                return Ok(());
-            }
-            None => {}
-        }
-        let restored = self.data_dir.join("pg_wal.restored");
-        let linked = files.as_postgres_user(|| {
-            if link.symlink_metadata().is_ok() {
-                fs::rename(&link, &restored)?;
-            }
-            symlink(wal, &link)?;
-            sync_name(&link)
-        });
-        linked.context(format_args!("could not link {} to {}", link.display(), wal.display()))?;
-        let entries = files.entries(&restored)?;
-        let names = entries.iter().filter_map(|path| Some(path.file_name()?.to_owned()));
-        local_files::copy(files, (&restored, wal), &names.collect::<BTreeSet<_>>())?;
-        remove(files, &restored)?;
-        remove(files, &wal.join(STAGING))
+        present.first().map_or(Ok(()), |path| Err(foreign_wal_error(path)))
     }
 }
 

@@ -72,6 +72,12 @@ fn waldir_with_wal_of_replaced_cluster_is_accepted() {
     let refused =
         server.data().waldir_is_free(&theirs).expect_err("the WAL belongs to another cluster");
     assert!(refused.says(segment), "{refused}");
+    let nested = home.join("volume/pg_wal");
+    fs::create_dir_all(nested.join("walg_data")).expect("mkdir");
+    assert_eq!(server.data().waldir_is_free(&home.join("volume")), Ok(()));
+    fs::write(nested.join(".unknown"), "").expect("written");
+    let refused = server.data().waldir_is_free(&home.join("volume")).expect_err("a hidden file");
+    assert!(refused.says(".unknown"), "{refused}");
     server.data().record_locations();
     fs::remove_dir_all(&server.data_dir).expect("the directory exists");
     assert_eq!(
