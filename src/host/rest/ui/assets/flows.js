@@ -71,12 +71,14 @@ export function memberButton({ name }, flows, isChosen, isOutdated) {
 export function renderFlows(member, flows, nowMs, problem) {
   const container = byId("flows");
   container.dataset.member = member;
+  // The innermost flow does the work, and its parents only wait for it.
+  const innermostFirst = [...flows].reverse();
   patch(container,
     problem && html("p.notice", {}, problem),
     !problem && flows.length === 0 && html("p.empty", {}, `${member} runs no flow at this point.`),
-    ...flows.map((flow) => flowPanel(flow, nowMs)));
+    ...innermostFirst.map((flow) => flowPanel(flow, nowMs)));
   container.querySelectorAll(".flow").forEach((panel, at) => {
-    const [flow, frame] = [flows[at], panel.querySelector(".frame")];
+    const [flow, frame] = [innermostFirst[at], panel.querySelector(".frame")];
     if (flow && frame) highlight(frame, flow, selectedStates.get(flow.flow));
   });
 }
