@@ -96,6 +96,8 @@ pub(crate) const LOGICAL_SLOTS: &str = "logical_slots";
 pub(crate) const STAGED_SLOT_PREFIX: &str = "slot.";
 /// The lines of `bootstrap.pg_hba` that an unfinished bootstrap has appended to pg_hba.conf.
 pub(crate) const APPENDED_HBA: &str = "appended_hba";
+/// The dynamic configuration that came with restored data and was not applied.
+pub(crate) const IGNORED_CONFIG: &str = "ignored-config.json";
 /// The directory in which PostgreSQL checks settings.
 pub(crate) const SETTINGS_TRIAL: &str = "settings";
 /// The end of the name of the marker of an unfinished operation. The marker is here only if it

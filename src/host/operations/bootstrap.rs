@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::config_files::{self, recovery_files_with, restored};
+use crate::node::diagnostics::adoption;
 use crate::operations::recovery_target::{launch, options};
 use crate::operations::{data_directory, guard, inspect};
 use crate::postgres::conf::files::{ConfFiles, Signal};
@@ -208,10 +209,7 @@ pub(crate) async fn verify_restored(
     if cluster.is_some() {
         return Ok(Report::Done);
     }
-    if server.files().exists(&server.data_dir.join("patroni.dynamic.json"))? {
-        tracing::info!("ignoring the restored patroni.dynamic.json; bootstrap.dcs applies");
-        server.data().preserve_cache(false)?;
-    }
+    adoption::set_cache_aside(context, &server, false).await?;
     let auto_conf = server.files().read(&server.data_dir.join("postgresql.auto.conf"))?;
     let target = describe_target(&method, &auto_conf.unwrap_or_default());
     let command =

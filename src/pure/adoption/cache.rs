@@ -4,6 +4,7 @@ use serde_json::{Map, Value, json};
 
 use crate::cluster::state::nesting::{NESTING_MAX, depth};
 use crate::cluster::state::size_limits::CONFIG_BYTES_MAX;
+use crate::config::dynamic::for_patroni::for_patroni;
 use crate::config::{Dynamic, yaml_value};
 use crate::patroni::admin::config::{check, check_slots};
 
@@ -59,6 +60,20 @@ pub fn differing(one: &Value, other: &Value) -> Vec<String> {
     let mut keys = Vec::new();
     collect("", one, other, &mut keys);
     keys
+}
+
+/// Returns the dotted names of the keys in the file `text` that `config` lacks or sets differently.
+///
+/// # Errors
+/// Returns a phrase that follows the name of the file.
+pub(crate) fn missing_from(text: &str, config: &Value) -> Result<Vec<String>, &'static str> {
+    let saved = parse(text)?;
+    let saved_keys = differing(&saved, &Value::Null);
+    // Surus writes the file in Patroni's form, which has more keys than the configuration.
+    let differing_as_written = differing(&saved, &for_patroni(config));
+    let mut keys = differing(&saved, config);
+    keys.retain(|key| saved_keys.contains(key) && differing_as_written.contains(key));
+    Ok(keys)
 }
 
 fn collect(prefix: &str, one: &Value, other: &Value, keys: &mut Vec<String>) {

@@ -19,6 +19,7 @@ use crate::postgres::guc::recovery::setting_in;
 use crate::problem::{Problem, problem};
 
 pub use cache::differing;
+pub(crate) use cache::missing_from;
 
 /// The copy of the dynamic configuration in the data directory.
 pub const CACHE: &str = "patroni.dynamic.json";

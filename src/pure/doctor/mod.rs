@@ -26,6 +26,7 @@ mod pooler;
 pub mod preflight;
 pub mod prerequisites;
 mod remote;
+pub mod restored_config;
 #[cfg(test)]
 mod service_tests;
 mod sites;

@@ -2,7 +2,11 @@
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::state_files::IGNORED_CONFIG;
 use surus_pure::adoption::CACHE;
+use surus_pure::doctor::Finding;
+use surus_pure::doctor::next_start::unchecked;
+use surus_pure::doctor::restored_config::ignored_configuration;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::cluster::sync::inherited::InheritedNames;
 use surus_pure::config::SynchronousMode;
@@ -17,10 +21,10 @@ pub async fn warn_before_start(context: &NodeContext, server: &Server) -> Result
         return Ok(());
     }
     let plan = context.seen.borrow().adoption.plan.clone();
-    let (files, is_cached) = (server.clone(), plan.as_ref().is_some_and(|plan| plan.is_cached));
+    let is_cached = plan.as_ref().is_some_and(|plan| plan.is_cached);
     // Without a plan, a running server may not have been examined, so its file is left in place.
     let is_used = is_cached || plan.is_none() && server.postmaster_handle().await?.is_some();
-    blocking(move || files.data().preserve_cache(is_used)).await??;
+    set_cache_aside(context, server, is_used).await?;
     let Some(plan) = plan else { return Ok(()) };
     warn(context, server).await;
     let dynamic = context.dynamic();
@@ -34,6 +38,42 @@ pub async fn warn_before_start(context: &NodeContext, server: &Server) -> Result
     adoption.names = waits.then(InheritedNames::default);
     adoption.lacks_history = is_primary && is_cached;
     Ok(())
+}
+
+/// Preserves patroni.dynamic.json. Unless the file `is_used`, `doctor` then compares it with the
+/// dynamic configuration. A standby cluster is exempt, because the file describes the other site.
+///
+/// # Errors
+/// Returns an error if the file cannot be read or copied.
+pub(crate) async fn set_cache_aside(
+    context: &NodeContext,
+    server: &Server,
+    is_used: bool,
+) -> Result<(), Problem> {
+    let is_reported = !is_used && context.dynamic().standby_cluster.is_none();
+    let server = server.clone();
+    blocking(move || {
+        if is_reported {
+            server.data().record_ignored_cache()?;
+        }
+        server.data().preserve_cache(is_used)
+    })
+    .await?
+}
+
+/// Returns the finding for the dynamic configuration that came with restored data.
+pub(super) async fn findings(context: &NodeContext) -> Vec<Finding> {
+    let (Ok(server), Some(config)) = (context.server(), context.view().cluster.config.clone())
+    else {
+        return Vec::new();
+    };
+    let path = server.state_dir.join(IGNORED_CONFIG);
+    let shown = path.display().to_string();
+    match blocking(move || server.files().read(&path)).await.and_then(|text| text) {
+        Ok(None) => Vec::new(),
+        Ok(Some(text)) => Vec::from_iter(ignored_configuration(&shown, &text, &config)),
+        Err(problem) => vec![unchecked("the dynamic configuration of the restored data", problem)],
+    }
 }
 
 /// Logs where the configuration of the adopted server comes from, and what changes.

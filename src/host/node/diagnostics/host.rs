@@ -17,7 +17,7 @@ use crate::guard::suspension::cannot_suspend;
 use crate::node::NodeContext;
 use crate::node::diagnostics::certificate_files::{self, SERVER_CERTIFICATE};
 use crate::node::diagnostics::{
-    clients, database, inodes, memory, next_start, other_managers, server, systemd_unit,
+    adoption, clients, database, inodes, memory, next_start, other_managers, server, systemd_unit,
 };
 use crate::node::health::{disk_space, edited_files};
 use crate::node::provision::preflight;
@@ -115,6 +115,7 @@ async fn inspect(context: &NodeContext, found: &RefCell<Inspection>) {
         edited_files::findings(context, is_running).map(add),
         clients::findings(context, running).map(add),
         database::findings(context, running).map(add),
+        adoption::findings(context).map(add),
         other_clusters(context).map(add),
     );
     found.borrow_mut().is_complete = true;

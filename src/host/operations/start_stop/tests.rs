@@ -283,4 +283,5 @@ async fn unused_patroni_cache_is_moved_aside_before_start() {
     std::fs::write(server.data_dir.join("patroni.dynamic.json"), "{}").expect("written");
     adoption::warn_before_start(&node.context, &server).await.expect("the file is moved");
     assert!(!exists("patroni.dynamic.json") && exists("patroni.dynamic.json.before-surus"));
+    assert!(server.state_dir.join(crate::state_files::IGNORED_CONFIG).exists());
 }

@@ -3,6 +3,7 @@ use std::path::Path;
 
 use crate::postgres::datadir::inspect::new_data::NewData;
 use crate::postgres::{DataDir, Server};
+use crate::state_files::IGNORED_CONFIG;
 use surus_pure::adoption::{CACHE, Found};
 use surus_pure::postgres::format::backup_label;
 use surus_pure::problem::Problem;
@@ -49,6 +50,23 @@ impl DataDir<'_> {
         }
         let text = self.files().read(&self.data_dir.join("backup_label"))?.unwrap_or_default();
         Ok(backup_label::parse(&text).is_ok_and(|label| label.from.as_deref() != Some("standby")))
+    }
+
+    /// Copies patroni.dynamic.json to the state directory, where `doctor` finds it. A copy in the
+    /// data directory would also reach the replicas and later backups. This call blocks.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read or copied.
+    pub(crate) fn record_ignored_cache(&self) -> Result<(), Problem> {
+        let Some(text) = self.files().read(&self.data_dir.join(CACHE))? else { return Ok(()) };
+        let path = self.state_dir.join(IGNORED_CONFIG);
+        self.files().write_state_file(&path, &text)?;
+        tracing::info!(
+            "ignoring the dynamic configuration in the restored data, because bootstrap.dcs \
+             applies; it is saved as {}",
+            path.display()
+        );
+        Ok(())
     }
 
     /// Copies patroni.dynamic.json to another name, because Surus overwrites it. Unless it
