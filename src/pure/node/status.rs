@@ -196,8 +196,10 @@ pub fn why_blocked(data: &DataDirectory, cluster: Option<&str>) -> String {
         {
             format!(
                 "the data directory has system identifier {system_identifier}, but the cluster \
-                 has {cluster}; move the directory away if it is not needed, or correct \
-                 postgresql.data_dir"
+                 has {cluster}; mount the right volume or correct postgresql.data_dir, or move the \
+                 directory away if it is not needed; only if this data must replace the cluster's \
+                 data on all members, stop all daemons, move the other members' data away, run \
+                 `surus ctl remove` on every node, and start the daemons"
             )
         }
         (DataDirectory::Present { was_primary: false, .. }, None) => String::from(

@@ -137,7 +137,9 @@ fn blocked_data_message_includes_remedy() {
         clean: true,
     };
     let blocked_message = |id| why_blocked(&own(true), id);
-    assert!(blocked_message(Some("8")).contains("the cluster has 8"));
+    let foreign = blocked_message(Some("8"));
+    assert!(foreign.contains("the cluster has 8; mount the right volume"), "{foreign}");
+    assert!(foreign.contains("only if this data must replace") && foreign.contains("ctl remove"));
     assert!(
         blocked_message(Some("7")).contains("no existing cluster")
             && blocked_message(None).contains("no existing cluster")

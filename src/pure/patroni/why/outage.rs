@@ -268,6 +268,9 @@ fn remedy(snapshot: &Snapshot, contest: &Contest, forced: Option<String>) -> Str
         let name = &candidate.member.name;
         Some(match contest.verdict(candidate).err()? {
             _ if cluster.withheld(name).is_some() || is_empty(candidate) => return None,
+            _ if has_foreign_data(cluster, candidate) => {
+                format!("follow the advice for the data directory of {name}, which holds another cluster")
+            }
             Ineligible::NotAnswering { .. }
                 if diagnose(snapshot, candidate.id).is_some_and(|it| !it.needs_operator) =>
             {
@@ -294,6 +297,15 @@ fn remedy(snapshot: &Snapshot, contest: &Contest, forced: Option<String>) -> Str
     match actions.is_empty() {
         true => "start a member that has the cluster's data, or restore a backup".into(),
         false => actions.join(", or "),
+    }
+}
+
+fn has_foreign_data(cluster: &ClusterState, candidate: &Candidate) -> bool {
+    match candidate.fresh.map(|facts| &facts.data) {
+        Some(DataDirectory::Present { system_identifier, .. }) => {
+            cluster.system_identifier() != Some(system_identifier.as_str())
+        }
+        _ => false,
     }
 }
 
