@@ -124,7 +124,7 @@ pub enum Task {
     ShowConfig(Cluster),
     /// Edit the dynamic configuration
     EditConfig(EditConfig),
-    /// Show the timeline history with its reasons, the cutovers, and recent actions of a guard
+    /// Show the timeline history, the cutovers, and recent actions of a guard
     History(History),
     /// Show operator requests, leader and membership changes, and the guard's actions
     Events(Events),

@@ -3,8 +3,8 @@ use super::{Finding, Severity, critical, warning};
 
 /// The age at which transaction IDs and multixact IDs wrap around.
 const WRAPAROUND_AGE: i64 = (1 << 31) - 1;
-/// The distance from the wraparound at which PostgreSQL 14 and later begin to warn.
-const WARNING_MARGIN: i64 = 40_000_000;
+/// The distance from the wraparound at which the latest PostgreSQL begins to warn.
+const WARNING_MARGIN: i64 = 100_000_000;
 
 /// Returns the finding for a server that has no connection slot for ordinary roles.
 pub fn no_connections(detail: &str, is_leader: bool) -> Finding {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Finding, Severity, critical, warning};
 use crate::cluster::RaftId;
+use crate::cluster::consistency::Contradiction;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::state::FailoverRequest;
 use crate::config::Tags;
@@ -84,7 +85,9 @@ fn is_first_start(snapshot: &Snapshot) -> bool {
     let cluster = &snapshot.view.cluster;
     let is_building = |facts: &Facts| {
         let has_failed = facts.build.as_deref().and_then(build_error).is_some();
-        let is_new = valid_sql_facts(facts).is_some() && facts.phase_ms < SETTLE_MS;
+        let has_diverged = Contradiction::of(facts, cluster).is_some();
+        let is_new =
+            valid_sql_facts(facts).is_some() && facts.phase_ms < SETTLE_MS && !has_diverged;
         let is_empty = matches!(facts.data, DataDirectory::Empty | DataDirectory::Unknown);
         let is_settling =
             matches!(facts.phase, Phase::Idle | Phase::Following) && (is_new || is_empty);

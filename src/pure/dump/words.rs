@@ -22,8 +22,6 @@ const ABBREVIATION_CHARS_MAX: usize = 5;
 const HYPHENS_MAX: usize = 2;
 /// Names whose capitalization looks random.
 const PRODUCTS: [&str; 3] = ["PostgreSQL", "PgBouncer", "pgBackRest"];
-/// The end of the path of the server log that Surus writes.
-const SERVER_LOG: &str = "/postgresql/postgresql.log";
 
 static FORMATS: LazyLock<Regex> = LazyLock::new(|| {
     let formats = [
@@ -74,7 +72,8 @@ impl Vocabulary {
                 let is_quoted = [": \"", ": '"].iter().any(|it| before.ends_with(it));
                 let is_value = is_argument || is_quoted || previous.ends_with('=');
                 // A hidden command often contains such a verb, for example `restore`.
-                let is_verb = before.ends_with("could not ");
+                let is_verb =
+                    before.ends_with("could not ") || before.ends_with(" to ") && word == "restore";
                 self.word(word, is_value && !is_option(word), !is_verb)
             })
         };
@@ -96,10 +95,6 @@ impl Vocabulary {
     }
 
     fn part(&self, part: &str, is_value: bool, is_output: bool) -> String {
-        if let Some(directory) = part.strip_suffix(SERVER_LOG).filter(|it| !it.contains(SERVER_LOG))
-        {
-            return self.part(directory, is_value, is_output) + SERVER_LOG;
-        }
         // The number is a port or a line number.
         let name = part.rsplit_once(':').filter(|(_, it)| is_format(it)).map_or(part, |it| it.0);
         if self.known.contains(part) || self.known.contains(name) {
@@ -119,7 +114,12 @@ impl Vocabulary {
         let ends = part.match_indices('/').map(|(at, _)| at + 1);
         let known = ends.take_while(|end| self.shows_directory(&part[..*end])).last();
         let (directory, rest) = part.split_at(known.unwrap_or(0));
-        let rest = Vec::from_iter(rest.split('/').map(|it| self.part(it, false, is_output)));
+        let component = |name: &str| match name {
+            // The distributions' paths have this name, and so do most hidden commands.
+            "postgresql" | "postgresql.log" => name.to_owned(),
+            _ => self.part(name, false, is_output),
+        };
+        let rest = Vec::from_iter(rest.split('/').map(component));
         format!("{directory}{}", rest.join("/"))
     }
 
@@ -208,6 +208,8 @@ mod tests {
         let private = ["restore", "postgresql"].map(String::from).into();
         let vocabulary = Vocabulary { private, ..Vocabulary::default() };
         let text = "could not restore file; see /srv/raft/postgresql/postgresql.log";
+        assert_eq!(vocabulary.output(text), text);
+        let text = "no backup set found to restore in /etc/postgresql/15/main";
         assert_eq!(vocabulary.output(text), text);
         assert_eq!(vocabulary.output("restore postgresql"), "<secret> <secret>");
     }

@@ -104,7 +104,7 @@ impl StatusFacts<'_> {
                 format!("no action. I am ({own}), a secondary, and following a leader ({leader})")
             }
             (_, Some(leader)) => {
-                format!("{name}; the leader is ({leader}){}", self.last_failure())
+                format!("{name}; the leader is {leader}{}", self.last_failure())
             }
             (_, None) => self.leaderless(name),
         }

@@ -156,7 +156,10 @@ fn tolerance_message(
         text.push_str(&format!("; of the reachable members only {only} holds data"));
     }
     if !dead.is_empty() {
-        text.push_str(&format!("; {}", dead_voters_message(dead, alive.len() >= majority)));
+        let leader = snapshot.view.cluster.leader();
+        let is_failing_over = dead.iter().any(|name| Some(name.as_str()) == leader);
+        let can_replace = alive.len() >= majority && !is_failing_over;
+        text.push_str(&format!("; {}", dead_voters_message(dead, can_replace)));
         let after_s = snapshot.dynamic.dead_voter_timeout_ms / 1000;
         let reduces_tolerance = voters.is_multiple_of(2) && alive.len() >= majority;
         if after_s > 0 && reduces_tolerance && !snapshot.view.cluster.is_paused() {
@@ -166,11 +169,11 @@ fn tolerance_message(
     text
 }
 
-/// Returns a message that names the dead voters and what to do about them. Removal is suggested
-/// only if there is a majority, which it requires.
-fn dead_voters_message(dead: &[String], has_majority: bool) -> String {
+/// Returns a message that names the dead voters and what to do about them. A replacement requires
+/// a majority, and is not the remedy for a leader whose lease has yet to expire.
+fn dead_voters_message(dead: &[String], can_replace: bool) -> String {
     let names = dead.join(", ");
-    match (dead.len(), has_majority) {
+    match (dead.len(), can_replace) {
         (1, false) => format!("{names} is unreachable"),
         (_, false) => format!("{names} are unreachable"),
         (1, true) => format!(

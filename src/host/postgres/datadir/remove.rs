@@ -152,7 +152,14 @@ pub fn make_data_dir(dir: &Path, owner: Option<&Account>) -> Result<(), Problem>
     }
     if meta.mode() & 0o027 != 0 {
         let restrict = || fs::set_permissions(dir, Permissions::from_mode(0o700));
-        files.at(dir, restrict).map_err(create_error)?;
+        files.at(dir, restrict).map_err(|error| {
+            problem!(
+                "could not change the mode of {}, whose owner has the UID {}: {error}; give the \
+                 directory to PostgreSQL's OS user with `chown`",
+                dir.display(),
+                meta.uid()
+            )
+        })?;
     }
     Ok(())
 }

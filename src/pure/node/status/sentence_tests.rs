@@ -40,7 +40,7 @@ fn serving_node_reports_its_role() {
 
 #[test]
 fn non_serving_node_reports_what_it_waits_for() {
-    assert_eq!(status_message(true, State::Building, |_| {}), "building; the leader is (n2)");
+    assert_eq!(status_message(true, State::Building, |_| {}), "building; the leader is n2");
     assert_eq!(status_message(false, State::Building, |_| {}), "building; there is no leader");
     let fresh = status_message(false, State::Building, |status_facts| {
         (status_facts.has_quorum, status_facts.had_quorum) = (false, false);
@@ -80,7 +80,7 @@ fn overdue_start_reports_why_it_continues() {
         |state| status_message(true, state, |status_facts| status_facts.start_is_overdue = true);
     assert!(said(State::Recovering).contains("failover is not possible"));
     let in_time = self::status_message(true, State::Recovering, |_| {});
-    assert_eq!(in_time, "recovering; the leader is (n2)");
+    assert_eq!(in_time, "recovering; the leader is n2");
     assert!(said(State::Restarting).contains("failover is not possible"));
     assert!(said(State::Leading).contains("the leader with the lock"));
 }

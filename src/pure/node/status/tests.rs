@@ -78,7 +78,7 @@ fn failure_is_reported_until_node_serves() {
         StatusFacts { failure, ..status_facts(State::WaitingToRetry, cluster, &data) }.message()
     };
     assert_eq!(waits(&leaderless), format!("waiting_to_retry; there is no leader; {failure}"));
-    assert_eq!(waits(&led), format!("waiting_to_retry; the leader is (n1); {failure}"));
+    assert_eq!(waits(&led), format!("waiting_to_retry; the leader is n1; {failure}"));
 }
 
 /// Spec: PA-1, PA-3.

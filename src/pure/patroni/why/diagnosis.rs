@@ -120,7 +120,9 @@ fn silent(snapshot: &Snapshot, member: &Member) -> Diagnosis {
          its Raft address {}{alternative}",
         member.raft_addr
     );
-    Diagnosis::fault(Cause::Silent, text, remedy)
+    // During a pause, the leader's server keeps running without its daemon.
+    let is_outage = snapshot.leader() == Some(name.as_str()) && !is_paused;
+    Diagnosis::fault(Cause::Silent, text, remedy).rated(if is_outage { Critical } else { Warning })
 }
 
 fn initializing(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> {
