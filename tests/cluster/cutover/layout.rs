@@ -6,7 +6,6 @@ use std::path::Path;
 use serde_json::json;
 
 use super::fixture::{self, Tool, assert_replicas_match, back_up, ctl, run, script};
-use crate::disk;
 use crate::harness::cluster::{Cluster, Spec, major_version, wait_until};
 use crate::harness::mounted::Mounted;
 use crate::provision::origin::is_installed;
@@ -45,7 +44,8 @@ fn restore(cluster: &Cluster, (leader, on): (usize, usize), wanted: i32, words: 
 #[test]
 fn restore_keeps_mount_points_and_configuration_of_member() {
     let planned = has_pgbackrest().then(|| fixture::plan(Tool::Pgbackrest, Spec::steady()));
-    let Some(mut mounted) = planned.flatten().and_then(|it| mount_on_third_node(it, &["data", "wal"]))
+    let Some(mut mounted) =
+        planned.flatten().and_then(|it| mount_on_third_node(it, &["data", "wal"]))
     else {
         return;
     };
@@ -149,7 +149,9 @@ fn restore_that_could_not_serve_fails_before_switch() {
 #[test]
 fn restore_that_fills_disk_of_daemon_fails() {
     let planned = fixture::plan(Tool::Script, Spec::steady());
-    let Some(mut mounted) = planned.and_then(|it| mount_on_third_node(it, &["disk"])) else { return };
+    let Some(mut mounted) = planned.and_then(|it| mount_on_third_node(it, &["disk"])) else {
+        return;
+    };
     let [data, state] = ["data", "state"].map(|name| mounted.mounts[0].join(name));
     let text = format!("cat /dev/zero > {}/large", data.display());
     let fill = script(&mounted.cluster.nodes[2].dir, "fill", &text);

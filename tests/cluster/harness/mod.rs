@@ -2,6 +2,7 @@
 pub(crate) mod cluster;
 pub(crate) mod http;
 pub(crate) mod incident;
+pub(crate) mod mounted;
 pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod process;
@@ -11,4 +12,3 @@ pub(crate) mod sites;
 pub(crate) mod sql;
 pub(crate) mod state_disks;
 pub(crate) mod writers;
-pub(crate) mod mounted;

@@ -4,12 +4,12 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::state_files::IGNORED_CONFIG;
 use surus_pure::adoption::CACHE;
-use surus_pure::doctor::Finding;
-use surus_pure::doctor::next_start::unchecked;
-use surus_pure::doctor::restored_config::ignored_configuration;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::cluster::sync::inherited::InheritedNames;
 use surus_pure::config::SynchronousMode;
+use surus_pure::doctor::Finding;
+use surus_pure::doctor::next_start::unchecked;
+use surus_pure::doctor::restored_config::ignored_configuration;
 use surus_pure::problem::Problem;
 
 /// Prepares the start or the takeover of a server whose cluster does not exist yet.

@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use std::slice::from_ref;
 
 use crate::os::fs::is_absent;
-use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
 use crate::postgres::datadir::external_dirs::{ExternalDir, external_dirs, wal_in};
 use crate::postgres::datadir::move_aside::{move_entries, retarget_symlink};

@@ -269,7 +269,9 @@ fn remedy(snapshot: &Snapshot, contest: &Contest, forced: Option<String>) -> Str
         Some(match contest.verdict(candidate).err()? {
             _ if cluster.withheld(name).is_some() || is_empty(candidate) => return None,
             _ if has_foreign_data(cluster, candidate) => {
-                format!("follow the advice for the data directory of {name}, which holds another cluster")
+                format!(
+                    "follow the advice for the data directory of {name}, which holds another cluster"
+                )
             }
             Ineligible::NotAnswering { .. }
                 if diagnose(snapshot, candidate.id).is_some_and(|it| !it.needs_operator) =>
