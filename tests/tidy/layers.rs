@@ -71,6 +71,7 @@ const PURE: Rows = &[
     ("adoption", "postgres cluster config patroni node/outdated_state"),
     ("dump", "postgres cluster config view patroni replay"),
     ("doctor", "postgres cluster config view patroni watchdog"),
+    ("doctor/restored_config", "adoption"),
     ("replay", "flow machine config/redact"),
     ("web_view", "chart machine flow cluster config view patroni dump doctor replay"),
 ];

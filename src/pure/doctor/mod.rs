@@ -13,8 +13,6 @@ mod environment;
 pub mod failures;
 pub mod guard;
 mod host;
-#[cfg(test)]
-mod host_tests;
 mod local;
 mod logical_slots;
 mod member;
@@ -27,8 +25,6 @@ pub mod preflight;
 pub mod prerequisites;
 mod remote;
 pub mod restored_config;
-#[cfg(test)]
-mod service_tests;
 mod sites;
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,7 @@
 //! Tests the findings of `surus doctor` on synthetic cluster states.
+mod host;
+mod service;
+
 use serde_json::json;
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Tests the findings about a member's host.
-use super::tests::{Fixture, NOW, fixture, found};
-use super::*;
+use super::{Fixture, NOW, fixture, found};
+use crate::doctor::*;
 
 /// Returns the severity, ID and message of the only finding for `host`, if there is one.
 fn reported(host: HostFacts) -> Option<(Severity, String, String)> {

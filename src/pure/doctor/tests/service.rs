@@ -1,10 +1,10 @@
 //! Tests the findings about members that are out of service, and their order.
-use super::tests::{Fixture, NOW, fixture, found, ids};
-use super::*;
+use super::{Fixture, NOW, fixture, found, ids};
 use crate::cluster::facts::failure::{Failure, FailureKind};
 use crate::cluster::facts::{BuildProgress, DataDirectory, FactAdditions, Phase};
 use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::state::{Initialize, Purpose};
+use crate::doctor::*;
 use crate::postgres::state::PgState;
 
 fn worst(made: &Fixture) -> Option<Severity> {
