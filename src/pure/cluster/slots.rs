@@ -6,6 +6,7 @@ pub mod logical;
 pub mod replica;
 pub mod restarts;
 pub mod retention;
+pub mod successor;
 pub mod synchronization;
 pub mod synchronized;
 pub mod unusable;

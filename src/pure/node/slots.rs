@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
+use crate::cluster::slots::successor::Successor;
 use crate::cluster::slots::{Orphans, Step, flushed_position, leaders_step, replicas_step};
 use crate::cluster::standby::is_handing_over;
 use crate::cluster::state::{ClusterState, Member};
@@ -72,6 +73,20 @@ impl Slots {
     }
 }
 
+/// Returns true for a standby of a primary cluster until another member is known to have become the
+/// primary. Its slots may be the only exact record of what their clients need.
+pub fn awaits_successor(node: Node<'_>) -> bool {
+    let facts_of = |id: &RaftId| node.heard.get(id).copied();
+    node.sql.in_recovery
+        && !node.follows_remote()
+        && Successor::of(node.own, node.cluster, node.sql, facts_of).is_none()
+}
+
+/// Returns true while no slot is dropped for being unused, and `member_slots_ttl` does not run.
+pub fn keeps_unused_slots(node: Node<'_>) -> bool {
+    node.cluster.is_paused() || awaits_successor(node)
+}
+
 impl Node<'_> {
     /// Returns this node's slots, or `None` while its PostgreSQL is a primary without the lease.
     pub fn slots(self) -> Option<Slots> {
@@ -83,17 +98,21 @@ impl Node<'_> {
         let is_source = leads || serves_only_cascading;
         let (kept, others) = self.names(serves_only_cascading, is_source);
         let unclaimed = if is_source { self.names_of_silent() } else { Vec::new() };
-        let steps = match is_source {
+        let mut steps = match is_source {
             true => self.steps_for_leader(&kept),
             false => self.steps_for_replica(&kept),
         };
+        if awaits_successor(self) {
+            steps.retain(|(_, step)| *step == Step::Make);
+        }
         let is_idle = |name: &String| {
             let found = find_slot(&self.sql.slots, name);
             !kept.contains(name) && found.is_some_and(|slot| slot.physical && !slot.active)
         };
-        // No slot is dropped during a pause.
-        let idle = others.into_iter().filter(is_idle).filter(|_| !self.cluster.is_paused());
-        let idle = idle.collect();
+        let idle = match keeps_unused_slots(self) {
+            true => Vec::new(),
+            false => others.into_iter().filter(is_idle).collect(),
+        };
         Some(Slots { kept, unclaimed, idle, steps })
     }
 

@@ -15,7 +15,7 @@ use crate::plan::PEER_SLOT;
 use crate::postgres::logical_slots::maintain_logical_slots;
 use crate::postgres::wal::lsn_of;
 use surus_pure::cluster::Millis;
-use surus_pure::node::slots::Node;
+use surus_pure::node::slots::{Node, keeps_unused_slots};
 use surus_pure::postgres::slot::slot_name;
 use surus_pure::postgres::wal::lsn::Lsn;
 
@@ -59,9 +59,9 @@ fn run_round(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &mut Context) 
         never_leads: host.member.tags.nofailover(),
     };
     let kept = node.slots()?;
-    let (paused, made) = (cluster.is_paused(), &host.disk.slots.known);
+    let (keeps_unused, made) = (keeps_unused_slots(node), &host.disk.slots.known);
     let is_made = |name: &str| made.is_managed(name);
-    let (_, due) = kept.orphans(&mut daemon.orphans, sql, dynamic, &is_made, paused, now);
+    let (_, due) = kept.orphans(&mut daemon.orphans, sql, dynamic, &is_made, keeps_unused, now);
     let slots = &mut host.postgres.cluster_mut()?.slots;
     let round = Round { node, slots, end, needs, now };
     let rules = rules(&round, &mut daemon.unclaimed);

@@ -1,5 +1,6 @@
-//! Simulates permanent logical slots and their consumers. This applies only to scenarios with
-//! `has_consumer`, because replicas restart to load their slot copies.
+//! Simulates logical slots and their consumers. This applies only to scenarios with `has_consumer`,
+//! because replicas restart to load their slot copies. If `slots` never declares a logical slot,
+//! the consumer creates its own.
 //!
 //! The production code decides where a copy starts, how far it advances and whether a consumer may
 //! continue with it. Only the behavior of PostgreSQL up to version 16 is simulated.
@@ -20,13 +21,17 @@ use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical::{LogicalSlotTracker, Step, wanted};
 use surus_pure::cluster::slots::replica::Replica;
+use surus_pure::cluster::slots::successor::Successor;
+use surus_pure::cluster::slots::unusable::unusable_after;
 use surus_pure::cluster::{Millis, RaftId};
-use surus_pure::config::Decoding;
+use surus_pure::config::{Decoding, Dynamic};
 use surus_pure::node::repair::Symptom;
 use surus_pure::postgres::slot::slot_name;
 
 /// A consumer may disconnect or reconnect after this many ms. It is away for one period in three.
 const CONSUMER_PERIOD_MS: Millis = 5_000;
+/// The name of the slot that the consumer creates.
+const UNDECLARED_SLOT: &str = "application";
 
 /// Maintains the logical slots of a node whose PostgreSQL responds, and checks the result.
 pub fn maintain_logical_slots(world: &mut World, at: usize) {
@@ -40,8 +45,11 @@ pub fn maintain_logical_slots(world: &mut World, at: usize) {
     let lease =
         daemon.core.live_lease(host.local(ctx)).filter(|_| !host.postgres.is_manually_promoted());
     if sql.in_recovery {
-        let finding = host.may_begin_task().then(|| follow(world, at, &wanted, &sql)).flatten();
-        world.checks.record("I-SL", finding);
+        if host.may_begin_task() {
+            drop_unusable(&mut world.hosts[at], &sql, &world.ctx);
+            let finding = follow(world, at, &wanted, &sql);
+            world.checks.record("I-SL", finding);
+        }
     } else if let Some((epoch, _)) = lease {
         lead(world, (at, epoch), &wanted, &sql);
     }
@@ -111,11 +119,17 @@ fn lead(
     if (world.ctx.now / CONSUMER_PERIOD_MS) % 3 == 2 {
         return;
     }
-    for (name, of) in wanted {
+    for (name, of) in wanted.iter().chain(&undeclared_slot(&world.ctx)) {
         let consumer = world.client.consumers.entry(name.clone()).or_default();
         let finding = consume(host, consumer, (name.as_str(), of), (epoch, end));
         world.checks.record("I-SL", finding);
     }
+}
+
+fn undeclared_slot(ctx: &Context) -> Option<(String, Decoding)> {
+    let declared = Dynamic::from_value(Some(&ctx.plan.config)).permanent_slots;
+    let of = Decoding { database: "app".into(), plugin: "pgoutput".into() };
+    declared.iter().all(|slot| slot.logical.is_none()).then(|| (UNDECLARED_SLOT.into(), of))
 }
 
 /// Lets the consumer read from this leader. If its slot is missing, it creates one and
@@ -141,6 +155,20 @@ fn consume(
 }
 
 // ---- on a replica
+
+/// Drops the slots that a successor of this member has made unusable.
+fn drop_unusable(host: &mut Host, sql: &SqlFacts, ctx: &Context) {
+    let Some(core) = host.daemon.as_ref().map(|daemon| &daemon.core) else { return };
+    if core.cluster().is_paused() {
+        return;
+    }
+    let reports = core.reports(host.local(ctx));
+    let successor = Successor::of(core.id(), core.cluster(), sql, |id| reports.get(*id));
+    let unusable = unusable_after(successor, sql, core.dynamic());
+    if let Some(cluster) = host.postgres.cluster_mut() {
+        cluster.slots.logical.retain(|name, _| !unusable.contains(name));
+    }
+}
 
 fn follow(
     world: &mut World,

@@ -23,7 +23,8 @@ use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical::{LogicalSlotTracker, Step};
 use surus_pure::cluster::slots::replica::Replica;
-use surus_pure::cluster::slots::unusable::unusable;
+use surus_pure::cluster::slots::successor::Successor;
+use surus_pure::cluster::slots::unusable::unusable_after;
 use surus_pure::config::Decoding;
 use surus_pure::node::repair::Symptom;
 use surus_pure::operation::Source;
@@ -180,8 +181,11 @@ impl LogicalSlots {
 }
 
 fn unusable_slots(context: &NodeContext) -> Vec<String> {
-    let seen = context.seen.borrow();
-    seen.server.sql.as_ref().map(|sql| unusable(sql, &context.dynamic())).unwrap_or_default()
+    let (view, seen) = (context.view(), context.seen.borrow());
+    let Some(sql) = &seen.server.sql else { return Vec::new() };
+    let reports = context.reports(&view);
+    let successor = Successor::of(context.id, &view.cluster, sql, |id| reports.get(*id));
+    unusable_after(successor, sql, &context.dynamic())
 }
 
 /// Creates, copies and drops slots, and returns the advances that are due.

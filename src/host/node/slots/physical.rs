@@ -13,7 +13,7 @@ use surus_pure::cluster::facts::sql::{Slot, SqlFacts};
 use surus_pure::cluster::slots::Step;
 use surus_pure::cluster::slots::retention::{Space, WalUse, retained_alone, retains_old_wal};
 use surus_pure::node::slots::release::{Shortage, Verdict};
-use surus_pure::node::slots::{Node, Slots, release};
+use surus_pure::node::slots::{Node, Slots, keeps_unused_slots, release};
 use surus_pure::patroni::format::units;
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -199,6 +199,7 @@ fn to_drop(context: &NodeContext, slots: &Slots, sql: &SqlFacts) -> Vec<String> 
     let dynamic = context.dynamic();
     // If the record is unreadable, no logical slot is dropped.
     let managed = logical::known(context).unwrap_or_default();
+    let keeps_unused = with_node(context, |node| Some(keeps_unused_slots(node))) == Some(true);
     let mut seen = context.seen.borrow_mut();
     let now = clock::now();
     let (to_warn, due) = slots.orphans(
@@ -206,7 +207,7 @@ fn to_drop(context: &NodeContext, slots: &Slots, sql: &SqlFacts) -> Vec<String> 
         sql,
         &dynamic,
         &|name| managed.is_managed(name),
-        context.view().cluster.is_paused(),
+        keeps_unused,
         now,
     );
     for name in to_warn {

@@ -1,17 +1,30 @@
 //! Finds logical slots from which no consumer can resume on this node. Such slots still retain WAL
 //! and deleted rows.
+use super::successor::Successor;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::config::Dynamic;
 use crate::postgres::version::{Feature, Version};
 
-/// Returns the names of the idle logical slots to drop on a standby, excluding `ignore_slots`.
-///
-/// In a standby cluster all such slots are dropped. They are left over from when the data belonged
-/// to a primary cluster, and their consumers would decode WAL written by another cluster. In other
-/// clusters, only the leftover slots of a former leader are dropped (SL-6). Slots configured in
-/// `slots` track the leader, but nothing advances the rest.
+/// Like [`unusable_after`], for a standby that is known to have a successor.
 pub fn unusable(sql: &SqlFacts, dynamic: &Dynamic) -> Vec<String> {
     let follows = dynamic.standby_cluster.is_some();
+    unusable_after(Some(if follows { Successor::Site } else { Successor::Member }), sql, dynamic)
+}
+
+/// Returns the names of the idle logical slots to drop on a standby, excluding `ignore_slots`.
+/// Without a successor there are none, because this member may become the primary again.
+///
+/// After another site has taken over, all such slots are dropped, because their consumers would
+/// decode WAL written by another cluster. After another member has, only the leftover slots of a
+/// former leader are dropped (SL-6). Slots configured in `slots` track the leader, but nothing
+/// advances the rest.
+pub fn unusable_after(
+    successor: Option<Successor>,
+    sql: &SqlFacts,
+    dynamic: &Dynamic,
+) -> Vec<String> {
+    let Some(successor) = successor else { return Vec::new() };
+    let follows = successor == Successor::Site;
     let decodes = Version(sql.server_version).has(Feature::DECODING_ON_STANDBYS);
     if !sql.in_recovery || !follows && decodes {
         return Vec::new();
@@ -58,6 +71,7 @@ mod tests {
         let primary = config(json!(null));
         assert_eq!(unusable(&standby, &primary), ["left"]);
         assert_eq!(unusable(&standby, &config(json!({"host": "a"}))), ["left", "cdc"]);
+        assert!(unusable_after(None, &standby, &primary).is_empty(), "it may lead again");
         let leads = SqlFacts { in_recovery: false, ..standby.clone() };
         assert!(unusable(&leads, &primary).is_empty(), "the consumer may reconnect");
         let decodes = SqlFacts { server_version: 160_001, ..standby };

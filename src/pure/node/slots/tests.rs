@@ -219,3 +219,23 @@ fn demoted_cluster_keeps_slot_of_other_site_until_it_has_taken_over() {
     assert!(is_dropped(false, "7:0:0/0", 2), "the leader has found the other primary");
     assert!(is_dropped(false, "", 2), "the cluster has never been a primary cluster");
 }
+
+/// The lease holder n2 has not been promoted yet, and its copies are ahead or missing.
+#[test]
+fn former_primary_keeps_physical_slots_until_it_has_a_successor() {
+    let changes = |is_promoted: bool, never_leads: bool| {
+        let lease = Some(Lease::new(2, 1, 30_000, Purpose::Lead));
+        let cluster = &ClusterState { lease, ..ClusterState::default() };
+        let theirs = Some(sql(!is_promoted, &[slot("barman", 70), slot("site", 50)]));
+        let n2 = Facts { sql: theirs, ..Facts::default() };
+        let (heard, silent) = (&[(2, &n2)].into(), &BTreeSet::new());
+        let dynamic = &Dynamic::from_value(Some(&json!({"slots": {"barman": 0, "site": 0}})));
+        let sql = &sql(true, &[slot("barman", 20), Slot { xmin: 700, ..slot("site", 50) }]);
+        let (own, holds_lease) = (1, false);
+        let node = Node { own, cluster, heard, silent, holds_lease, dynamic, sql, never_leads };
+        let slots = node.slots().expect("the server is a standby");
+        (slots.steps.len(), slots.idle.len(), keeps_unused_slots(node))
+    };
+    assert_eq!([changes(false, false), changes(false, true)], [(0, 0, true); 2]);
+    assert_eq!([changes(true, false), changes(true, true)], [(2, 0, false), (0, 2, false)]);
+}

@@ -16,7 +16,7 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::cluster::slots::flushed_position;
 use surus_pure::cluster::state::CopyId;
-use surus_pure::node::slots::Node;
+use surus_pure::node::slots::{Node, awaits_successor, keeps_unused_slots};
 use surus_pure::postgres::slot::slot_name;
 use surus_pure::postgres::wal::lsn::Lsn;
 
@@ -154,6 +154,7 @@ impl Round<'_> {
         }
         let free = match self.leads() {
             true => self.received(name),
+            false if awaits_successor(*node) => None,
             false => leaders.flatten().map(|slot| slot.restart_lsn.min(node.sql.replay_lsn)),
         };
         let held = shown.filter(|slot| is_reachable.is_some() && !slot.active);
@@ -203,14 +204,15 @@ fn is_for_other_role(node: &Node<'_>, name: &str) -> bool {
 }
 
 /// Records since when each slot has been unclaimed, meaning that no member has its name or the
-/// leader has not received that member's reports for a while. Time during a pause is not counted.
+/// leader has not received that member's reports for a while. Time during a pause is not counted,
+/// nor is the time in which the node may become the primary again.
 fn count_unclaimed(
     round: &Round<'_>,
     clients: &BTreeMap<String, bool>,
     unclaimed: &mut BTreeMap<String, Millis>,
 ) {
     let node = &round.node;
-    if node.cluster.is_paused() {
+    if keeps_unused_slots(*node) {
         return unclaimed.clear();
     }
     let waits = !round.leads() && !node.never_leads;

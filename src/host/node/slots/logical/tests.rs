@@ -205,6 +205,9 @@ async fn replica_without_logical_slots_starts_no_maintenance() {
 async fn former_leader_slot_is_dropped_unless_paused() {
     let node = FakeNode::new("");
     assert!(!polls(&node).await, "there is nothing to do");
+    assert!(!has_work(&node, before_17(vec![slot("left")])).await, "it may lead again");
+    node.lease(2);
+    node.receive_facts(Facts { raft_id: 2, sql: Some(SqlFacts::default()), ..Facts::default() });
     assert!(!has_work(&node, before_17(vec![])).await);
     assert!(has_work(&node, before_17(vec![slot("left")])).await);
     assert!(polls(&node).await);
