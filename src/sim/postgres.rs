@@ -9,6 +9,7 @@ pub(crate) mod postmaster;
 pub mod recovery;
 pub(crate) mod replication;
 pub mod slots;
+pub mod smart_shutdown;
 pub mod wal;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -83,6 +84,8 @@ pub struct Server {
     /// Set while the guard has suspended the server.
     pub(crate) suspension: Option<Suspension>,
     pub(crate) last_transfer: Option<last_transfer::LastTransfer>,
+    /// Set from the request of a smart shutdown on.
+    pub(crate) smart_shutdown: Option<smart_shutdown::Sessions>,
 }
 
 /// A data directory and the server that runs in it.
@@ -197,13 +200,19 @@ impl Postgres {
         self.server.as_ref().is_some_and(|s| s.accepts && !s.in_recovery) && !self.is_suspended()
     }
 
-    /// Returns true if the server responds to queries.
+    /// Returns true if the server responds to the daemon's queries.
     pub fn responds(&self) -> bool {
-        self.server.as_ref().is_some_and(|s| s.accepts && !s.stopping) && !self.is_suspended()
+        let has_session = |s: &Server| s.smart_shutdown.is_none_or(|it| it.has_daemon);
+        self.server.as_ref().is_some_and(|s| s.accepts && !s.stopping && has_session(s))
+            && !self.is_suspended()
+    }
+
+    pub(crate) fn is_in_smart_shutdown(&self) -> bool {
+        self.server.as_ref().is_some_and(|server| server.smart_shutdown.is_some())
     }
 
     pub fn accepts_writes(&self) -> bool {
-        self.is_writable() && self.responds()
+        self.is_writable() && self.responds() && !self.is_in_smart_shutdown()
     }
 
     /// Returns true if the running postmaster is this generation and not a later one.
@@ -251,6 +260,7 @@ impl Postgres {
             recovery: recovery::Recovery::default(),
             suspension: None,
             last_transfer: None,
+            smart_shutdown: None,
         });
         Some(generation)
     }

@@ -211,6 +211,7 @@ impl NodeContext {
         let seen = self.seen.borrow();
         match (&seen.shown.doing, seen.server.postmaster_alive, &seen.server.sql) {
             (Some((_, doing)), _, _) => *doing,
+            (None, true, _) if seen.server.is_shutting_down() => PgState::Stopping,
             (None, true, Some(_)) => PgState::Running,
             // The server accepts connections, although not Surus's.
             (None, true, None) if seen.server.sql_failure.is_some() => PgState::Running,

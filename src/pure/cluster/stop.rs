@@ -53,11 +53,12 @@ impl StopLimits {
 }
 
 /// Returns true if [`StopLimits`] apply to a shutdown that an earlier run of the daemon or another
-/// program has begun. A server that still responds is serving its sessions in a smart shutdown.
+/// program has begun. A smart shutdown then becomes a fast one, because it admits no client and may
+/// never end. Otherwise the daemon only closes its sessions, so that the shutdown can finish.
 pub fn takes_over_shutdown(cluster: &ClusterState, own: &Facts) -> bool {
     let is_ours = matches!(&own.data, DataDirectory::Present { system_identifier, .. }
         if cluster.system_identifier() == Some(system_identifier));
-    is_ours && own.postmaster_alive && own.sql.is_none() && !cluster.is_paused()
+    is_ours && own.postmaster_alive && !cluster.is_paused()
 }
 
 /// Returns true if the member should write its dirty buffers before it stops PostgreSQL. The
@@ -159,6 +160,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::cluster::state::Initialize;
 
     /// Promise P9.
     #[test]
@@ -175,6 +177,25 @@ mod tests {
         }
         let limited = limits(true, 7, true);
         assert!(limited.check_total(6_999).is_ok() && limited.check_total(7_000).is_err());
+    }
+
+    #[test]
+    fn shutdown_of_own_server_is_taken_over_outside_a_pause() {
+        let data = |identifier: &str| DataDirectory::Present {
+            system_identifier: identifier.into(),
+            timeline: 1,
+            lsn: Default::default(),
+            was_primary: true,
+            clean: false,
+        };
+        let sql = Some(Default::default());
+        let own = Facts { data: data("771"), postmaster_alive: true, sql, ..Facts::default() };
+        let initialize = Initialize::Done { system_identifier: "771".into() };
+        let mut cluster = ClusterState { initialize, ..ClusterState::default() };
+        assert!(takes_over_shutdown(&cluster, &own), "an existing session proves nothing");
+        assert!(!takes_over_shutdown(&cluster, &Facts { data: data("772"), ..own.clone() }));
+        cluster.pause = Some(Default::default());
+        assert!(!takes_over_shutdown(&cluster, &own));
     }
 
     #[test]

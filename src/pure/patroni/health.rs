@@ -7,7 +7,7 @@ pub mod query;
 pub mod tag_filter;
 
 use super::snapshot::{Snapshot, SyncDuty};
-use crate::postgres::state::Role;
+use crate::postgres::state::{PgState, Role};
 
 /// The query parameters, in the order in which they were sent.
 pub type Query = [(String, String)];
@@ -76,7 +76,8 @@ fn is_primary(snapshot: &Snapshot) -> bool {
 
 fn is_standby_leader(snapshot: &Snapshot) -> bool {
     let role = matches!(snapshot.role(), Role::Replica | Role::StandbyLeader);
-    snapshot.lease() && snapshot.in_standby_cluster() && role
+    let is_stopping = snapshot.state() == PgState::Stopping;
+    snapshot.lease() && snapshot.in_standby_cluster() && role && !is_stopping
 }
 
 fn leads(snapshot: &Snapshot) -> bool {

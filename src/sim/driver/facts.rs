@@ -89,7 +89,7 @@ fn declined(host: &Host, ctx: &Context) -> Option<String> {
 fn state(postgres: &Postgres) -> (PgState, Role) {
     match &postgres.server {
         None => (PgState::Stopped, Role::Uninitialized),
-        Some(s) if s.stopping => (PgState::Stopping, Role::Replica),
+        Some(s) if s.stopping || s.smart_shutdown.is_some() => (PgState::Stopping, Role::Replica),
         Some(s) if !s.accepts => (PgState::Starting, Role::Replica),
         Some(s) if s.in_recovery => (PgState::Running, Role::Replica),
         Some(_) => (PgState::Running, Role::Primary),

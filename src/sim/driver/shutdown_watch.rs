@@ -4,11 +4,16 @@ use super::senders;
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::model::host::Host;
+use crate::postgres::smart_shutdown::Sessions;
 use surus_pure::cluster::progress::{Measure, Progress, Step};
 use surus_pure::cluster::stop::{StopLimits, takes_over_shutdown};
 use surus_pure::operation::Operation;
 
+/// The duration in ms of a smart shutdown that no longer waits for a session.
+const SHUTDOWN_MS: u64 = 300;
+
 pub(super) fn watch(host: &mut Host, ctx: &mut Context) {
+    watch_smart_shutdown(host, ctx);
     let Some(daemon) = &mut host.daemon else { return };
     let known = daemon.shutdown.take();
     let Some(server) = host.postgres.server.as_ref().filter(|it| it.stopping) else { return };
@@ -34,5 +39,27 @@ pub(super) fn watch(host: &mut Host, ctx: &mut Context) {
     senders::supervise(host, None, ctx);
     if advances {
         record_progress(host, ctx);
+    }
+}
+
+/// Closes the daemon's sessions in a smart shutdown, and turns it into a fast shutdown if the rule
+/// says so. A request that is due is noticed in the next round.
+fn watch_smart_shutdown(host: &mut Host, ctx: &mut Context) {
+    let (Some(daemon), Some(server)) = (&host.daemon, &mut host.postgres.server) else { return };
+    let now = ctx.now;
+    let planned = &mut ctx.environment.smart_shutdown;
+    if let Some(request) = planned.take_if(|it| it.node == host.at && now >= it.at_ms) {
+        let clients_until = now + request.clients_ms;
+        server.smart_shutdown = Some(Sessions { clients_until, has_daemon: true });
+        return ctx.log(host.at, "the operator requests a smart shutdown");
+    }
+    let Some(sessions) = &mut server.smart_shutdown else { return };
+    sessions.has_daemon = false;
+    let own = daemon.published.as_ref();
+    let is_fast = own.is_some_and(|own| takes_over_shutdown(daemon.core.cluster(), own));
+    if !server.stopping && (is_fast || sessions.have_ended(now)) {
+        server.stopping = true;
+        let stopped = HostEvent::PgStopped { generation: server.generation, clean: true };
+        ctx.on_host(host.at, SHUTDOWN_MS, stopped);
     }
 }

@@ -6,6 +6,7 @@ use surus_pure::postgres::restore::disk_space::FREE_BYTES_MIN;
 
 use super::Plan;
 use crate::engine::rng::Rng;
+use crate::postgres::smart_shutdown::SmartShutdown;
 
 /// The default has unlimited disks and connections that resume at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +26,9 @@ pub struct Environment {
     pub tcp_backoff: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slow_receiver: Option<SlowReceiver>,
+    /// Only scenario files set this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub smart_shutdown: Option<SmartShutdown>,
 }
 
 /// A WAL receiver that falls behind for a period, and catches up only afterwards.
@@ -60,6 +64,7 @@ pub(super) fn generate(plan: &Plan) -> Environment {
         checkpoint_ms: if rng.in_thousand(300) { checkpoint_ms } else { 0 },
         archiver_fails_ms: rng.in_thousand(300).then_some((fails_at, fails_at + ms)),
         restore_free_bytes: rng.in_thousand(150).then_some(free),
+        smart_shutdown: None,
         tcp_backoff: rng.in_thousand(250),
         slow_receiver: rng.in_thousand(250).then(|| SlowReceiver::generate(plan, &mut rng)),
     }

@@ -6,6 +6,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until, wait_within};
+use crate::harness::sql::Sql;
 use crate::harness::{http, process};
 
 #[test]
@@ -170,4 +171,41 @@ fn planned_stops_do_not_wait_for_frozen_replica() {
     let acked = writers.stop().acked();
     wait_until("all rows on the replica", 30, || acked.is_subset(&cluster.stored(frozen)));
     assert!(marker.exists(), "the replica was copied again");
+}
+
+/// SIGTERM requests a smart shutdown, which admits no client and waits for all sessions.
+/// Promise P7.
+#[test]
+fn smart_shutdown_is_taken_over_unless_paused() {
+    let Some(cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let leader = cluster.wait_settled(60);
+    let servers = [(cluster.others(leader)[0], "/replica"), (leader, "/primary")];
+    let begin_shutdown = |k: usize| {
+        let node = &cluster.nodes[k];
+        let client = Sql::connect(&node.at.host, node.at.postgresql, Duration::from_secs(10));
+        let client = client.expect("the server accepts a client");
+        process::signal(node.postmaster().expect("the server is running"), Signal::TERM);
+        client
+    };
+    for (k, _) in servers {
+        let client = begin_shutdown(k);
+        wait_until("the end of the session", 30, || client.value("SELECT 1").is_err());
+        assert_eq!(cluster.wait_settled(60), leader);
+    }
+
+    assert_eq!(cluster.ctl(leader, &["pause", "--wait"]).0, 0);
+    for (k, path) in servers {
+        let (client, node) = (begin_shutdown(k), &cluster.nodes[k]);
+        let fails = || http::get(&node.rest(), path).is_some_and(|(code, _)| code == 503);
+        wait_until("a failed health check", 30, fails);
+        let sessions =
+            "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'";
+        wait_until("the client to have the only session", 30, || {
+            client.value(sessions).expect("the session continues").as_deref() == Some("1")
+        });
+        drop(client);
+        wait_until("the end of the shutdown", 30, || node.postmaster().is_none());
+    }
+    assert_eq!(cluster.ctl(leader, &["resume"]).0, 0);
+    cluster.wait_settled(60);
 }

@@ -95,6 +95,8 @@ fn health_endpoints_match_matrix() {
     assert_row("leader that keeps its lease in a stall", &stalled, "+ + - - + - - - - +");
     assert_row("replica whose clients cannot work", &locked_out, "- - - - - - - - - .");
     assert_row("standby leader", &standby_leader(), "- + + - + + - - - +");
+    let stopping = standby_leader().down(PgState::Stopping);
+    assert_row("standby leader that shuts down", &stopping, "- + - - - - - - - .");
     let mut granted = standby_leader();
     granted.facts().role = Role::Replica;
     assert_row("standby leader, role not updated yet", &granted, "- + + - + + - - - +");

@@ -7,6 +7,7 @@ pub(crate) mod replay_timeline;
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -18,6 +19,8 @@ use crate::node::task::detach;
 use crate::os::procfs::blocking;
 use crate::os::{clock, pulse};
 use crate::postgres::client::error::Refusal;
+use crate::postgres::client::owner::close_sessions;
+use crate::postgres::process::pidfd::ProcessHandle;
 use crate::postgres::replication::shared_monitor;
 use surus_pure::cluster::consistency::{self, Contradiction, Polled};
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
@@ -71,6 +74,14 @@ fn rounds(
 /// `round` that requested them, or 0 if unrequested.
 pub async fn poll(context: &Rc<NodeContext>, round: u64) {
     poll_for(context, &BTreeSet::from([round])).await;
+}
+
+/// Records the postmaster that is shutting down, or that there is none, and publishes a change.
+pub(super) async fn record_shutdown(context: &Rc<NodeContext>, found: Option<Arc<ProcessHandle>>) {
+    if context.seen.borrow().server.is_shutting_down() != found.is_some() {
+        context.seen.borrow_mut().server.stopping = found;
+        poll(context, 0).await;
+    }
 }
 
 async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
@@ -288,6 +299,11 @@ type PollResult = Result<SqlFacts, (Option<Refusal>, Option<bool>)>;
 
 async fn query(context: &NodeContext) -> PollResult {
     let Ok(mut server) = context.server() else { return Err((None, None)) };
+    if context.seen.borrow().server.is_shutting_down() {
+        // A smart shutdown waits for these sessions, in which the query would still succeed.
+        close_sessions();
+        return Err((None, None));
+    }
     server.connection.statement_ms =
         Some(status_query_timeout_ms(context.dynamic().retry_timeout_ms));
     match shared_monitor::facts(&server.connection).await {

@@ -15,6 +15,7 @@ use crate::node::state::failures::Failures;
 use crate::node::state::notices::Notices;
 use crate::postgres::conf::validate::Verdict;
 use crate::postgres::datadir::copy_id::SecondPrimary;
+use crate::postgres::process::pidfd::ProcessHandle;
 use crate::postgres::provision::progress::CopyProgress;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::contradiction::{Contradictions, ObservedCopy};
@@ -160,6 +161,8 @@ pub struct Observed {
     pub(crate) outages: BTreeMap<Symptom, Outage>,
     /// True while a postmaster is known to be running on the data directory.
     pub postmaster_alive: bool,
+    /// The postmaster whose PID file has shown a shutdown. It may have exited since.
+    pub(crate) stopping: Option<Arc<ProcessHandle>>,
     /// Time at which the postmaster exited while no operation was running. `None` if it exited
     /// during an operation or a start has already handled the exit.
     pub died_at: Option<tokio::time::Instant>,
@@ -244,6 +247,11 @@ pub(crate) struct Replay {
 }
 
 impl Observed {
+    /// Returns true if the postmaster admits no client because it is shutting down.
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.stopping.as_ref().is_some_and(|postmaster| !postmaster.has_exited())
+    }
+
     /// Returns true if the disk makes this server ineligible to lead. A primary continues with its
     /// existing segments.
     pub fn disk_prevents_leading(&self) -> bool {

@@ -91,6 +91,11 @@ fn usable(kept: &Kept) -> Option<Arc<Session>> {
     kept.current().filter(|session| !session.link.is_stuck())
 }
 
+/// Closes both sessions, each after its running statement. The next poll logs in again.
+pub(crate) fn close_sessions() {
+    OWNER.set(None);
+}
+
 /// Returns the monitoring session if it is open. A statement that waits in it delays a failover.
 pub fn session() -> Option<Arc<Session>> {
     usable(OWNER.with_borrow(Clone::clone)?.urgent())
