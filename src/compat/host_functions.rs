@@ -11,7 +11,7 @@ use crate::node::ha_loop::{self, second_primaries};
 use crate::node::health::{disk_probe, disk_space, postmaster_probe, restored_data};
 use crate::node::maintenance::{daily_snapshot, log_size};
 use crate::node::slots::logical;
-use crate::node::standby::streaming_check;
+use crate::node::standby::{check, observer, streaming_check};
 use crate::node::task::detach;
 use crate::node::{NodeContext, task};
 use crate::operations::bootstrap::{self, Mode};
@@ -47,10 +47,15 @@ repeating! {
 
 one_round! {
     archive_histories history_files::HistoryArchiver,
-    diagnose_upstream streaming_check::StreamingCheck,
     limit_log_size log_size::LogSize,
     maintain_logical_slots logical::LogicalSlots,
     retry_retained pending_wal::RetainedWal,
+}
+
+#[deprecated(note = "the daemon runs this task")]
+pub fn diagnose_upstream(context: &Rc<NodeContext>) {
+    let (context, mut check) = (context.clone(), streaming_check::StreamingCheck::default());
+    detach(async move { check::run_once(&mut check, &context).await });
 }
 
 /// Runs the HA loop, and the tasks that were part of its housekeeping in 0.4.0.
@@ -61,7 +66,7 @@ pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<Situ
     detach(task::repeat::<logical::LogicalSlots>(context.clone()));
     detach(task::repeat::<pending_wal::RetainedWal>(context.clone()));
     detach(task::repeat::<second_primaries::SecondPrimaries>(context.clone()));
-    detach(task::repeat::<streaming_check::StreamingCheck>(context.clone()));
+    detach(task::repeat::<observer::StandbyObserver>(context.clone()));
     // The tasks must be waiting before the first housekeeping pass.
     tokio::task::yield_now().await;
     ha_loop::run_cycles(context, node).await;

@@ -179,8 +179,9 @@ async fn standby_starts_despite_hung_restore_command() {
     let server = daemon.0.server().expect("the node has a server");
     assert_eq!(sql(&server, "SHOW restore_command").await.as_deref(), Some(""));
     daemon.0.seen.borrow_mut().node_state = Some(State::Following);
+    assert_eq!(daemon.0.machines.borrow()["standby"].1.state, "bypassing_archive");
     let command_reinstated = async {
-        while daemon.0.seen.borrow().archive_bypass.is_command_disabled() {
+        while daemon.0.machines.borrow()["standby"].1.state != "replicating" {
             if let Some(sql) = &mut daemon.0.seen.borrow_mut().server.sql {
                 sql.replication_state = Some("streaming".into());
             }

@@ -31,7 +31,7 @@ const SHARED: &[&str] = &[
 ];
 
 const FLOWS: &str = "bootstrap cluster_init cutover demote node promote rejoin replica_build \
-                     restart rollout standby_leader switchover";
+                     restart rollout standby standby_leader switchover";
 
 const PURE: Rows = &[
     ("postgres", "config keepalive"),
@@ -52,6 +52,7 @@ const PURE: Rows = &[
     ("node/release_cause", "flow cluster postgres/state"),
     ("node/requests", "flow cluster"),
     ("node/running_flows", "flow machine operation cluster/stop"),
+    ("node/standby", "flow/standby machine operation postgres cluster config"),
     ("node/status", "flow postgres cluster"),
     ("node/tenure", "flow"),
     ("node/wipe_check", "cluster config operation view"),
@@ -125,6 +126,7 @@ const NODE: Rows = &[
     ("diagnostics", "source health maintenance provision"),
     ("config_files", "source health hooks"),
     ("standby", "source remote_choice config_files"),
+    ("standby/repair", "config_files flow_actor/ledger"),
     ("slots", "source health config_files standby/repair"),
     ("api", "takeover watchdog health diagnostics config_files provision"),
     ("status", "provision slots"),
@@ -313,7 +315,7 @@ fn restricted_names_stay_in_their_modules() {
 fn only_listed_modules_spawn_work() {
     let allowed = "api/requests ha_loop ha_loop/preparation ha_loop/rollout health/monitor \
                    health/monitor/crash health/monitor/held_wal health/monitor/postmaster \
-                   standby/restore_command task";
+                   standby/check standby/restore_command task";
     let spawns = |it: &Source| {
         ["actix::spawn", "tokio::spawn", "detach"].iter().any(|n| it.names.contains(*n))
     };

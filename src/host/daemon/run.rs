@@ -15,7 +15,7 @@ use crate::node::api::requests;
 use crate::node::flow_actor::FlowActor;
 use crate::node::health::{disk_probe, monitor};
 use crate::node::hooks::callbacks;
-use crate::node::standby::protected_wal;
+use crate::node::standby::observer;
 use crate::node::task::detach;
 use crate::node::{NodeContext, config_files, ha_loop, pooler};
 use crate::operations::{inspect, propose};
@@ -181,7 +181,7 @@ async fn run_node(built: Built) {
         if let Err(problem) = inspected {
             tracing::warn!("the first inspection failed: {problem}");
         }
-        protected_wal::load(&context).await;
+        observer::resume(&context).await;
         monitor::poll(&context, 0).await;
         drop(first_poll);
         let on_end = Box::new(move |_| {

@@ -15,10 +15,7 @@ use crate::node::health::{
 use crate::node::maintenance::cutover;
 use crate::node::maintenance::{daily_snapshot, log_size};
 use crate::node::slots::{logical, physical};
-use crate::node::standby::{
-    foreign_history, held_replay, protected_wal, recovery, source_check, stale_connection,
-    stalled_replay, streaming_check, torn_record,
-};
+use crate::node::standby::{observer, stale_connection};
 use crate::node::task::{Task, detach, repeat};
 use crate::operations::guard;
 
@@ -38,9 +35,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<cutover::follow_up::FollowUp>(context);
     start::<disk_probe::DiskProbe>(context);
     start::<edited_files::EditedFiles>(context);
-    start::<foreign_history::TimelineCheck>(context);
     start::<guard_report::GuardReport>(context);
-    start::<held_replay::HeldReplayCheck>(context);
     start::<history_files::HistoryArchiver>(context);
     start::<last_backup::LastBackup>(context);
     start::<log_probe::LogProbe>(context);
@@ -49,23 +44,17 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<login_probe::LoginProbe>(context);
     start::<monitor::crash::CrashCheck>(context);
     start::<monitor::WalEndSearch>(context);
+    start::<observer::StandbyObserver>(context);
     start::<peer_monitor::PeerMonitor>(context);
     start::<pending_wal::RetainedWal>(context);
     start::<physical::WalRelease>(context);
     start::<postmaster_probe::PostmasterProbe>(context);
-    start::<protected_wal::WalProtection>(context);
-    start::<recovery::RecoveryWatch>(context);
     start::<rejoin_note::RejoinNote>(context);
     start::<restored_data::SuppliedData>(context);
     start::<second_primaries::SecondPrimaries>(context);
     start::<shutdown_watch::ShutdownWatch>(context);
-    start::<source_check::SourceCheck>(context);
     start::<stale_connection::ConnectionCheck>(context);
-    start::<stalled_replay::HistoryCheck>(context);
-    start::<stalled_replay::RemovedWalCheck>(context);
-    start::<streaming_check::StreamingCheck>(context);
     start::<tablespace_probe::TablespaceProbe>(context);
-    start::<torn_record::TornRecordCheck>(context);
     // These loops wait for events instead of a schedule.
     detach(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
     detach(guard::watch_guard(context.clone()));

@@ -20,9 +20,6 @@ use crate::postgres::upgrade::unlogged;
 use overrides::{log_overrides, origin_limit, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
 use sources::RoleSettings;
-use surus_pure::cluster::consistency;
-use surus_pure::cluster::facts::Phase;
-use surus_pure::cluster::facts::contradiction::ObservedCopy;
 use surus_pure::cluster::slots::logical;
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::{Dynamic, PostgresSettings, SynchronousMode};
@@ -354,20 +351,6 @@ pub(crate) fn request_rewrite(context: &NodeContext) {
     context.seen.borrow_mut().versions.applied = None;
     context.wake.housekeeping.set(true);
     context.wake.cycle.notify_one();
-}
-
-/// Returns the WAL because of which this standby must use neither its upstream nor its archive.
-pub(crate) fn protected_wal(context: &NodeContext) -> Option<ObservedCopy> {
-    let (view, seen) = (context.view(), context.seen.borrow());
-    let own = (view.own_name.as_str(), seen.local_copy.id);
-    let wal = consistency::wal_to_protect(&seen.server.contradictions, &view.cluster, own)?;
-    let is_shared = seen.server.shared_wal.as_ref() == Some(wal);
-    (!is_shared && seen.phase() != Phase::Building).then(|| wal.clone())
-}
-
-/// Records that the upstream has the protected WAL too.
-pub(crate) fn end_protection(context: &NodeContext, wal: ObservedCopy) {
-    context.seen.borrow_mut().server.shared_wal = Some(wal);
 }
 
 #[cfg(test)]

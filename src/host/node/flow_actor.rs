@@ -4,7 +4,7 @@
 //! operations, cancels them when their state is left, sets timers and stops. The supervision rules
 //! are in [`surus_pure::machine::stack`], which the simulator also runs.
 mod flow_log;
-mod ledger;
+pub(super) mod ledger;
 
 use std::cell::RefCell;
 use std::io;

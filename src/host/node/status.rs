@@ -51,6 +51,9 @@ fn fill_additions(facts: &mut Facts, seen: &LocalState) {
     if let Some(step) = crate::progress::current() {
         FactAdditions::of_mut(facts).step = Some(step);
     }
+    if let Some(activity) = seen.standby.activity() {
+        FactAdditions::of_mut(facts).supervision = Some(activity);
+    }
     seen.preparation.describe(facts, clock::now());
     if let Some(sqlstate) = seen.server.sqlstate.as_ref().filter(|_| facts.sql_failure.is_some()) {
         FactAdditions::of_mut(facts).sqlstate = Some(sqlstate.clone());

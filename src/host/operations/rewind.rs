@@ -12,6 +12,7 @@ use crate::node::health::{monitor, remote_monitor};
 use crate::node::provision::free_space;
 use crate::node::remote_choice::narrowed;
 use crate::node::source;
+use crate::node::standby::repair;
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::divergence::{Collision, Counterpart, Verdict, decide};
@@ -21,6 +22,7 @@ use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby::remote::leader_lacks_timeline;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::node::recovery::{is_ready, may_rejoin};
+use surus_pure::node::repair::Symptom;
 use surus_pure::operation::{Report, Source, StartAs};
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -85,9 +87,10 @@ pub async fn check_divergence(
     let keeps_delay =
         delayed::keep_delay(context, &server, (&remote, &lineage), &local, divergence.yes);
     let skips_restartpoint = Box::pin(keeps_delay).await? && !is_another;
-    context.seen.borrow_mut().server.skips_restartpoint = skips_restartpoint;
     // A crashed primary that can follow without a rewind is the evidence that nothing was lost.
-    let crashed_on = context.seen.borrow_mut().server.crashed_on.take().filter(|_| !divergence.yes);
+    let crashed = if divergence.yes { None } else { repair::findings(context).crashed };
+    let crashed_on = crashed.and_then(|crash| crash.timeline);
+    repair::report(context, Symptom::HistoryCompared { skips_restartpoint });
     if (divergence.yes || crashed_on.is_some()) && !follows && !source.is_remote() {
         report_loss(context, &server, (&lineage, is_another), crashed_on, REPORT_MAX).await;
     }
@@ -102,7 +105,7 @@ pub async fn check_divergence(
 }
 
 /// Remembers the timeline of a crashed primary that is started without an upstream. The start
-/// overwrites that state in the control file, and any later start may run on other data.
+/// overwrites that state in the control file.
 pub(super) async fn remember_crashed_primary(context: &NodeContext, start_as: &StartAs) {
     let found = match (start_as, context.server()) {
         (StartAs::Standby { source: None }, Ok(server)) => {
@@ -112,7 +115,9 @@ pub(super) async fn remember_crashed_primary(context: &NodeContext, start_as: &S
     };
     let control = found.filter(|found| found.backup_label.is_none()).and_then(|it| it.control);
     let crashed = control.filter(|control| control.out_of_recovery() && !control.clean());
-    context.seen.borrow_mut().server.crashed_on = crashed.map(|control| control.position().0);
+    if let Some(control) = crashed {
+        repair::report(context, Symptom::CrashedPrimary { timeline: control.position().0 });
+    }
 }
 
 /// Publishes why this standby is not following, because a pause suspends automatic rewinds.

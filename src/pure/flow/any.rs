@@ -14,6 +14,7 @@ use super::rejoin::Rejoin;
 use super::replica_build::ReplicaBuild;
 use super::restart::Restart;
 use super::rollout::Rollout;
+use super::standby::Standby;
 use super::standby_leader::StandbyLeader;
 use super::switchover::Switchover;
 use crate::chart::{Name, Names};
@@ -63,6 +64,7 @@ flows!(
     StandbyLeader,
     Rollout,
     Cutover,
+    Standby,
 );
 
 /// The ID of the node flow, which is the parent of all other flows.

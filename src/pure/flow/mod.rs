@@ -15,6 +15,7 @@ pub mod rejoin;
 pub mod replica_build;
 pub mod restart;
 pub mod rollout;
+pub mod standby;
 pub mod standby_leader;
 pub mod switchover;
 

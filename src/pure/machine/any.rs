@@ -276,7 +276,7 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
 }
 
 /// Passes an event to a machine of the flow `F`. A machine of another flow ignores it.
-pub(super) fn deliver<F: FollowsSituation>(
+pub(crate) fn deliver<F: FollowsSituation>(
     machine: &mut dyn AnyMachine,
     event: F::Event,
     journal: &mut dyn AnyJournal,

@@ -48,81 +48,54 @@ impl Standby<'_> {
     }
 }
 
-/// One daemon's record of bypassing the archive.
+/// Returns true if a running standby may be restarted, given that its upstream accepts the login and
+/// restore_command has run for [`RUNNING_RESTORE_MS_MAX`].
+pub(super) fn may_restart(standby: Standby) -> bool {
+    let is_managed = standby.phase == Phase::Following && !standby.dynamic.pause;
+    let may_bypass = is_allowed(standby.tags, standby.dynamic) && standby.can_reenable();
+    is_managed && may_bypass
+}
+
+/// The circumstances of one start of a standby.
+#[derive(Clone, Copy, Debug)]
+pub struct Start {
+    pub has_upstream: bool,
+    /// True if only a previously followed site's archive may have needed WAL.
+    pub needs_former_archive: bool,
+}
+
+/// Returns the timeout for one run of restore_command during a start. If it expires, or if
+/// PostgreSQL exits in archive recovery, the standby is started again without the command. Returns
+/// `None` if the command must be kept, because the archive may have WAL that no member has.
+/// `has_hung` is true if the command is the reason for this start.
+pub(super) fn start_timeout_ms(standby: Standby, start: Start, has_hung: bool) -> Option<Millis> {
+    // A replica that was built without a leader may have been restored from the archive.
+    let is_restored = !start.has_upstream && standby.phase == Phase::Building;
+    match () {
+        () if is_restored || start.needs_former_archive => None,
+        () if !is_allowed(standby.tags, standby.dynamic) => None,
+        // Without a leader, waiting could keep every member from being elected.
+        () if !start.has_upstream => Some(URGENT_RESTORE_MS_MAX),
+        () if !standby.can_reenable() => None,
+        () if has_hung => Some(URGENT_RESTORE_MS_MAX),
+        () => Some(START_RESTORE_MS_MAX),
+    }
+}
+
+/// Measures for how long a standby without its archive has made no progress.
 #[derive(Debug, Default)]
-pub struct ArchiveBypass {
-    /// True from a restart request until the standby streams.
-    has_requested_restart: bool,
-    /// True if the standby was streaming at the last check.
-    was_streaming: bool,
-    /// True while the current server runs without restore_command.
-    is_disabled: bool,
-    /// The last recovery activity without the command, and the time at which it was first observed.
+pub(super) struct BypassTimer {
+    /// The last activity of the startup process, and the time at which it was first observed.
     activity: Option<(Option<String>, Millis)>,
 }
 
-impl ArchiveBypass {
-    /// Records a periodic check. Another restart is allowed only after the standby was streaming at
-    /// two consecutive checks, because PostgreSQL briefly reports streaming twice per second even
-    /// if the upstream lacks the WAL.
-    pub fn record_streaming(&mut self, streams: bool) {
-        self.has_requested_restart &= !(streams && self.was_streaming);
-        self.was_streaming = streams;
-    }
-
-    /// Returns true if a running standby must be restarted, given that its upstream accepts the
-    /// login and restore_command has run for [`RUNNING_RESTORE_MS_MAX`]. This happens only once
-    /// until the standby streams again, because only the archive may have the missing WAL.
-    pub fn request_restart(&mut self, standby: Standby) -> bool {
-        let is_managed = standby.phase == Phase::Following && !standby.dynamic.pause;
-        let may_bypass = is_allowed(standby.tags, standby.dynamic) && standby.can_reenable();
-        is_managed && may_bypass && !std::mem::replace(&mut self.has_requested_restart, true)
-    }
-
-    /// Returns the timeout for one run of restore_command during a start. If it expires, or if
-    /// PostgreSQL exits in archive recovery, the standby is started again without the command.
-    /// Returns `None` if the command must be kept, because the archive may have WAL that no member
-    /// has. `needs_former_archive` is true if that applies to a previously followed site's archive.
-    pub fn start_timeout_ms(
-        &self,
-        standby: Standby,
-        has_upstream: bool,
-        needs_former_archive: bool,
-    ) -> Option<Millis> {
-        // A replica that was built without a leader may have been restored from the archive.
-        let is_restored = !has_upstream && standby.phase == Phase::Building;
-        match () {
-            () if is_restored || needs_former_archive => None,
-            () if !is_allowed(standby.tags, standby.dynamic) => None,
-            // Without a leader, waiting could keep every member from being elected.
-            () if !has_upstream => Some(URGENT_RESTORE_MS_MAX),
-            () if !standby.can_reenable() => None,
-            () if self.has_requested_restart => Some(URGENT_RESTORE_MS_MAX),
-            () => Some(START_RESTORE_MS_MAX),
-        }
-    }
-
-    /// Records that the server is about to start without restore_command.
-    pub fn disable_command(&mut self) {
-        (self.is_disabled, self.activity) = (true, None);
-    }
-
-    /// Records that the server has exited. The next server starts with restore_command.
-    pub fn record_exit(&mut self) {
-        self.is_disabled = false;
-    }
-
-    /// Returns true while the configuration files must contain an empty restore_command.
-    pub fn is_command_disabled(&self) -> bool {
-        self.is_disabled
-    }
-
-    /// Re-enables a disabled command and returns true once the standby is following and streaming,
-    /// or once the `activity` of its startup process has not changed for a minute.
+impl BypassTimer {
+    /// Returns true once the standby is following and streaming, or once the `activity` of its
+    /// startup process has not changed for a minute.
     ///
     /// Startup may spend minutes replaying pg_wal. With a fixed timeout, PostgreSQL would get the
     /// command back before it contacts the upstream, and would block on it again.
-    pub fn reenable_if_due(
+    pub(super) fn has_expired(
         &mut self,
         now: Millis,
         phase: Phase,
@@ -131,8 +104,62 @@ impl ArchiveBypass {
     ) -> bool {
         let unchanged = self.activity.take().filter(|(known, _)| *known == activity);
         let (_, since) = self.activity.insert(unchanged.unwrap_or((activity, now)));
-        let is_due = phase == Phase::Following && streams || now >= *since + STALL_MS_MAX;
-        is_due && std::mem::take(&mut self.is_disabled)
+        phase == Phase::Following && streams || now >= *since + STALL_MS_MAX
+    }
+}
+
+/// These rules with their state in memory, for callers of earlier releases. The daemon keeps that
+/// state in the `standby` flow.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct ArchiveBypass {
+    has_requested_restart: bool,
+    was_streaming: bool,
+    is_disabled: bool,
+    timer: BypassTimer,
+}
+
+impl ArchiveBypass {
+    pub fn record_streaming(&mut self, streams: bool) {
+        self.has_requested_restart &= !(streams && self.was_streaming);
+        self.was_streaming = streams;
+    }
+
+    pub fn request_restart(&mut self, standby: Standby) -> bool {
+        may_restart(standby) && !std::mem::replace(&mut self.has_requested_restart, true)
+    }
+
+    pub fn start_timeout_ms(
+        &self,
+        standby: Standby,
+        has_upstream: bool,
+        needs_former_archive: bool,
+    ) -> Option<Millis> {
+        let start = Start { has_upstream, needs_former_archive };
+        start_timeout_ms(standby, start, self.has_requested_restart)
+    }
+
+    pub fn disable_command(&mut self) {
+        (self.is_disabled, self.timer) = (true, BypassTimer::default());
+    }
+
+    pub fn record_exit(&mut self) {
+        self.is_disabled = false;
+    }
+
+    pub fn is_command_disabled(&self) -> bool {
+        self.is_disabled
+    }
+
+    pub fn reenable_if_due(
+        &mut self,
+        now: Millis,
+        phase: Phase,
+        streams: bool,
+        activity: Option<String>,
+    ) -> bool {
+        self.timer.has_expired(now, phase, streams, activity)
+            && std::mem::take(&mut self.is_disabled)
     }
 }
 

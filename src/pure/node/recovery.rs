@@ -2,7 +2,6 @@
 //!
 //! A recovery has no time limit (P9). The timeout of a start counts from its last progress, and
 //! the operator limits the outage of a leader with `primary_start_timeout`.
-use super::archive_bypass::{ArchiveBypass, Standby};
 use crate::cluster::Millis;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{Facts, Phase};
@@ -43,27 +42,9 @@ pub fn replays_backlog(sql: &SqlFacts) -> bool {
     sql.in_recovery && has_backlog && !is_held_back && !sql.streams_on(sql.timeline)
 }
 
-/// Returns true if a standby that accepts no connections must be restarted, because one run of
-/// restore_command has taken `running_ms`. Precondition: the standby has an upstream, and no start
-/// operation awaits it, because that operation has its own timeout for the command.
-pub fn restarts_without_archive(
-    bypass: &mut ArchiveBypass,
-    standby: Standby,
-    needs_former_archive: bool,
-    running_ms: Millis,
-) -> bool {
-    // The standby is idle until it has been compared with the leader, which may need the restart.
-    let phase = if standby.phase == Phase::Idle { Phase::Following } else { standby.phase };
-    let standby = Standby { phase, ..standby };
-    let timeout_ms = bypass.start_timeout_ms(standby, true, needs_former_archive);
-    timeout_ms.is_some_and(|timeout_ms| running_ms >= timeout_ms) && bypass.request_restart(standby)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::archive_bypass::START_RESTORE_MS_MAX;
-    use crate::postgres::version::Version;
     use crate::postgres::wal::lsn::Lsn;
 
     #[test]
@@ -97,20 +78,5 @@ mod tests {
         ] {
             assert!(!replays_backlog(&other), "{other:?}");
         }
-    }
-
-    #[test]
-    fn recovery_is_restarted_once_for_hanging_archive_that_is_not_needed() {
-        let (tags, dynamic, version) = (&Default::default(), &Dynamic::default(), Version(160_004));
-        let mut bypass = ArchiveBypass::default();
-        let mut restarts = |phase, is_needed, ms| {
-            let standby = Standby { tags, dynamic, phase, version };
-            restarts_without_archive(&mut bypass, standby, is_needed, ms)
-        };
-        assert!(!restarts(Phase::Following, false, START_RESTORE_MS_MAX - 1));
-        assert!(!restarts(Phase::Following, true, START_RESTORE_MS_MAX));
-        assert!(!restarts(Phase::Rejoining, false, START_RESTORE_MS_MAX));
-        assert!(restarts(Phase::Idle, false, START_RESTORE_MS_MAX));
-        assert!(!restarts(Phase::Following, false, START_RESTORE_MS_MAX));
     }
 }

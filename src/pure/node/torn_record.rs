@@ -5,6 +5,8 @@
 //! continuation from the new primary, which does not have it. A restart alone reads the same part
 //! again. PostgreSQL prefers a segment of the newer timeline, so the repair creates that timeline's
 //! first segment, as a promotion does, and then restarts the standby.
+use serde::{Deserialize, Serialize};
+
 use crate::cluster::Millis;
 use crate::cluster::facts::Phase;
 use crate::cluster::facts::sql::SqlFacts;
@@ -19,7 +21,7 @@ use crate::postgres::wal::timeline_history::{LastRun, Lineage, Switch, divergenc
 const REPAIR_AFTER_MS: Millis = 10_000;
 
 /// A timeline switch at which the old timeline's WAL continues with another record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fork {
     /// The old timeline and the switch point.
     pub switch: Switch,
@@ -75,12 +77,6 @@ impl ForkWatch {
         let known = self.waiting.filter(|(known, _)| Some(*known) == fork);
         self.waiting = known.or(fork.map(|fork| (fork, now)));
         self.waiting.filter(|(_, since)| now >= since + REPAIR_AFTER_MS).map(|(fork, _)| fork)
-    }
-
-    /// Like [`ForkWatch::observe`], for a record that continues in the next segment. PostgreSQL
-    /// would stream from there and leave a gap, so the repair is due at once.
-    pub(super) fn observe_long_record(&mut self, fork: Fork, copy: CopyId) -> Option<Fork> {
-        (self.repaired != Some((fork, copy))).then_some(fork)
     }
 
     /// Records that the restart for `fork` was requested.

@@ -9,6 +9,7 @@ use crate::cluster::Millis;
 use crate::doctor::Finding;
 use crate::flow::any::NODE;
 use crate::flow::cutover::Cutover;
+use crate::flow::standby::Standby;
 use crate::machine::Flow as _;
 use crate::patroni::snapshot::Snapshot;
 use crate::view::{MachineView, TransitionView};
@@ -97,8 +98,10 @@ impl NodeReport {
         };
         let mut machines: Vec<&Machine> =
             self.machines.iter().filter(|it| !it.ended).filter(runs).collect();
-        machines
-            .sort_by_key(|it| (!is_root(&it.flow), runs_child(&it.flow, &it.state) != Some(true)));
+        machines.sort_by_key(|it| {
+            let is_parent = runs_child(&it.flow, &it.state) == Some(true);
+            (!is_root(&it.flow), it.flow == Standby::ID, !is_parent)
+        });
         machines.into_iter().map(|machine| self.flow(machine)).collect()
     }
 
@@ -228,7 +231,19 @@ pub(super) fn history(reports: &BTreeMap<String, Reported>) -> Vec<Step> {
 
 /// Applies a transition to a member's flows. The journal does not record that a flow was canceled,
 /// but a flow ends when its parent changes state.
-fn apply(stack: &mut Vec<Position>, flow: &str, transition: &Transition) {
+fn apply(flows: &mut Vec<Position>, flow: &str, transition: &Transition) {
+    // The `standby` flow runs next to the stack, and is listed last.
+    let mut standby = flows.pop_if(|last| last.flow == Standby::ID);
+    if flow == Standby::ID {
+        standby.get_or_insert_with(|| Position::new(flow)).follow(transition);
+    } else {
+        apply_to_stack(flows, flow, transition);
+        standby.take_if(|it| is_final(&it.flow, &it.state) == Some(true));
+    }
+    flows.extend(standby);
+}
+
+fn apply_to_stack(stack: &mut Vec<Position>, flow: &str, transition: &Transition) {
     let depth = stack.iter().position(|it| it.flow == flow).unwrap_or_else(|| {
         let is_parent =
             |it: &Position| is_root(&it.flow) || runs_child(&it.flow, &it.state) == Some(true);

@@ -47,6 +47,21 @@ fn child_flow_ends_when_its_parent_changes_state() {
 }
 
 #[test]
+fn standby_flow_runs_next_to_node_flow_and_its_children() {
+    let data = data(&run(&[
+        ("node", Some("deciding"), "restarting"),
+        ("restart", None, "stopping"),
+        ("standby", None, "replicating"),
+        ("node", Some("restarting"), "promoting"),
+        ("standby", Some("replicating"), "promoted"),
+    ]));
+    let steps = data["history"].as_array().expect("a list");
+    assert_eq!(states(&steps[2]["flows"]), "restarting stopping replicating");
+    assert_eq!(states(&steps[3]["flows"]), "promoting replicating");
+    assert_eq!(states(&data["members"][0]["flows"]), "promoting");
+}
+
+#[test]
 fn unknown_states_and_flows_are_kept_as_names() {
     let data = data(&run(&[("node", None, "gone"), ("a", None, "one"), ("b", None, "two")]));
     assert_eq!(states(&data["members"][0]["flows"]), "gone two");

@@ -18,3 +18,4 @@ mod slot_release;
 pub(crate) mod stale_connection;
 pub(crate) mod standby_maintenance;
 pub mod startup;
+pub(crate) mod supervision;

@@ -1,43 +1,54 @@
 //! Repairs a standby's blocked recovery once per `loop_wait`, by the same rules as the daemon.
 //!
 //! Unless recovery is blocked, this consumes no random numbers and schedules no events.
+use super::supervision::{VERSION, inspect, report};
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
-use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use crate::postgres::recovery::Blocker;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::standby::repair::outdated_record;
-use surus_pure::config::{Dynamic, Tags};
 use surus_pure::consensus::io::Input;
-use surus_pure::node::archive_bypass::{RUNNING_RESTORE_MS_MAX, Standby};
-use surus_pure::node::recovery::restarts_without_archive;
+use surus_pure::node::archive_bypass::{RUNNING_RESTORE_MS_MAX, Start};
 use surus_pure::node::recovery_timeline::Target;
-use surus_pure::node::repair::{self, Repair, Symptom};
+use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::supervisor::Supervisor;
 use surus_pure::node::standby::wal_sources::Restrictions;
 use surus_pure::node::status;
 use surus_pure::node::torn_record::Fork;
-use surus_pure::postgres::version::Version;
 use surus_pure::postgres::wal::timeline_history::Switch;
-
-const VERSION: Version = Version(150_000);
-
-/// Returns a simulated standby as the input of the archive bypass rules.
-pub(crate) fn standby<'a>(tags: &'a Tags, dynamic: &'a Dynamic, phase: Phase) -> Standby<'a> {
-    Standby { tags, dynamic, phase, version: VERSION }
-}
 
 /// Returns the findings of the host's daemon that restrict its standby's sources of WAL.
 pub(crate) fn restrictions(host: &Host) -> Restrictions {
-    let is_disabled = |daemon: &Daemon| daemon.archive_bypass.is_command_disabled();
-    let bypasses_archive = host.daemon.as_ref().is_some_and(is_disabled);
-    Restrictions { bypasses_archive, ..Restrictions::default() }
+    inspect(host, Supervisor::restrictions).unwrap_or_default()
 }
 
 /// Runs one round. Returns true if it requested a restart or made PostgreSQL exit.
 pub(crate) fn maintain_standby(world: &mut World, at: usize) -> bool {
     replace_outdated_record(world, at);
+    compare_protected_wal(world, at);
+    let has_acted = report(&mut world.hosts[at], Symptom::Round, &mut world.ctx);
+    check_recovery(world, at) || has_acted
+}
+
+/// Reports protected WAL that the leader has too.
+fn compare_protected_wal(world: &mut World, at: usize) {
+    let host = &world.hosts[at];
+    let Some(wal) = inspect(host, Supervisor::protected_wal).flatten() else { return };
+    let leader = host.daemon.as_ref().and_then(|daemon| daemon.core.cluster().leader());
+    let Some(leader) = world.hosts.iter().find(|it| Some(it.name.as_str()) == leader) else {
+        return;
+    };
+    let is_reachable = leader.postgres.responds() && world.network.reaches(at, leader.at);
+    let both = host.postgres.cluster().zip(leader.postgres.cluster());
+    let is_shared = both.is_some_and(|(ours, theirs)| ours.wal.is_prefix_of(&theirs.wal));
+    if leader.at != at && is_reachable && is_shared {
+        report(&mut world.hosts[at], Symptom::WalMatched(&wal), &mut world.ctx);
+    }
+}
+
+fn check_recovery(world: &mut World, at: usize) -> bool {
     let upstream = world.hosts[at].postgres.server.as_ref().and_then(|server| server.upstream);
     let can_log_in = upstream.is_some_and(|from| {
         let responds = world.hosts.get(from).is_some_and(|host| host.postgres.responds());
@@ -73,59 +84,9 @@ fn restart_hung_recovery(host: &mut Host, ctx: &mut Context) -> bool {
     let server = host.postgres.server.as_ref().filter(|server| server.upstream.is_some());
     let blocked = server.and_then(|server| server.recovery.blocked);
     let Some((Blocker::RestoreCommand, since)) = blocked else { return false };
-    let phase = host.state().map(status::phase).unwrap_or_default();
-    let Some(Daemon { core, archive_bypass, requests, .. }) = &mut host.daemon else {
-        return false;
-    };
-    let standby = standby(&host.member.tags, core.dynamic(), phase);
-    let restarts = !core.cluster().is_paused()
-        && restarts_without_archive(archive_bypass, standby, false, ctx.now - since);
-    if restarts {
-        requests.restart = true;
-        ctx.log(host.at, "restarting PostgreSQL, because restore_command blocks its recovery");
-        host.notify_soon(ctx);
-    }
-    restarts
-}
-
-/// Carries out the repair that `symptom` calls for. Returns true if there is one.
-pub(crate) fn report(host: &mut Host, symptom: Symptom, ctx: &mut Context) -> bool {
-    let (now, phase) = (host.local(ctx), host.state().map(status::phase).unwrap_or_default());
-    let Some(Daemon { core, published, repairs, archive_bypass, requests, .. }) = &mut host.daemon
-    else {
-        return false;
-    };
-    let Some((facts, sql)) = published.as_ref().and_then(|it| Some((it, it.sql.as_ref()?))) else {
-        return false;
-    };
-    let standby = repair::Standby {
-        now,
-        tags: &host.member.tags,
-        dynamic: core.dynamic(),
-        cluster: core.cluster(),
-        is_failsafe: core.founding_record().promise.is_some(),
-        phase,
-        copy: facts.copy,
-        version: VERSION,
-        sql,
-    };
-    let Some((repair, reason)) = repairs.decide(archive_bypass, standby, symptom) else {
-        return false;
-    };
-    ctx.log(host.at, &reason);
-    match repair {
-        Repair::Restart => {
-            requests.restart = true;
-            host.notify_soon(ctx);
-        }
-        Repair::ResumeReplay => host.end_postgres(false, ctx),
-        Repair::BeginTimeline(fork) => return report(host, Symptom::TimelineBegun(fork), ctx),
-        Repair::EndConflict(_) => {
-            host.postgres.server.iter_mut().for_each(|server| server.recovery.end_conflict());
-        }
-        Repair::Postpone => {}
-    }
-    true
+    let start = Start { has_upstream: true, needs_former_archive: false };
+    let running_ms = ctx.now - since;
+    report(host, Symptom::BlockedRecovery { start, version: VERSION, running_ms }, ctx)
 }
 
 fn report_held_replay(host: &mut Host, ctx: &mut Context) {
@@ -146,13 +107,12 @@ fn replace_outdated_record(world: &mut World, at: usize) {
     }
 }
 
-fn maintain_archive_bypass(host: &mut Host, ctx: &Context) {
-    let (now, phase) = (host.local(ctx), host.state().map(status::phase).unwrap_or_default());
-    let Some(Daemon { published, archive_bypass, .. }) = &mut host.daemon else { return };
-    let sql = published.as_ref().and_then(|facts| facts.sql.as_ref());
-    let streams = sql.is_some_and(|sql| sql.replication_state.as_deref() == Some("streaming"));
-    archive_bypass.record_streaming(streams);
-    archive_bypass.reenable_if_due(now, phase, streams, None);
+fn maintain_archive_bypass(host: &mut Host, ctx: &mut Context) {
+    let phase = host.state().map(status::phase).unwrap_or_default();
+    report(host, Symptom::StreamingChecked, ctx);
+    if restrictions(host).bypasses_archive {
+        report(host, Symptom::RecoveryActivity(None), ctx);
+    }
     let lacks_archive = restrictions(host).bypasses_archive;
     let server = host.postgres.server.as_mut().filter(|server| server.accepts);
     if let Some(server) = server.filter(|_| phase == Phase::Following) {

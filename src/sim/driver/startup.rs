@@ -1,5 +1,6 @@
 //! Starts a daemon, which reads its disk and finds an earlier incarnation's server and guard.
 use super::{monitor, pooler};
+use crate::driver::supervision;
 use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
 use crate::model::daemon::Daemon;
@@ -50,6 +51,7 @@ pub fn start_daemon(world: &mut World, at: usize) {
         now: host.local(ctx),
     });
     host.daemon = Some(Daemon::new(core));
+    supervision::resume(host);
     ctx.log(at, "the daemon starts");
     pooler::start(host, ctx);
     world.network.reset_connections(at, ctx);

@@ -9,7 +9,7 @@ use crate::check::safety::{no_needless_harm, patience, watchdog_reset};
 use crate::check::{Violation, per_event, periodic};
 use crate::driver::{
     consensus, monitor, peer_monitor, pooler, slot_maintenance, stale_connection,
-    standby_maintenance, startup,
+    standby_maintenance, startup, supervision,
 };
 use crate::fault::Fault;
 use crate::inject::{self, operator, sites};
@@ -46,7 +46,8 @@ impl World {
         match event {
             Event::Daemon { node, what, .. } => {
                 let is_idle = handle_daemon_event(self, node, what);
-                return !consensus::feed_proposals(self, node) && is_idle;
+                let is_fenced = supervision::finish_event(self, node);
+                return !consensus::feed_proposals(self, node) && is_idle && !is_fenced;
             }
             Event::Host { node, what } => handle_host_event(self, node, what),
             Event::Connections => {

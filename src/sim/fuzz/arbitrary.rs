@@ -31,10 +31,12 @@ macro_rules! any_variant {
 
 mod cues;
 mod situation;
+mod standby;
 mod start;
 
 pub(super) use cues::cutover_event;
 pub use situation::situation;
+pub(super) use standby::standby_event;
 pub(super) use start::{flow_input, local};
 
 pub fn name(b: &mut Bytes) -> String {

@@ -13,6 +13,7 @@ use surus_pure::chart::{Name, Names};
 use surus_pure::flow::any::{self, StartedMachine};
 use surus_pure::flow::cutover::Cutover;
 use surus_pure::flow::rollout::Rollout;
+use surus_pure::flow::standby::Standby;
 use surus_pure::machine::any::{AnyJournal, JournalEntry, Occurrence};
 use surus_pure::machine::{self, Effect, Flow, FollowsSituation, Input, Machine, Record, added};
 
@@ -49,7 +50,10 @@ pub fn start(b: &mut Bytes) -> (StartedMachine, JournalEntry) {
     }
 
     let mut journal = Last(None);
-    let started = match b.below(8) {
+    // The stored corpus selects the other flows by the lowest three bits.
+    let choice = b.byte();
+    let started = match choice % 8 {
+        _ if choice >= 240 => machine::any::start(Standby::default(), &mut journal),
         0 => any::start_node(&mut journal),
         1 => machine::any::start(Cutover::default(), &mut journal),
         2 => machine::any::start(Rollout::default(), &mut journal),
@@ -91,7 +95,10 @@ pub fn next_input<F: FollowsSituation>(machine: &Machine<F>, b: &mut Bytes) -> O
 }
 
 fn event<F: FollowsSituation>(knowledge: &F, b: &mut Bytes) -> Option<F::Event> {
-    // Only this flow has an event that does not come from an occurrence.
+    // Only these flows have events that do not come from an occurrence.
+    if F::ID == Standby::ID {
+        return (&arbitrary::standby_event(b) as &dyn Any).downcast_ref().cloned();
+    }
     if F::ID == Cutover::ID {
         return (&arbitrary::cutover_event(b) as &dyn Any).downcast_ref().cloned();
     }

@@ -23,15 +23,14 @@ use surus_pure::flow::node::{Node, State};
 use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::stack::{Frame, StartBudget};
 use surus_pure::machine::{Flow, Machine};
-use surus_pure::node::archive_bypass::ArchiveBypass;
 use surus_pure::node::catch_up::Stall;
 use surus_pure::node::cutover_role::acts_as;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
-use surus_pure::node::repair::Repairs;
 use surus_pure::node::requests::preparation::StopPreparation;
 use surus_pure::node::situation::OperatorRequests;
 use surus_pure::node::slots::release::Shortage;
 use surus_pure::node::stale_connection::Connections;
+use surus_pure::node::standby::supervisor::Supervisor;
 use surus_pure::operation::{Operation, Report, WorkUnit};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
@@ -150,7 +149,12 @@ pub struct Daemon {
     #[doc(hidden)]
     #[deprecated(note = "unused")]
     pub restarts: Restarts,
-    pub(crate) repairs: Repairs,
+    /// The `standby` flow.
+    pub(crate) standby: Supervisor,
+    /// The source and target states of that flow's transitions during the current event.
+    pub(crate) standby_transitions: Vec<(String, String)>,
+    /// The error of that flow's write to the journal. The daemon exits after the current event.
+    pub(crate) journal_error: Option<std::io::Error>,
     pub(crate) peer: PeerState,
     pub(crate) preparation: StopPreparation,
     /// The background checkpoint. The visit of its work is the number of its run.
@@ -162,10 +166,6 @@ pub struct Daemon {
     pub(crate) shortage: Shortage,
     /// The generation of a server whose shutdown no operation supervises, and its progress.
     pub(crate) shutdown: Option<(u64, progress::Progress)>,
-    /// The bypass of a hanging restore_command.
-    pub(crate) archive_bypass: ArchiveBypass,
-    /// The ID of the copy that was found unable to catch up, until it is examined.
-    pub(crate) stranded_copy: Option<u64>,
     pub(crate) pooler: Driver,
     pub(crate) pooler_facts: PoolerFacts,
     pub(crate) contradictions: Contradictions,
@@ -207,16 +207,16 @@ impl Daemon {
             unclaimed: BTreeMap::new(),
             #[allow(deprecated)]
             restarts: Restarts::default(),
-            repairs: Repairs::default(),
+            standby: Supervisor::default(),
+            standby_transitions: Vec::new(),
+            journal_error: None,
             peer: PeerState::default(),
             preparation: StopPreparation::default(),
             checkpoint: None,
             rewind_retries: Retries::default(),
             rewind_began_at: BTreeMap::new(),
             shortage: Shortage::default(),
-            archive_bypass: ArchiveBypass::default(),
             shutdown: None,
-            stranded_copy: None,
             pooler: Driver::default(),
             pooler_facts: PoolerFacts::default(),
             contradictions: Contradictions::default(),

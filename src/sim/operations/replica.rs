@@ -2,6 +2,7 @@
 //! and `ExamineCopy`.
 use crate::driver::facts;
 use crate::driver::long_step::{prolong, record_progress};
+use crate::driver::supervision;
 use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
@@ -12,7 +13,7 @@ use crate::plan::long_steps::Kind;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::replication::{copy_of, needs_more_wal, node_of, responding_source};
 use surus_pure::node::catch_up::{Activity, divergence_from, patience_ms};
-use surus_pure::node::repair::FailedCopy;
+use surus_pure::node::repair::{FailedCopy, Symptom};
 use surus_pure::operation::{BUILT_IN_DELTA, Report, Source};
 
 /// The number of copies per thousand that need WAL from their source to become consistent.
@@ -126,9 +127,7 @@ pub(super) fn await_replay(world: &mut World, at: usize, work: &mut Work) -> Pro
     let progress = watch_replay(&world.hosts[at], &world.ctx);
     let found = matches!(progress, Again(_)).then(|| stalled_by_divergence(world, at, work));
     let Some(reason) = found.flatten() else { return progress };
-    let host = &mut world.hosts[at];
-    let copy = host.postgres.cluster().map(|cluster| cluster.copy);
-    host.daemon.iter_mut().for_each(|daemon| daemon.stranded_copy = copy);
+    supervision::report(&mut world.hosts[at], Symptom::CopyStranded, &mut world.ctx);
     Progress::failed(&format!("the new replica cannot catch up: {reason}"))
 }
 
@@ -159,8 +158,9 @@ fn stalled_by_divergence(world: &World, at: usize, work: &mut Work) -> Option<St
 pub fn examine_copy(world: &mut World, at: usize) -> Progress {
     let lacks_wal = needs_more_wal(world, at);
     let host = &mut world.hosts[at];
-    let stranded = host.daemon.as_mut().and_then(|daemon| daemon.stranded_copy.take());
-    let is_stranded = host.postgres.cluster().is_some_and(|cluster| Some(cluster.copy) == stranded);
+    let findings = supervision::inspect(host, |supervisor, node| supervisor.findings(node));
+    let is_stranded = findings.is_some_and(|findings| findings.stranded.is_some());
+    supervision::report(host, Symptom::CopyExamined, &mut world.ctx);
     let is_complete =
         host.postgres.cluster().is_some() && host.holds_known_cluster() != Some(false);
     let (runs, is_primary) = (host.postgres.runs(), host.postgres.runs_as_primary());

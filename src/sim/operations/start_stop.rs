@@ -2,7 +2,8 @@
 use super::data_directory::adopt_if_ours;
 use super::guard;
 use crate::driver::long_step::{prolong, record_progress};
-use crate::driver::{facts, senders, standby_maintenance};
+use crate::driver::supervision::VERSION;
+use crate::driver::{facts, senders, supervision};
 use crate::engine::context::Context;
 use crate::engine::event::{DaemonEvent, HostEvent};
 use crate::engine::world::World;
@@ -23,7 +24,9 @@ use surus_pure::cluster::stop::{StopLimits, writes_buffers_first};
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::Dynamic;
 use surus_pure::consensus::io::Input;
+use surus_pure::node::archive_bypass::Start;
 use surus_pure::node::recovery::start_gives_way;
+use surus_pure::node::repair::Symptom;
 use surus_pure::node::requests::preparation::Outcome;
 use surus_pure::node::status;
 use surus_pure::operation::{Report, StartAs, StopMode};
@@ -78,7 +81,7 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
     }
     if server.recovery.has_timed_out(Blocker::RestoreCommand, work.restore_timeout_ms, ctx.now) {
         let progress = restart(host, work, (start_as, upstream), true, ctx);
-        host.daemon.iter_mut().for_each(|daemon| daemon.archive_bypass.disable_command());
+        supervision::report(host, Symptom::ArchiveSkipped, ctx);
         return progress;
     }
     let builds = host.daemon.as_ref().is_some_and(Daemon::is_building);
@@ -121,10 +124,9 @@ fn gives_way(host: &Host, elapsed_ms: u64) -> bool {
 }
 
 fn restore_timeout_ms(host: &Host, start_as: &StartAs) -> Option<u64> {
-    let (StartAs::Standby { source }, Some(daemon)) = (start_as, &host.daemon) else { return None };
-    let phase = host.state().map(status::phase).unwrap_or_default();
-    let standby = standby_maintenance::standby(&host.member.tags, daemon.core.dynamic(), phase);
-    daemon.archive_bypass.start_timeout_ms(standby, source.is_some(), false)
+    let StartAs::Standby { source } = start_as else { return None };
+    let start = Start { has_upstream: source.is_some(), needs_former_archive: false };
+    supervision::inspect(host, |it, node| it.start_timeout_ms(node, start, VERSION))?
 }
 
 /// Stops a server whose recovery is blocked and starts it again within the same operation.
@@ -155,7 +157,7 @@ fn begin(
     if work.generation.is_some() {
         return Progress::failed("PostgreSQL did not start");
     }
-    host.daemon.iter_mut().for_each(|daemon| daemon.archive_bypass.record_exit());
+    supervision::report(host, Symptom::ServerExited, ctx);
     if let StartAs::Primary { epoch } | StartAs::Restored { epoch, .. } = start_as
         && host.guard.armed_epoch(ctx.now) != Some(*epoch)
     {

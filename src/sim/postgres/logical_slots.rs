@@ -12,7 +12,7 @@ use super::data_directory::Cluster;
 use super::slots::LogicalSlot;
 use crate::check::safety::logical_continuity::{dropped_slot, skipped, stale_copy};
 use crate::driver::facts::{sql, walsenders};
-use crate::driver::standby_maintenance::report;
+use crate::driver::supervision::report;
 use crate::engine::context::Context;
 use crate::engine::world::World;
 use crate::model::consumer::Consumer;

@@ -1,4 +1,4 @@
-//! The specification of the four core flows, as properties of their runs.
+//! The specification of the four core flows and of `standby`, as properties of their runs.
 //!
 //! Each flow has one file, which states its properties and then generates its runs. A run has
 //! results, failures, timeouts, stale results and restarts from the journal in any order. The
@@ -14,4 +14,5 @@ mod driver;
 mod bootstrap;
 mod cluster_init;
 mod replica_build;
+mod standby;
 mod standby_leader;

@@ -1,6 +1,6 @@
 //! Gathers the inputs of [`WalSources::decide`], and renders the result as recovery settings.
 use super::refused::omit_refused;
-use super::{AWAITED_SLOTS, former_archive, protected_wal};
+use super::{AWAITED_SLOTS, former_archive};
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::conf::validate::Verdict;
@@ -113,10 +113,10 @@ impl Inputs<'_> {
 
     fn restrictions(&self, context: &NodeContext, limits: StartLimits) -> Restrictions {
         let (view, timeline) = (context.view(), self.control.position().0);
+        let found = context.with_standby(|supervisor, node| supervisor.restrictions(node));
         Restrictions {
-            protects_wal: protected_wal(context).is_some(),
-            bypasses_archive: limits.without_archive
-                || context.seen.borrow().archive_bypass.is_command_disabled(),
+            protects_wal: found.protects_wal,
+            bypasses_archive: found.bypasses_archive || limits.without_archive,
             awaits_first_promotion: view.cluster.awaits_first_promotion(&view.own_name, timeline),
             last_timeline: limits.last_timeline,
         }

@@ -11,6 +11,7 @@ use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::flow::node::Node;
 use surus_pure::machine::Machine;
+use surus_pure::node::repair::Symptom;
 use surus_pure::postgres::format::slot_state;
 use surus_pure::postgres::hba::file_text;
 use surus_pure::postgres::state::PgState;
@@ -443,7 +444,7 @@ async fn hung_restore_command_stays_disabled() {
     let node = node("  recovery_conf: {restore_command: fetch}\n");
     let restores = async || setting_in(&conf(&node, Some(None)).await, "restore_command");
     assert_eq!(restores().await.as_deref(), Some("fetch"));
-    node.context.seen.borrow_mut().archive_bypass.disable_command();
+    crate::node::standby::repair::report(&node.context, Symptom::ArchiveSkipped);
     assert_eq!(restores().await.as_deref(), Some(""));
 }
 

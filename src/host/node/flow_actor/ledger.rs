@@ -10,9 +10,9 @@ use surus_pure::machine::any::{AnyJournal, JournalEntry};
 use surus_pure::view::Recorded;
 
 /// The journal of all flows, and the entries written for the current input.
-pub(super) struct Ledger<'a> {
-    pub(super) context: &'a NodeContext,
-    pub(super) written: Vec<(JournalEntry, Recorded)>,
+pub(in crate::node) struct Ledger<'a> {
+    pub(in crate::node) context: &'a NodeContext,
+    pub(in crate::node) written: Vec<(JournalEntry, Recorded)>,
 }
 
 impl AnyJournal for Ledger<'_> {
@@ -29,14 +29,14 @@ impl AnyJournal for Ledger<'_> {
 
 /// Returns the last record of `flow`, or `None` if it has none. The daemon exits if the journal
 /// cannot be read, because treating it as empty would repeat the flow's work.
-pub(super) fn last_record(context: &NodeContext, flow: &str) -> Option<Value> {
+pub(in crate::node) fn last_record(context: &NodeContext, flow: &str) -> Option<Value> {
     match context.journal.borrow().last(flow) {
         Ok(last) => last.map(|(_, value)| value),
         Err(error) => notify_and_fence("could not read the journal", &error),
     }
 }
 
-pub(super) fn exit_on_write_error(error: &io::Error) -> ! {
+pub(in crate::node) fn exit_on_write_error(error: &io::Error) -> ! {
     notify_and_fence("could not write the journal", error)
 }
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::node::config_files::StartLimits;
+use crate::node::standby::check::Check;
 use crate::node::standby::repair;
-use crate::node::task::{Schedule, Scope, Task};
+use crate::node::task::Scope;
 use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
@@ -27,7 +28,6 @@ use surus_pure::problem::Problem;
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 const URGENT_START_TIMEOUT: Duration = Duration::from_secs(2);
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks of the archive while neither the server nor the timeline changes.
 const CHECK_INTERVAL_MS: Millis = 30_000;
 const ARCHIVE: &str = "the WAL archive";
@@ -150,19 +150,19 @@ pub(crate) struct TimelineCheck {
     due_at: Millis,
 }
 
-impl Task for TimelineCheck {
+impl Check for TimelineCheck {
     const SCOPE: Scope = Scope::Epoch;
 
-    fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::Every(POLL_INTERVAL)
+    fn is_due(&self, context: &NodeContext) -> bool {
+        subject(context).is_some_and(|(sql, timeline)| {
+            self.checked != Some((sql.postmaster_start_time, timeline))
+                || clock::now() >= self.due_at
+        })
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         let Some((sql, timeline)) = subject(context) else { return Ok(()) };
         let current = Some((sql.postmaster_start_time.clone(), timeline));
-        if current == self.checked && clock::now() < self.due_at {
-            return Ok(());
-        }
         let result = check(context, &sql).await.unwrap_or_else(|problem| {
             tracing::debug!(%problem, "could not check the timeline history files");
             None

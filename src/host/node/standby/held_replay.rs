@@ -1,25 +1,23 @@
 //! Terminates the queries that keep a standby from connecting to a primary that needs it, by the
 //! rules in [`surus_pure::node::held_replay`].
 use std::rc::Rc;
-use std::time::Duration;
 
 use crate::node::NodeContext;
+use crate::node::standby::check::Check;
 use crate::node::standby::repair;
-use crate::node::task::{Schedule, Scope, Task};
+use crate::node::task::Scope;
 use crate::postgres::recovery::conflicts::terminate_blockers;
 use surus_pure::node::repair::{Repair, Symptom};
 use surus_pure::problem::{Problem, ResultExt};
 
-const INTERVAL: Duration = Duration::from_secs(1);
-
 #[derive(Default)]
 pub(crate) struct HeldReplayCheck;
 
-impl Task for HeldReplayCheck {
+impl Check for HeldReplayCheck {
     const SCOPE: Scope = Scope::Epoch;
 
-    fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::Every(INTERVAL)
+    fn is_due(&self, context: &NodeContext) -> bool {
+        context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.in_recovery)
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
@@ -37,6 +35,8 @@ fn decide(context: &NodeContext) -> Option<Repair> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::Facts;

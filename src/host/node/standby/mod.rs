@@ -1,6 +1,8 @@
 //! Keeps a standby replicating: detects and repairs stalled recovery.
+pub(crate) mod check;
 pub(crate) mod foreign_history;
 pub(crate) mod held_replay;
+pub(crate) mod observer;
 pub mod paused_replay;
 pub(crate) mod protected_wal;
 pub(crate) mod recovery;

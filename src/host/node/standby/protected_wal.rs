@@ -1,30 +1,42 @@
-//! Keeps all WAL away from a standby that has WAL which the primary lacks, by the rule in
-//! [`config_files::protected_wal`]. The finding is stored, so that it also applies after a reboot.
+//! Stores the finding that a standby has WAL which the primary lacks, and compares that WAL with the
+//! upstream's. The finding has its own file, because it must outlive a damaged journal.
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use super::stalled_replay;
-use crate::node::task::{Schedule, Scope, Task};
-use crate::node::{NodeContext, config_files, source};
+use super::check::Check;
+use super::{repair, stalled_replay};
+use crate::node::task::Scope;
+use crate::node::{NodeContext, source};
 use crate::os::private_file;
 use crate::os::procfs::blocking;
 use crate::state_files::AHEAD;
 use surus_pure::cluster::facts::contradiction::{Ahead, ObservedCopy};
+use surus_pure::node::repair::Symptom;
 use surus_pure::operation::Source;
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::problem::{Problem, ResultExt};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Each comparison logs in to the upstream twice.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Adopts the finding that an earlier daemon has stored.
-pub(crate) async fn load(context: &NodeContext) {
+/// Adopts the finding that an earlier daemon has stored. If the file is unreadable and the journal
+/// has no finding either, the standby obtains no WAL until its WAL has been compared.
+pub(super) async fn load(context: &NodeContext) -> Result<(), Problem> {
     let path = file(context);
-    match blocking(move || read(&path)).await.flatten() {
-        Ok(stored) => stalled_replay::adopt_finding(context, stored),
-        Err(problem) => tracing::warn!("{problem}; check that this member has the primary's data"),
-    }
+    let stored = blocking(move || read(&path)).await.flatten();
+    let finding = match &stored {
+        Ok(finding) => finding.clone(),
+        Err(_) => context.seen.borrow().standby.recorded_evidence().cloned(),
+    };
+    stalled_replay::adopt_finding(context, finding);
+    repair::report(context, Symptom::StoredFinding { is_readable: stored.is_ok() });
+    stored.map(drop).map_err(|cause| {
+        problem!(
+            "{cause}; a standby obtains no WAL until its WAL is found to match the upstream's; if \
+             this member has no commits that the primary lacks, remove the file"
+        )
+    })
 }
 
 fn file(context: &NodeContext) -> PathBuf {
@@ -37,62 +49,75 @@ fn read(path: &Path) -> Result<Option<Ahead>, Problem> {
     text.map_or(Ok(None), |text| serde_json::from_str(&text).context(&action))
 }
 
-/// Stores the finding, and has the configuration files rewritten when the protection begins or ends.
+/// Keeps the file equal to the current finding.
 #[derive(Default)]
-pub(crate) struct WalProtection {
-    is_active: bool,
-    /// The contents of the file, or `None` before the first run.
+pub(super) struct FindingFile {
+    /// The contents of the file, or `None` if they are unknown.
     stored: Option<Option<Ahead>>,
-    compared_at: Option<Instant>,
 }
 
-impl Task for WalProtection {
+impl Check for FindingFile {
     const SCOPE: Scope = Scope::Always;
-    const RUNS_AT_START: bool = true;
 
-    fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::Every(Duration::from_secs(1))
+    fn is_due(&self, context: &NodeContext) -> bool {
+        self.stored != Some(current_finding(context))
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
-        let wal = config_files::protected_wal(context);
-        if std::mem::replace(&mut self.is_active, wal.is_some()) != self.is_active {
-            if self.is_active {
-                tracing::warn!("stopping replication, which would overwrite this member's WAL");
-            }
-            config_files::request_rewrite(context);
+        // The operator may have repaired or removed the file.
+        if context.seen.borrow().standby.is_unverified() {
+            return load(context).await;
         }
-        let stored = store(context, &mut self.stored).await;
-        let is_due = self.compared_at.is_none_or(|at| at.elapsed() >= COMPARISON_INTERVAL);
-        if let Some(wal) = wal.filter(|_| is_due)
-            && let Some(upstream) = upstream_beyond(context, wal.end)
-        {
-            self.compared_at = Some(Instant::now());
-            let is_shared = has_wal(context, &upstream, &wal).await;
-            if is_shared.context("could not compare the WAL with the upstream")? {
-                tracing::info!("resuming replication, because the upstream has the same WAL");
-                config_files::end_protection(context, wal);
-            }
+        if self.stored.is_none() {
+            let path = file(context);
+            self.stored = blocking(move || read(&path)).await?.ok();
         }
-        stored
+        let found = current_finding(context);
+        if self.stored.as_ref() != Some(&found) {
+            let (path, text) = (file(context), serde_json::json!(found).to_string());
+            let action = format!("could not write {}", path.display());
+            blocking(move || private_file::write_durably(&path, &text)).await?.context(action)?;
+            self.stored = Some(found);
+        }
+        Ok(())
     }
 }
 
-async fn store(context: &NodeContext, stored: &mut Option<Option<Ahead>>) -> Result<(), Problem> {
-    if stored.is_none() {
-        let path = file(context);
-        // `load` has reported an unreadable file, which only a new finding replaces.
-        *stored = Some(blocking(move || read(&path)).await?.unwrap_or_default());
+fn current_finding(context: &NodeContext) -> Option<Ahead> {
+    context.seen.borrow().server.contradictions.unshared_wal(&context.view().own_name).cloned()
+}
+
+/// Reports that the upstream has the protected WAL too.
+#[derive(Default)]
+pub(super) struct WalComparison {
+    compared_at: Option<Instant>,
+}
+
+impl Check for WalComparison {
+    const SCOPE: Scope = Scope::Always;
+
+    fn is_due(&self, context: &NodeContext) -> bool {
+        self.compared_at.is_none_or(|at| at.elapsed() >= COMPARISON_INTERVAL)
+            && protected_wal(context).is_some()
     }
-    let name = &context.view().own_name;
-    let found = context.seen.borrow().server.contradictions.unshared_wal(name).cloned();
-    if stored.as_ref() != Some(&found) {
-        let (path, text) = (file(context), serde_json::json!(found).to_string());
-        let action = format!("could not write {}", path.display());
-        blocking(move || private_file::write_durably(&path, &text)).await?.context(action)?;
-        *stored = Some(found);
+
+    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        let Some(wal) = protected_wal(context) else { return Ok(()) };
+        let Some(upstream) = upstream_beyond(context, wal.end) else { return Ok(()) };
+        self.compared_at = Some(Instant::now());
+        let is_shared = has_wal(context, &upstream, &wal).await;
+        // Replay may have reached more of the local WAL during the comparison.
+        if is_shared.context("could not compare the WAL with the upstream")?
+            && protected_wal(context).as_ref() == Some(&wal)
+        {
+            repair::report(context, Symptom::WalMatched(&wal));
+        }
+        Ok(())
     }
-    Ok(())
+}
+
+fn protected_wal(context: &NodeContext) -> Option<ObservedCopy> {
+    context.with_standby(|supervisor, node| supervisor.protected_wal(node))
 }
 
 /// Returns the upstream if it reports WAL up to `end`.
@@ -116,6 +141,7 @@ async fn has_wal(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::testing::FakeNode;
 
     #[test]
     fn finding_of_0_9_0_is_read() {
@@ -130,5 +156,20 @@ mod tests {
         assert!(stored(&text).expect("valid").is_some_and(|it| it.standby.end > it.primary.end));
         assert_eq!(stored("null"), Ok(None));
         assert!(stored("{").is_err());
+    }
+
+    #[actix::test]
+    async fn unreadable_file_protects_wal_until_it_is_removed() {
+        let node = FakeNode::new("");
+        let (context, mut check) = (&node.context, FindingFile::default());
+        let protects = || context.with_standby(|it, node| it.restrictions(node).protects_wal);
+        std::fs::create_dir_all(&context.config().raft.data_dir).expect("the directory exists");
+        private_file::write(&file(context), "{").expect("the file is written");
+        let problem = load(context).await.expect_err("the file is invalid");
+        assert!(problem.says("remove the file") && protects(), "{problem}");
+        assert!(check.is_due(context) && check.run(context).await.is_err() && protects());
+        assert_eq!(std::fs::read_to_string(file(context)).expect("the file exists"), "{");
+        std::fs::remove_file(file(context)).expect("the file exists");
+        assert!(check.run(context).await.is_ok() && !protects());
     }
 }

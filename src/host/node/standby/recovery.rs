@@ -8,11 +8,12 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use crate::node::NodeContext;
+use crate::node::standby::check::Check;
 use crate::node::standby::restore_command;
-use crate::node::task::{Schedule, Scope, Task};
+use crate::node::task::Scope;
 use crate::os::clock;
 use crate::postgres::Server;
-use crate::postgres::recovery::progress::{MEASURE_INTERVAL, Recovery};
+use crate::postgres::recovery::progress::Recovery;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::progress::Step;
@@ -45,11 +46,11 @@ pub(crate) struct RecoveryWatch {
     fetch: Option<(i32, Millis)>,
 }
 
-impl Task for RecoveryWatch {
+impl Check for RecoveryWatch {
     const SCOPE: Scope = Scope::Always;
 
-    fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::Every(MEASURE_INTERVAL)
+    fn is_due(&self, context: &NodeContext) -> bool {
+        is_recovering(context) || self.recovery.is_some() || self.fetch.is_some()
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {

@@ -1,42 +1,94 @@
-//! Passes a symptom of this standby to [`surus_pure::node::repair`], and requests the restart that
-//! it decides.
-use crate::node::NodeContext;
+//! Passes a symptom of this standby to the `standby` flow, and carries out the restarts and changes
+//! of configuration that it orders.
+use crate::node::flow_actor::ledger::{Ledger, exit_on_write_error, last_record};
+use crate::node::{NodeContext, config_files};
 use crate::os::clock;
-use surus_pure::node::repair::{Repair, Standby, Symptom};
-use surus_pure::postgres::version::Version;
+use surus_pure::flow::standby::Standby;
+use surus_pure::machine::Flow;
+use surus_pure::machine::any::JournalEntry;
+use surus_pure::node::repair::{Order, Repair, Symptom};
+use surus_pure::node::standby::supervisor::Supervisor;
+use surus_pure::view::{MachineView, Recorded, TransitionView};
 
-/// Returns the repair for `symptom`, after logging its reason. A restart has then been requested,
-/// and the caller must carry out any other repair.
+/// Transitions kept in memory for `GET /dump` and the web view.
+const TRANSITIONS_MAX: usize = 50;
+
+/// Continues the flow of an earlier daemon.
+pub(super) fn resume(context: &NodeContext) {
+    let last = last_record(context, Standby::ID);
+    context.with_standby(|supervisor, _| *supervisor = Supervisor::resume(last.as_ref()));
+    publish(context, Vec::new());
+}
+
+/// Returns the findings that apply to the current data and server.
+pub(crate) fn findings(context: &NodeContext) -> Standby {
+    context.with_standby(|supervisor, node| supervisor.findings(node))
+}
+
+/// Returns the repair for `symptom`, after logging its reason. A restart or a rewrite of the
+/// configuration has then been requested, and the caller must carry out any other repair.
 pub(crate) fn report(context: &NodeContext, symptom: Symptom) -> Option<Repair> {
-    let (config, dynamic, view) = (context.config(), context.dynamic(), context.view());
-    let (repair, reason) = {
-        let seen = &mut *context.seen.borrow_mut();
-        let sql = seen.server.sql.as_ref()?;
-        let standby = Standby {
-            now: clock::now(),
-            tags: &config.tags,
-            dynamic: &dynamic,
-            cluster: &view.cluster,
-            is_failsafe: view.lease.failsafe,
-            phase: seen.phase(),
-            copy: seen.local_copy.id,
-            version: Version(sql.server_version),
-            sql,
-        };
-        seen.repairs.decide(&mut seen.archive_bypass, standby, symptom)?
-    };
+    let mut ledger = Ledger { context, written: Vec::new() };
+    let orders =
+        context.with_standby(|supervisor, node| supervisor.observe(node, symptom, &mut ledger));
+    let orders = orders.unwrap_or_else(|error| exit_on_write_error(&error));
+    if !ledger.written.is_empty() {
+        publish(context, ledger.written);
+    }
+    for order in &orders {
+        log(context, order, symptom);
+        match order.repair {
+            Repair::Restart => {
+                context.asked.requests.borrow_mut().restart = true;
+                context.wake.cycle.notify_one();
+            }
+            Repair::Reconfigure => config_files::request_rewrite(context),
+            _ => {}
+        }
+    }
+    orders.first().map(|order| order.repair)
+}
+
+fn log(context: &NodeContext, Order { repair, reason }: &Order, symptom: Symptom) {
     match (repair, symptom) {
-        (Repair::Postpone, _) => context.warn_once(&reason),
-        (Repair::BeginTimeline(_), _) | (_, Symptom::StagedSlots { .. }) => {
+        (Repair::Postpone, _) => context.warn_once(reason),
+        (Repair::Reconfigure, _) if findings(context).protection.is_some() => {
+            tracing::warn!("{reason}");
+        }
+        (Repair::BeginTimeline(_) | Repair::Reconfigure, _) | (_, Symptom::StagedSlots { .. }) => {
             tracing::info!("{reason}");
         }
         _ => tracing::warn!("{reason}"),
     }
-    if repair == Repair::Restart {
-        context.asked.requests.borrow_mut().restart = true;
-        context.wake.cycle.notify_one();
+}
+
+/// Publishes the flow's state, with the records that it has just `written`.
+fn publish(context: &NodeContext, written: Vec<(JournalEntry, Recorded)>) {
+    let published = context.machines.borrow().get(Standby::ID).map(|(_, view)| view.clone());
+    let mut view = published.unwrap_or_default();
+    for (JournalEntry { flow, seq, from, to, cause, .. }, record) in written {
+        let from = from.unwrap_or_default();
+        if from != to {
+            tracing::debug!(flow, seq, from, to, because = cause, "moved");
+        }
+        let (at, at_wall) = (clock::now(), clock::wall());
+        view.transitions.push(TransitionView { seq, at, at_wall, from, to, cause, record });
     }
-    Some(repair)
+    view.transitions.drain(..view.transitions.len().saturating_sub(TRANSITIONS_MAX));
+    let current = context.seen.borrow().standby.machine().map(|machine| MachineView {
+        flow: Standby::ID.into(),
+        state: machine.state().into(),
+        since: clock::now(),
+        since_wall: clock::wall(),
+        waiting_for: machine.waiting_for(),
+        until: None,
+        knowledge: machine.knowledge(),
+        transitions: view.transitions,
+    });
+    if let Some(current) = current {
+        context.publish_machine((0, current));
+        context.wake.poll.notify_one();
+    }
 }
 
 #[cfg(test)]
@@ -90,5 +142,29 @@ mod tests {
             restarts(&node, Symptom::TargetTimeline { running: Some(1), target: &target })
         });
         assert_eq!(restarted, [true, false, true]);
+    }
+
+    #[actix::test]
+    async fn finding_is_journaled_published_and_resumed() {
+        let node = standby("", 160_000);
+        let context = &node.context;
+        let state = || context.machines.borrow()[Standby::ID].1.state.clone();
+        report(context, Symptom::Round);
+        assert_eq!(state(), "replicating");
+        assert!(restarts(&node, Symptom::HungRestoreCommand));
+        assert_eq!(state(), "restarting");
+        context.seen.borrow_mut().server.postmaster_alive = true;
+        resume(context);
+        assert!(restarts(&node, Symptom::Round), "the request was lost with the daemon");
+        assert!(!restarts(&node, Symptom::HungRestoreCommand));
+    }
+
+    #[test]
+    fn record_of_0_10_0_is_resumed() {
+        let path = crate::testing::golden("0.10.0/markers").join("standby-record.json");
+        let text = std::fs::read_to_string(path).expect("the sample exists");
+        let supervisor = Supervisor::resume(Some(&text.parse().expect("the sample is JSON")));
+        assert_eq!(supervisor.machine().map(|it| it.state()), Some("protecting_wal"));
+        assert!(supervisor.recorded_evidence().is_some_and(|it| it.standby.end > it.primary.end));
     }
 }

@@ -5,18 +5,17 @@ use std::time::Duration;
 
 use crate::log::warn_once::OrUnknown;
 use crate::node::config_files::{StartLimits, files_with_limits};
-use crate::node::standby::foreign_history;
 use crate::node::standby::streaming_check::streams;
+use crate::node::standby::{foreign_history, repair};
 use crate::node::task::detach;
 use crate::node::{NodeContext, config_files};
-use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::postmaster::start::Ready;
 use surus_pure::cluster::Millis;
 use surus_pure::config::FAST_STOP_MS_MAX;
-use surus_pure::node::archive_bypass::Standby;
-use surus_pure::node::recovery::restarts_without_archive;
+use surus_pure::node::archive_bypass::Start;
+use surus_pure::node::repair::Symptom;
 use surus_pure::operation::{Source, StopMode};
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
@@ -116,44 +115,33 @@ pub(crate) async fn await_or_stop(
     Ok(false)
 }
 
-/// Requests a restart if one run of restore_command, which has taken `running_ms`, blocks a recovery
-/// that no start operation awaits.
+/// Reports that one run of restore_command has taken `running_ms` in a recovery that no start
+/// operation awaits.
 pub(super) async fn restart_if_hung(
     context: &NodeContext,
     server: &Server,
     running_ms: Millis,
 ) -> Result<(), Problem> {
-    let needs_archive = config_files::needs_former_archive(context, server).await?;
+    let needs_former_archive = config_files::needs_former_archive(context, server).await?;
     let version = server.version().await?;
     let has_upstream = context.flows.borrow().upstream_in_use().flatten().is_some();
-    if !has_upstream || context.view().cluster.is_paused() {
-        return Ok(());
-    }
-    let (config, dynamic) = (context.config(), context.dynamic());
-    let mut seen = context.seen.borrow_mut();
-    let standby = Standby { tags: &config.tags, dynamic: &dynamic, phase: seen.phase(), version };
-    if restarts_without_archive(&mut seen.archive_bypass, standby, needs_archive, running_ms) {
-        tracing::warn!(
-            "recovery is blocked by a restore_command that does not return; restarting PostgreSQL"
-        );
-        context.asked.requests.borrow_mut().restart = true;
-        context.wake.cycle.notify_one();
-    }
+    let start = Start { has_upstream, needs_former_archive };
+    repair::report(context, Symptom::BlockedRecovery { start, version, running_ms });
     Ok(())
 }
 
-/// Records that the server will start without restore_command, and spawns a task to re-enable it.
+/// Records that the server will start without restore_command.
 fn disable_restore_command(context: &Rc<NodeContext>) {
-    let mut seen = context.seen.borrow_mut();
-    seen.archive_bypass.disable_command();
+    repair::report(context, Symptom::ArchiveSkipped);
     // Otherwise the next housekeeping pass would rewrite the files.
-    seen.versions.applied = seen.versions.dynamic;
-    detach(reenable_restore_command(context.clone()));
+    let versions = &mut context.seen.borrow_mut().versions;
+    versions.applied = versions.dynamic;
+    watch_bypass(context);
 }
 
 /// Records that the server has exited, so that the next server starts with restore_command.
 pub fn reset_restore_override(context: &NodeContext) {
-    context.seen.borrow_mut().archive_bypass.record_exit();
+    repair::report(context, Symptom::ServerExited);
 }
 
 /// Returns the timeout for one run of restore_command, or `None` if there is no command or it must
@@ -177,28 +165,22 @@ async fn command_timeout(
     server: &Server,
     has_upstream: bool,
 ) -> Result<Option<Duration>, Problem> {
-    let needs_archive = config_files::needs_former_archive(context, server).await?;
-    let version = server.version().await?;
-    let (config, dynamic, seen) = (context.config(), context.dynamic(), context.seen.borrow());
-    let standby = Standby { tags: &config.tags, dynamic: &dynamic, phase: seen.phase(), version };
-    let timeout = seen.archive_bypass.start_timeout_ms(standby, has_upstream, needs_archive);
+    let needs_former_archive = config_files::needs_former_archive(context, server).await?;
+    let (start, version) = (Start { has_upstream, needs_former_archive }, server.version().await?);
+    let timeout = context.with_standby(|it, node| it.start_timeout_ms(node, start, version));
     Ok(timeout.map(Duration::from_millis))
 }
 
-/// Polls the standby while restore_command is disabled, and makes housekeeping write the normal
-/// files once the command is due again.
-async fn reenable_restore_command(context: Rc<NodeContext>) {
-    while context.seen.borrow().archive_bypass.is_command_disabled() {
-        let activity = recovery_activity(&context).await;
-        let (now, phase, streams) =
-            (clock::now(), context.seen.borrow().phase(), streams(&context));
-        if context.seen.borrow_mut().archive_bypass.reenable_if_due(now, phase, streams, activity) {
-            context.seen.borrow_mut().versions.applied = None;
-            context.wake.housekeeping.set(true);
-            return context.wake.cycle.notify_one();
+/// Reports the standby's progress in the background for as long as restore_command is disabled.
+pub(super) fn watch_bypass(context: &Rc<NodeContext>) {
+    let context = context.clone();
+    detach(async move {
+        while repair::findings(&context).bypasses_archive {
+            let activity = recovery_activity(&context).await;
+            repair::report(&context, Symptom::RecoveryActivity(activity.as_deref()));
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    });
 }
 
 /// Returns what recovery is doing without an upstream, or `None` if unknown or streaming.
@@ -215,12 +197,10 @@ mod tests {
 
     use super::*;
     use crate::node::standby::streaming_check::ADVISED_LIMIT_S;
-    use crate::node::testing::FakeNode;
-    use surus_pure::cluster::facts::Phase;
+    use crate::node::testing::{FakeNode, within};
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::flow::node::State;
     use surus_pure::node::archive_bypass::{START_RESTORE_MS_MAX, URGENT_RESTORE_MS_MAX};
-    use surus_pure::postgres::version::Version;
 
     const RESTORE_MAX: Duration = Duration::from_millis(START_RESTORE_MS_MAX);
     const URGENT_RESTORE_MAX: Duration = Duration::from_millis(URGENT_RESTORE_MS_MAX);
@@ -244,9 +224,9 @@ mod tests {
         let included = restore_timeout(&node.context, &server, &ConfFiles::default(), true).await;
         assert_eq!(included, Ok(Some(RESTORE_MAX)), "a distribution's file may set the command");
         assert_eq!(limit("fetch %f %p", false).await, Some(URGENT_RESTORE_MAX));
-        let (tags, dynamic) = (&Default::default(), &Default::default());
-        let standby = Standby { tags, dynamic, phase: Phase::Following, version: Version(160_004) };
-        assert!(node.context.seen.borrow_mut().archive_bypass.request_restart(standby));
+        node.context.seen.borrow_mut().node_state = Some(State::Following);
+        node.set_sql_facts(SqlFacts { server_version: 160_004, ..SqlFacts::default() });
+        assert!(repair::report(&node.context, Symptom::HungRestoreCommand).is_some());
         assert_eq!(limit("fetch %f %p", true).await, Some(URGENT_RESTORE_MAX));
         node.context.seen.borrow_mut().node_state = Some(State::Building);
         assert_eq!(limit("fetch %f %p", false).await, None);
@@ -306,12 +286,12 @@ mod tests {
         });
         let is_reenabled = async |has_ended: bool| {
             disable_restore_command(&node.context);
-            assert!(node.context.seen.borrow().archive_bypass.is_command_disabled());
+            assert!(repair::findings(&node.context).bypasses_archive);
             if has_ended {
                 reset_restore_override(&node.context);
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
-            assert!(!node.context.seen.borrow().archive_bypass.is_command_disabled());
+            assert!(!repair::findings(&node.context).bypasses_archive);
             node.context.wake.housekeeping.take()
         };
         assert!(!is_reenabled(true).await && is_reenabled(false).await);
@@ -320,23 +300,20 @@ mod tests {
     #[actix::test]
     async fn restore_command_is_reenabled_once_standby_streams() {
         let node = FakeNode::new("");
-        node.context.seen.borrow_mut().versions.applied = Some(3);
-        node.context.seen.borrow_mut().archive_bypass.disable_command();
+        node.context.seen.borrow_mut().versions.dynamic = Some(3);
         node.context.seen.borrow_mut().node_state = Some(State::Following);
-        let early =
-            tokio::time::timeout(2 * POLL_INTERVAL, reenable_restore_command(node.context.clone()))
-                .await;
-        assert!(early.is_err() && node.context.seen.borrow().versions.applied == Some(3));
-        assert!(node.context.seen.borrow().archive_bypass.is_command_disabled());
+        disable_restore_command(&node.context);
+        let is_rewritten = || node.context.seen.borrow().versions.applied.is_none();
+        assert!(!within(2 * POLL_INTERVAL, is_rewritten).await);
+        assert!(repair::findings(&node.context).bypasses_archive);
         let replication_state = Some(String::from("streaming"));
         node.set_sql_facts(SqlFacts {
             in_recovery: true,
             replication_state,
             ..SqlFacts::default()
         });
-        reenable_restore_command(node.context.clone()).await;
-        assert_eq!(node.context.seen.borrow().versions.applied, None);
-        assert!(!node.context.seen.borrow().archive_bypass.is_command_disabled());
+        assert!(within(Duration::from_secs(30), is_rewritten).await);
+        assert!(!repair::findings(&node.context).bypasses_archive);
         assert!(node.context.wake.housekeeping.get());
     }
 }

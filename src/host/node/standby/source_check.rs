@@ -5,8 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::remote_choice::narrowed;
-use crate::node::standby::stalled_replay::{POLL_INTERVAL, record_source_fault};
-use crate::node::task::{Schedule, Scope, Task};
+use crate::node::standby::check::Check;
+use crate::node::standby::stalled_replay::record_source_fault;
+use crate::node::task::Scope;
 use crate::node::{NodeContext, source};
 use crate::os::clock;
 use crate::os::procfs::blocking;
@@ -54,11 +55,11 @@ pub(crate) struct SourceCheck {
     fetch: Option<(i32, Millis)>,
 }
 
-impl Task for SourceCheck {
+impl Check for SourceCheck {
     const SCOPE: Scope = Scope::Epoch;
 
-    fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::Every(POLL_INTERVAL)
+    fn is_due(&self, context: &NodeContext) -> bool {
+        self.subject.is_some() || context.dynamic().standby_cluster.is_some()
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {

@@ -3,7 +3,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::log::warn_once::OrUnknown;
-use crate::node::task::{Schedule, Scope, Task};
+use crate::node::standby::check::Check;
+use crate::node::task::Scope;
 use crate::node::{NodeContext, remote_choice, source};
 use crate::os::clock;
 use crate::postgres::Server;
@@ -147,11 +148,11 @@ pub(crate) struct RemovedWalCheck {
     watch: ReplayWatch,
 }
 
-impl Task for RemovedWalCheck {
+impl Check for RemovedWalCheck {
     const SCOPE: Scope = Scope::Always;
 
-    fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::Every(POLL_INTERVAL)
+    fn is_due(&self, context: &NodeContext) -> bool {
+        self.upstream.is_some() || upstream_while_stalled(context).is_some()
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
@@ -182,11 +183,13 @@ pub(crate) struct HistoryCheck {
     idle: Option<(Lsn, Lsn)>,
 }
 
-impl Task for HistoryCheck {
+impl Check for HistoryCheck {
     const SCOPE: Scope = Scope::Always;
 
-    fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::Every(POLL_INTERVAL)
+    fn is_due(&self, context: &NodeContext) -> bool {
+        let seen = context.seen.borrow();
+        let has_evidence = self.idle.is_some() || !seen.server.contradictions.ahead.is_empty();
+        seen.server.sql.as_ref().is_some_and(|sql| sql.in_recovery || has_evidence)
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
@@ -233,7 +236,8 @@ impl HistoryCheck {
         sql: &SqlFacts,
     ) -> Result<(), Problem> {
         let config = context.config();
-        if context.seen.borrow_mut().server.contradictions.undecided(&config.name).count() == 0 {
+        let mut known = context.seen.borrow().server.contradictions.clone();
+        if known.undecided(&config.name).next().is_none() {
             self.idle = None;
             return Ok(());
         }

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use crate::node::NodeContext;
 use crate::node::source;
+use crate::node::standby::check::Check;
 use crate::node::standby::repair;
-use crate::node::task::{Schedule, Scope, Task};
+use crate::node::task::Scope;
 use surus_pure::node::archive_bypass::{self, RUNNING_RESTORE_MS_MAX};
 use surus_pure::node::repair::Symptom;
 use surus_pure::operation::Source;
@@ -27,18 +28,21 @@ pub const ADVISED_LIMIT_S: u64 = 15;
 pub(crate) struct StreamingCheck {
     /// The member that has refused every login since that time. This is the reported failure.
     login_failure: Option<(String, Instant)>,
+    checked_at: Option<Instant>,
 }
 
-impl Task for StreamingCheck {
+impl Check for StreamingCheck {
     const SCOPE: Scope = Scope::Epoch;
 
-    fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::AfterHousekeeping
+    fn is_due(&self, context: &NodeContext) -> bool {
+        // Rounds do not begin at exact intervals, and one that is slightly early must not be missed.
+        let interval = Duration::from_millis(context.dynamic().loop_wait_ms.saturating_sub(100));
+        self.checked_at.is_none_or(|at| at.elapsed() >= interval)
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
-        let streams = streams(context);
-        context.seen.borrow_mut().archive_bypass.record_streaming(streams);
+        self.checked_at = Some(Instant::now());
+        repair::report(context, Symptom::StreamingChecked);
         let found = match stalled_upstream(context) {
             Some(source) => self
                 .find_reason(context, &source, RESTORE_MAX)
@@ -49,7 +53,7 @@ impl Task for StreamingCheck {
                 Ok(())
             }
         };
-        context.seen.borrow_mut().server.failures.streaming = found.clone().err().map(String::from);
+        publish_failure(context, found.clone().err());
         // An upstream that has stopped or has been replaced explains the failure.
         let is_news =
             stalled_upstream(context).is_some_and(|it| !context.is_known_down(&it.member));
@@ -60,8 +64,12 @@ impl Task for StreamingCheck {
 
     fn withdraw(&mut self, context: &NodeContext) {
         self.login_failure = None;
-        context.seen.borrow_mut().server.failures.streaming = None;
+        publish_failure(context, None);
     }
+}
+
+fn publish_failure(context: &NodeContext, failure: Option<Problem>) {
+    context.seen.borrow_mut().server.failures.streaming = failure.map(String::from);
 }
 
 /// Returns the member that this replica should be streaming from but is not.
@@ -102,7 +110,7 @@ impl StreamingCheck {
         })?;
         // The next check takes long, and the failed login may have been to a former primary.
         if self.login_failure.take().is_some() {
-            context.seen.borrow_mut().server.failures.streaming = None;
+            publish_failure(context, None);
         }
         let restored = restores_in_time(context, at_most).await;
         if restored.is_err() {
@@ -168,8 +176,10 @@ mod tests {
         login(&node.context, &leader).await.expect_err("nothing listens there");
         assert_eq!(stalled(true, None), Some(leader.clone()));
         let long_ago = Instant::now() - LOGIN_FAILURE_MIN;
-        let refused_by =
-            |name: &str| StreamingCheck { login_failure: Some((name.into(), long_ago)) };
+        let refused_by = |name: &str| StreamingCheck {
+            login_failure: Some((name.into(), long_ago)),
+            checked_at: None,
+        };
         for mut check in [StreamingCheck::default(), refused_by("n3")] {
             assert_eq!(check.run(&node.context).await, Ok(()), "the upstream may be stopping");
             assert!(node.context.seen.borrow().server.failures.streaming.is_some());
@@ -242,7 +252,7 @@ mod tests {
         let title = "postgres: startup recovering 000000010000000000000003";
         let startup = Process::start(&server, title, "sleep 60 &");
         let login_failure = Some(("n1".into(), Instant::now()));
-        let (mut result, mut check) = (Ok(()), StreamingCheck { login_failure });
+        let (mut result, mut check) = (Ok(()), StreamingCheck { login_failure, checked_at: None });
         node.context.seen.borrow_mut().server.failures.streaming = Some("n1 is down".into());
         // On a busy host the time limit may expire between two checks.
         for _ in 0..5 {

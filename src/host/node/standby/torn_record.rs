@@ -1,17 +1,15 @@
 //! Repairs a standby that waits for the rest of a torn WAL record, by the rule in
 //! [`surus_pure::node::torn_record`].
 use std::rc::Rc;
-use std::time::Duration;
 
 use crate::node::NodeContext;
+use crate::node::standby::check::Check;
 use crate::node::standby::repair;
-use crate::node::task::{Schedule, Scope, Task};
+use crate::node::task::Scope;
 use surus_pure::node::repair::{Repair, Symptom};
 use surus_pure::node::torn_record::suspect_position;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
-
-const INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct TornRecordCheck {
@@ -19,11 +17,11 @@ pub(crate) struct TornRecordCheck {
     previous: Option<Lsn>,
 }
 
-impl Task for TornRecordCheck {
+impl Check for TornRecordCheck {
     const SCOPE: Scope = Scope::Epoch;
 
-    fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::Every(INTERVAL)
+    fn is_due(&self, context: &NodeContext) -> bool {
+        self.previous.is_some() || suspect(context).is_some()
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {

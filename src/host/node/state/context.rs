@@ -1,6 +1,7 @@
 //! State shared by a node's flows: configuration, server, journal, and consensus and REST handles.
 mod cutover;
 mod pending_requests;
+mod standby;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;

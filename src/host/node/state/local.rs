@@ -18,7 +18,7 @@ use crate::postgres::datadir::copy_id::SecondPrimary;
 use crate::postgres::process::pidfd::ProcessHandle;
 use crate::postgres::provision::progress::CopyProgress;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::facts::contradiction::{Contradictions, ObservedCopy};
+use surus_pure::cluster::facts::contradiction::Contradictions;
 use surus_pure::cluster::facts::outage::{Outage, Symptom};
 use surus_pure::cluster::facts::poll_sequence::PollSequence;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
@@ -42,8 +42,8 @@ use surus_pure::config::Dynamic;
 use surus_pure::doctor::Trend;
 use surus_pure::flow::node::State;
 use surus_pure::node::archive_bypass::ArchiveBypass;
-use surus_pure::node::repair::Repairs;
 use surus_pure::node::requests::preparation::StopPreparation;
+use surus_pure::node::standby::supervisor::Supervisor;
 use surus_pure::node::status;
 use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
 use surus_pure::postgres::guc::settings::Parameters;
@@ -74,7 +74,8 @@ pub struct LocalState {
     pub upkeep: HousekeepingState,
     /// The state of this node's pooler, and its hold as the leader.
     pub(crate) pooler: PoolerFacts,
-    /// The bypass of a hanging restore_command.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; the `standby` flow keeps this state")]
     pub archive_bypass: ArchiveBypass,
     /// Versions of the replicated configuration.
     pub versions: Versions,
@@ -115,8 +116,8 @@ pub struct LocalState {
     pub remote: Option<RemoteFacts>,
     pub(crate) remote_hosts: RemoteHosts,
     pub(crate) peer: PeerState,
-    /// The repairs of this standby.
-    pub(crate) repairs: Repairs,
+    /// The `standby` flow.
+    pub(crate) standby: Supervisor,
     /// Notified when housekeeping has applied the configuration to the server.
     pub(crate) housekeeping: Arc<Notify>,
 }
@@ -196,10 +197,6 @@ pub struct Observed {
     pub(crate) replay: Option<Replay>,
     /// The evidence that a standby does not have the primary's data.
     pub(crate) contradictions: Contradictions,
-    /// Protected WAL that the upstream has too, as after a return to the right volume.
-    pub(crate) shared_wal: Option<ObservedCopy>,
-    /// True if the stop for a rejoin must discard the changes that were replayed only in memory.
-    pub(crate) skips_restartpoint: bool,
     /// Progress of a standby's WAL reception.
     pub(crate) reception: Reception,
     /// Progress of the standbys, as a primary sees it.
@@ -208,11 +205,6 @@ pub struct Observed {
     pub(crate) removals: Removals,
     /// The causes of the last crash and of the last failed start.
     pub(crate) failures: Failures,
-    /// The ID of a new copy that can never catch up, until that copy is examined.
-    pub(crate) stranded_copy: Option<CopyId>,
-    /// The timeline on which the server crashed as a primary, if it was then started as a standby
-    /// and has not been compared with a leader since.
-    pub(crate) crashed_on: Option<u32>,
     /// True from the launch of a standby until a callback has reported its start. The recovery may
     /// outlast the operation.
     pub(crate) start_is_unreported: bool,
@@ -324,10 +316,10 @@ pub struct SettingsState {
     /// True if the last written files keep the restore_command of a formerly followed site.
     pub keeps_left_archive: bool,
     #[doc(hidden)]
-    #[deprecated(note = "unused; see `LocalState::archive_bypass`")]
+    #[deprecated(note = "unused; the `standby` flow keeps this state")]
     pub lacks_archive: bool,
     #[doc(hidden)]
-    #[deprecated(note = "unused; see `LocalState::archive_bypass`")]
+    #[deprecated(note = "unused; the `standby` flow keeps this state")]
     pub giving_back: Option<AbortHandle>,
     /// The desired `synchronized_standby_slots` of this leader; `None` if no consumer waits for a
     /// standby or the value has not been computed yet.
@@ -376,10 +368,10 @@ pub struct HousekeepingState {
     #[deprecated(note = "unused; the task keeps this state")]
     pub asks_upstream: bool,
     #[doc(hidden)]
-    #[deprecated(note = "unused; see `LocalState::archive_bypass`")]
+    #[deprecated(note = "unused; the `standby` flow keeps this state")]
     pub leaves_archive: bool,
     #[doc(hidden)]
-    #[deprecated(note = "unused; see `LocalState::archive_bypass`")]
+    #[deprecated(note = "unused; the `standby` flow keeps this state")]
     pub streamed: bool,
     #[doc(hidden)]
     #[deprecated(note = "unused; the task keeps this state")]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::node::health::monitor;
 use crate::node::provision::progress;
+use crate::node::standby::repair;
 use crate::node::standby::stalled_replay::{self, Obstacle, ReplayWatch};
 use crate::node::{NodeContext, remote_choice, source};
 use crate::os::clock;
@@ -11,10 +12,11 @@ use crate::postgres::Server;
 use crate::progress::RunningStep;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::progress::{Measure, Step};
+use surus_pure::doctor::Finding;
 use surus_pure::doctor::wal::build_stalled;
 use surus_pure::node::archive_bypass::RUNNING_RESTORE_MS_MAX;
 use surus_pure::node::catch_up::{Completion, Supply, patience_ms};
-use surus_pure::node::repair::FailedCopy;
+use surus_pure::node::repair::{FailedCopy, Symptom};
 use surus_pure::operation::{Report, Source, StartAs};
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::format::process_title::awaited_file;
@@ -108,9 +110,15 @@ enum Stranded {
 /// Withdraws the finding about a stalled build when the wait ends or is canceled.
 struct StallReport<'a>(&'a NodeContext);
 
+impl StallReport<'_> {
+    fn set(&self, finding: Option<Finding>) {
+        self.0.seen.borrow_mut().server.failures.build_stalled = finding;
+    }
+}
+
 impl Drop for StallReport<'_> {
     fn drop(&mut self) {
-        self.0.seen.borrow_mut().server.failures.build_stalled = None;
+        self.set(None);
     }
 }
 
@@ -119,23 +127,21 @@ impl Drop for StallReport<'_> {
 async fn until_stranded(context: &Rc<NodeContext>, upstream: Option<&Source>) -> Stranded {
     let Some(source) = upstream else { return std::future::pending().await };
     let patience = patience_ms(context.since_last_transition());
-    let (mut watch, _report) = (ReplayWatch::default(), StallReport(context));
+    let (mut watch, report) = (ReplayWatch::default(), StallReport(context));
     loop {
         tokio::time::sleep(stalled_replay::POLL_INTERVAL).await;
         let found = watch.poll(context, source).await;
-        let seen = &mut *context.seen.borrow_mut();
-        seen.server.failures.build_stalled = None;
+        report.set(None);
         let stranded = match found {
             Some((Obstacle::Removed(name), ms)) if ms >= patience => Stranded::Removed(name),
             Some((Obstacle::Diverged(why), ms)) if ms >= patience => Stranded::Diverged(why),
             Some((Obstacle::Other(problem), _)) => {
-                let finding = build_stalled(&source.member, &problem.to_string());
-                seen.server.failures.build_stalled = Some(finding);
+                report.set(Some(build_stalled(&source.member, &problem.to_string())));
                 continue;
             }
             _ => continue,
         };
-        seen.server.stranded_copy = Some(seen.local_copy.id);
+        repair::report(context, Symptom::CopyStranded);
         return stranded;
     }
 }
@@ -192,8 +198,8 @@ pub async fn examine_copy(context: &NodeContext) -> Result<Report, Problem> {
 }
 
 async fn observe_copy(context: &NodeContext) -> Result<FailedCopy, Problem> {
-    let stranded = context.seen.borrow_mut().server.stranded_copy.take();
-    if stranded == Some(context.seen.borrow().local_copy.id) {
+    if repair::findings(context).stranded.is_some() {
+        repair::report(context, Symptom::CopyExamined);
         return Ok(FailedCopy::Stranded);
     }
     let server = context.server()?;

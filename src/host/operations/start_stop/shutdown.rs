@@ -10,7 +10,7 @@ use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::node::archive::pending_wal;
 use crate::node::hooks::{before_stop, callbacks};
-use crate::node::standby::restore_command;
+use crate::node::standby::{repair, restore_command};
 use crate::operations::{propose, sync};
 use crate::os::clock;
 use crate::postgres::postmaster::shutdown_stall::StopPolicy;
@@ -44,7 +44,7 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     if !context.is_isolated() {
         before_stop::run(context, &server, mode).await;
     }
-    let discards = std::mem::take(&mut context.seen.borrow_mut().server.skips_restartpoint);
+    let discards = repair::findings(context).skips_restartpoint.is_some();
     let rejoins = context.seen.borrow().node_state == Some(State::Rejoining);
     let mode = if discards && rejoins { StopMode::Immediate } else { mode };
     // Do not set the state earlier, because the server is in service until this point.

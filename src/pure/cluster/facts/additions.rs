@@ -57,6 +57,9 @@ pub struct FactAdditions {
     /// with `synchronous_standby_names` reports it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting_commits: Option<u32>,
+    /// What the `standby` flow is doing, unless the standby is simply replicating.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub supervision: Option<String>,
     /// The SQLSTATE of `sql_failure`, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sqlstate: Option<String>,

@@ -67,6 +67,9 @@ pub(crate) fn diagnose(snapshot: &Snapshot, id: RaftId) -> Option<Diagnosis> {
     if let Some(whom) = &FactAdditions::of(facts).shutdown_waits_for {
         found.description += &format!("; waiting for {whom}");
     }
+    if let Some(activity) = &FactAdditions::of(facts).supervision {
+        found.description += &format!("; {activity}");
+    }
     // An attempt that always fails late would otherwise look healthy most of the time.
     if let Some(error) = earlier_error(snapshot, facts).filter(|_| !found.needs_operator) {
         found.severity = found.severity.min(Warning);

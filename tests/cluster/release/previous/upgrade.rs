@@ -210,6 +210,60 @@ fn assert_stopped_node_is_read(cluster: &Cluster, k: usize, release: &Release) {
     }
 }
 
+/// Returns the node's entry for the `standby` flow in a dump.
+fn standby_flow(dump: &Value) -> Option<&Value> {
+    dump["machines"].as_array()?.iter().find(|machine| machine["flow"] == "standby")
+}
+
+/// The release must open a journal that has the tree of the `standby` flow. An unreadable
+/// `ahead.json` gives that flow some records, because the WAL is then compared before it streams.
+#[test]
+fn replica_is_upgraded_rolled_back_and_upgraded_again() {
+    let Some(release) = Release::from_environment() else { return };
+    let Some(mut cluster) = Cluster::plan(spec(3, json!({}))) else { return };
+    start_with_program(&mut cluster, &release.program, &[0, 1, 2]);
+    let leader = cluster.wait_settled(120);
+    cluster.nodes[leader].column(CREATE).expect("the table is created");
+    let k = cluster.others(leader)[0];
+    let is_in = |cluster: &Cluster, state: &str| {
+        let dump = cluster.nodes[k].dump().unwrap_or_default();
+        standby_flow(&dump).is_some_and(|flow| flow["state"] == state)
+    };
+    let mut rows = 1000;
+    let mut assert_replicates = |cluster: &Cluster| {
+        cluster.nodes[leader].column("INSERT INTO past VALUES (0)").expect("the row is inserted");
+        rows += 1;
+        wait_until("the new row", 60, || cluster.nodes[k].sql(COUNT) == Some(rows.to_string()));
+    };
+    let finding = cluster.nodes[k].state().join("ahead.json");
+    stop(&mut cluster, &[k]);
+    fs::write(&finding, "{").expect("written");
+    start_with_program(&mut cluster, &Node::program(), &[k]);
+    assert_replicates(&cluster);
+    wait_until("the flow", 60, || is_in(&cluster, "replicating"));
+    wait_until("a valid file", 60, || fs::read_to_string(&finding).is_ok_and(|it| it == "null"));
+    let dump = run_on(&cluster, k, &Node::program(), "dump", &["--json"]);
+    assert!(dump.stdout.contains("verifying_wal"), "{dump:?}");
+    fs::write(cluster.root().join("dump.json"), dump.stdout).expect("written");
+    for (program, highest) in [(&Node::program(), 0), (&release.program, 1)] {
+        let replayed = run(program, &cluster.root(), &["replay", "dump.json"]);
+        assert!(replayed.code.is_some_and(|code| code <= highest), "{replayed:?}");
+    }
+    assert_eq!(run_on(&cluster, k, &release.program, "dump", &[]).code, Some(0));
+    stop(&mut cluster, &[k]);
+    assert_stopped_node_is_read(&cluster, k, &release);
+
+    start_with_program(&mut cluster, &release.program, &[k]);
+    assert_replicates(&cluster);
+    cluster.nodes[k].kill_daemon();
+
+    start_with_program(&mut cluster, &Node::program(), &[k]);
+    assert_replicates(&cluster);
+    wait_until("the resumed flow", 60, || is_in(&cluster, "replicating"));
+    let dump = run_on(&cluster, k, &Node::program(), "dump", &["--json"]);
+    assert!(dump.stdout.contains("verifying_wal"), "the journal has lost records: {dump:?}");
+}
+
 /// Waits until two members stream from a standby leader, and returns it.
 fn standby_leader(cluster: &Cluster) -> usize {
     let leads = |k: &usize| {

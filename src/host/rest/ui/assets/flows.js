@@ -71,8 +71,10 @@ export function memberButton({ name }, flows, isChosen, isOutdated) {
 export function renderFlows(member, flows, nowMs, problem) {
   const container = byId("flows");
   container.dataset.member = member;
-  // The innermost flow does the work, and its parents only wait for it.
-  const innermostFirst = [...flows].reverse();
+  // The innermost flow does the work, and its parents only wait for it. The standby flow runs
+  // next to them.
+  const stack = flows.filter((flow) => flow.flow !== "standby");
+  const innermostFirst = [...stack.reverse(), ...flows.filter((flow) => flow.flow === "standby")];
   patch(container,
     problem && html("p.notice", {}, problem),
     !problem && flows.length === 0 && html("p.empty", {}, `${member} runs no flow at this point.`),
