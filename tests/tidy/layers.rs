@@ -53,6 +53,7 @@ const PURE: Rows = &[
     ("node/requests", "flow cluster"),
     ("node/running_flows", "flow machine operation cluster/stop"),
     ("node/standby", "flow/standby machine operation postgres cluster config"),
+    ("node/situation/builder", "flow cluster config"),
     ("node/status", "flow postgres cluster"),
     ("node/tenure", "flow"),
     ("node/wipe_check", "cluster config operation view"),

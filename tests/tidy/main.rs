@@ -20,6 +20,7 @@ mod public_api;
 mod routes;
 mod service;
 mod shared_state;
+mod situation;
 mod source;
 mod tiers;
 mod timeouts;

@@ -1,13 +1,13 @@
 //! The HA loop. Computes the situation on every change and at least once per `loop_wait`, and sends
 //! it to the `node` flow. Also runs housekeeping once per `loop_wait`.
 pub(crate) mod guard_report;
+mod inputs;
 mod preparation;
 pub(crate) mod rejoin_note;
 mod rollout;
 pub(crate) mod second_primaries;
 pub(crate) mod status_log;
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -29,18 +29,16 @@ use crate::node::task::{Scope, detach, during};
 use crate::node::{NodeContext, takeover, watchdog};
 use crate::operations::guard;
 use crate::os::{clock, pulse};
-use surus_pure::cluster::RaftId;
-use surus_pure::cluster::facts::Facts;
+use inputs::Stops;
+use rollout::RolloutFlow;
 use surus_pure::cluster::failover::schedule::is_stale;
-use surus_pure::cluster::sync::removal::Inquiry;
 use surus_pure::config::Dynamic;
-use surus_pure::consensus::io::Input;
 use surus_pure::doctor::preflight::Action;
 use surus_pure::node::lease_in_pause::Leadership;
-use surus_pure::node::situation::{Situation, Sources, compute};
-use surus_pure::operation::Method;
 use surus_pure::patroni::admin::restart::{self, STARTED};
 use surus_pure::view::View;
+
+pub use inputs::situation;
 
 /// Retry interval for a due scheduled restart while the facts about the server are still unknown.
 const FACTS_RETRY_MS: u64 = 200;
@@ -53,13 +51,14 @@ pub(crate) async fn run_cycles(
     node: impl Into<Recipient<SituationChanged>>,
 ) {
     let (node, mut view) = (node.into(), context.view.clone());
+    let rollout = RolloutFlow::default();
     let mut housekeeping_at = clock::now();
     context.seen.borrow_mut().started_at = Some(housekeeping_at);
     while !context.is_over.get() {
         view.mark_unchanged();
         refresh_dynamic(&context);
         run_scheduled_restart(&context);
-        send_situation(&context, &node);
+        send_situation(&context, &node, &rollout);
         // Housekeeping normally starts when the poll at its pulse has published the facts. It then
         // needs no separate wakeup.
         let loop_wait_ms = context.dynamic().loop_wait_ms;
@@ -69,7 +68,7 @@ pub(crate) async fn run_cycles(
             housekeeping_at = clock::now() + until_pulse.as_millis() as u64 + poll_ms;
             tokio::select! {
                 () = run_housekeeping(&context) => {}
-                never = follow_view(&context, &node, view.clone()) => match never {},
+                never = follow_view(&context, &node, &rollout, view.clone()) => match never {},
             }
         }
         let sleep_time = Duration::from_millis(next_wake(&context, housekeeping_at));
@@ -81,16 +80,17 @@ pub(crate) async fn run_cycles(
     }
 }
 
-fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>) {
+fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>, rollout: &RolloutFlow) {
     callbacks::adopted(context);
     callbacks::lost_leadership(context);
     callbacks::resumed(context);
     watchdog::maintain_watchdog(context, false);
     guard::start_guard_early(context);
-    let mut current = situation(context);
-    rollout::attend(context, &mut current);
-    preparation::attend(context, &mut current);
-    node.do_send(SituationChanged(Arc::new(current)));
+    let before = preparation::Status::of(context);
+    let built = inputs::build(context, Stops::Prepared);
+    rollout.attend(context, &built);
+    preparation::attend(context, before, built.checkpoint);
+    node.do_send(SituationChanged(Arc::new(built.situation)));
 }
 
 /// Sends the situation for each new view while housekeeping is blocked on PostgreSQL or a disk, so
@@ -99,12 +99,13 @@ fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>)
 async fn follow_view(
     context: &Rc<NodeContext>,
     node: &Recipient<SituationChanged>,
+    rollout: &RolloutFlow,
     mut view: watch::Receiver<Arc<View>>,
 ) -> Infallible {
     let is_config_current =
         || context.seen.borrow().versions.dynamic == config_version(&context.view());
     while view.changed().await.is_ok() && is_config_current() {
-        send_situation(context, node);
+        send_situation(context, node, rollout);
     }
     std::future::pending().await
 }
@@ -326,96 +327,6 @@ fn restart_due_in_ms(context: &NodeContext) -> Option<u64> {
 
 fn time_of(schedule: &serde_json::Value) -> Option<Timestamp> {
     schedule.get("schedule")?.as_str()?.parse().ok()
-}
-
-/// Computes the input that the flows receive in each HA loop iteration, from the replicated state,
-/// the lease and the members' reports.
-pub fn situation(context: &NodeContext) -> Situation {
-    let view = context.view();
-    let dynamic = context.dynamic();
-    let settings = context.settings();
-    let own = own_facts(context, &view);
-    let mut reported: BTreeMap<RaftId, &Facts> =
-        view.facts.iter().map(|(id, reported)| (*id, &*reported.facts)).collect();
-    reported.insert(context.id, &own);
-    let now = clock::now();
-    let live = view.lease.held && view.lease.deadline.is_some_and(|at| now < at);
-    let (alive, gone, back) = {
-        let seen = context.seen.borrow();
-        (seen.server.postmaster_alive, seen.server.data_is_gone, seen.server.data_is_back)
-    };
-    let started_at = context.seen.borrow().started_at;
-    // The order of the reads matters: the clock, the suspension, and then the guard's deadline.
-    let is_suspended = context.guarding.has_suspended();
-    let sources = Sources {
-        own: context.id,
-        copy: own.copy,
-        cluster: &view.cluster,
-        dynamic: &dynamic,
-        settings: &settings,
-        live_epoch: live.then_some(view.lease.epoch),
-        heard: &reported,
-        silent: context.reports(&view).silent(&view.cluster, started_at),
-        disconnected: view.raft.disconnected().collect(),
-        requests: context.asked.requests.borrow().clone(),
-        methods: methods(context),
-        postmaster_alive: alive,
-        data_is_gone: gone,
-        data_is_back: back,
-        guard: context.guarding.process.borrow().as_ref().and_then(|guard| guard.armed()),
-        now,
-        wall_clock: Timestamp::now(),
-        another_can_lead: view.another_can_lead,
-        is_returning: view.is_returning,
-    };
-    let silent = sources.silent.clone();
-    let mut situation = compute(sources, is_suspended);
-    let members: Vec<&Facts> = reported.into_values().collect();
-    takeover::restrict(context, &mut situation, &members);
-    confirm_removal(context, &view, &members, &silent, &mut situation);
-    situation
-}
-
-/// Postpones the removal of a synchronous standby until newer facts confirm it, and requests them.
-fn confirm_removal(
-    context: &NodeContext,
-    view: &View,
-    members: &[&Facts],
-    silent: &[RaftId],
-    situation: &mut Situation,
-) {
-    let inquiries = {
-        let server = &mut context.seen.borrow_mut().server;
-        let step = &mut situation.sync.step;
-        server.removals.review(step, &view.cluster, members, silent, server.looks)
-    };
-    for inquiry in inquiries {
-        match inquiry {
-            Inquiry::Poll => context.wake.poll.notify_one(),
-            Inquiry::Report(id) => context.feed_consensus(Input::AskMember { id }),
-        }
-    }
-}
-
-/// Returns this node's facts, including the parts that only consensus tracks.
-fn own_facts(context: &NodeContext, view: &View) -> Facts {
-    let mut own = context.facts(0);
-    let previous = view.facts.get(&context.id).and_then(|reported| reported.facts.sql.as_ref());
-    if let (Some(sql), Some(previous)) = (&mut own.sql, previous) {
-        sql.carry_over_waits(previous);
-    }
-    own
-}
-
-fn methods(context: &NodeContext) -> Vec<Method> {
-    let (config, dynamic) = (context.config(), context.dynamic());
-    let methods = config.postgresql.as_ref().map(|p| p.methods(dynamic.standby_cluster.as_ref()));
-    let plain = |m: surus_pure::config::ReplicaMethod| Method {
-        name: if m.is_delta() { surus_pure::operation::BUILT_IN_DELTA.into() } else { m.name },
-        keep_data: m.keep_data,
-        no_leader: m.no_leader,
-    };
-    methods.unwrap_or_default().into_iter().map(plain).collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,8 @@
 //! repeatedly.
 //!
 //! [`Situation::compute`] assembles it from the replicated state, the live lease and the facts that
-//! the members have sent. It makes no decisions.
+//! the members have sent. It makes no decisions. The drivers obtain it from [`builder`], which
+//! withholds the parts that must wait.
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
@@ -17,6 +18,7 @@ use crate::cluster::{Millis, RaftId};
 use crate::config::{Dynamic, PostgresSettings};
 use crate::operation::{Method, Offer, ReinitOptions, RejoinRules, Remote, Source};
 
+pub mod builder;
 mod compute;
 mod rollout;
 mod standby;

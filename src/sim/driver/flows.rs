@@ -3,7 +3,7 @@
 use std::io;
 
 use super::situation_inputs::IdleSituation;
-use super::{pooler, preparation, situation};
+use super::{pooler, situation};
 use crate::check::Checks;
 use crate::check::liveness::{flow_termination, no_spurious_stop, recovery};
 use crate::check::safety::{no_needless_harm, pause, write_ahead};
@@ -112,15 +112,18 @@ impl FlowDriver<'_> {
         cutover::delete_leftovers(self.host, self.checks);
         let Some(basis) = situation::basis(self.host, self.ctx) else { return true };
         let Some(daemon) = &self.host.daemon else { return true };
-        let (steps, rest) = (daemon.steps, daemon.idle_situation());
-        if let Some(rest) = rest.filter(|rest| rest.basis == basis) {
-            debug_assert_eq!(rest.situation, situation::of(self.host, daemon, self.ctx, &basis));
+        let steps = daemon.steps;
+        if let Some(rest) = daemon.idle_situation().filter(|rest| rest.basis == basis) {
+            debug_assert_eq!(
+                rest.situation,
+                situation::unrestricted(self.host, daemon, self.ctx, &basis)
+            );
             return true;
         }
-        let mut situation = situation::of(self.host, daemon, self.ctx, &basis);
+        let Some(built) = situation::build(self.host, self.ctx, &basis) else { return true };
+        let situation = built.situation;
+        let rest = self.host.daemon.as_ref().and_then(|daemon| daemon.idle_situation());
         let is_new = rest.is_none_or(|rest| rest.situation != situation);
-        let is_postponed = situation::confirm_removal(self.host, self.ctx, &basis, &mut situation);
-        let is_postponed = preparation::attend(self.host, self.ctx, &mut situation) || is_postponed;
         if self.notify_cutover(&situation) || is_new {
             self.occurred(Occurrence::Situation(&situation));
             self.notify_rollout(&situation);
@@ -130,7 +133,8 @@ impl FlowDriver<'_> {
             pause::check_idle(self.checks, self.host, &situation);
         }
         if let Some(daemon) = &mut self.host.daemon {
-            daemon.rested_in = (!is_postponed).then_some(IdleSituation { steps, basis, situation });
+            let idle = IdleSituation { steps, basis, situation };
+            daemon.rested_in = (!built.is_provisional).then_some(idle);
         }
         true
     }

@@ -1,4 +1,4 @@
-//! Prepares a planned stop: waits for the clients of slots, and runs a background checkpoint.
+//! Observes the clients of slots, and runs the background checkpoint that precedes a planned stop.
 use super::long_step::prolong;
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
@@ -7,12 +7,11 @@ use crate::model::daemon::Work;
 use crate::model::host::Host;
 use crate::plan::long_steps::Kind;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::progress::{Measure, Progress, Step};
 use surus_pure::cluster::slots::watch::Observation;
-use surus_pure::cluster::stop::is_in_service;
 use surus_pure::consensus::Consensus;
 use surus_pure::node::requests::preparation::Outcome;
-use surus_pure::node::situation::Situation;
 
 /// The serial number in the events of the checkpoint. No flow has this number.
 pub(crate) const SERIAL: u64 = 0;
@@ -22,42 +21,37 @@ const START_MS: u64 = 10;
 /// The size of a simulated WAL segment, which contains about 40 records.
 const SEGMENT_BYTES: u64 = 4096;
 
-fn observe(core: &Consensus, now: Millis, read: impl FnOnce(&Observation)) {
+/// Returns what the wait for the clients of slots observes. `reports` are the unexpired reports.
+pub(super) fn observation<'a>(
+    core: &'a Consensus,
+    reports: &'a [&'a Facts],
+    now: Millis,
+) -> Observation<'a> {
     let (own, cluster, dynamic) = (core.id(), core.cluster(), core.dynamic());
-    let reports = &Vec::from_iter(core.reports(now).all());
-    read(&Observation { own, cluster, dynamic, reports, segment_bytes: SEGMENT_BYTES, now });
+    Observation { own, cluster, dynamic, reports, segment_bytes: SEGMENT_BYTES, now }
 }
 
-/// Records the leader's slots. [`attend`] is not called while only WAL positions change.
+/// Records the leader's slots. No situation is built while only WAL positions change.
 pub(super) fn watch_slots(host: &mut Host, ctx: &Context) {
     let now = host.local(ctx);
     let Some(daemon) = &mut host.daemon else { return };
-    observe(&daemon.core, now, |seen| daemon.preparation.slots.observe(seen));
+    let reports = Vec::from_iter(daemon.core.reports(now).all());
+    daemon.preparation.slots.observe(&observation(&daemon.core, &reports, now));
 }
 
-/// Withholds the requests that must wait for a checkpoint, and starts that checkpoint. Returns true
-/// if the situation may have been changed.
-pub(super) fn attend(host: &mut Host, ctx: &mut Context, situation: &mut Situation) -> bool {
+/// Starts the `checkpoint` with this number, and abandons one for which no request waits any more.
+pub(super) fn attend(host: &mut Host, ctx: &mut Context, checkpoint: Option<u64>) {
     let now = host.local(ctx);
-    let Some(daemon) = &mut host.daemon else { return false };
-    let is_node_flow = daemon.flows.first().is_some_and(|it| it.frame.cutover().is_none());
-    let state = daemon.state().filter(|_| is_node_flow);
-    let serves = daemon.published.as_ref().is_some_and(|own| is_in_service(own));
-    let (preparation, cluster) = (&mut daemon.preparation, daemon.core.cluster());
-    let was_active = preparation.is_active();
-    observe(&daemon.core, now, |seen| {
-        preparation.slots.observe(seen);
-        preparation.clients.review(situation, state, seen, false);
-    });
-    if let Some(number) = preparation.review(situation, (state, cluster), || serves, now) {
+    let Some(daemon) = &mut host.daemon else { return };
+    if let Some(number) = checkpoint {
         let (token, wait) = (ctx.next_serial(), START_MS + ctx.rng.between(20, 400));
         let work = Work { requested_at: ctx.now, ..Work::of(token, number, None) };
         daemon.checkpoint = Some((work, Progress::begin(Step::Checkpoint, now)));
         ctx.log(host.at, "writing a checkpoint before PostgreSQL is stopped");
         ctx.for_daemon(host.at, wait, DaemonEvent::Work { serial: SERIAL, token });
     }
+    let preparation = &daemon.preparation;
     daemon.checkpoint.take_if(|(work, _)| preparation.standstill_ms(work.visit).is_none());
-    was_active || preparation.is_active()
 }
 
 /// Polls the checkpoint, which makes no progress while the disk is stuck.

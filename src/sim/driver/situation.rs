@@ -3,18 +3,22 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
+use super::preparation;
 use super::situation_inputs::{Basis, KnownFacts};
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
-use surus_pure::cluster::Millis;
-use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::facts::{Facts, Phase};
+use surus_pure::cluster::stop::is_in_service;
+use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::cluster::sync::removal::Inquiry;
 use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::consensus::Consensus;
 use surus_pure::consensus::io::Input;
+use surus_pure::node::situation::builder::{Built, Inputs, StopInputs};
 use surus_pure::node::situation::{Situation, Sources, compute};
+use surus_pure::node::status;
 use surus_pure::operation::Method;
 use surus_pure::view::ReceivedFacts;
 
@@ -67,19 +71,91 @@ fn dynamic<'a>(core: &'a Consensus, ctx: &'a Context) -> &'a Dynamic {
     if core.cluster().config.is_some() { core.dynamic() } else { &ctx.first_config }
 }
 
-/// Returns this node's situation for the current inputs `basis`.
-pub fn of(host: &Host, daemon: &Daemon, ctx: &Context, basis: &Basis) -> Situation {
-    let cluster = daemon.core.cluster();
-    let heard = basis.heard.iter().map(|(id, known)| (*id, &*known.facts));
-    let heard: BTreeMap<u64, &Facts> = heard.collect();
-    let sources = Sources {
-        own: daemon.core.id(),
+/// Returns this node's situation for the current inputs `basis`, with no part withheld. It serves
+/// only to check that [`Basis`] contains all inputs.
+pub(super) fn unrestricted(host: &Host, daemon: &Daemon, ctx: &Context, basis: &Basis) -> Situation {
+    let heard = heard(basis);
+    let sources = sources(&daemon.core, &Readings::of(host, ctx), ctx, basis, &heard);
+    compute(sources, host.guard_has_suspended(ctx))
+}
+
+/// Builds this node's situation for the current inputs `basis`, and starts the work that it waits
+/// for. Returns `None` if no daemon is running.
+pub(super) fn build(host: &mut Host, ctx: &mut Context, basis: &Basis) -> Option<Built> {
+    let built = run_builder(host, ctx, basis)?;
+    for inquiry in &built.inquiries {
+        let event = match *inquiry {
+            Inquiry::Poll => DaemonEvent::Fresh { round: 0 },
+            Inquiry::Report(id) => DaemonEvent::Input(Box::new(Input::AskMember { id })),
+        };
+        ctx.for_daemon(host.at, 0, event);
+    }
+    preparation::attend(host, ctx, built.checkpoint);
+    let Some(version) = built.turn_to_check else { return Some(built) };
+    // The simulated preflight check passes immediately.
+    host.daemon.as_mut()?.situations.permit_turn(version);
+    build(host, ctx, basis)
+}
+
+fn run_builder(host: &mut Host, ctx: &Context, basis: &Basis) -> Option<Built> {
+    let (readings, heard) = (Readings::of(host, ctx), heard(basis));
+    let (is_suspended, polls) = (host.guard_has_suspended(ctx), host.polls.sequence);
+    let daemon = host.daemon.as_mut()?;
+    let is_node_flow = daemon.flows.first().is_some_and(|it| it.frame.cutover().is_none());
+    let state = daemon.state();
+    let reports = Vec::from_iter(daemon.core.reports(readings.now).all());
+    let inputs = Inputs {
+        sources: sources(&daemon.core, &readings, ctx, basis, &heard),
+        is_suspended,
+        is_bootstrapping: state.map(status::phase) == Some(Phase::Initialising),
+        // Simulated data has no configuration files, so nothing can prevent its adoption.
+        has_adoption_obstacle: false,
+        polls,
+        stop: Some(StopInputs {
+            preparation: &mut daemon.preparation,
+            state: if is_node_flow { state } else { None },
+            observation: preparation::observation(&daemon.core, &reports, readings.now),
+            is_hurried: false,
+            is_in_service: daemon.published.as_ref().is_some_and(|own| is_in_service(own)),
+        }),
+    };
+    Some(daemon.situations.build(inputs))
+}
+
+/// The sources that change too often to be part of a [`Basis`].
+struct Readings {
+    /// The host's clock.
+    now: Millis,
+    /// The lease epoch and deadline of the armed guard.
+    guard: Option<(u64, Millis)>,
+}
+
+impl Readings {
+    fn of(host: &Host, ctx: &Context) -> Readings {
+        let guard = host.guard.process.as_ref().map(|guard| (guard.epoch, guard.page.deadline()));
+        Readings { now: host.local(ctx), guard }
+    }
+}
+
+fn heard(basis: &Basis) -> BTreeMap<RaftId, &Facts> {
+    basis.heard.iter().map(|(id, known)| (*id, &*known.facts)).collect()
+}
+
+fn sources<'a>(
+    core: &'a Consensus,
+    readings: &Readings,
+    ctx: &'a Context,
+    basis: &Basis,
+    heard: &'a BTreeMap<RaftId, &'a Facts>,
+) -> Sources<'a> {
+    Sources {
+        own: core.id(),
         copy: basis.copy,
-        cluster,
-        dynamic: dynamic(&daemon.core, ctx),
+        cluster: core.cluster(),
+        dynamic: dynamic(core, ctx),
         settings: &ctx.settings,
         live_epoch: basis.live_epoch,
-        heard: &heard,
+        heard,
         silent: basis.silent.clone(),
         disconnected: basis.disconnected.clone(),
         requests: basis.requests.clone(),
@@ -87,36 +163,12 @@ pub fn of(host: &Host, daemon: &Daemon, ctx: &Context, basis: &Basis) -> Situati
         postmaster_alive: basis.postmaster_alive,
         data_is_gone: basis.data_is_gone,
         data_is_back: basis.data_is_back,
-        guard: host.guard.process.as_ref().map(|guard| (guard.epoch, guard.page.deadline())),
-        now: host.local(ctx),
+        guard: readings.guard,
+        now: readings.now,
         wall_clock: wall_clock(ctx.now),
         another_can_lead: basis.another_can_lead,
         is_returning: basis.is_returning,
-    };
-    compute(sources, host.guard_has_suspended(ctx))
-}
-
-/// Postpones the removal of a synchronous standby until newer facts confirm it, and requests them.
-/// Returns true if the removal is postponed.
-pub(super) fn confirm_removal(
-    host: &mut Host,
-    ctx: &mut Context,
-    basis: &Basis,
-    situation: &mut Situation,
-) -> bool {
-    let (Some(daemon), step) = (&mut host.daemon, &mut situation.sync.step) else { return false };
-    let had_step = step.is_some();
-    let members = basis.heard.iter().filter(|_| had_step).map(|(_, known)| &*known.facts);
-    let members: Vec<&Facts> = members.collect();
-    let (cluster, polls) = (daemon.core.cluster(), host.polls.sequence);
-    for inquiry in daemon.removals.review(step, cluster, &members, &basis.silent, polls) {
-        let event = match inquiry {
-            Inquiry::Poll => DaemonEvent::Fresh { round: 0 },
-            Inquiry::Report(id) => DaemonEvent::Input(Box::new(Input::AskMember { id })),
-        };
-        ctx.for_daemon(host.at, 0, event);
     }
-    had_step && step.is_none()
 }
 
 /// Returns the simulated wall-clock time at this real time.
@@ -145,10 +197,9 @@ mod tests {
         let World { hosts, network, ctx, .. } = &mut world;
         hosts[leader].kill_daemon("kill -9", network, ctx);
         start_daemon(&mut world, leader);
-        let host = &world.hosts[leader];
-        let daemon = host.daemon.as_ref().expect("the daemon has restarted");
-        let now = basis(host, &world.ctx).expect("the daemon has restarted");
-        let situation = of(host, daemon, &world.ctx, &now);
+        let (host, ctx) = (&mut world.hosts[leader], &mut world.ctx);
+        let now = basis(host, ctx).expect("the daemon has restarted");
+        let situation = build(host, ctx, &now).expect("the daemon has restarted").situation;
         assert_eq!((situation.epoch(), situation.local.guarded), (None, true));
     }
 

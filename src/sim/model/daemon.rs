@@ -16,7 +16,6 @@ use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::cluster::standby::peer::PeerState;
 use surus_pure::cluster::state::log_entry::LogEntry;
-use surus_pure::cluster::sync::removal::Removals;
 use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::consensus::Consensus;
 use surus_pure::flow::node::{Node, State};
@@ -27,6 +26,7 @@ use surus_pure::node::catch_up::Stall;
 use surus_pure::node::cutover_role::acts_as;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
 use surus_pure::node::requests::preparation::StopPreparation;
+use surus_pure::node::situation::builder::SituationBuilder;
 use surus_pure::node::situation::OperatorRequests;
 use surus_pure::node::slots::release::Shortage;
 use surus_pure::node::stale_connection::Connections;
@@ -175,7 +175,7 @@ pub struct Daemon {
     pub(crate) other_rounds_of_poll: BTreeSet<u64>,
     pub(crate) confirmations: Confirmations,
     pub(crate) start_budget: StartBudget,
-    pub(crate) removals: Removals,
+    pub(crate) situations: SituationBuilder,
     /// The real time in ms of the last report of a leader that accepted writes, or 0.
     pub(crate) leader_heard_at: Millis,
     /// The real time in ms at which an operation last made progress, if one has.
@@ -224,7 +224,7 @@ impl Daemon {
             other_rounds_of_poll: BTreeSet::new(),
             confirmations: Confirmations::default(),
             start_budget: StartBudget::default(),
-            removals: Removals::default(),
+            situations: SituationBuilder::default(),
             leader_heard_at: 0,
             advanced_at: None,
             proposals: Vec::new(),

@@ -5,7 +5,6 @@ use crate::postgres::Server;
 use crate::state_files::IGNORED_CONFIG;
 use surus_pure::adoption::CACHE;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
-use surus_pure::cluster::sync::inherited::InheritedNames;
 use surus_pure::config::SynchronousMode;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::next_start::unchecked;
@@ -34,9 +33,9 @@ pub async fn warn_before_start(context: &NodeContext, server: &Server) -> Result
     let names = names.or(dynamic.synchronous_mode_strict.then(|| STRICT_PLACEHOLDER.into()));
     // The recovery of a backup writes before its cluster exists, and has no standbys to keep.
     *context.sync_names.borrow_mut() = names.filter(|_| waits && is_cached);
-    let adoption = &mut context.seen.borrow_mut().adoption;
-    adoption.names = waits.then(InheritedNames::default);
-    adoption.lacks_history = is_primary && is_cached;
+    let mut seen = context.seen.borrow_mut();
+    seen.situations.begin_adoption(waits);
+    seen.adoption.lacks_history = is_primary && is_cached;
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use crate::guard::deadline::lock;
 use crate::guard::{Guard, GuardHandle};
 use crate::node::flow_actor::FlowActor;
 use crate::node::testing::{FakeNode, within};
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::{Slot, SqlFacts, Walsender};
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::flow::node::State;

@@ -1,5 +1,6 @@
 //! Runs the `rollout` flow while this node leads a rolling restart, and the preflight check when it
 //! is this node's turn.
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use actix::Actor;
 use tokio::sync::oneshot;
 
-use super::situation;
+use super::inputs::situation;
 use crate::node::NodeContext;
 use crate::node::flow_actor::{FlowActor, SituationChanged};
 use crate::node::provision::preflight;
@@ -16,26 +17,30 @@ use crate::operations::propose::propose;
 use surus_pure::cluster::rollout::Change;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::doctor::preflight::Action;
-use surus_pure::node::situation::Situation;
+use surus_pure::node::situation::builder::Built;
 
 /// The longest interval between two situations for the `rollout` flow.
 const SITUATION_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Starts the work that `current` calls for. The restart of this node's turn is withheld from it
-/// until the preflight check has passed.
-pub(super) fn attend(context: &Rc<NodeContext>, current: &mut Situation) {
-    let state = &mut context.seen.borrow_mut().rollout;
-    if current.rollout.has_work() && !std::mem::replace(&mut state.flow_runs, true) {
-        detach(run_flow(context.clone()));
-    }
-    let Some(version) = current.rollout.own_turn.filter(|it| *it != state.passed) else { return };
-    current.requests.restart = context.asked.requests.borrow().restart;
-    if std::mem::replace(&mut state.checked, version) != version {
-        detach(check_turn(context.clone(), version));
+/// The HA loop's handle to the `rollout` flow.
+#[derive(Default)]
+pub(super) struct RolloutFlow {
+    is_running: Rc<Cell<bool>>,
+}
+
+impl RolloutFlow {
+    /// Starts the flow and the preflight check if the situation calls for them.
+    pub(super) fn attend(&self, context: &Rc<NodeContext>, built: &Built) {
+        if built.situation.rollout.has_work() && !self.is_running.replace(true) {
+            detach(run_flow(context.clone(), self.is_running.clone()));
+        }
+        if let Some(version) = built.turn_to_check {
+            detach(check_turn(context.clone(), version));
+        }
     }
 }
 
-async fn run_flow(context: Rc<NodeContext>) {
+async fn run_flow(context: Rc<NodeContext>, is_running: Rc<Cell<bool>>) {
     let (ended, mut end) = oneshot::channel();
     let on_end = Box::new(move |_| {
         ended.send(()).ok();
@@ -48,7 +53,7 @@ async fn run_flow(context: Rc<NodeContext>) {
             () = context.until_view_changes(SITUATION_INTERVAL) => {}
         }
     }
-    context.seen.borrow_mut().rollout.flow_runs = false;
+    is_running.set(false);
     context.wake.cycle.notify_one();
 }
 
@@ -57,7 +62,7 @@ async fn check_turn(context: Rc<NodeContext>, version: u64) {
     match preflight::for_running(&context, Action::Restart).await.result() {
         Ok(()) => {
             tracing::info!("restarting PostgreSQL for the rolling restart");
-            context.seen.borrow_mut().rollout.passed = version;
+            context.seen.borrow_mut().situations.permit_turn(version);
             context.wake.cycle.notify_one();
         }
         Err(problem) => {

@@ -1,3 +1,4 @@
+use super::inputs::{methods, own_facts};
 use super::*;
 use crate::guard::deadline::lock;
 use crate::guard::watchdog_device::Watchdog;
@@ -6,11 +7,12 @@ use crate::node::testing::{FakeNode, within};
 use crate::postgres::testing::{Process, listening};
 use actix::AsyncContext;
 use serde_json::json;
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::{FailoverRequest, Pause};
 use surus_pure::config;
 use surus_pure::flow::node::State;
-use surus_pure::node::situation::LeaseStatus;
+use surus_pure::node::situation::{LeaseStatus, Situation};
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::{PeerView, ReceivedFacts};

@@ -1,15 +1,12 @@
 //! The state of an adoption on this node. The rules are in [`surus_pure::adoption`].
 use surus_pure::adoption::Plan;
 use surus_pure::cluster::state::command::Command;
-use surus_pure::cluster::sync::inherited::InheritedNames;
 
 /// What this node knows about data that existed before its cluster.
 #[derive(Default)]
 pub(crate) struct Adoption {
     /// The plan for the local data. `None` without data, and once a configuration is replicated.
     pub(crate) plan: Option<Plan>,
-    /// The protection of the adopted primary's synchronous standbys, while it lasts.
-    pub(crate) names: Option<InheritedNames>,
     /// Whether the adopted data's timeline history has yet to be read.
     pub(crate) lacks_history: bool,
     /// The rows of that history that have yet to be proposed, newest first.

@@ -35,7 +35,6 @@ use surus_pure::cluster::standby::peer::PeerState;
 use surus_pure::cluster::standby::slot_holder::SlotHolder;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::cluster::stop::StopSignals;
-use surus_pure::cluster::sync::removal::Removals;
 use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::cluster::sync::waits_for_nobody;
 use surus_pure::config::Dynamic;
@@ -44,6 +43,7 @@ use surus_pure::flow::node::State;
 use surus_pure::node::archive_bypass::ArchiveBypass;
 use surus_pure::node::requests::preparation::StopPreparation;
 use surus_pure::node::standby::supervisor::Supervisor;
+use surus_pure::node::situation::builder::SituationBuilder;
 use surus_pure::node::status;
 use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
 use surus_pure::postgres::guc::settings::Parameters;
@@ -65,7 +65,7 @@ pub struct LocalState {
     /// Progress of a bootstrap method that restores a cluster.
     pub creation: Creation,
     pub(crate) adoption: Adoption,
-    pub(crate) rollout: RolloutState,
+    pub(crate) situations: SituationBuilder,
     /// The version of the installed `postgres`; `None` if it is unknown.
     pub(crate) installed: Option<Version>,
     pub settings: SettingsState,
@@ -132,17 +132,6 @@ pub(crate) struct RemoteHosts {
     pub(crate) slot_holder: SlotHolder,
 }
 
-/// This node's part in a rolling restart.
-#[derive(Default)]
-pub(crate) struct RolloutState {
-    /// True while the `rollout` flow is running.
-    pub(crate) flow_runs: bool,
-    /// The last version of the record for which the preflight check was started, or 0.
-    pub(crate) checked: u64,
-    /// The last version for which that check passed, or 0.
-    pub(crate) passed: u64,
-}
-
 /// PostgreSQL and its data directory, as of the latest polls.
 #[derive(Default)]
 pub struct Observed {
@@ -201,8 +190,6 @@ pub struct Observed {
     pub(crate) reception: Reception,
     /// Progress of the standbys, as a primary sees it.
     pub(crate) confirmations: Confirmations,
-    /// The removal of a synchronous standby that a primary is confirming.
-    pub(crate) removals: Removals,
     /// The causes of the last crash and of the last failed start.
     pub(crate) failures: Failures,
     /// True from the launch of a standby until a callback has reported its start. The recovery may

@@ -4,12 +4,10 @@ mod history;
 use std::sync::Arc;
 
 use crate::node::NodeContext;
-use crate::os::clock;
 use crate::os::procfs::blocking;
 use surus_pure::adoption::Plan;
-use surus_pure::cluster::facts::{DataDirectory, Facts};
+use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::config::Dynamic;
-use surus_pure::node::situation::{LeaseStatus, Situation};
 
 pub(crate) use history::import_history;
 
@@ -55,29 +53,4 @@ pub(crate) fn apply_first_config(context: &NodeContext) {
     context.dynamic.send_replace(Arc::new(dynamic));
     context.wake.poll.notify_one();
     context.wake.cycle.notify_one();
-}
-
-/// Withholds the parts of a situation that must wait for the adoption. `members` includes this
-/// node.
-pub(crate) fn restrict(context: &NodeContext, situation: &mut Situation, members: &[&Facts]) {
-    let is_creating = context.is_bootstrapping();
-    let adoption = &mut context.seen.borrow_mut().adoption;
-    let LeaseStatus::Mine { creates, .. } = situation.lease else {
-        adoption.names.take_if(|_| matches!(situation.lease, LeaseStatus::Theirs { .. }));
-        return;
-    };
-    if creates {
-        // The arbiter may have decided on facts from before the obstacle.
-        if !is_creating && adoption.obstacle().is_some() {
-            situation.lease = LeaseStatus::Nobody;
-        }
-        return;
-    }
-    let own = members.iter().find(|facts| facts.raft_id == context.id);
-    let Some(sql) = own.and_then(|facts| facts.sql.as_ref()) else { return };
-    let now = clock::now();
-    adoption.names.take_if(|names| !names.observe(sql, members, &context.dynamic(), now));
-    if let Some(names) = &adoption.names {
-        situation.sync.step.take_if(|step| names.postpones(step, now));
-    }
 }

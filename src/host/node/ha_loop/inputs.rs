@@ -1,0 +1,141 @@
+//! Gathers the inputs of the situation, and passes them to the rules in
+//! [`surus_pure::node::situation::builder`].
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+
+use crate::node::NodeContext;
+use crate::os::clock;
+use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::slots::watch::Observation;
+use surus_pure::cluster::stop::is_in_service;
+use surus_pure::cluster::sync::removal::Inquiry;
+use surus_pure::config::{Dynamic, PostgresSettings, ReplicaMethod};
+use surus_pure::consensus::io::Input;
+use surus_pure::node::situation::builder::{Built, Inputs, StopInputs};
+use surus_pure::node::situation::{Situation, Sources};
+use surus_pure::operation::{BUILT_IN_DELTA, Method};
+use surus_pure::postgres::wal::DEFAULT_SEGMENT_BYTES;
+use surus_pure::view::View;
+
+/// Whether the request for a planned stop waits for its preflight check, the clients of slots and a
+/// checkpoint. The caller must then start that work.
+#[derive(Clone, Copy)]
+pub(super) enum Stops {
+    Prepared,
+    Unprepared,
+}
+
+/// Computes the input of the flows from the replicated state, the lease and the members' reports.
+/// Unlike the HA loop, this function does not prepare a planned stop.
+pub fn situation(context: &NodeContext) -> Situation {
+    build(context, Stops::Unprepared).situation
+}
+
+/// Builds the situation, and requests the newer facts that it waits for.
+pub(super) fn build(context: &NodeContext, stops: Stops) -> Built {
+    let (view, dynamic, settings) = (context.view(), context.dynamic(), context.settings());
+    let own = own_facts(context, &view);
+    let mut heard: BTreeMap<RaftId, &Facts> =
+        view.facts.iter().map(|(id, reported)| (*id, &*reported.facts)).collect();
+    heard.insert(context.id, &own);
+    let reports = Vec::from_iter(context.reports(&view).all());
+    let is_bootstrapping = context.is_bootstrapping();
+    let is_node_flow = context.flows.borrow().cutover().is_none();
+    let now = clock::now();
+    // The order of the reads matters: the clock, the suspension, and then the guard's deadline.
+    let is_suspended = context.guarding.has_suspended();
+    let sources = sources(context, &view, &dynamic, &settings, &heard, now);
+
+    let built = {
+        let seen = &mut *context.seen.borrow_mut();
+        let segment_bytes = seen.server.segment_bytes.as_ref().map(|(_, bytes)| *bytes);
+        let stop = match stops {
+            Stops::Unprepared => None,
+            Stops::Prepared => Some(StopInputs {
+                preparation: &mut seen.preparation,
+                state: if is_node_flow { seen.node_state } else { None },
+                observation: Observation {
+                    own: context.id,
+                    cluster: &view.cluster,
+                    dynamic: &dynamic,
+                    reports: &reports,
+                    segment_bytes: segment_bytes.unwrap_or(DEFAULT_SEGMENT_BYTES),
+                    now,
+                },
+                is_hurried: seen.stop_signals.is_repeated,
+                is_in_service: is_in_service(&own),
+            }),
+        };
+        seen.situations.build(Inputs {
+            sources,
+            is_suspended,
+            is_bootstrapping,
+            has_adoption_obstacle: seen.adoption.obstacle().is_some(),
+            polls: seen.server.looks,
+            stop,
+        })
+    };
+    for inquiry in &built.inquiries {
+        match *inquiry {
+            Inquiry::Poll => context.wake.poll.notify_one(),
+            Inquiry::Report(id) => context.feed_consensus(Input::AskMember { id }),
+        }
+    }
+    built
+}
+
+fn sources<'a>(
+    context: &NodeContext,
+    view: &'a View,
+    dynamic: &'a Dynamic,
+    settings: &'a PostgresSettings,
+    heard: &'a BTreeMap<RaftId, &'a Facts>,
+    now: u64,
+) -> Sources<'a> {
+    let seen = context.seen.borrow();
+    let is_live = view.lease.held && view.lease.deadline.is_some_and(|at| now < at);
+    Sources {
+        own: context.id,
+        copy: seen.local_copy.id,
+        cluster: &view.cluster,
+        dynamic,
+        settings,
+        live_epoch: is_live.then_some(view.lease.epoch),
+        heard,
+        silent: context.reports(view).silent(&view.cluster, seen.started_at),
+        disconnected: view.raft.disconnected().collect(),
+        requests: context.asked.requests.borrow().clone(),
+        methods: methods(context),
+        postmaster_alive: seen.server.postmaster_alive,
+        data_is_gone: seen.server.data_is_gone,
+        data_is_back: seen.server.data_is_back,
+        guard: context.guarding.process.borrow().as_ref().and_then(|guard| guard.armed()),
+        now,
+        wall_clock: Timestamp::now(),
+        another_can_lead: view.another_can_lead,
+        is_returning: view.is_returning,
+    }
+}
+
+/// Returns this node's facts, including the parts that only consensus tracks.
+pub(super) fn own_facts(context: &NodeContext, view: &View) -> Facts {
+    let mut own = context.facts(0);
+    let previous = view.facts.get(&context.id).and_then(|reported| reported.facts.sql.as_ref());
+    if let (Some(sql), Some(previous)) = (&mut own.sql, previous) {
+        sql.carry_over_waits(previous);
+    }
+    own
+}
+
+pub(super) fn methods(context: &NodeContext) -> Vec<Method> {
+    let (config, dynamic) = (context.config(), context.dynamic());
+    let methods = config.postgresql.as_ref().map(|p| p.methods(dynamic.standby_cluster.as_ref()));
+    let plain = |m: ReplicaMethod| Method {
+        name: if m.is_delta() { BUILT_IN_DELTA.into() } else { m.name },
+        keep_data: m.keep_data,
+        no_leader: m.no_leader,
+    };
+    methods.unwrap_or_default().into_iter().map(plain).collect()
+}
