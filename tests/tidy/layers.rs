@@ -49,11 +49,14 @@ const PURE: Rows = &[
     ("node", "machine operation postgres cluster config"),
     ("node/assess", "cluster operation postgres"),
     ("node/cutover_role", "flow cluster"),
+    ("node/rejoin", "flow cluster operation postgres"),
     ("node/release_cause", "flow cluster postgres/state"),
     ("node/requests", "flow cluster"),
+    ("node/requests/scheduled_restart", "cluster patroni/admin/restart/STARTED"),
     ("node/running_flows", "flow machine operation cluster/stop"),
     ("node/standby", "flow/standby machine operation postgres cluster config"),
     ("node/situation/builder", "flow cluster config"),
+    ("node/start", "flow cluster operation"),
     ("node/status", "flow postgres cluster"),
     ("node/tenure", "flow"),
     ("node/wipe_check", "cluster config operation view"),
@@ -314,9 +317,9 @@ fn restricted_names_stay_in_their_modules() {
 /// Spawned work outlives a change of role unless it runs in `task::during`.
 #[test]
 fn only_listed_modules_spawn_work() {
-    let allowed = "api/requests ha_loop ha_loop/preparation ha_loop/rollout health/monitor \
-                   health/monitor/crash health/monitor/held_wal health/monitor/postmaster \
-                   standby/check standby/restore_command task";
+    let allowed = "api/requests ha_loop/preparation ha_loop/rollout ha_loop/scheduled_restart \
+                   health/monitor health/monitor/crash health/monitor/held_wal \
+                   health/monitor/postmaster standby/check standby/restore_command task";
     let spawns = |it: &Source| {
         ["actix::spawn", "tokio::spawn", "detach"].iter().any(|n| it.names.contains(*n))
     };

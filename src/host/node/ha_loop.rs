@@ -5,6 +5,7 @@ mod inputs;
 mod preparation;
 pub(crate) mod rejoin_note;
 mod rollout;
+mod scheduled_restart;
 pub(crate) mod second_primaries;
 pub(crate) mod status_log;
 
@@ -14,7 +15,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Recipient;
-use jiff::Timestamp;
 use tokio::sync::watch;
 
 use crate::node::config_files;
@@ -22,26 +22,21 @@ use crate::node::flow_actor::SituationChanged;
 use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
 use crate::node::maintenance::patroni_dynamic_json;
-use crate::node::provision::preflight;
 use crate::node::slots::{logical, physical, synchronized};
 use crate::node::standby::paused_replay;
-use crate::node::task::{Scope, detach, during};
+use crate::node::task::{Scope, during};
 use crate::node::{NodeContext, takeover, watchdog};
 use crate::operations::guard;
 use crate::os::{clock, pulse};
 use inputs::Stops;
 use rollout::RolloutFlow;
-use surus_pure::cluster::failover::schedule::is_stale;
+use scheduled_restart::{restart_due_in_ms, run_scheduled_restart};
 use surus_pure::config::Dynamic;
-use surus_pure::doctor::preflight::Action;
 use surus_pure::node::lease_in_pause::Leadership;
-use surus_pure::patroni::admin::restart::{self, STARTED};
 use surus_pure::view::View;
 
 pub use inputs::situation;
 
-/// Retry interval for a due scheduled restart while the facts about the server are still unknown.
-const FACTS_RETRY_MS: u64 = 200;
 /// Maximum time for which housekeeping waits for the poll that is due at the same time.
 const POLL_WAIT_MS: u64 = 50;
 
@@ -241,97 +236,7 @@ pub(crate) async fn save_for_patroni(context: &NodeContext) {
     }
 }
 
-/// Runs the scheduled restart when it is due. A restart that became due during a pause or is long
-/// overdue is dropped, because the operator no longer expects it.
-fn run_scheduled_restart(context: &Rc<NodeContext>) {
-    if restart_due_in_ms(context) != Some(0) {
-        return;
-    }
-    let Some(schedule) = context.asked.scheduled_restart.borrow_mut().take() else { return };
-    let stale = time_of(&schedule)
-        .is_some_and(|at| is_stale(at, Timestamp::now(), context.dynamic().loop_wait_ms));
-    if stale || context.view().cluster.is_paused() {
-        let why = if stale { "is long overdue" } else { "became due while the cluster was paused" };
-        tracing::warn!(%schedule, "the scheduled restart {why}; dropping it");
-        let at = schedule["schedule"].as_str().unwrap_or_default();
-        context.seen.borrow_mut().remarks.record_dropped("restart", at, why, clock::now());
-        context.wake.poll.notify_one();
-        return;
-    }
-    if was_restarted(context, &schedule) {
-        tracing::info!(%schedule, "PostgreSQL has been restarted in the meantime; dropping the scheduled restart");
-        context.wake.poll.notify_one();
-        return;
-    }
-    let wanted = restart::of_schedule(&schedule);
-    if context.with_snapshot(|snapshot| restart::applies(&wanted, snapshot)) {
-        if preflight::is_serving(context) {
-            detach(check_and_restart(context.clone(), schedule, wanted.timeout_ms));
-        } else {
-            request_restart(context, wanted.timeout_ms);
-        }
-    } else {
-        tracing::info!(%schedule, "the conditions of the scheduled restart are not met; not restarting");
-    }
-    context.wake.poll.notify_one();
-}
-
-/// Runs a scheduled restart, or drops it if PostgreSQL would not come back or the role changes.
-async fn check_and_restart(
-    context: Rc<NodeContext>,
-    schedule: serde_json::Value,
-    timeout_ms: Option<u64>,
-) {
-    let checked = during(&context, Scope::Role, preflight::for_running(&context, Action::Restart));
-    let why = match checked.await.map(|checked| checked.result()) {
-        Some(Ok(())) => return request_restart(&context, timeout_ms),
-        Some(Err(problem)) => {
-            tracing::error!(%schedule, "dropping the scheduled restart: {problem}");
-            "failed its preflight check (see `surus ctl doctor`)"
-        }
-        None => {
-            let why = "became due during a stop or a change of role";
-            tracing::warn!(%schedule, "the scheduled restart {why}; dropping it");
-            why
-        }
-    };
-    let at = schedule["schedule"].as_str().unwrap_or_default();
-    context.seen.borrow_mut().remarks.record_dropped("restart", at, why, clock::now());
-    context.wake.poll.notify_one();
-}
-
-fn request_restart(context: &NodeContext, timeout_ms: Option<u64>) {
-    context.seen.borrow_mut().restart_timeout_ms = timeout_ms;
-    context.asked.requests.borrow_mut().restart = true;
-    context.wake.cycle.notify_one();
-}
-
-fn was_restarted(context: &NodeContext, schedule: &serde_json::Value) -> bool {
-    let seen = context.seen.borrow();
-    let now = seen.server.sql.as_ref().map(|sql| sql.postmaster_start_time.as_str());
-    schedule[STARTED].as_str().zip(now).is_some_and(|(then, now)| then != now)
-}
-
-/// Returns the time until the scheduled restart, 0 if it is overdue, or `None` if there is none.
-fn restart_due_in_ms(context: &NodeContext) -> Option<u64> {
-    let schedule = context.asked.scheduled_restart.borrow();
-    let (at, now) = (time_of(schedule.get()?)?, Timestamp::now());
-    let left_ms = u64::try_from(at.as_millisecond() - now.as_millisecond()).unwrap_or(0);
-    let server = &context.seen.borrow().server;
-    // Right after the daemon starts, it is not yet known which server is running.
-    let is_unknown =
-        server.postmaster_alive && server.sql.is_none() && server.sql_failure.is_none();
-    let waits = is_unknown && !is_stale(at, now, context.dynamic().loop_wait_ms);
-    Some(if waits { left_ms.max(FACTS_RETRY_MS) } else { left_ms })
-}
-
-fn time_of(schedule: &serde_json::Value) -> Option<Timestamp> {
-    schedule.get("schedule")?.as_str()?.parse().ok()
-}
-
 #[cfg(test)]
 mod housekeeping_tests;
-#[cfg(test)]
-mod scheduled_restart_tests;
 #[cfg(test)]
 mod tests;

@@ -10,8 +10,8 @@ use crate::node::{NodeContext, takeover};
 use crate::operations::guard;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
-use crate::postgres::datadir::inspect::new_data::NewData;
 use surus_pure::cluster::facts::{DataDirectory, Facts};
+use surus_pure::node::start::new_data::NewData;
 use surus_pure::operation::{Inspection, Report};
 use surus_pure::problem::Problem;
 

@@ -22,9 +22,9 @@ use crate::postgres::provision::basebackup::Remote;
 use crate::progress::TRANSFER_STANDSTILL;
 use surus_pure::cluster::failover::data_loss::divergence_point;
 use surus_pure::cluster::rewind::{Attempt, Setback, Verdict, is_source_lost};
-use surus_pure::cluster::standby::remote::RemoteRelation;
 use surus_pure::config::{CommandOption, HostPort, Postgresql};
 use surus_pure::node::catch_up::fork_segment;
+use surus_pure::node::rejoin::rewind_source::{RewindSource, can_rewind_from_standby, choose_source};
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::conninfo::user_conninfo;
 use surus_pure::postgres::state::PgState;
@@ -152,23 +152,26 @@ async fn substitute_for_standby(
 ) -> Result<Option<Source>, Problem> {
     let Some(section) = context.dynamic().standby_cluster.clone() else { return Ok(None) };
     let Some(hosts) = section.host.as_deref() else { return Ok(None) };
-    if server.major().await? >= 14 {
+    if can_rewind_from_standby(server.major().await?) {
         return Ok(None);
     }
     let (facts, view) = (choose(context, &section, POLL_TIMEOUT).await?.facts, context.view());
     let followed = context.reports(&view).named(&member.member).and_then(|it| it.sql.as_ref());
-    let is_usable = facts.relation(view.cluster.system_identifier()) == RemoteRelation::Same
-        && facts.accepts_writes == Some(true)
-        && followed.is_some_and(|sql| sql.timeline == facts.timeline);
-    if !is_usable && followed.is_some_and(|sql| sql.in_recovery) {
-        tracing::warn!(
-            "pg_rewind of PostgreSQL 13 cannot read from the standby {}, and standby_cluster.host \
-             names no reachable primary on that standby's timeline",
-            member.member
-        );
+    match choose_source(&facts, view.cluster.system_identifier(), followed) {
+        RewindSource::RemotePrimary => {
+            let remote = Source::remote(hosts, section.port.unwrap_or(5432), None);
+            Ok(Some(narrowed(remote, &facts)))
+        }
+        RewindSource::Member => Ok(None),
+        RewindSource::UnreadableMember => {
+            tracing::warn!(
+                "pg_rewind of PostgreSQL 13 cannot read from the standby {}, and \
+                 standby_cluster.host names no reachable primary on that standby's timeline",
+                member.member
+            );
+            Ok(None)
+        }
     }
-    let remote = Source::remote(hosts, section.port.unwrap_or(5432), None);
-    Ok(is_usable.then(|| narrowed(remote, &facts)))
 }
 
 /// Archives pending WAL, writes a standby's configuration files and prepares the source.

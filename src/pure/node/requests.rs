@@ -1,5 +1,6 @@
 //! Clears an operator's requests once the node flow has accepted them or they no longer apply.
 pub mod preparation;
+pub mod scheduled_restart;
 
 use super::situation::OperatorRequests;
 use crate::flow::node::State;

@@ -160,9 +160,9 @@ impl Flows {
     }
 }
 
-/// Returns true if the `node` flow has entered its state directly from `leading`.
-pub fn has_just_left_leading(flows: &Flows) -> bool {
-    flows.node_came_from() == Some(node::State::Leading)
+/// Returns the state that the `node` flow left last, if it has moved in this daemon run.
+pub fn previous_node_state(flows: &Flows) -> Option<node::State> {
+    flows.node_came_from()
 }
 
 /// Returns true while the leader stops immediately for the candidate of a failover request.

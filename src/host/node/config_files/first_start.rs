@@ -8,9 +8,9 @@ use crate::node::{NodeContext, source};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
-use crate::postgres::datadir::inspect::new_data::NewData;
 use crate::postgres::postmaster::start::Ready;
 use surus_pure::config::FAST_STOP_MS_MAX;
+use surus_pure::node::start::new_data::{NewData, Preparation, RestoredBackup};
 use surus_pure::operation::{Source, StopMode};
 use surus_pure::postgres::guc::inherited::{Own, RESTORE_COMMAND, Setting, requested_recovery};
 use surus_pure::postgres::guc::recovery_target::PARAMETERS as TARGETS;
@@ -41,15 +41,11 @@ pub(crate) async fn prepare_first_start(
 ) -> Result<(), Problem> {
     let reader = server.clone();
     let Some(data) = blocking(move || reader.data().new_data()).await?? else { return Ok(()) };
-    match (standby, data) {
-        (Some(upstream), NewData::Rewound) if !upstream.as_ref().is_some_and(Source::is_remote) => {
-            Ok(())
-        }
-        (Some(upstream), _) => prepare_standby(context, server, upstream.as_ref(), data).await,
-        (None, NewData::Restored { .. }) if context.view().cluster.config.is_none() => {
-            recover(context, server, may_write).await
-        }
-        (None, _) => Ok(()),
+    let preparation = data.preparation(standby, &context.view().cluster);
+    match preparation {
+        Preparation::Nothing => Ok(()),
+        Preparation::Standby { upstream } => prepare_standby(context, server, upstream, data).await,
+        Preparation::RecoverBackup => recover(context, server, may_write).await,
     }
 }
 
@@ -166,23 +162,12 @@ async fn recover(
     may_write: impl Fn() -> Result<(), Problem>,
 ) -> Result<(), Problem> {
     let (files, how) = files_for_manual_restore(context, server).await?;
-    if !server.files().exists(&server.data_dir.join("recovery.signal"))? {
-        return Ok(());
-    }
-    let notice = match how.action.as_deref() {
-        Some("shutdown") => {
-            return Err(problem!(
-                "the restored backup in {} has recovery_target_action = shutdown; use promote \
-                 instead",
-                server.data_dir.display()
-            ));
-        }
-        Some("pause") => {
-            "recovering a restored backup; when recovery has paused at its target, inspect the \
-             data and run `SELECT pg_wal_replay_resume()`"
-        }
-        _ => "recovering a restored backup, from which the cluster is then created",
+    let backup = RestoredBackup {
+        data_dir: &server.data_dir,
+        has_recovery_signal: server.files().exists(&server.data_dir.join("recovery.signal"))?,
+        target_action: how.action.as_deref(),
     };
+    let Some(notice) = backup.recovery_notice()? else { return Ok(()) };
     tracing::info!("{notice}");
     context.seen.borrow_mut().remarks.restored_backup = Some(notice.to_owned());
     may_write()?;

@@ -6,6 +6,7 @@ use crate::node::flow_actor::FlowActor;
 use crate::node::testing::{FakeNode, within};
 use crate::postgres::testing::{Process, listening};
 use actix::AsyncContext;
+use jiff::Timestamp;
 use serde_json::json;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;

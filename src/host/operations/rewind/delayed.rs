@@ -1,12 +1,11 @@
-//! Keeps a delayed replica from replaying WAL that a failover has abandoned. It would need a rewind
-//! afterwards, and PostgreSQL ignores the delay until the rewound data has reached the present.
+//! Takes the precautions of [`surus_pure::node::rejoin::delayed_replay`] for a delayed replica.
 use crate::node::NodeContext;
 use crate::node::standby::repair;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::provision::basebackup::Remote;
+use surus_pure::node::rejoin::delayed_replay::{self, Precaution, has_passed_only_in_memory};
 use surus_pure::node::repair::Symptom;
-use surus_pure::node::torn_record::next_fork;
 use surus_pure::postgres::wal::local::LocalWal;
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, ResultExt};
@@ -22,19 +21,25 @@ pub(super) async fn keep_delay(
     local: &LocalWal,
     has_diverged: bool,
 ) -> Result<bool, Problem> {
-    let fork = next_fork(local, source);
-    if fork.is_none() && !has_diverged || !is_delayed(context, server).await {
+    let is_running = context.seen.borrow().server.postmaster_alive;
+    let precaution = delayed_replay::precaution(local, source, has_diverged, is_running);
+    let Some(precaution) = precaution else { return Ok(false) };
+    if !is_delayed(context, server).await {
         return Ok(false);
     }
-    if has_diverged && context.seen.borrow().server.postmaster_alive {
-        return Ok(next_fork(&server.local_wal(source, None).await?, source).is_some());
-    }
-    let Some(fork) = fork.filter(|_| !has_diverged) else {
-        context.warn_once(
-            "this delayed replica has applied changes that the leader lacks; its repair applies \
-             all commits up to the present, regardless of recovery_min_apply_delay",
-        );
-        return Ok(false);
+    let fork = match precaution {
+        Precaution::Divert(fork) => fork,
+        Precaution::ExamineStoredWal => {
+            let stored = server.local_wal(source, None).await?;
+            return Ok(has_passed_only_in_memory(&stored, source));
+        }
+        Precaution::ReportLostDelay => {
+            context.warn_once(
+                "this delayed replica has applied changes that the leader lacks; its repair applies \
+                 all commits up to the present, regardless of recovery_min_apply_delay",
+            );
+            return Ok(false);
+        }
     };
     let diverting = async {
         if server.would_pass(fork).await? {
@@ -47,13 +52,8 @@ pub(super) async fn keep_delay(
     diverting.await.context("could not keep this delayed replica from replaying abandoned WAL")
 }
 
-/// Also returns true if the configuration cannot be read, because the precautions harm no replica.
 async fn is_delayed(context: &NodeContext, server: &Server) -> bool {
     let server = server.clone();
-    let Ok(Ok(settings)) = blocking(move || server.settings_in_files(None)).await else {
-        return true;
-    };
-    let delay = settings.iter().rfind(|it| it.name == "recovery_min_apply_delay");
-    delay.is_some_and(|it| it.value.contains(|digit| ('1'..='9').contains(&digit)))
-        || context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.apply_delay_ms > 0)
+    let settings = blocking(move || server.settings_in_files(None)).await.and_then(|read| read);
+    delayed_replay::is_delayed(settings.as_deref().ok(), context.seen.borrow().server.sql.as_ref())
 }

@@ -9,7 +9,8 @@ use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::failover::lost_wal::{Evidence, behind_archive};
 use surus_pure::consensus::io::Input;
-use surus_pure::node::running_flows::has_just_left_leading;
+use surus_pure::node::running_flows::previous_node_state;
+use surus_pure::node::start::archive_check::PrimaryStart;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The interval at which a member is asked for its report.
@@ -24,7 +25,12 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns an error if WAL is missing or cannot be read.
 pub(super) async fn check(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     check_reports(context, server).await?;
-    if !Evidence::of(&context.view()).leads() || has_just_led(context) {
+    let start = PrimaryStart {
+        leads: Evidence::of(&context.view()).leads(),
+        came_from: previous_node_state(&context.flows.borrow()),
+        has_served: context.seen.borrow().called.role.is_some(),
+    };
+    if !start.needs_archive_check() {
         return Ok(());
     }
     let search = Box::pin(later_archived_file(context, server));
@@ -32,12 +38,6 @@ pub(super) async fn check(context: &NodeContext, server: &Server) -> Result<(), 
     let found = found.unwrap_or_else(|_| Err("restore_command timed out".into()));
     let later = found.or_unknown("check whether the archive has later WAL").flatten();
     later.map_or(Ok(()), |file| Err(behind_archive(&file)))
-}
-
-/// Returns true if this daemon restarts a primary that it has seen in service until now. No snapshot
-/// can have been restored in between, so the clients need not wait for the archive (P10).
-fn has_just_led(context: &NodeContext) -> bool {
-    has_just_left_leading(&context.flows.borrow()) && context.seen.borrow().called.role.is_some()
 }
 
 async fn later_archived_file(

@@ -22,6 +22,7 @@ use surus_pure::cluster::stop::{Occasion, StopLimits, Transfers, describe_unclea
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::consensus::io::Input;
 use surus_pure::flow::node::State;
+use surus_pure::node::rejoin::delayed_replay::stop_mode;
 use surus_pure::node::running_flows::{is_failing_over, stop_purpose};
 use surus_pure::operation::{Report, StopMode};
 use surus_pure::postgres::format::controldata::Control;
@@ -45,8 +46,7 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
         before_stop::run(context, &server, mode).await;
     }
     let discards = repair::findings(context).skips_restartpoint.is_some();
-    let rejoins = context.seen.borrow().node_state == Some(State::Rejoining);
-    let mode = if discards && rejoins { StopMode::Immediate } else { mode };
+    let mode = stop_mode(mode, discards, context.seen.borrow().node_state);
     // Do not set the state earlier, because the server is in service until this point.
     // The stop between two attempts to start does not change the state.
     let (doing, rest) = match context.pg_state() {

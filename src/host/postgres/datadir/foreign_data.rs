@@ -12,11 +12,10 @@ use crate::os::fs::{Files, is_absent, is_not_data};
 use crate::os::procfs::blocking;
 use crate::postgres::process::backends::{real_path, server_directories};
 use crate::postgres::{DataDir, Server};
+use surus_pure::postgres::restore::manual_backup::{BackupFiles, is_manual_backup};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 const MOUNT_TABLE: &str = "/proc/self/mountinfo";
-/// The label of the base backups that Surus takes.
-pub(crate) const BACKUP_LABEL: &str = "Surus replica";
 
 impl Server {
     /// Returns true if the data directory contains a complete cluster that the unfinished-operation
@@ -86,24 +85,10 @@ impl DataDir<'_> {
         Ok(self.unfinished()?.as_deref() == Some("basebackup") && self.has_manual_backup()?)
     }
 
-    /// Returns true if the directory holds a complete base backup without Surus's label.
-    /// pg_basebackup gives the manifest its final name only if it succeeds. This call blocks.
+    /// Returns true if the directory holds a complete base backup that Surus has not taken. This
+    /// call blocks.
     pub(crate) fn has_manual_backup(&self) -> Result<bool, Problem> {
-        let (files, at) = (self.files(), |name: &str| self.data_dir.join(name));
-        let exists = |name: &str| files.exists(&at(name));
-        if !exists("backup_manifest")? || !exists("global/pg_control")? {
-            return Ok(false);
-        }
-        let text = files.read(&at("backup_label"))?.unwrap_or_default();
-        let label = text.lines().find_map(|line| line.strip_prefix("LABEL: "));
-        // A backup by Surus can have a configured label, and files that are not in place yet.
-        let is_staged = |link: &PathBuf| {
-            files.at(link, || link.read_link()).is_ok_and(|to| to.iter().any(|it| it == STAGING))
-        };
-        Ok(label.is_some_and(|label| label != BACKUP_LABEL)
-            && !exists("backup_manifest.tmp")?
-            && !exists(STAGING)?
-            && !files.entries(&at("pg_tblspc"))?.iter().any(is_staged))
+        is_manual_backup(&Backup { files: self.files(), dir: self.data_dir })
     }
 
     /// Returns the identity of the control file, or an empty string if there is none. PostgreSQL
@@ -180,6 +165,31 @@ impl DataDir<'_> {
             Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(Vec::new()),
             _ => self.files().entries(parent),
         }
+    }
+}
+
+/// A directory that may hold a base backup.
+struct Backup<'a> {
+    files: Files<'a>,
+    dir: &'a Path,
+}
+
+impl BackupFiles for Backup<'_> {
+    fn exists(&self, name: &str) -> Result<bool, Problem> {
+        self.files.exists(&self.dir.join(name))
+    }
+
+    fn backup_label(&self) -> Result<Option<String>, Problem> {
+        self.files.read(&self.dir.join("backup_label"))
+    }
+
+    fn has_staged_files(&self) -> Result<bool, Problem> {
+        let is_staged = |link: &PathBuf| {
+            let target = self.files.at(link, || link.read_link());
+            target.is_ok_and(|target| target.iter().any(|name| name == STAGING))
+        };
+        Ok(self.exists(STAGING)?
+            || self.files.entries(&self.dir.join("pg_tblspc"))?.iter().any(is_staged))
     }
 }
 

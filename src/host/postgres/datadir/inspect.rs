@@ -1,6 +1,6 @@
 //! Inspects the data directory to determine whether it is empty, unfinished, complete or broken,
 //! and which processes use it.
-pub(crate) mod new_data;
+mod new_data;
 
 use std::path::{Path, PathBuf};
 

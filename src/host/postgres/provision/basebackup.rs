@@ -7,7 +7,6 @@ use super::progress::{CopyEvent, CopyProgress, OnCopyEvent, ThroughputMeter};
 use super::tablespaces::{StagedTablespace, waldir_of};
 use crate::os::procfs::blocking;
 use crate::postgres::datadir::bulk_sync::BulkSync;
-use crate::postgres::datadir::foreign_data::BACKUP_LABEL;
 use crate::postgres::datadir::inspect::{COPIED, Presence};
 use crate::postgres::datadir::remove::make_data_dir;
 use crate::postgres::process::backends::real_path;
@@ -20,6 +19,7 @@ use surus_pure::postgres::format::basebackup_progress;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::guc::session_options::tool_options;
 use surus_pure::postgres::version::Feature;
+use surus_pure::postgres::restore::manual_backup::BACKUP_LABEL;
 use surus_pure::problem::{Problem, problem};
 
 /// Time for which the verification of a copy is retried if the copy cannot be inspected.

@@ -1,10 +1,10 @@
 //! Reads and preserves the files of a server that existed before its cluster.
 use std::path::Path;
 
-use crate::postgres::datadir::inspect::new_data::NewData;
 use crate::postgres::{DataDir, Server};
 use crate::state_files::IGNORED_CONFIG;
 use surus_pure::adoption::{CACHE, Found};
+use surus_pure::node::start::new_data::NewData;
 use surus_pure::postgres::format::backup_label;
 use surus_pure::problem::Problem;
 

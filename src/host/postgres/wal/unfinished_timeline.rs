@@ -1,7 +1,9 @@
 //! Removes the timeline that PostgreSQL had begun when it crashed at the end of a restore.
+use std::path::Path;
+
 use super::own_timeline::timeline_of;
 use crate::postgres::Server;
-use surus_pure::postgres::restore::unfinished_timeline::is_unfinished;
+use surus_pure::postgres::restore::unfinished_timeline::find_unfinished;
 use surus_pure::postgres::wal::timeline_history::file_number;
 use surus_pure::problem::Problem;
 
@@ -14,22 +16,27 @@ impl Server {
         let resume = move || {
             let (files, wal_dir) = (server.files(), server.wal().wal_dir());
             let exists = |name: &str| files.exists(&server.data_dir.join(name));
-            if exists("recovery.signal")? || exists("standby.signal")? {
+            let timelines = || {
+                let paths = files.entries(&wal_dir)?;
+                Ok(paths.iter().filter_map(|path| timeline_of_history(path)).collect())
+            };
+            let history = |timeline| Ok(server.own_history(timeline)?.unwrap_or_default());
+            let Some(timeline) = find_unfinished(&control, exists, timelines, history)? else {
                 return Ok(());
-            }
+            };
+            tracing::warn!("PostgreSQL crashed at the end of recovery; resuming recovery");
+            // The history file is removed last, so that an interrupted removal is repeated.
             let paths = files.entries(&wal_dir)?;
-            for history in paths.iter().rev() {
-                let name = history.file_name().and_then(|name| name.to_str());
-                let Some(timeline) = name.and_then(file_number) else { continue };
-                if is_unfinished(&control, &server.own_history(timeline)?.unwrap_or_default()) {
-                    tracing::warn!("PostgreSQL crashed at the end of recovery; resuming recovery");
-                    let segments = paths.iter().filter(|path| timeline_of(path) == Some(timeline));
-                    segments.chain([history]).try_for_each(|path| files.remove_durably(path))?;
-                    return files.write(&server.data_dir.join("recovery.signal"), "");
-                }
-            }
-            Ok(())
+            let segments = paths.iter().filter(|path| timeline_of(path) == Some(timeline));
+            let history = paths.iter().filter(|path| timeline_of_history(path) == Some(timeline));
+            segments.chain(history).try_for_each(|path| files.remove_durably(path))?;
+            files.write(&server.data_dir.join("recovery.signal"), "")
         };
         self.held.changing(resume).await?
     }
+}
+
+/// Returns the timeline whose history file is at `path`, or `None` for another file.
+fn timeline_of_history(path: &Path) -> Option<u32> {
+    file_number(path.file_name()?.to_str()?)
 }

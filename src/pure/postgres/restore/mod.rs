@@ -2,6 +2,7 @@
 pub mod ancestry;
 pub mod backup;
 pub mod disk_space;
+pub mod manual_backup;
 pub mod missing_wal;
 pub mod server_log;
 pub mod unfinished_timeline;

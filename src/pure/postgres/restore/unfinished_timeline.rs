@@ -5,10 +5,36 @@
 //! pg_wal, also beyond the recovery target, and would continue the backup's timeline.
 use crate::postgres::format::controldata::Control;
 use crate::postgres::wal::timeline_history::Switch;
+use crate::problem::Problem;
+
+/// Returns the timeline that must be removed from a stopped server, if there is one.
+///
+/// `exists` checks a file in the data directory. A signal file shows that the recovery has not
+/// ended, and that the server is going to follow any later timeline. `timelines` lists the timelines
+/// that have a history file in ascending order, and `history` reads such a file.
+///
+/// # Errors
+/// Returns the error of an inspection on which the result depends.
+pub fn find_unfinished(
+    control: &Control,
+    exists: impl Fn(&str) -> Result<bool, Problem>,
+    timelines: impl FnOnce() -> Result<Vec<u32>, Problem>,
+    history: impl Fn(u32) -> Result<Vec<Switch>, Problem>,
+) -> Result<Option<u32>, Problem> {
+    if exists("recovery.signal")? || exists("standby.signal")? {
+        return Ok(None);
+    }
+    for timeline in timelines()?.into_iter().rev() {
+        if is_unfinished(control, &history(timeline)?) {
+            return Ok(Some(timeline));
+        }
+    }
+    Ok(None)
+}
 
 /// Returns true if a timeline with this `history` begins after the position in the control file,
 /// and the control file still describes a recovery. Precondition: there is no signal file.
-pub fn is_unfinished(control: &Control, history: &[Switch]) -> bool {
+fn is_unfinished(control: &Control, history: &[Switch]) -> bool {
     let (timeline, lsn) = control.position();
     control.min_recovery_timeline > 0
         && history.last().is_some_and(|last| last.timeline == timeline && last.at >= lsn)
@@ -36,5 +62,26 @@ mod tests {
         assert!(!is_unfinished(&control(2, (0, 0)), &history), "the checkpoint is complete");
         assert!(!is_unfinished(&control(1, (0, 0)), &history), "there was no recovery");
         assert!(!is_unfinished(&control(1, (1, 500)), &[]), "the history of a skipped timeline");
+    }
+
+    /// Promise P4.
+    #[test]
+    fn newest_unfinished_timeline_is_removed_unless_recovery_continues() {
+        let control = Control {
+            timeline: 1,
+            min_recovery_timeline: 1,
+            min_recovery_end: Lsn(500),
+            ..Control::default()
+        };
+        let history = |timeline| {
+            let at = Lsn(if timeline == 4 { 100 } else { 500 });
+            Ok(vec![Switch { timeline: 1, at }])
+        };
+        let found = |file: &str| {
+            find_unfinished(&control, |name| Ok(name == file), || Ok(vec![2, 3, 4]), history)
+        };
+        assert_eq!(found("PG_VERSION"), Ok(Some(3)));
+        assert_eq!(found("recovery.signal"), Ok(None));
+        assert_eq!(found("standby.signal"), Ok(None));
     }
 }

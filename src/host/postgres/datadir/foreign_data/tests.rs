@@ -3,6 +3,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::Command;
 
 use super::*;
+use surus_pure::postgres::restore::manual_backup::BACKUP_LABEL;
 use crate::os::account::Account;
 use crate::os::procfs::with_suffix;
 use crate::postgres::datadir::external_dirs::external_dirs;

@@ -1,23 +1,9 @@
 //! Recognizes data that came from another server and has not completed its first start here.
 use super::COPIED;
 use crate::postgres::DataDir;
+use surus_pure::node::start::new_data::NewData;
 use surus_pure::postgres::format::backup_label;
 use surus_pure::problem::Problem;
-
-/// The way in which data came into the data directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NewData {
-    /// A replica method made the copy.
-    Copied,
-    /// pg_rewind copied the source's changes and configuration files.
-    Rewound,
-    /// The operator restored a backup.
-    Restored {
-        /// Whether standby.signal exists without recovery.signal. If both exist, standby.signal
-        /// came with the backup of a standby.
-        is_standby: bool,
-    },
-}
 
 impl DataDir<'_> {
     /// Returns how the data came here, or `None` if it is not new or belongs to an unfinished

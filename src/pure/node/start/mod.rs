@@ -1,0 +1,3 @@
+//! Decides which checks and preparations precede a start of PostgreSQL.
+pub mod archive_check;
+pub mod new_data;
