@@ -1,114 +1,44 @@
 //! Handles the side effects of flow transitions: callbacks, responses to operators, and warnings.
+mod record;
+
 use std::time::Instant;
 
-use jiff::Timestamp;
 use tracing::Level;
 
 use crate::log;
 use crate::node::hooks::callbacks;
 use crate::node::state::context::NodeContext;
-use crate::os::clock;
 use surus_pure::chart::Name;
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::cluster::failover::schedule::is_stale;
 use surus_pure::cluster::stop::describe_unclean;
-use surus_pure::config::{CreateMethod, Dynamic};
+use surus_pure::config::Dynamic;
 use surus_pure::flow::cluster_init::{self, ClusterInit};
-use surus_pure::flow::cutover::{self, Cutover};
 use surus_pure::flow::node::{Node, State};
-use surus_pure::flow::rejoin::{self, Rejoin};
-use surus_pure::flow::replica_build::{self, ReplicaBuild};
 use surus_pure::flow::rollout::{self, Rollout};
-use surus_pure::flow::standby_leader::{self, StandbyLeader};
-use surus_pure::flow::switchover::{self, Switchover};
 use surus_pure::machine::Flow;
 use surus_pure::node::requests;
-use surus_pure::node::requests::preparation::Outcome;
-use surus_pure::node::requests::preparation::clients::Verdict;
 use surus_pure::node::status::{self, why_blocked};
-use surus_pure::postgres::state::PgState;
-
-/// The published failure of a node that released its lease without an error.
-const RELEASED: &str = "released the lease because this node has no usable data";
-const CHECKPOINT_STALLED: &str = "the checkpoint stopped making progress";
 
 /// Handles the side effects of a transition of `flow`, which is already in the journal. `cause` is
 /// the error that caused the transition, or empty if there was none.
 pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, cause: &str) {
-    if !cause.is_empty() && [Node::ID, Cutover::ID].contains(&flow) {
-        context.seen.borrow_mut().server.failures.is_superseded = false;
-    }
-    record_fallbacks(context, flow, to, cause);
-    if flow == Node::ID {
-        return on_node_transition(context, from, to, cause);
-    }
-    if flow == Cutover::ID {
-        return on_cutover_transition(context, to, cause);
-    }
-    if flow == Switchover::ID {
-        return on_switchover_transition(context, from, to, cause);
-    }
-    if flow == Rollout::ID && rollout::State::from_text(to) == Some(rollout::State::Halted) {
-        return log_rollout_halt(context);
-    }
-    let follows = standby_leader::State::from_text(to).filter(|_| flow == StandbyLeader::ID);
-    if follows == Some(standby_leader::State::RejectingSwitchover) {
-        report_dropped_switchover(context);
-    }
-    let creation = cluster_init::State::from_text(to).filter(|_| flow == ClusterInit::ID);
-    if creation == Some(cluster_init::State::Adopting) {
-        context.seen.borrow_mut().creation.adopts = true;
-        warn_if_primary_becomes_standby(context);
-    }
-    if creation == Some(cluster_init::State::Initialised) {
-        callbacks::created(context);
-    }
-    if creation == Some(cluster_init::State::Failed) {
-        let config = context.config();
-        let last = config.bootstrap.as_ref().and_then(|b| b.methods.last());
-        let failed = match last {
-            Some(CreateMethod::Custom(_)) => PgState::CustomBootstrapFailed,
-            Some(CreateMethod::Initdb) | None => PgState::InitdbFailed,
-        };
-        context.seen.borrow_mut().shown.rest = failed;
-        context.wake.poll.notify_one();
-    }
-}
-
-/// Queues an event for a rewind that is given up, and for each failed method of a finished build.
-fn record_fallbacks(context: &NodeContext, flow: &str, to: &str, cause: &str) {
-    use replica_build::State::{Copied, Restored, Streaming};
-    let is_built =
-        matches!(replica_build::State::from_text(to), Some(Copied | Restored | Streaming));
-    let needs_copy = flow == Rejoin::ID && to == rejoin::State::MovingAside.text();
-    if needs_copy && !cause.is_empty() {
-        let name = &context.config().name;
-        let what = format!("{name} needs a new copy, because the rewind failed: {cause}");
-        context.seen.borrow_mut().fallbacks.push(what);
-    } else if flow == ReplicaBuild::ID
-        && is_built
-        && let Some((_, build)) = context.flows.borrow().running_build()
-    {
-        context.seen.borrow_mut().fallbacks.extend(replica_build::fallbacks(build));
+    record::record(context, flow, from, to, cause);
+    match flow {
+        Node::ID => on_node_transition(context, from, to, cause),
+        Rollout::ID if Name::from_text(to) == Some(rollout::State::Halted) => log_rollout_halt(context),
+        ClusterInit::ID if Name::from_text(to) == Some(cluster_init::State::Adopting) => {
+            warn_if_primary_becomes_standby(context);
+        }
+        ClusterInit::ID if Name::from_text(to) == Some(cluster_init::State::Initialised) => {
+            callbacks::created(context);
+        }
+        _ => {}
     }
 }
 
 fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) {
     let Some(to) = State::from_text(to) else { return };
-    let from = State::from_text(from);
-    context.seen.borrow_mut().node_state = Some(to);
-    if from != Some(to) {
-        context.seen.borrow_mut().pooler.node_moved(to == State::SwitchingOver);
-        // The client of this request must not be given the outcome of an earlier one.
-        if matches!(to, State::Restarting | State::SwitchingOver | State::RejectingSwitchover) {
-            let notices = &mut context.seen.borrow_mut().remarks;
-            (notices.unclean_stop, notices.abandoned_switchover) = (None, None);
-        }
-    }
-    if to != State::Initialising {
-        context.seen.borrow_mut().creation.recovery = None;
-    }
-    if let Some(from) = from {
+    if let Some(from) = State::from_text(from) {
         requests::clear_after_transition(&mut context.asked.requests.borrow_mut(), from, to);
         log_role_change(context, from, to);
         let why =
@@ -122,38 +52,15 @@ fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) 
             reply.send(outcome.and_then(|()| flaw.map_or(Ok(()), Err))).ok();
         }
     }
-    if to == State::RejectingSwitchover {
-        report_dropped_switchover(context);
-    }
     if status::phase(to).serves() {
-        context.seen.borrow_mut().shown.failure.clear();
-        context.seen.borrow_mut().remarks.set_blocked_upstream(None);
         context.wake.housekeeping.set(true);
     }
     if to == State::StandbyLeading {
         callbacks::became_standby_leader(context);
     }
-    if to == State::ReleasingLease {
-        // This also clears any earlier failure, which is obsolete.
-        context.seen.borrow_mut().shown.failure = cause.to_owned();
-    }
-    if to == State::WaitingToRetry {
-        record_failure(context, cause);
-    }
     if to == State::Blocked {
         log_why_blocked(context);
     }
-    context.wake.poll.notify_one();
-}
-
-fn on_cutover_transition(context: &NodeContext, to: &str, cause: &str) {
-    let mut seen = context.seen.borrow_mut();
-    match cutover::State::from_text(to) {
-        Some(cutover::State::WaitingToRetry) => cause.clone_into(&mut seen.shown.failure),
-        Some(cutover::State::Recording | cutover::State::Ready) => seen.shown.failure.clear(),
-        _ => {}
-    }
-    context.wake.poll.notify_one();
 }
 
 fn log_rollout_halt(context: &NodeContext) {
@@ -209,85 +116,16 @@ fn warn_if_primary_becomes_standby(context: &NodeContext) {
     }
 }
 
-/// Reports why a switchover was abandoned.
-fn on_switchover_transition(context: &NodeContext, from: &str, to: &str, cause: &str) {
-    use switchover::State::*;
-    let [Some(from), Some(to)] = [from, to].map(switchover::State::from_text) else { return };
-    let obstacle = std::mem::take(&mut context.seen.borrow_mut().remarks.switchover_obstacle);
-    let reason = match (from, to) {
-        (Checkpointing, Clearing) => CHECKPOINT_STALLED,
-        (AwaitingCandidate, Clearing) => &obstacle,
-        (Stopping | StoppingAtOnce, Clearing) => "PostgreSQL did not shut down cleanly",
-        (AwaitingAny, Clearing) => "no replica received all WAL",
-        (Holding, Clearing) | (StoppingAtOnce | Disarming, Abandoned) => cause,
-        _ => return,
-    };
-    let view = context.view();
-    let scheduled = view.cluster.failover.as_ref().and_then(|it| it.scheduled_at.as_ref());
-    if from == AwaitingCandidate {
-        tracing::warn!("switchover cancelled, the primary was not stopped: {reason}");
-    }
-    let (notices, now) = (&mut context.seen.borrow_mut().remarks, clock::now());
-    match scheduled.filter(|_| from == AwaitingCandidate) {
-        Some(at) => {
-            notices.record_dropped(
-                "switchover",
-                at,
-                &format!("found no ready candidate ({reason})"),
-                now,
-            );
-        }
-        None => notices.abandoned_switchover = Some((reason.to_owned(), now)),
-    }
-    context.wake.poll.notify_one();
-}
-
-/// Publishes why the `node` flow is waiting to retry. Without a new error, it has released the
-/// lease, and the reason for that release remains.
-fn record_failure(context: &NodeContext, cause: &str) {
-    let failure = &mut context.seen.borrow_mut().shown.failure;
-    if !cause.is_empty() {
-        cause.clone_into(failure);
-    } else if failure.is_empty() {
-        failure.push_str(RELEASED);
-    }
-}
-
-/// Publishes a notice for operators that a scheduled or stalled switchover was dropped.
-fn report_dropped_switchover(context: &NodeContext) {
-    if context.seen.borrow().preparation.clients.verdict() == Some(Verdict::Cancel) {
-        let seen = &mut *context.seen.borrow_mut();
-        seen.remarks.abandoned_switchover = Some((seen.preparation.clients.reason(), clock::now()));
-        return;
-    }
-    if context.seen.borrow().preparation.outcome() == Some(Outcome::Stalled) {
-        tracing::warn!("switchover cancelled, the primary was not stopped: {CHECKPOINT_STALLED}");
-        let notice = (CHECKPOINT_STALLED.to_owned(), clock::now());
-        context.seen.borrow_mut().remarks.abandoned_switchover = Some(notice);
-        return;
-    }
-    let view = context.view();
-    let Some(request) = &view.cluster.failover else { return };
-    let Some(at) = &request.scheduled_at else { return };
-    let is_overdue = |at| is_stale(at, Timestamp::now(), context.dynamic().loop_wait_ms);
-    let why = match at.parse() {
-        Ok(at) if is_overdue(at) => "is long overdue",
-        _ if view.cluster.is_paused() => "became due while the cluster was paused",
-        _ if request.leader.as_ref().is_some_and(|leader| *leader != view.own_name) => {
-            "was requested for a different leader"
-        }
-        _ => "found no member that can take over",
-    };
-    context.seen.borrow_mut().remarks.record_dropped("switchover", at, why, clock::now());
-}
-
 #[cfg(test)]
 mod tests {
+    use super::record::RELEASED;
     use super::*;
     use crate::node::testing::FakeNode;
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::cluster::state::{FailoverRequest, Pause};
-    use surus_pure::postgres::state::Role;
+    use surus_pure::flow::standby_leader::StandbyLeader;
+    use surus_pure::flow::switchover::Switchover;
+    use surus_pure::postgres::state::{PgState, Role};
 
     #[actix::test]
     async fn failed_bootstrap_state_depends_on_method() {
