@@ -8,6 +8,7 @@ mod roles;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::node::state::copy_id;
 use crate::node::NodeContext;
 use crate::node::config_files::{self, recovery_files_with, restored};
 use crate::node::diagnostics::adoption;
@@ -196,7 +197,7 @@ pub(crate) async fn verify_restored(
     let verified = server.verify_copy(cluster.as_deref()).await;
     verified.map_err(|why| options::with_options(context, why))?;
     // the backup contains another copy ID
-    context.seen.borrow_mut().local_copy.id = server.assign_copy_id().await?;
+    copy_id::assign(context, &server).await?;
     server.complete_restored(triggers(&method)).await?;
     if matches!(mode, Mode::Member) {
         append_hba(context, &mode.section(context).pg_hba).await?;

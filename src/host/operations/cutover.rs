@@ -18,6 +18,7 @@ use surus_pure::problem::{Problem, problem};
 
 use super::bootstrap::Mode;
 use super::propose::propose_entry;
+use crate::node::state::copy_id;
 use crate::node::state::context::NodeContext;
 use crate::postgres::recovery::timelines;
 
@@ -74,7 +75,6 @@ async fn release(context: &Rc<NodeContext>, part: &Assignment) -> Result<Report,
         DataDirectory::Present { system_identifier: id, .. } if id == part.system_identifier => {}
         found => return Err(problem!("{} contains {found}", server.data_dir.display())),
     }
-    let copy = context.server()?.ensure_copy_id().await?;
-    context.seen.borrow_mut().local_copy.id = copy;
+    let copy = copy_id::ensure(context, &context.server()?).await?;
     record(context, part, Step::Released { copy }).await
 }

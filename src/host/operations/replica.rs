@@ -2,6 +2,7 @@
 use std::rc::Rc;
 
 use super::rewind::reported_sql;
+use crate::node::state::copy_id;
 use crate::node::NodeContext;
 use crate::node::archive::pending_wal;
 use crate::node::config_files;
@@ -268,12 +269,12 @@ pub async fn verify_copy(
         // A running server was verified before it started, so only its identifier is read.
         // Bootstrapped or adopted data has no copy ID yet. On a retry it has one, and the
         // replicated state may rely on it.
-        context.seen.borrow_mut().local_copy.id = server.ensure_copy_id().await?;
+        copy_id::ensure(context, &server).await?;
         let system_identifier = server.control().await?.system_identifier;
         return Ok(Report::Identified { system_identifier });
     }
     let system_identifier = server.verify_copy(wanted.as_deref()).await?;
-    context.seen.borrow_mut().local_copy.id = server.assign_copy_id().await?;
+    copy_id::assign(context, &server).await?;
     Ok(Report::Identified { system_identifier })
 }
 

@@ -5,6 +5,7 @@ mod shutdown;
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::node::state::copy_id;
 use crate::log::warn_once::OrUnknown;
 use crate::node::archive::pending_wal;
 use crate::node::diagnostics::adoption;
@@ -309,7 +310,7 @@ pub async fn ensure_same_cluster_with(
     let Some(cluster) = view.cluster.system_identifier() else { return Ok(()) };
     let found = &control.system_identifier;
     if found == cluster {
-        context.seen.borrow_mut().local_copy.id = server.ensure_copy_id().await?;
+        copy_id::ensure(context, server).await?;
         return Ok(());
     }
     Err(problem!(

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::inherited::{exclude_files_of_node, override_inherited, read};
 use super::recovery::files_for_manual_restore;
+use crate::node::state::copy_id;
 use crate::node::{NodeContext, source};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -64,7 +65,7 @@ async fn prepare_standby(
         }
         // The backup may contain this node's copy ID, but not the commits that were acknowledged
         // under that ID (P2).
-        context.seen.borrow_mut().local_copy.id = server.assign_copy_id().await?;
+        copy_id::assign(context, server).await?;
         let is_configured = context.settings().recovery_conf.contains_key(RESTORE_COMMAND);
         if let Some(command) = recovery.get(RESTORE_COMMAND).filter(|_| !is_configured) {
             tracing::info!("keeping the restore_command of the restored backup");

@@ -1,6 +1,7 @@
 //! State that the flows and background tasks of a node share.
 pub(crate) mod adoption;
 pub mod context;
+pub(crate) mod copy_id;
 pub mod expiry_warnings;
 pub(crate) mod failures;
 pub mod local;

@@ -12,6 +12,7 @@ use surus_pure::problem::Problem;
 
 use super::directories::arrange;
 use super::record;
+use crate::node::state::copy_id;
 use crate::config::bin_dir::{bin_dir_of, data_version};
 use crate::node::source;
 use crate::node::state::context::NodeContext;
@@ -39,8 +40,7 @@ pub(super) async fn install(
     arrange(context, (&part.job, part.id), Goal::Install).await?;
     // The inspection selects the binaries of the new version.
     inspect::inspect_and_record(context).await?;
-    let copy = context.server()?.ensure_copy_id().await?;
-    context.seen.borrow_mut().local_copy.id = copy;
+    let copy = copy_id::ensure(context, &context.server()?).await?;
     record(context, part, Step::Installed { copy }).await
 }
 
