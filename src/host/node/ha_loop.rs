@@ -24,6 +24,7 @@ use crate::node::hooks::callbacks;
 use crate::node::maintenance::patroni_dynamic_json;
 use crate::node::slots::{logical, physical, synchronized};
 use crate::node::standby::paused_replay;
+use crate::node::takeover::HistoryImport;
 use crate::node::task::{Scope, during};
 use crate::node::{NodeContext, takeover, watchdog};
 use crate::operations::guard;
@@ -46,6 +47,7 @@ pub(crate) async fn run_cycles(
     node: impl Into<Recipient<SituationChanged>>,
 ) {
     let (node, mut view) = (node.into(), context.view.clone());
+    let mut history = HistoryImport::default();
     let rollout = RolloutFlow::default();
     let mut housekeeping_at = clock::now();
     context.seen.borrow_mut().started_at = Some(housekeeping_at);
@@ -62,7 +64,7 @@ pub(crate) async fn run_cycles(
             let until_pulse = pulse::remaining(Duration::from_millis(loop_wait_ms));
             housekeeping_at = clock::now() + until_pulse.as_millis() as u64 + poll_ms;
             tokio::select! {
-                () = run_housekeeping(&context) => {}
+                () = run_housekeeping(&context, &mut history) => {}
                 never = follow_view(&context, &node, &rollout, view.clone()) => match never {},
             }
         }
@@ -121,13 +123,13 @@ fn next_wake(context: &NodeContext, housekeeping_at: u64) -> u64 {
     restart_due_in_ms(context).map_or(next, |due| due.min(next)).max(1)
 }
 
-async fn run_housekeeping(context: &Rc<NodeContext>) {
+async fn run_housekeeping(context: &Rc<NodeContext>, history: &mut HistoryImport) {
     monitor::watch_data(context).await;
     if context.awaits_adoption() {
         let runs = context.seen.borrow().server.postmaster_alive;
         takeover::survey(context, &context.observed_data(), runs).await;
     } else if !context.guarding.has_suspended() {
-        maintain_server(context).await;
+        maintain_server(context, history).await;
     }
     guard::replace_dead_guard(context).await;
     guard::retry_guard_record(context).await;
@@ -142,7 +144,7 @@ async fn run_housekeeping(context: &Rc<NodeContext>) {
 /// Applies the cluster's configuration to the server. These steps must run in this order and with
 /// one configuration. Other periodic work belongs in a [`crate::node::task::Task`]. The steps that
 /// write configuration files need no scope, because older files never replace newer ones.
-async fn maintain_server(context: &Rc<NodeContext>) {
+async fn maintain_server(context: &Rc<NodeContext>, history: &mut HistoryImport) {
     save_for_patroni(context).await;
     follow_configuration(context).await;
     monitor::refresh_pending_restart(context).await;
@@ -152,7 +154,7 @@ async fn maintain_server(context: &Rc<NodeContext>) {
     during(context, Scope::Epoch, physical::maintain_slots(context)).await;
     during(context, Scope::Epoch, paused_replay::check_paused_replay(context)).await;
     context.seen.borrow().housekeeping.notify_waiters();
-    takeover::import_history(context).await;
+    history.proceed(context).await;
     status_log::warn_unknown_upstream(context);
 }
 

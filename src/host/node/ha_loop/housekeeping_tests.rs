@@ -48,7 +48,7 @@ async fn leader_housekeeping_runs_every_step() {
     node.context.seen.borrow_mut().versions.dynamic = Some(3);
     node.context.seen.borrow_mut().settings.loaded = String::from("before");
     node.context.guarding.program.set("/bin/false".into()).expect("the program is not set yet");
-    run_housekeeping(&node.context).await;
+    run_housekeeping(&node.context, &mut HistoryImport::default()).await;
     assert!(node.context.guarding.missing_since.get().is_some(), "the leader has no guard");
     let seen = node.context.seen.borrow();
     assert!(seen.server.data_is_gone, "the data directory has no data");
@@ -70,7 +70,7 @@ async fn housekeeping_retries_recording_guard() {
     let node = FakeNode::new("");
     let guard = Rc::new(Guard::without_process(3, clock::now() + 60_000));
     *node.context.guarding.process.borrow_mut() = Some(guard);
-    run_housekeeping(&node.context).await;
+    run_housekeeping(&node.context, &mut HistoryImport::default()).await;
     let warned = node.context.seen.borrow().warned.clone();
     assert!(warned.starts_with("could not write the guard's state file"), "{warned}");
 }
@@ -85,7 +85,7 @@ async fn housekeeping_retries_opening_watchdog() {
     let is_open = || lock(&node.context.guarding.deadline).watchdog.is_some();
     assert!(!is_open(), "the device has no reader");
     let _held = node.read_watchdog();
-    run_housekeeping(&node.context).await;
+    run_housekeeping(&node.context, &mut HistoryImport::default()).await;
     assert!(is_open());
 }
 
@@ -119,7 +119,7 @@ async fn standby_housekeeping_runs_every_step() {
     node.set_sql_facts(SqlFacts { replay_paused: true, ..sql });
     let housekeeping = node.context.seen.borrow().housekeeping.clone();
     let tasks = housekeeping.notified();
-    run_housekeeping(&node.context).await;
+    run_housekeeping(&node.context, &mut HistoryImport::default()).await;
     tokio::time::timeout(SOON, tasks).await.expect("the waiting tasks are started");
     let warned = node.context.seen.borrow().warned.clone();
     assert!(warned.starts_with("could not determine why replay is paused"), "{warned}");

@@ -1,6 +1,5 @@
 //! The state of an adoption on this node. The rules are in [`surus_pure::adoption`].
 use surus_pure::adoption::Plan;
-use surus_pure::cluster::state::command::Command;
 
 /// What this node knows about data that existed before its cluster.
 #[derive(Default)]
@@ -9,8 +8,6 @@ pub(crate) struct Adoption {
     pub(crate) plan: Option<Plan>,
     /// Whether the adopted data's timeline history has yet to be read.
     pub(crate) lacks_history: bool,
-    /// The rows of that history that have yet to be proposed, newest first.
-    pub(crate) history: Vec<Command>,
 }
 
 impl Adoption {

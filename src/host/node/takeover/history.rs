@@ -20,31 +20,39 @@ const SAVED_BYTES_MAX: u64 = 4 << 20;
 /// The longest time for which one housekeeping pass proposes rows.
 const PASS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Proposes the remaining rows if this node has adopted its data and is the leader.
-pub(crate) async fn import_history(context: &NodeContext) {
-    let view = context.view();
-    if !view.lease.held || view.cluster.config.is_none() {
-        return;
-    }
-    let timeline = context.seen.borrow().server.sql.as_ref().map(|sql| sql.timeline);
-    let Some(timeline) = timeline else { return };
-    if std::mem::take(&mut context.seen.borrow_mut().adoption.lacks_history) {
-        match read_rows(context, timeline).await {
-            Ok(rows) => context.seen.borrow_mut().adoption.history = rows,
-            Err(problem) => tracing::warn!("could not carry over the history: {problem}"),
-        }
-    }
-    tokio::time::timeout(PASS_TIMEOUT, propose_rows(context)).await.ok();
+/// The import of the history, which the HA loop continues in each housekeeping pass.
+#[derive(Default)]
+pub(crate) struct HistoryImport {
+    /// The rows that have yet to be proposed, newest first.
+    rows: Vec<Command>,
 }
 
-/// Stops at the first row without an outcome. Proposing that row again is harmless.
-async fn propose_rows(context: &NodeContext) {
-    loop {
-        let Some(row) = context.seen.borrow().adoption.history.last().cloned() else { return };
-        let (reply, outcome) = oneshot::channel();
-        context.consensus.do_send(Propose(row, reply));
-        let Ok(Ok(_)) = outcome.await else { return };
-        context.seen.borrow_mut().adoption.history.pop();
+impl HistoryImport {
+    /// Proposes the remaining rows if this node has adopted its data and is the leader.
+    pub(crate) async fn proceed(&mut self, context: &NodeContext) {
+        let view = context.view();
+        if !view.lease.held || view.cluster.config.is_none() {
+            return;
+        }
+        let timeline = context.seen.borrow().server.sql.as_ref().map(|sql| sql.timeline);
+        let Some(timeline) = timeline else { return };
+        if std::mem::take(&mut context.seen.borrow_mut().adoption.lacks_history) {
+            match read_rows(context, timeline).await {
+                Ok(rows) => self.rows = rows,
+                Err(problem) => tracing::warn!("could not carry over the history: {problem}"),
+            }
+        }
+        tokio::time::timeout(PASS_TIMEOUT, self.propose_rows(context)).await.ok();
+    }
+
+    /// Stops at the first row without an outcome. Proposing that row again is harmless.
+    async fn propose_rows(&mut self, context: &NodeContext) {
+        while let Some(row) = self.rows.last().cloned() {
+            let (reply, outcome) = oneshot::channel();
+            context.consensus.do_send(Propose(row, reply));
+            let Ok(Ok(_)) = outcome.await else { return };
+            self.rows.pop();
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use surus_pure::adoption::Plan;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::config::Dynamic;
 
-pub(crate) use history::import_history;
+pub(crate) use history::HistoryImport;
 
 /// Reads the configuration of existing `data` while the cluster has none, and makes it effective.
 /// It is read repeatedly, because the operator may have to supply it, but not during an attempt to
