@@ -77,7 +77,11 @@ pub(crate) async fn run_cycles(
     }
 }
 
-fn send_situation(context: &Rc<NodeContext>, node: &Recipient<SituationChanged>, rollout: &RolloutFlow) {
+fn send_situation(
+    context: &Rc<NodeContext>,
+    node: &Recipient<SituationChanged>,
+    rollout: &RolloutFlow,
+) {
     callbacks::adopted(context);
     callbacks::lost_leadership(context);
     callbacks::resumed(context);
@@ -165,8 +169,6 @@ pub fn refresh_dynamic(context: &Rc<NodeContext>) {
     if context.seen.borrow().versions.dynamic == version {
         return;
     }
-    let previous = std::mem::replace(&mut context.seen.borrow_mut().versions.dynamic, version);
-    context.seen.borrow_mut().adoption.plan = None;
     let mut dynamic = view.cluster.dynamic();
     if context.config().refuses_commands {
         dynamic.refuse_commands();
@@ -179,8 +181,13 @@ pub fn refresh_dynamic(context: &Rc<NodeContext>) {
     // The request for a promotion changes no file, and a reload would prolong the pause of writes.
     let is_request = dynamic.leaves_standby
         && *context.dynamic() == Dynamic { leaves_standby: false, ..dynamic.clone() };
-    if is_request && previous.is_some() && context.seen.borrow().versions.applied == previous {
-        context.seen.borrow_mut().versions.applied = version;
+    {
+        let seen = &mut *context.seen.borrow_mut();
+        let previous = std::mem::replace(&mut seen.versions.dynamic, version);
+        if is_request && previous.is_some() && seen.versions.applied == previous {
+            seen.versions.applied = version;
+        }
+        seen.adoption.plan = None;
     }
     let resumes = context.dynamic().pause && !dynamic.pause;
     context.dynamic.send_replace(Arc::new(dynamic));

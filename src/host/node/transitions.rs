@@ -25,7 +25,9 @@ pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, ca
     record::record(context, flow, from, to, cause);
     match flow {
         Node::ID => on_node_transition(context, from, to, cause),
-        Rollout::ID if Name::from_text(to) == Some(rollout::State::Halted) => log_rollout_halt(context),
+        Rollout::ID if Name::from_text(to) == Some(rollout::State::Halted) => {
+            log_rollout_halt(context)
+        }
         ClusterInit::ID if Name::from_text(to) == Some(cluster_init::State::Adopting) => {
             warn_if_primary_becomes_standby(context);
         }

@@ -8,10 +8,10 @@ mod roles;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::node::state::copy_id;
 use crate::node::NodeContext;
 use crate::node::config_files::{self, recovery_files_with, restored};
 use crate::node::diagnostics::adoption;
+use crate::node::state::copy_id;
 use crate::operations::recovery_target::{launch, options};
 use crate::operations::{data_directory, guard, inspect};
 use crate::postgres::conf::files::{ConfFiles, Signal};

@@ -18,8 +18,8 @@ use surus_pure::problem::{Problem, problem};
 
 use super::bootstrap::Mode;
 use super::propose::propose_entry;
-use crate::node::state::copy_id;
 use crate::node::state::context::NodeContext;
+use crate::node::state::copy_id;
 use crate::postgres::recovery::timelines;
 
 /// Runs one step, like [`super::execute`].

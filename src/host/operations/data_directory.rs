@@ -92,6 +92,11 @@ pub async fn clear(
     let level = if is_requested { tracing::Level::INFO } else { tracing::Level::WARN };
     crate::log::emit!(level, "emptying the data directory: {permission}");
     context.seen.borrow_mut().local_copy.is_flushed = false;
+    empty(context, &server).await
+}
+
+/// Removes the contents of the data directory. The caller has checked that this is permitted.
+async fn empty(context: &NodeContext, server: &Server) -> Result<Report, Problem> {
     server.clear_data_directory().await?;
     context.seen.borrow_mut().server.data = DataDirectory::Empty;
     Ok(Report::Done)
@@ -194,9 +199,7 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
             "removing the data of this bootstrap attempt; enough failed attempts are already kept \
              for inspection"
         );
-        server.clear_data_directory().await?;
-        context.seen.borrow_mut().server.data = DataDirectory::Empty;
-        return Ok(Report::Done);
+        return empty(context, &server).await;
     }
     if suffix == "diverged" {
         let kept = server.moved_aside_count(suffix);

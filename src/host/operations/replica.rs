@@ -2,7 +2,6 @@
 use std::rc::Rc;
 
 use super::rewind::reported_sql;
-use crate::node::state::copy_id;
 use crate::node::NodeContext;
 use crate::node::archive::pending_wal;
 use crate::node::config_files;
@@ -11,6 +10,7 @@ use crate::node::provision::run_method::run_method;
 use crate::node::provision::{self, free_space};
 use crate::node::remote_choice;
 use crate::node::source::{self, replication_remote};
+use crate::node::state::copy_id;
 use crate::node::state::local::CopyOutput;
 use crate::operations::{data_directory, inspect};
 use crate::postgres::Server;

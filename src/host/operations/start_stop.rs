@@ -5,7 +5,6 @@ mod shutdown;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::node::state::copy_id;
 use crate::log::warn_once::OrUnknown;
 use crate::node::archive::pending_wal;
 use crate::node::diagnostics::adoption;
@@ -14,6 +13,7 @@ use crate::node::hooks::callbacks;
 use crate::node::slots::logical;
 use crate::node::source;
 use crate::node::standby::{recovery, restore_command};
+use crate::node::state::copy_id;
 use crate::node::{NodeContext, config_files};
 use crate::operations::replica::catch_up::missing_segment;
 use crate::operations::{bootstrap, guard, rewind};

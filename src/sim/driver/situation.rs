@@ -11,8 +11,8 @@ use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use surus_pure::cluster::facts::{Facts, Phase};
 use surus_pure::cluster::stop::is_in_service;
-use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::cluster::sync::removal::Inquiry;
+use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::consensus::Consensus;
 use surus_pure::consensus::io::Input;
@@ -73,7 +73,12 @@ fn dynamic<'a>(core: &'a Consensus, ctx: &'a Context) -> &'a Dynamic {
 
 /// Returns this node's situation for the current inputs `basis`, with no part withheld. It serves
 /// only to check that [`Basis`] contains all inputs.
-pub(super) fn unrestricted(host: &Host, daemon: &Daemon, ctx: &Context, basis: &Basis) -> Situation {
+pub(super) fn unrestricted(
+    host: &Host,
+    daemon: &Daemon,
+    ctx: &Context,
+    basis: &Basis,
+) -> Situation {
     let heard = heard(basis);
     let sources = sources(&daemon.core, &Readings::of(host, ctx), ctx, basis, &heard);
     compute(sources, host.guard_has_suspended(ctx))

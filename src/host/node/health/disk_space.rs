@@ -69,12 +69,12 @@ async fn publish_full_disks(context: &NodeContext) -> Duration {
     };
     let Ok((notice, interval, space, found)) = blocking(check).await else { return CHECK_INTERVAL };
     context.rest.backend.files().spaces = directory_spaces(&found);
-    context.seen.borrow_mut().wal_space = space;
-    let remarks = &mut context.seen.borrow_mut().remarks;
-    if remarks.full_disk.is_some() != notice.is_some() {
+    let mut seen = context.seen.borrow_mut();
+    if seen.remarks.full_disk.is_some() != notice.is_some() {
         context.wake.poll.notify_one();
     }
-    remarks.full_disk = notice;
+    seen.remarks.full_disk = notice;
+    seen.wal_space = space;
     interval
 }
 

@@ -130,16 +130,18 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
 
 /// Corrects the timeline in a standby's facts, or records that it is unknown.
 async fn correct_timeline(context: &NodeContext, sql: &mut SqlFacts) {
-    let found =
-        if sql.in_recovery { Some(replay_timeline::correct(context, sql).await) } else { None };
-    context.seen.borrow_mut().server.contradictions.is_timeline_unknown =
-        matches!(found, Some(Err(_)));
-    match found {
-        Some(Ok(replay)) => context.seen.borrow_mut().server.replay = Some(replay),
-        Some(Err(problem)) => {
-            context.warn_of_failed_query(&format!("could not find the replay timeline: {problem}"))
-        }
-        None => {}
+    let found = if sql.in_recovery {
+        replay_timeline::correct(context, sql).await.map(Some)
+    } else {
+        Ok(None)
+    };
+    if let Err(problem) = &found {
+        context.warn_of_failed_query(&format!("could not find the replay timeline: {problem}"));
+    }
+    let server = &mut context.seen.borrow_mut().server;
+    server.contradictions.is_timeline_unknown = found.is_err();
+    if let Ok(Some(replay)) = found {
+        server.replay = Some(replay);
     }
 }
 

@@ -53,7 +53,9 @@ pub(super) fn record(context: &NodeContext, flow: &str, from: &str, to: &str, ca
             context.wake.poll.notify_one();
         }
         Switchover::ID => report_abandoned_switchover(context, &mut seen.remarks, from, to, cause),
-        StandbyLeader::ID if Name::from_text(to) == Some(standby_leader::State::RejectingSwitchover) => {
+        StandbyLeader::ID
+            if Name::from_text(to) == Some(standby_leader::State::RejectingSwitchover) =>
+        {
             report_dropped_switchover(context, &seen.preparation, &mut seen.remarks);
         }
         ClusterInit::ID if Name::from_text(to) == Some(cluster_init::State::Adopting) => {

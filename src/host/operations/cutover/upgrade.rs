@@ -12,10 +12,10 @@ use surus_pure::problem::Problem;
 
 use super::directories::arrange;
 use super::record;
-use crate::node::state::copy_id;
 use crate::config::bin_dir::{bin_dir_of, data_version};
 use crate::node::source;
 use crate::node::state::context::NodeContext;
+use crate::node::state::copy_id;
 use crate::operations::inspect;
 use crate::postgres::Server;
 use crate::postgres::upgrade::replica::SourceVersion;

@@ -18,8 +18,8 @@ use surus_pure::config::value::tool_options::BASEBACKUP_FORBIDDEN;
 use surus_pure::postgres::format::basebackup_progress;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::guc::session_options::tool_options;
-use surus_pure::postgres::version::Feature;
 use surus_pure::postgres::restore::manual_backup::BACKUP_LABEL;
+use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, problem};
 
 /// Time for which the verification of a copy is retried if the copy cannot be inspected.

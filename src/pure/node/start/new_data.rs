@@ -25,7 +25,9 @@ pub enum NewData {
 pub enum Preparation<'a> {
     Nothing,
     /// Override the settings that came with the data.
-    Standby { upstream: Option<&'a Source> },
+    Standby {
+        upstream: Option<&'a Source>,
+    },
     /// Recover the backup, which makes the server writable.
     RecoverBackup,
 }

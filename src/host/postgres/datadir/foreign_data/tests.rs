@@ -3,12 +3,12 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::Command;
 
 use super::*;
-use surus_pure::postgres::restore::manual_backup::BACKUP_LABEL;
 use crate::os::account::Account;
 use crate::os::procfs::with_suffix;
 use crate::postgres::datadir::external_dirs::external_dirs;
 use crate::postgres::datadir::inspect::COPIED;
 use crate::postgres::testing::Process;
+use surus_pure::postgres::restore::manual_backup::BACKUP_LABEL;
 
 /// Creates an empty file in the data directory, including its parent directories.
 fn put(server: &Server, name: &str) {
