@@ -6,3 +6,4 @@ pub(crate) mod forged;
 pub(crate) mod hostile;
 pub(crate) mod identity;
 pub(crate) mod rest_tls;
+pub(crate) mod state_files;

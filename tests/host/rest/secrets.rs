@@ -8,6 +8,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use surus_host::config::{examine_node, whole};
+use surus_host::log::redact;
 use surus_pure::config::redact::{HIDDEN, redacted};
 use surus_pure::config::{Dynamic, DynamicAdditions, NodeConfig, key_names};
 use surus_pure::patroni::auth::basic;
@@ -165,6 +166,17 @@ fn leaks(markers: &BTreeMap<String, String>, outputs: &[(String, String)]) -> Ve
     found.map(|((name, _), (_, key))| format!("{name} shows {key}")).collect()
 }
 
+/// Returns what the daemon keeps of a command's output that has the value of each password key,
+/// without the key's name.
+fn printed_by_command(file: &Value, passwords: &BTreeMap<String, String>) -> String {
+    assert!(passwords.len() > 10, "{passwords:#?}");
+    let print = |key: &String| {
+        let value = key.split('.').fold(file, |node, name| &node[name]);
+        redact::redact(&format!("the tool got {value}\n"))
+    };
+    passwords.values().filter_map(print).collect()
+}
+
 #[test]
 fn no_redacted_output_shows_a_private_key() {
     let temp_dir = tempfile::tempdir().expect("a directory");
@@ -181,6 +193,7 @@ fn no_redacted_output_shows_a_private_key() {
     (node.dynamic, node.view.cluster.config) = (Dynamic::from_value(Some(dcs)), Some(dcs.clone()));
     let admin = basic::header(config.restapi.authentication.as_ref().expect("an admin"));
     let admin = format!("Authorization: {admin}\r\n");
+    let released = (*config.released).clone();
     let live = Live::with_config(node, config);
     let get = |route: &str, login: &str| live.raw(&format!("GET /{route} HTTP/1.0\r\n{login}\r\n"));
     let mut outputs = Vec::new();
@@ -208,6 +221,12 @@ fn no_redacted_output_shows_a_private_key() {
     outputs.extend(commands.split(", ").map(|args| (args.to_owned(), surus(dir, args))));
     outputs.push(("view".into(), fs::read_to_string(dir.join("surus.html")).expect("the page")));
 
-    let found = [leaks(&keys, &outputs), leaks(&passwords, &for_admin)].concat();
+    // This is last, because registered secrets would also be hidden in the outputs above.
+    redact::register(&released);
+    let printed = [("a command's output".to_owned(), printed_by_command(&file, &passwords))];
+
+    let found =
+        [leaks(&keys, &outputs), leaks(&passwords, &for_admin), leaks(&passwords, &printed)];
+    let found = found.concat();
     assert!(found.is_empty(), "{found:#?}");
 }
