@@ -14,6 +14,7 @@ pub mod peer;
 pub mod remote;
 pub mod repair;
 pub mod slot_holder;
+pub mod standby_poll;
 
 use serde_json::{Value, json};
 

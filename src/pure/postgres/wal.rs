@@ -4,6 +4,7 @@ pub mod continuity;
 pub mod empty_segment;
 pub mod local;
 pub mod lsn;
+pub mod partial_segment;
 pub mod position;
 pub mod timeline_history;
 pub mod wal_e;

@@ -10,6 +10,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::wal::archive_history::Archiving;
 use crate::postgres::wal::archiver::ArchiveState;
 use surus_pure::cluster::Millis;
+use surus_pure::postgres::wal::partial_segment::{PendingFile, is_partial};
 use surus_pure::problem::Problem;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(20);
@@ -33,7 +34,7 @@ impl Task for ArchiveBacklog {
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         let server = context.server()?;
         let waiting = blocking(move || server.wal().waiting_for_archive()).await??;
-        for file in waiting.iter().filter(|name| name.ends_with(".partial")) {
+        for file in waiting.iter().filter(|name| is_partial(name)) {
             let skipped = Box::pin(skip_if_archived(context, file)).await;
             skipped.or_unknown(format_args!("check whether the archive has {file}"));
         }
@@ -50,15 +51,14 @@ impl Task for ArchiveBacklog {
     }
 }
 
-/// Skips a partial segment whose name is in the archive. A cluster that was restored from snapshots
-/// can leave a timeline in the same segment twice, and the refused file would block the archiver.
-/// No recovery reads a partial segment.
+/// Skips a partial segment whose name is in the archive, because it would block the archiver.
 async fn skip_if_archived(context: &NodeContext, file: &str) -> Result<(), Problem> {
     let Some(command) = context.configured_restore_command() else { return Ok(()) };
     let server = context.server()?;
-    if server.restore_error(&command, file, CHECK_INTERVAL).await?.is_none()
-        && server.archive_state(file).await? == ArchiveState::Waiting
-    {
+    let is_in_archive = server.restore_error(&command, file, CHECK_INTERVAL).await?.is_none();
+    let is_waiting = server.archive_state(file).await? == ArchiveState::Waiting;
+    let pending = PendingFile { name: file, is_in_archive, is_waiting };
+    if pending.is_skipped() {
         tracing::info!("skipping {file}, because the archive already has a file with that name");
         server.mark_archived(file).await?;
         // The archiver sleeps for a minute after three failures.

@@ -20,6 +20,7 @@ use surus_pure::cluster::standby::handover::Token;
 use surus_pure::cluster::standby::outage;
 use surus_pure::cluster::standby::remote::RemoteRelation;
 use surus_pure::cluster::standby::repair::outdated_record;
+use surus_pure::cluster::standby::standby_poll::{StandbyPoll, conclude};
 use surus_pure::cluster::state::command::Command;
 use surus_pure::config::StandbyCluster;
 use surus_pure::operation::Source;
@@ -203,32 +204,26 @@ async fn find_activity(
     facts: &RemoteFacts,
     handover_timeline: Option<u32>,
 ) -> Option<Activity> {
-    // The standbys may be receiving this cluster's own WAL.
-    let has_standby =
-        !writes(context) && is_standby(facts, context.view().cluster.system_identifier());
-    let found = if has_standby {
-        let seen = &mut *context.seen.borrow_mut();
-        let own = seen.server.sql.as_ref();
-        let own = own.map(|sql| (sql.timeline, sql.position())).unwrap_or_default();
-        seen.remote_hosts.watch.observe(clock::now(), (facts.timeline, facts.position), own)
+    let (observed, known) = {
+        let (view, seen) = (context.view(), &mut *context.seen.borrow_mut());
+        let poll = StandbyPoll {
+            section,
+            remote: facts,
+            own: seen.server.sql.as_ref(),
+            system_identifier: view.cluster.system_identifier(),
+            leaves_standby: context.dynamic().leaves_standby,
+            handover_timeline,
+            now: clock::now(),
+        };
+        let hosts = &mut seen.remote_hosts;
+        (poll.observe(&mut hosts.watch, &hosts.unlisted), hosts.unlisted.address().cloned())
+    };
+    let search = if observed.needs_search {
+        Box::pin(unlisted::search(context, section, facts, known)).await.0
     } else {
-        context.seen.borrow_mut().remote_hosts.watch = Default::default();
-        None
+        Search::Absent
     };
-    // A single host may be a standby on purpose.
-    let is_wanted = section.hosts().len() > 1 || context.dynamic().leaves_standby;
-    let known = context.seen.borrow().remote_hosts.unlisted.address().cloned();
-    let is_due = match known {
-        Some(_) => has_standby || facts.answered_by.is_none(),
-        None => has_standby && !matches!(found, Some(Activity::Unconfirmed | Activity::Sending)),
-    };
-    let search = match is_wanted && is_due && handover_timeline != Some(facts.timeline) {
-        true => Box::pin(unlisted::search(context, section, facts, known)).await.0,
-        false => Search::Absent,
-    };
-    let primary = &mut context.seen.borrow_mut().remote_hosts.unlisted;
-    primary.record(clock::now(), search);
-    primary.address().map(|at| Activity::Primary(at.to_string())).or(found)
+    conclude(observed, search, &mut context.seen.borrow_mut().remote_hosts.unlisted, clock::now())
 }
 
 fn describe_standbys(facts: &RemoteFacts, activity: Option<&Activity>) -> String {
