@@ -37,11 +37,11 @@ fn state_files_are_private_regardless_of_umask() {
         cluster.start(k);
     }
     let first = cluster.wait_settled(90);
-    let (code, output) = cluster.ctl(first, &["switchover", "--force"]);
+    let (code, output) = cluster.ctl(first, &["switchover", "e2e", "--force"]);
     assert_eq!(code, 0, "{output}");
     let leader = cluster.wait_settled(90);
     let name = &cluster.nodes[leader].name;
-    let schedule = ["restart", name, "--scheduled", "2230-01-01T00:00:00Z", "--force"];
+    let schedule = ["restart", "e2e", name, "--scheduled", "2230-01-01T00:00:00Z", "--force"];
     let (code, output) = cluster.ctl(leader, &schedule);
     assert_eq!(code, 0, "{output}");
 

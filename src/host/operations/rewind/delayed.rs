@@ -35,8 +35,8 @@ pub(super) async fn keep_delay(
         }
         Precaution::ReportLostDelay => {
             context.warn_once(
-                "this delayed replica has applied changes that the leader lacks; its repair applies \
-                 all commits up to the present, regardless of recovery_min_apply_delay",
+                "this delayed replica has applied changes that the leader lacks; its repair \
+                 applies all commits up to the present, regardless of recovery_min_apply_delay",
             );
             return Ok(false);
         }

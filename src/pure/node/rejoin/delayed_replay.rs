@@ -13,7 +13,7 @@ use crate::postgres::wal::timeline_history::Lineage;
 pub enum Precaution {
     /// Make the next start leave the timeline at this fork, which replay has not reached.
     Divert(Fork),
-    /// Replay has passed the fork, but perhaps only in memory. [`has_passed_only_in_memory`] decides.
+    /// Replay has passed the fork, but perhaps only in memory. See [`has_passed_only_in_memory`].
     ExamineStoredWal,
     /// The data has passed the fork, so the repair cannot keep the delay.
     ReportLostDelay,
@@ -50,8 +50,8 @@ pub fn has_passed_only_in_memory(stored: &LocalWal, source: &Lineage) -> bool {
     next_fork(stored, source).is_some()
 }
 
-/// Returns the mode of a stop in this `state` of the `node` flow. If replay has passed the fork only
-/// in memory, a rejoin `skips_restartpoint`, which returns the replica to a point before the fork.
+/// Returns the mode of a stop in this `state` of the `node` flow. If replay has passed the fork
+/// only in memory, a rejoin `skips_restartpoint`, which returns the replica to before the fork.
 pub fn stop_mode(requested: StopMode, skips_restartpoint: bool, state: Option<State>) -> StopMode {
     if skips_restartpoint && state == Some(State::Rejoining) {
         StopMode::Immediate

@@ -10,8 +10,8 @@ use crate::problem::Problem;
 /// Returns the timeline that must be removed from a stopped server, if there is one.
 ///
 /// `exists` checks a file in the data directory. A signal file shows that the recovery has not
-/// ended, and that the server is going to follow any later timeline. `timelines` lists the timelines
-/// that have a history file in ascending order, and `history` reads such a file.
+/// ended, and that the server is going to follow any later timeline. `timelines` lists the
+/// timelines that have a history file in ascending order, and `history` reads such a file.
 ///
 /// # Errors
 /// Returns the error of an inspection on which the result depends.
