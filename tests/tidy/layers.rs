@@ -19,6 +19,7 @@ const LAYERS: &[(&str, Rows)] = &[
 
 /// Modules that all of their siblings may import.
 const SHARED: &[&str] = &[
+    "pure/backoff",
     "pure/input",
     "pure/problem",
     "host/log",
@@ -59,11 +60,13 @@ const PURE: Rows = &[
     ("node/start", "flow cluster operation"),
     ("node/status", "flow postgres cluster"),
     ("node/tenure", "flow"),
+    ("node/running_flows/unused_lease", "flow machine cluster"),
     ("node/wipe_check", "cluster config operation view"),
     ("flow", "chart machine operation node postgres cluster random"),
     ("flow/replica_build", "chart machine operation node postgres cluster config random"),
     ("flow/replica_build/failure", "chart machine operation patroni/format/strip_output"),
     ("flow/any", "chart machine operation postgres cluster config"),
+    ("backoff", "cluster"),
     ("guard", "cluster"),
     ("stuck_pods", "cluster"),
     ("suspension", "cluster config consensus guard"),

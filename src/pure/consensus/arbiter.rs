@@ -1,8 +1,11 @@
 //! Implements the arbiter, which exists while this node is the Raft leader. It monitors the lease
 //! and decides who holds it next.
+mod timeline;
+
 use raft::eraftpb::Entry;
 
 use super::context::Context;
+use super::election::ending::Ending;
 use super::election::stopwatch::Timing;
 use super::election::{Choice, Creation, Election, LeaderSeen, handover};
 use super::io::Outbox;
@@ -13,6 +16,7 @@ use crate::cluster::failover::cause::Cause;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{Decision, Initialize, Lease, Purpose};
 use crate::cluster::{Millis, RaftId};
+use timeline::{manually_promoted_timeline, unused_timeline};
 
 /// The arbiter of one term.
 pub struct Arbiter {
@@ -26,6 +30,8 @@ pub struct Arbiter {
     timing: Timing,
     /// Whether a renewal could be acknowledged at the last input.
     can_acknowledge: bool,
+    /// Whether the next grant may reserve the timeline of the last one.
+    reuses_timeline: bool,
 }
 
 /// The observations that every member retains for the next decision.
@@ -46,6 +52,7 @@ impl Arbiter {
             membership: Membership::new(now),
             timing: Timing::default(),
             can_acknowledge: true,
+            reuses_timeline: false,
         }
     }
 
@@ -93,6 +100,19 @@ impl Arbiter {
             self.election.collect_early(ctx, gossip, out);
         }
         is_pending
+    }
+
+    /// Determines whether the next grant reuses a timeline, given the `ending` of the last lease.
+    /// Returns true if that grant must wait, because an entry up to `last_index` that is not
+    /// applied yet may reserve the following ID for a restore.
+    pub(super) fn prepare_timeline(
+        &mut self,
+        ctx: &Context,
+        ending: Option<&Ending>,
+        last_index: u64,
+    ) -> bool {
+        self.reuses_timeline = timeline::is_returned(ctx.cluster, ending);
+        self.reuses_timeline && last_index > ctx.cluster.applied
     }
 
     /// Returns the command that records a leader change, if one is due. Called after every input.
@@ -183,10 +203,12 @@ impl Arbiter {
         self.election.stop_asking();
         // A standby leader starts no timeline. One is reserved when the cluster is promoted.
         let follows = ctx.cluster.only_follows(ctx.dynamic);
+        // No server is promoted under a lease for the creation of the cluster.
+        let is_last_unused = self.reuses_timeline || purpose == Purpose::Initialise;
         let timeline = match manually_promoted_timeline(ctx, gossip, holder) {
             _ if follows => 0,
             Some(begun) => begun,
-            None => unused_timeline(ctx, seen, gossip),
+            None => unused_timeline(ctx, seen, gossip, is_last_unused),
         };
         let copy = gossip.facts_of(holder).map(|facts| facts.copy);
         let config_version = Some(ctx.cluster.config_version);
@@ -206,20 +228,6 @@ impl Arbiter {
     pub fn grant_refused(&mut self) {
         self.election.clear_proposal();
     }
-}
-
-/// Returns the timeline of a server that was promoted manually during a pause. The server leads on
-/// that timeline and starts no new one.
-fn manually_promoted_timeline(ctx: &Context, gossip: &Gossip, holder: RaftId) -> Option<u32> {
-    let sql = gossip.facts_of(holder)?.sql.as_ref();
-    let writes = sql.filter(|sql| ctx.cluster.is_paused() && !sql.in_recovery)?;
-    Some(writes.timeline)
-}
-
-/// Returns a timeline newer than any that a member has or an earlier leader may have started.
-fn unused_timeline(ctx: &Context, seen: &LeaderSeen, gossip: &Gossip) -> u32 {
-    let (seen, newest) = (seen.timeline(ctx.cluster), gossip.newest_timeline(ctx));
-    seen.max(newest).max(ctx.cluster.timeline) + 1
 }
 
 #[cfg(test)]

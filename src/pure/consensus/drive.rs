@@ -174,6 +174,8 @@ impl Consensus {
             let log = self.raft.group().map(Group::log);
             let unapplied = log.map(|log| log.after(ctx.cluster.applied)).unwrap_or_default();
             let waits = arbiter.prepare_handover(&ctx, unapplied, &mut self.gossip, &mut self.out);
+            let last_index = self.raft.group().map_or(0, Group::last_index);
+            let waits = arbiter.prepare_timeline(&ctx, self.agreed.ending(), last_index) || waits;
             let evidence = (&mut self.evidence, &mut self.gossip);
             let mut due =
                 if waits { None } else { arbiter.arbitrate(&ctx, evidence, &mut self.out) };

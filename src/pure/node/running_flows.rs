@@ -1,5 +1,7 @@
 //! Keeps the current state and data of each running flow as typed values, so that no component has
 //! to parse them from the output shown to operators.
+mod unused_lease;
+
 use crate::cluster::stop::Occasion;
 use crate::flow::cutover::{self, Cutover};
 use crate::flow::demote::Demote;
@@ -14,6 +16,7 @@ use crate::machine::stack::StartBudget;
 use crate::machine::{Flow, Machine, State};
 use crate::node::cutover_role::acts_as;
 use crate::operation::Source;
+pub use unused_lease::UnusedLease;
 
 /// The state and knowledge of one running flow.
 type Known<F> = Option<(State<F>, F)>;
@@ -31,6 +34,12 @@ pub struct Flows {
     cutover: Known<Cutover>,
     switchover: Known<Switchover>,
     start_budget: StartBudget,
+    unused_lease: UnusedLease,
+}
+
+/// Returns what the flows have done under this node's last lease.
+pub fn lease_use(flows: &Flows) -> &UnusedLease {
+    &flows.unused_lease
 }
 
 /// Returns the start timeout that consecutive flows share.
@@ -64,6 +73,7 @@ impl Flows {
         update_if_matching(&mut self.demote, machine);
         update_if_matching(&mut self.cutover, machine);
         update_if_matching(&mut self.switchover, machine);
+        self.unused_lease.observe(machine);
     }
 
     /// Records that the flow with this ID is no longer running.

@@ -259,6 +259,11 @@ impl FlowDriver<'_> {
 
     /// Executes the commands of a persisted step.
     fn execute(&mut self, serial: u64, orders: Vec<Order>, resumed: bool) {
+        if let Some(daemon) = &mut self.host.daemon
+            && let Some(level) = daemon.level(serial)
+        {
+            daemon.unused_lease.observe(daemon.flows[level].frame.machine());
+        }
         let Some(flow) = self.host.flow(serial) else { return };
         for directive in directives(&mut flow.frame, orders) {
             if self.host.flow(serial).is_none() {

@@ -26,6 +26,7 @@ use surus_pure::node::catch_up::Stall;
 use surus_pure::node::cutover_role::acts_as;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
 use surus_pure::node::requests::preparation::StopPreparation;
+use surus_pure::node::running_flows::UnusedLease;
 use surus_pure::node::situation::OperatorRequests;
 use surus_pure::node::situation::builder::SituationBuilder;
 use surus_pure::node::slots::release::Shortage;
@@ -130,6 +131,8 @@ pub struct Daemon {
     pub notify_is_due: bool,
     /// The epoch of this node's last lease whose deadline changed in this incarnation, or 0.
     pub lease_epoch: u64,
+    /// What the flows of this incarnation have done under the last lease.
+    pub(crate) unused_lease: UnusedLease,
     /// The host time of the last `pre_promote` failure in this incarnation, if any.
     pub pre_promote_failed: Option<Millis>,
     /// The host time since which a test write next to the WAL has been waiting for the disk, or
@@ -198,6 +201,7 @@ impl Daemon {
             rested_in: None,
             notify_is_due: false,
             lease_epoch: 0,
+            unused_lease: UnusedLease::default(),
             pre_promote_failed: None,
             write_waits_since: None,
             health: Default::default(),

@@ -17,7 +17,10 @@ use surus_pure::operation::Report;
 use surus_pure::postgres::wal::lsn::Lsn;
 
 /// Proposes a command and repeats it periodically, because "no quorum" is not a final outcome.
-pub fn propose(world: &mut World, at: usize, work: &mut Work, command: Command) -> Progress {
+pub fn propose(world: &mut World, at: usize, work: &mut Work, mut command: Command) -> Progress {
+    if let Some(daemon) = &world.hosts[at].daemon {
+        daemon.unused_lease.declare(&mut command);
+    }
     let ticket = *work.ticket.get_or_insert(work.token);
     if matches!(command, Command::Initialised { .. }) {
         single_bootstrap::published(&mut world.checks, &world.hosts[at]);

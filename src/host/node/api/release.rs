@@ -5,11 +5,13 @@ use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::node::release_cause;
+use surus_pure::node::running_flows::lease_use;
 
 /// Time limit for checking the free space. A disk that hangs must not delay the release.
 const DISK_CHECK_MAX: Duration = Duration::from_millis(500);
 
-/// Returns `command`, with the cause as its reason if it releases the lease after a failure.
+/// Returns `command`, with the cause as its reason if it releases the lease after a failure. The
+/// reason also states whether the lease's timeline is unused.
 pub(crate) async fn with_cause(context: &NodeContext, mut command: Command) -> Command {
     if let Command::Release { reason, hand_over_to: None, .. } = &mut command {
         let flows = context.flows.borrow().clone();
@@ -19,6 +21,7 @@ pub(crate) async fn with_cause(context: &NodeContext, mut command: Command) -> C
             *reason = specific;
         }
     }
+    lease_use(&context.flows.borrow()).declare(&mut command);
     command
 }
 

@@ -1,9 +1,9 @@
 //! Defines why a primary lost its lease, and encodes that in the `reason` of the command that ends
 //! the lease.
 //!
-//! The encoding is `[code] text`, optionally followed by [`OUTPUT`] and an error message. Programs
-//! read only the code, so the text may be reworded. A reason without a known code comes from
-//! another version.
+//! The encoding is `[code] text`, optionally followed by [`UNUSED_TIMELINE`], and then by
+//! [`OUTPUT`] and an error message. Programs do not read the text, so it may be reworded. A reason
+//! without a known code comes from another version.
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -12,6 +12,9 @@ use crate::config::redact::redacted_text;
 
 /// Precedes an error message that may contain the output of PostgreSQL or of a script.
 pub(crate) const OUTPUT: &str = " (error)";
+
+/// States that the holder has not asked PostgreSQL to promote. Earlier versions read it as text.
+const UNUSED_TIMELINE: &str = " (timeline unused)";
 
 /// Maximum length of the error message in a reason, in characters.
 const ERROR_CHARS_MAX: usize = 600;
@@ -164,6 +167,21 @@ pub(crate) fn with_error(text: &str, error: &str) -> String {
 /// Returns the error message that [`with_error`] appended.
 pub(crate) fn error_in(text: &str) -> Option<&str> {
     text.split_once(OUTPUT)?.1.strip_prefix(": ")
+}
+
+/// Adds [`UNUSED_TIMELINE`] to the reason of a release.
+pub(crate) fn with_unused_timeline(reason: &str) -> String {
+    let (text, error) = split_at_error(reason);
+    format!("{text}{UNUSED_TIMELINE}{error}")
+}
+
+/// Returns true if [`with_unused_timeline`] returned this reason.
+pub(crate) fn has_unused_timeline(reason: &str) -> bool {
+    split_at_error(reason).0.ends_with(UNUSED_TIMELINE)
+}
+
+fn split_at_error(reason: &str) -> (&str, &str) {
+    reason.split_at(reason.find(OUTPUT).unwrap_or(reason.len()))
 }
 
 fn duration(ms: Millis) -> String {

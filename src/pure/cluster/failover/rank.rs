@@ -63,7 +63,7 @@ struct Score {
     wanted: bool,
     /// A member whose Raft log hangs would be chosen again and again without using its lease.
     writes_log: bool,
-    failed: Reverse<u32>,
+    failed: Reverse<Option<FailedPromotion>>,
     /// `slots`, `stranded` and `in_site` while a leader with a site is running. They then come
     /// first, because the candidate receives all WAL before it takes over.
     planned: Option<(usize, Reverse<usize>, bool)>,
@@ -97,7 +97,7 @@ fn evaluate(
     let replay = Reverse(candidate.fresh.map(ReplayCost::of).unwrap_or_default());
     let slots = candidate.fresh.map_or(0, |facts| facts.logical_slots_ready);
     let failed = candidate.fresh.filter(|_| !election.cluster.only_follows(election.dynamic));
-    let failed = Reverse(failed.map_or(0, failed_promotion));
+    let failed = Reverse(failed.and_then(|it| failed_promotion(election.cluster, it)));
     let stranded = Reverse(candidate.fresh.map_or(0, stranded_clients));
     let gaps = Reverse(candidate.fresh.map_or(0, |facts| FactAdditions::of(facts).slot_gaps.len()));
     let wanted = election.wants(candidate.member);
@@ -137,13 +137,23 @@ fn switchover_position(
     Some(Lsn(if keeps_up { u64::MAX } else { leader.position().0.saturating_sub(lag) }))
 }
 
-/// Returns the timeline of this member's last failed promotion, or 0 if there was none or a leader
-/// has started a timeline since. Such a member would probably fail again, and would be chosen
-/// indefinitely if it is furthest ahead. Among several such members, the one that failed first is
-/// preferred.
-fn failed_promotion(facts: &Facts) -> u32 {
-    let is_last = facts.sql.as_ref().is_some_and(|sql| sql.timeline < facts.failed_timeline);
-    if is_last { facts.failed_timeline } else { 0 }
+/// The position of a failed promotion in the order of all attempts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct FailedPromotion {
+    timeline: u32,
+    /// The epoch of the grant, if it is still recorded. Several grants can reserve one timeline.
+    epoch: Option<u64>,
+}
+
+/// Returns this member's last failed promotion, unless a leader has started a timeline since. Such
+/// a member would probably fail again, and would be chosen indefinitely if it is furthest ahead.
+/// Among several such members, the one that failed first is preferred.
+fn failed_promotion(cluster: &ClusterState, facts: &Facts) -> Option<FailedPromotion> {
+    if facts.sql.as_ref()?.timeline >= facts.failed_timeline {
+        return None;
+    }
+    let grant = cluster.decisions.iter().rfind(|it| it.winner.as_ref() == Some(&facts.name));
+    Some(FailedPromotion { timeline: facts.failed_timeline, epoch: grant.map(|it| it.epoch) })
 }
 
 /// The score and name of each eligible member except the best.

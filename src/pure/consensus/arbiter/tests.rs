@@ -122,14 +122,27 @@ fn positions_are_requested_only_if_grant_is_possible() {
 #[test]
 fn granted_timeline_exceeds_reserved_and_observed() {
     let example = Example::of(ClusterState { timeline: 6, ..cluster() });
-    let reserved = |seen| {
+    let reserved = |seen, is_last_unused| {
         let (ctx, mut gossip) = (example.at(1), Gossip::new(1));
         let sql = Some(SqlFacts { timeline: seen, ..SqlFacts::default() });
         let facts = Facts { raft_id: 2, sql, ..Facts::default() };
         gossip.receive(&ctx, &mut Outbox::default(), facts.into());
-        unused_timeline(&ctx, &LeaderSeen::default(), &gossip)
+        unused_timeline(&ctx, &LeaderSeen::default(), &gossip, is_last_unused)
     };
-    assert_eq!((reserved(3), reserved(8)), (7, 9));
+    assert_eq!((reserved(3, false), reserved(8, false)), (7, 9));
+    assert_eq!((reserved(3, true), reserved(6, true)), (6, 7));
+}
+
+/// A bootstrap can fail once a minute for days.
+#[test]
+fn failed_creation_uses_up_no_timeline() {
+    let example = Example::of(ClusterState { timeline: 1, epoch: 9, ..ClusterState::default() });
+    let (reason, at) = (String::new(), String::new());
+    let decision = Decision { epoch: 10, winner: None, reason, verdicts: Vec::new(), at };
+    let evidence = (&LeaderSeen::default(), &Gossip::new(1));
+    let lease = (1, 2_000, Purpose::Initialise);
+    let grant = Arbiter::new(2, 0).grant(&example.at(9_000), evidence, lease, decision);
+    assert!(matches!(grant, Some(Command::Grant { timeline: 1, .. })), "{grant:?}");
 }
 
 /// Otherwise the Raft log would show the server as never having led, risking its commits (P2).

@@ -5,7 +5,7 @@
 use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
 use crate::cluster::cutover::{Change, Step, SwitchKind};
-use crate::cluster::failover::cause::{Cause, error_in};
+use crate::cluster::failover::cause::{Cause, error_in, has_unused_timeline};
 use crate::cluster::failover::lease_history::{self, last_winner};
 use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::additions::StateAdditions;
@@ -27,6 +27,8 @@ pub struct Ending {
     cutover: Option<SwitchKind>,
     /// The successor that the primary selected itself, because the operator named none or another.
     selected: Option<String>,
+    /// Whether the holder released the lease without having asked PostgreSQL to promote.
+    pub(crate) has_unused_timeline: bool,
 }
 
 impl Ending {
@@ -66,7 +68,14 @@ impl Ending {
             }
             _ => None,
         };
-        Some(Ending { end, error: error.map(str::to_owned), cutover: None, selected })
+        let is_release = matches!(command, Command::Release { .. });
+        Some(Ending {
+            end,
+            error: error.map(str::to_owned),
+            cutover: None,
+            selected,
+            has_unused_timeline: is_release && has_unused_timeline(reason),
+        })
     }
 }
 

@@ -127,6 +127,11 @@ impl Group {
         self.raw.raft.raft_log.committed
     }
 
+    /// Returns the index of the last entry, which need not be on disk yet.
+    pub(crate) fn last_index(&self) -> u64 {
+        self.raw.raft.raft_log.last_index()
+    }
+
     pub fn log(&self) -> &MemoryLog {
         self.raw.store()
     }

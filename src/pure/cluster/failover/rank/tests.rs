@@ -423,3 +423,27 @@ fn age_of_report_does_not_choose_switchover_candidate() {
     assert_eq!(chosen(8_999_000).as_deref(), Some("a"));
     assert_eq!(chosen(2_000_000).as_deref(), Some("b"), "a really lags");
 }
+
+/// Otherwise a member whose promotion would now succeed might never be tried again. Promise P7.
+#[test]
+fn members_that_failed_on_one_timeline_take_turns() {
+    let dynamic = Dynamic::from_value(None);
+    let winner = |granted: [&str; 2]| {
+        let decisions = (1..).zip(granted).map(|(epoch, name)| crate::cluster::state::Decision {
+            epoch,
+            winner: Some(name.to_owned()),
+            reason: String::new(),
+            verdicts: Vec::new(),
+            at: String::new(),
+        });
+        let cluster = ClusterState { decisions: decisions.collect(), ..ClusterState::default() };
+        let members = ["a", "b"].map(|name| Member { name: name.to_owned(), ..Member::default() });
+        let failed =
+            |name: &str| Facts { name: name.into(), failed_timeline: 4, ..facts(3, 2_000_000) };
+        let known = [failed("a"), failed("b")];
+        let one =
+            |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
+        rank(&election(&cluster, &dynamic), &[one(0), one(1)]).0
+    };
+    assert_eq!((winner(["a", "b"]), winner(["b", "a"])), (Some(0), Some(1)));
+}
