@@ -6,6 +6,7 @@
 //! The crate uses no clock, disk, network or threads. Time and randomness are passed in as values,
 //! and maps are ordered. The crate does not log: it produces records, which the host prints.
 pub mod adoption;
+pub mod backoff;
 pub mod cluster;
 pub mod config;
 pub mod consensus;
