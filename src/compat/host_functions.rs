@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use actix::Recipient;
 
-use crate::node::archive::{history_files, pending_wal};
+use crate::node::archive::{history_files, retained_wal};
 use crate::node::diagnostics::certificate_expiry::CertificateExpiry;
 use crate::node::flow_actor::SituationChanged;
 use crate::node::ha_loop::{self, second_primaries};
@@ -49,7 +49,7 @@ one_round! {
     archive_histories history_files::HistoryArchiver,
     limit_log_size log_size::LogSize,
     maintain_logical_slots logical::LogicalSlots,
-    retry_retained pending_wal::RetainedWal,
+    retry_retained retained_wal::RetainedWal,
 }
 
 #[deprecated(note = "the daemon runs this task")]
@@ -64,7 +64,7 @@ pub async fn run_cycles(context: Rc<NodeContext>, node: impl Into<Recipient<Situ
     detach(task::repeat::<history_files::HistoryArchiver>(context.clone()));
     detach(task::repeat::<log_size::LogSize>(context.clone()));
     detach(task::repeat::<logical::LogicalSlots>(context.clone()));
-    detach(task::repeat::<pending_wal::RetainedWal>(context.clone()));
+    detach(task::repeat::<retained_wal::RetainedWal>(context.clone()));
     detach(task::repeat::<second_primaries::SecondPrimaries>(context.clone()));
     detach(task::repeat::<observer::StandbyObserver>(context.clone()));
     // The tasks must be waiting before the first housekeeping pass.

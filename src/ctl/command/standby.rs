@@ -101,7 +101,7 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
         let is_done = follows_other_site(body, old.as_ref(), task.host.is_some());
         is_done.then(|| match standby.accepts_writes() == Some(true) {
             true => successfully("demoted"),
-            false => demotion_message(standby.handover_token.as_deref()),
+            false => demotion_message(standby.handover_token.as_deref()) + &archive_warnings(body),
         })
     })
 }
@@ -180,6 +180,21 @@ fn demotion_message(token: Option<&str>) -> String {
              WAL positions before promoting the other site"
         ),
     }
+}
+
+/// Returns a line for each member with WAL that is not in the archive. Each begins with a newline.
+fn archive_warnings(body: &Cluster) -> String {
+    let mut warnings = String::new();
+    for (name, member) in &body.surus.members {
+        if let Some(segment) = &member.unarchived_wal {
+            warnings += &format!(
+                "\nWarning: {name} could not archive WAL segment {segment}, and retries in the \
+                 background. A site that follows only the archive cannot take over until then; \
+                 see `surus doctor`"
+            );
+        }
+    }
+    warnings
 }
 
 /// Returns the leader. `change` names the operation in the error if there is no leader.
@@ -304,6 +319,17 @@ mod tests {
         let section =
             json!({"host": "h", "port": 1, "restore_command": "get", "primary_slot_name": "s"});
         assert_eq!(sent(args, "leader"), json!({ "standby_cluster": section }));
+    }
+
+    #[test]
+    fn demotion_names_segment_that_was_not_archived() {
+        let members = json!({"a": {"unarchived_wal": "000000010000000000000007"}, "b": {}});
+        let warnings = archive_warnings(&typed(&json!({"surus": {"members": members}})));
+        let expected = "\nWarning: a could not archive WAL segment 000000010000000000000007,";
+        assert!(
+            warnings.starts_with(expected) && warnings.matches('\n').count() == 1,
+            "{warnings}"
+        );
     }
 
     /// Spec: EX-97.

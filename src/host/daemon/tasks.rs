@@ -4,7 +4,7 @@ use std::rc::Rc;
 use actix::Addr;
 
 use crate::node::NodeContext;
-use crate::node::archive::{backlog, history_files, last_backup, pending_wal};
+use crate::node::archive::{backlog, history_files, last_backup, retained_wal};
 use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
 use crate::node::ha_loop::{self, guard_report, rejoin_note, second_primaries, status_log};
@@ -46,7 +46,7 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<monitor::WalEndSearch>(context);
     start::<observer::StandbyObserver>(context);
     start::<peer_monitor::PeerMonitor>(context);
-    start::<pending_wal::RetainedWal>(context);
+    start::<retained_wal::RetainedWal>(context);
     start::<physical::WalRelease>(context);
     start::<postmaster_probe::PostmasterProbe>(context);
     start::<rejoin_note::RejoinNote>(context);

@@ -32,6 +32,16 @@ pub fn history_not_archived(files: &str, error: &str) -> Finding {
     warning("history_not_archived", text, remedy)
 }
 
+/// Returns the finding for a primary that lacks the history `file` of its own timeline.
+pub fn history_missing(file: &str) -> Finding {
+    let text = format!(
+        "the history file {file} of the primary's timeline is missing from pg_wal, so it cannot be \
+         archived, and no backup or replica can be made"
+    );
+    let remedy = "restore the file from the archive or from pg_wal of another member";
+    warning("history_missing", text, remedy)
+}
+
 /// Returns the finding for history `files` in `place` that another server wrote.
 pub fn foreign_history(files: &str, place: &str) -> Finding {
     let text = format!(

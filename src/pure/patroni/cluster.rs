@@ -295,6 +295,7 @@ fn details(snapshot: &Snapshot, id: RaftId, member: &Member) -> MemberDetails {
         recovery: facts.recovery.as_ref().map(|recovery| recovery.text()),
         build: facts.build.as_deref().cloned(),
         step: FactAdditions::of(facts).step.filter(|_| snapshot.heard(id).is_some()),
+        unarchived_wal: FactAdditions::of(facts).unarchived_wal.clone().map(|(first, _)| first),
         ..recorded
     }
 }

@@ -1,7 +1,9 @@
 //! WAL file names, segment headers and records, and archive command expansion.
+pub mod archive_route;
 pub mod archived;
 pub mod continuity;
 pub mod empty_segment;
+pub mod history_offers;
 pub mod local;
 pub mod lsn;
 pub mod partial_segment;

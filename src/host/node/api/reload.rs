@@ -78,6 +78,7 @@ async fn load_and_apply(context: &Rc<NodeContext>) -> Result<Vec<String>, Proble
         messages
             .extend(context.seen.borrow().settings.verdict.refusals().map(config_files::omission));
     }
+    context.seen.borrow_mut().reloads += 1;
     context.wake.poll.notify_one();
     context.wake.cycle.notify_one();
     Ok(messages)

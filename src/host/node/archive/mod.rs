@@ -3,3 +3,4 @@ pub(crate) mod backlog;
 pub mod history_files;
 pub(crate) mod last_backup;
 pub mod pending_wal;
+pub(crate) mod retained_wal;

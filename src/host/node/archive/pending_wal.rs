@@ -1,22 +1,18 @@
 //! Archives a former primary's unarchived WAL before its data directory is changed.
-use std::rc::Rc;
 use std::time::Duration;
 
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Scope, Task, during};
-use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::wal::archive_history::Archiving;
 use crate::postgres::wal::archive_pending::{ArchiveOutcome, Originals, Preservation};
-use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::failover::movable_wal::shared_until;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::settings::parameter_text;
 use surus_pure::postgres::state::Role;
-use surus_pure::problem::{Problem, ResultExt, problem};
+use surus_pure::problem::{Problem, ResultExt};
 
 /// Total timeout for archiving all files. The remainder is retained in a separate directory, so
 /// that a faulty archive cannot keep a node out of service.
@@ -26,16 +22,8 @@ pub const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(60);
 const LEADERLESS_ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout without a leader for archiving and for copying the files that the archive rejects.
 const LEADERLESS_TOTAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time that one attempt to archive retained files may spend on rejected files. The archive may
-/// already have them, and other files are queued behind them.
-const REJECTED_FILES_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of pending files up to which copies cost less than finding out which can be moved.
 const COPIED_FILES_MAX: usize = 8;
-/// Interval between attempts to archive retained WAL.
-const RETRY_INTERVAL_MS: Millis = 10_000;
-/// Backoff after archive_library rejects a file. PostgreSQL archives no other WAL while it retries
-/// a failing file.
-const LIBRARY_BACKOFF_MS: Millis = 600_000;
 
 /// Returns this stopped server's completed, unarchived segments that have no archive status file.
 ///
@@ -103,6 +91,41 @@ pub async fn archive_pending_without_leader(context: &NodeContext, server: &Serv
     }
 }
 
+/// Archives the segment with the shutdown checkpoint of a demoted primary, which PostgreSQL does not
+/// archive. The other site may need it to take over.
+///
+/// # Errors
+/// Returns an error if the segment was not archived. It is then retained if possible.
+pub(crate) async fn archive_last_segment(
+    context: &NodeContext,
+    server: &Server,
+    name: &str,
+) -> Result<(), Problem> {
+    let has_host = context.dynamic().standby_cluster.as_ref().is_some_and(|it| it.host.is_some());
+    let archived = match archive(context, server).await {
+        Archiving::Off => return Ok(()),
+        // Only a running server can call the library, and the other site has streamed the segment.
+        Archiving::Library if has_host => return Ok(()),
+        // A resumed flow must not offer the segment twice.
+        _ if server.is_archived_on_request(name).await? => return Ok(()),
+        Archiving::Library => Err("a stopped server cannot call archive_library".into()),
+        Archiving::Command(command) if !command.is_empty() => {
+            server.archive_last_segment(&command, name).await
+        }
+        Archiving::Command(_) | Archiving::Waiting => Err("archive_command is empty".into()),
+    };
+    if archived.is_ok() {
+        tracing::info!(file = name, "archived the WAL file that contains the shutdown checkpoint");
+    } else {
+        server.preserve_unarchived(&[name.to_owned()], Originals::Stay).await?;
+    }
+    report_unarchived(context, server).await;
+    archived.context(format_args!(
+        "could not archive {name}, which is retained in {} and will be retried",
+        server.wal().unarchived_dir().display()
+    ))
+}
+
 async fn archive_or_retain(
     context: &NodeContext,
     server: &Server,
@@ -137,6 +160,7 @@ async fn archive_or_retain(
         Archiving::Library | Archiving::Waiting => left_to_library(waiting),
     };
     if outcome.left.is_empty() {
+        report_unarchived(context, server).await;
         return Ok(());
     }
     may_remove()?;
@@ -172,7 +196,7 @@ async fn first_needed(context: &NodeContext, server: &Server) -> Option<String> 
 }
 
 /// Returns a short description of a list of files, for a log message.
-fn describe(names: &[String]) -> String {
+pub(super) fn describe(names: &[String]) -> String {
     match names {
         [first, _, .., last] => format!("{} files from {first} to {last}", names.len()),
         _ => names.join(", "),
@@ -190,7 +214,7 @@ fn left_to_library(waiting: Vec<String>) -> ArchiveOutcome {
 /// Returns the archiving configuration that currently applies to a primary, because a primary wrote
 /// the pending WAL. The files may still contain an older setting. As in PostgreSQL, a value from
 /// ALTER SYSTEM overrides Surus's, which may be a command that archives nothing.
-async fn archive(context: &NodeContext, server: &Server) -> Archiving {
+pub(super) async fn archive(context: &NodeContext, server: &Server) -> Archiving {
     match configured_archive(context, server).await {
         Ok(archive) => archive,
         // The configuration is unknown, so retain the pending WAL rather than lose it.
@@ -201,19 +225,24 @@ async fn archive(context: &NodeContext, server: &Server) -> Archiving {
     }
 }
 
-async fn configured_archive(context: &NodeContext, server: &Server) -> Result<Archiving, Problem> {
+/// Returns the value that ALTER SYSTEM or Surus gives to a parameter of a primary, if any.
+pub(super) async fn primary_setting(
+    context: &NodeContext,
+    server: &Server,
+    name: &str,
+) -> Result<Option<String>, Problem> {
     let own = server.auto_conf().await?;
     let settings = context.settings().in_role(Role::Primary);
-    let given = |name: &str| {
-        setting_in(&own, name).or_else(|| parameter_text(name, settings.parameter(name)?))
-    };
-    if let Some(library) = given("archive_library")
-        && !library.is_empty()
-    {
+    Ok(setting_in(&own, name).or_else(|| parameter_text(name, settings.parameter(name)?)))
+}
+
+async fn configured_archive(context: &NodeContext, server: &Server) -> Result<Archiving, Problem> {
+    let given = |name: &'static str| primary_setting(context, server, name);
+    if given("archive_library").await?.is_some_and(|library| !library.is_empty()) {
         return Ok(Archiving::Library);
     }
-    let archives = given("archive_mode").is_some_and(is_on);
-    let command = match given("archive_command").filter(|_| archives) {
+    let archives = given("archive_mode").await?.is_some_and(is_on);
+    let command = match given("archive_command").await?.filter(|_| archives) {
         None => server.archive_command().await?,
         command => command,
     };
@@ -244,74 +273,6 @@ pub(crate) async fn report_unarchived(context: &NodeContext, server: &Server) {
     }
     if is_running() == was_running {
         context.report_unarchived(&segments);
-    }
-}
-
-/// Archives the WAL that was retained.
-#[derive(Default)]
-pub(crate) struct RetainedWal {
-    /// The earliest time of the next attempt.
-    due_at: Millis,
-    /// The earliest time of the next attempt through archive_library.
-    library_at: Millis,
-    /// The file at which the last attempt ran out of time; empty if it reached all files.
-    refused_last: String,
-}
-
-impl Task for RetainedWal {
-    const SCOPE: Scope = Scope::Always;
-
-    fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::AfterHousekeeping
-    }
-
-    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
-        if clock::now() < self.due_at {
-            return Ok(());
-        }
-        let archived = self.archive(context, &context.server()?).await;
-        report_unarchived(context, &context.server()?).await;
-        self.due_at = clock::now() + RETRY_INTERVAL_MS;
-        archived.context("could not archive retained WAL")
-    }
-}
-
-impl RetainedWal {
-    async fn archive(&mut self, context: &NodeContext, server: &Server) -> Result<(), Problem> {
-        let poll = server.clone();
-        if blocking(move || poll.preserved_files()).await??.is_empty() {
-            return Ok(());
-        }
-        let archiving = archive(context, server).await;
-        // A standby's archiver does not call archive_library.
-        let (scope, refused_max) = match archiving {
-            Archiving::Off => return Ok(()),
-            Archiving::Library if clock::now() < self.library_at => return Ok(()),
-            Archiving::Library => (Scope::Primary, Duration::ZERO),
-            _ => (Scope::Always, REJECTED_FILES_TIMEOUT),
-        };
-        let attempt = server.archive_preserved(&archiving, refused_max, &mut self.refused_last);
-        let outcome = during(context, scope, attempt).await.ok_or_else(|| {
-            problem!(
-                "archive_library will archive the files in {} once this member is the leader; \
-                 alternatively, copy them to the archive and remove them from that directory",
-                server.wal().unarchived_dir().display()
-            )
-        })??;
-        if archiving == Archiving::Library && !outcome.left.is_empty() {
-            self.library_at = clock::now() + LIBRARY_BACKOFF_MS;
-        }
-        if !outcome.archived.is_empty() {
-            tracing::info!(files = describe(&outcome.archived), "archived retained WAL");
-        }
-        match outcome.left.len() {
-            0 => Ok(()),
-            left => Err(problem!(
-                "{left} files in {} are not in the archive: {}",
-                server.wal().unarchived_dir().display(),
-                outcome.problem
-            )),
-        }
     }
 }
 

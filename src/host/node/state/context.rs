@@ -26,6 +26,7 @@ use crate::postgres::process::callback::Callbacks;
 use crate::postgres::{Connection, Server};
 use crate::rest::Interface;
 use crate::storage::journal::Journal;
+use surus_pure::backoff::Conditions;
 use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::cluster::state::Member;
 use surus_pure::cluster::{Millis, RaftId};
@@ -313,6 +314,16 @@ impl NodeContext {
         match is_stopping {
             true => tracing::debug!("{message}"),
             false => self.warn_once(message),
+        }
+    }
+
+    /// Returns the circumstances whose change ends the delay after a failure.
+    pub(crate) fn backoff_conditions(&self) -> Conditions {
+        let seen = self.seen.borrow();
+        Conditions {
+            reloads: seen.reloads,
+            config_version: seen.versions.applied.unwrap_or_default(),
+            lease_epoch: self.view().cluster.lease.as_ref().map(|lease| lease.epoch),
         }
     }
 

@@ -29,7 +29,7 @@ pub(crate) struct Failures {
     pub source: Option<Reported>,
     /// Set while a new replica receives no WAL for a reason other than its data.
     pub build_stalled: Option<Finding>,
-    /// Set while the archive rejects a history file of this leader.
+    /// Set while the archive rejects a history file of this leader, or pg_wal lacks its own.
     pub history_not_archived: Option<Finding>,
     /// Set if the last check found a history file of another server.
     pub foreign_history: Option<Finding>,

@@ -106,6 +106,8 @@ pub struct LocalState {
     /// Backoff if the next pg_rewind attempt is postponed; zero if the last one was not.
     pub rewind_pause: Duration,
     pub(crate) rewind_retries: Retries,
+    /// The number of successful reloads of the configuration file.
+    pub(crate) reloads: u64,
     /// The failed rewinds and replica methods that are still to be recorded as events.
     pub(crate) fallbacks: Vec<String>,
     /// State of the `node` flow; `None` until it has started.

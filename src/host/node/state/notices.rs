@@ -31,6 +31,8 @@ pub struct Notices {
     pub(crate) restored_backup: Option<String>,
     /// The value of [`FactAdditions::unarchived_wal`].
     pub(super) unarchived_wal: Option<(String, usize)>,
+    /// The value of [`FactAdditions::archived_histories`].
+    pub(crate) archived_histories: Option<u32>,
 }
 
 impl Notices {
@@ -67,6 +69,9 @@ impl Notices {
     pub(crate) fn add_events(&self, facts: &mut Facts, now: Millis) {
         if let Some(segments) = &self.unarchived_wal {
             FactAdditions::of_mut(facts).unarchived_wal = Some(segments.clone());
+        }
+        if let Some(timeline) = self.archived_histories {
+            FactAdditions::of_mut(facts).archived_histories = Some(timeline);
         }
         if let Some(whom) = &self.shutdown_waits_for {
             FactAdditions::of_mut(facts).shutdown_waits_for = Some(whom.clone());

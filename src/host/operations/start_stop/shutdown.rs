@@ -235,26 +235,19 @@ fn check_signals(context: &NodeContext) -> Result<(), Problem> {
     }
 }
 
-/// Timeout for archive_command. The switchover that waits for it has a separate timeout.
-const SHIP_MAX: Duration = Duration::from_secs(600);
-
 /// Archives the WAL file that contains the shutdown checkpoint. Precondition: PostgreSQL is
 /// stopped. Does nothing if archiving is disabled.
 ///
 /// # Errors
-/// Returns an error if archive_command fails or times out.
+/// Returns an error if archive_command fails or hangs. The file is then retained.
 pub async fn ship_wal(
     context: &Rc<NodeContext>,
     timeline: u32,
     lsn: Lsn,
 ) -> Result<Report, Problem> {
     let server = context.server()?;
-    let command = server.archive_command().await?.filter(|command| !command.is_empty());
-    let Some(command) = command else { return Ok(Report::Done) };
-    let control = server.control().await?;
-    let file = wal::file_name(timeline, lsn, control.wal_segment_bytes);
-    server.archive(&command, &file, SHIP_MAX).await?;
-    tracing::info!(file, "archived the WAL file that contains the shutdown checkpoint");
+    let file = wal::file_name(timeline, lsn, server.control().await?.wal_segment_bytes);
+    pending_wal::archive_last_segment(context, &server, &file).await?;
     Ok(Report::Done)
 }
 

@@ -11,20 +11,17 @@ use super::archiver::ArchiveState;
 use crate::os::procfs::blocking;
 use crate::postgres::recovery::timelines::{file, name};
 use crate::postgres::{Server, Wal};
+use surus_pure::postgres::wal::history_offers::{Answer, Archive, Offers};
 use surus_pure::postgres::wal::timeline_history::{
     self, PLACEHOLDER_HISTORY, before, is_placeholder,
 };
 use surus_pure::problem::Problem;
 
-/// Maximum number of timeline IDs below the leader's whose histories are archived after a
-/// promotion.
-const HISTORIES_MAX: usize = 64;
-/// Maximum number of rejected files in one attempt. No WAL is archived while the server's archiver
-/// retries such a file. A library is offered no more files, because it also gets the duplicates.
-const REJECTIONS_MAX: usize = 8;
 /// Number of history files that are written to pg_wal per lock acquisition. All other changes to
 /// the data directory wait for that lock, as do commits that need a new synchronous_standby_names.
 const HISTORY_BATCH_SIZE: u32 = 16;
+/// Maximum number of missing files that are reported.
+const REPORTED_MAX: usize = 8;
 /// Timeout for one run of archive_command on a file of a few lines.
 const ARCHIVE_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same timeout for archive_library.
@@ -41,15 +38,6 @@ pub enum HistoryArchiving {
     Lost,
     /// The timeline IDs whose histories could not be archived, and the last error.
     Lacks(Vec<u32>, String),
-}
-
-/// The reason why a history file is passed to the archive.
-#[derive(Clone, Copy, PartialEq)]
-enum Offer {
-    /// The archive lacks the file.
-    Missing,
-    /// The archive probably has the file, but no restore_command can confirm that.
-    Repeated,
 }
 
 const ARCHIVING_QUERY: &str = "SELECT pg_catalog.current_setting('archive_mode'), \
@@ -89,16 +77,18 @@ impl Server {
         timeline: u32,
         archiving: &Archiving,
     ) -> Result<HistoryArchiving, Problem> {
-        self.archive_missing_histories(timeline, archiving, None).await
+        self.archive_missing_histories(timeline, archiving, None, None).await
     }
 
     /// Like [`Server::archive_histories_up_to`], but skips the files that `restore_command` finds.
     /// Such a file may belong to another server, whose WAL would be unusable if it were replaced.
+    /// `complete_to` is the timeline of a leader that is known to have finished this work.
     pub(crate) async fn archive_missing_histories(
         &self,
         timeline: u32,
         archiving: &Archiving,
         restore_command: Option<&str>,
+        complete_to: Option<u32>,
     ) -> Result<HistoryArchiving, Problem> {
         self.withdraw_stale_requests().await?;
         let Some(own) = self.read_history(timeline).await? else {
@@ -124,12 +114,12 @@ impl Server {
         }
         // PostgreSQL skips the history if archiving was off when the timeline started.
         if state != ArchiveState::Archived
-            && let Err(problem) = self.archive_by(archiving, timeline, Offer::Missing).await
+            && let Err(problem) = self.archive_by(archiving, timeline).await
         {
             // Without the leader's history, a reader would mistake a skipped ID for the newest
             // timeline.
             let skipped = (2..timeline).filter(|number| !is_ancestor(*number));
-            let missing = std::iter::once(timeline).chain(skipped).collect();
+            let missing = std::iter::once(timeline).chain(skipped).take(REPORTED_MAX).collect();
             return Ok(HistoryArchiving::Lacks(missing, problem.into()));
         }
         // restore_command may read a different archive, which would lack the leader's history.
@@ -138,55 +128,58 @@ impl Server {
             let fetched = self.fetch_history(command, timeline, ARCHIVE_COMMAND_TIMEOUT).await;
             reader = reader.filter(|_| fetched.is_ok_and(|text| text.as_ref() == Some(&own)));
         }
-        self.archive_older_histories((timeline, &own), archiving, reader).await
+        let is_library = *archiving == Archiving::Library;
+        let archive = Archive { complete_to, is_readable: reader.is_some(), is_library };
+        let offers = Offers::new(timeline, &parents, archive);
+        self.archive_older_histories(offers, &own, archiving, reader).await
     }
 
-    /// Archives the histories below the leader's, newest first. `reader` is a restore_command that
-    /// is known to read the same archive.
+    /// Archives the histories below the leader's `own`. `reader` is a restore_command that is known
+    /// to read the same archive.
     async fn archive_older_histories(
         &self,
-        (timeline, own): (u32, &str),
+        mut offers: Offers,
+        own: &str,
         archiving: &Archiving,
         reader: Option<&str>,
     ) -> Result<HistoryArchiving, Problem> {
-        let parents = timeline_history::parse(own)?;
-        let offered = if *archiving == Archiving::Library { REJECTIONS_MAX } else { HISTORIES_MAX };
-        let (mut missing, mut last_error) = (Vec::new(), String::new());
-        let (mut may_be_archived, started) = (false, Instant::now());
-        for number in (2..timeline).rev().take(offered) {
-            if missing.len() >= REJECTIONS_MAX
-                || may_be_archived && started.elapsed() > ARCHIVE_COMMAND_TIMEOUT
-            {
-                break;
-            }
-            if self.is_archived_on_request(&name(number)).await? {
-                continue;
-            }
+        let (parents, mut last_error) = (timeline_history::parse(own)?, String::new());
+        while let Some(number) = offers.next_id() {
+            let started = Instant::now();
             let is_ancestor = parents.iter().any(|switch| switch.timeline == number);
-            if let Some(command) = reader
-                && self.fetch_history(command, number, ARCHIVE_COMMAND_TIMEOUT).await?.is_some()
+            let mut error = String::new();
+            let answer = if self.is_history_archived(number, reader).await? {
+                Answer::Present
+            } else if let Err(problem) =
+                self.archive_history(archiving, (number, is_ancestor), own).await
             {
-                may_be_archived |= is_ancestor;
-                continue;
-            }
-            // The leader of an ancestor archived its history and then the earlier ones, unless it
-            // failed in between. They are offered again, and the archive rejects any that it has.
-            let is_repeated = reader.is_none() && (is_ancestor || may_be_archived);
-            let offer = if is_repeated { Offer::Repeated } else { Offer::Missing };
-            match self.archive_history(archiving, (number, is_ancestor), own, offer).await {
-                Ok(()) => {}
-                Err(_) if is_repeated => may_be_archived = true,
-                Err(problem) => {
-                    missing.push(number);
-                    last_error = problem.into();
-                }
+                error = problem.into();
+                Answer::Rejected
+            } else {
+                Answer::Accepted
+            };
+            offers.record(answer, started.elapsed().as_millis() as u64);
+            if offers.missing().last() == Some(&number) {
+                last_error = error;
             }
         }
-        Ok(if missing.is_empty() {
-            HistoryArchiving::Whole
-        } else {
-            HistoryArchiving::Lacks(missing, last_error)
+        Ok(match offers.missing() {
+            [] => HistoryArchiving::Whole,
+            missing => HistoryArchiving::Lacks(missing.to_vec(), last_error),
         })
+    }
+
+    /// Returns true if this server has archived the history of `timeline`, or `reader` finds it.
+    async fn is_history_archived(
+        &self,
+        timeline: u32,
+        reader: Option<&str>,
+    ) -> Result<bool, Problem> {
+        if self.is_archived_on_request(&name(timeline)).await? {
+            return Ok(true);
+        }
+        let Some(command) = reader else { return Ok(false) };
+        Ok(self.fetch_history(command, timeline, ARCHIVE_COMMAND_TIMEOUT).await?.is_some())
     }
 
     /// Archives one history file. For a skipped ID, which is not an ancestor of the current
@@ -197,17 +190,16 @@ impl Server {
         archiving: &Archiving,
         (number, is_ancestor): (u32, bool),
         own: &str,
-        offer: Offer,
     ) -> Result<(), Problem> {
         let (path, lineage) = (file(&self.wal().wal_dir(), number), before(own, number));
         // A daemon that exited during archiving may have left the leader's history in the file.
         let is_skipped = |text: String| is_placeholder(&text) || !is_ancestor && text == lineage;
         if !self.read_history(number).await?.is_none_or(is_skipped) {
-            return self.archive_by(archiving, number, offer).await;
+            return self.archive_by(archiving, number).await;
         }
         let (to, server) = (path.clone(), self.clone());
         self.held.changing(move || server.files().write(&to, &lineage)).await??;
-        let archived = self.archive_by(archiving, number, offer).await;
+        let archived = self.archive_by(archiving, number).await;
         let server = self.clone();
         self.held.changing(move || server.files().write(&path, PLACEHOLDER_HISTORY)).await??;
         archived
@@ -222,25 +214,16 @@ impl Server {
 
     /// Archives the history file of a timeline as it is in pg_wal, and marks it as archived.
     ///
-    /// The server's archiver runs archive_command, so that two runs do not overlap. An expected
-    /// rejection would count in `pg_stat_archiver`, so Surus makes a repeated offer itself if the
-    /// archiver is idle.
-    async fn archive_by(
-        &self,
-        archiving: &Archiving,
-        number: u32,
-        offer: Offer,
-    ) -> Result<(), Problem> {
+    /// A running server's archiver runs archive_command, so that two runs never overlap.
+    async fn archive_by(&self, archiving: &Archiving, number: u32) -> Result<(), Problem> {
         let file = name(number);
         let Archiving::Command(command) = archiving else {
             return self.archive_by_server(&file, LIBRARY_TIMEOUT).await;
         };
-        if !self.may_have_archiver().await
-            || offer == Offer::Repeated && self.wait_for_idle_archiver().await?
-        {
-            return self.archive_by_command(command, &file, ARCHIVE_COMMAND_TIMEOUT).await;
+        match self.postmaster_handle().await? {
+            Some(_) => self.archive_by_server(&file, ARCHIVE_COMMAND_TIMEOUT).await,
+            None => self.archive_by_command(command, &file, ARCHIVE_COMMAND_TIMEOUT).await,
         }
-        self.archive_by_server(&file, ARCHIVE_COMMAND_TIMEOUT).await
     }
 }
 

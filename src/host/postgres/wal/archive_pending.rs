@@ -29,6 +29,8 @@ const COMMAND_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 /// Minimum timeout for one run if the files can be preserved instead. A short timeout keeps a hung
 /// archive from blocking the node.
 const COMMAND_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+/// Timeout for the server's archiver, which may first work through a part of its own backlog.
+const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(600);
 /// Number of consecutive failures after which the archive is treated as unavailable.
 const FAILURES_MAX: u32 = 2;
 
@@ -121,6 +123,22 @@ impl Server {
         Ok(outcome)
     }
 
+    /// Archives the segment in which a stopped server's WAL ends. As with PostgreSQL's archiver, the
+    /// segment has a `.ready` file until `command` has succeeded.
+    ///
+    /// # Errors
+    /// Returns an error if the command fails or stands still. The segment then keeps waiting.
+    pub(crate) async fn archive_last_segment(
+        &self,
+        command: &str,
+        name: &str,
+    ) -> Result<(), Problem> {
+        self.request_archiving(name).await?;
+        let (step, path) = (RunningStep::begin(Step::Archiving), format!("pg_wal/{name}"));
+        self.archive_patiently(command, (&path, name), &step).await?;
+        self.mark_archived(name).await
+    }
+
     /// Runs archive_command for as long as its processes work.
     async fn archive_patiently(
         &self,
@@ -142,15 +160,29 @@ impl Server {
     }
 
     /// Archives the preserved files, oldest first, and removes each file that succeeds. Without an
-    /// archive_command, the running server archives them and must be a primary.
+    /// archive_command, the running server's archiver archives them.
     ///
     /// A crashed server may have archived a file without recording that, and many commands then
-    /// reject the file forever. A failure therefore does not stop the later files until failures
-    /// have taken `refused_max` in total. `last` is then set to the current file, and the next call
-    /// resumes after it.
+    /// reject the file forever. A failure therefore does not stop the later files until the next
+    /// file fails too, or failures have taken `refused_max` in total. `last` is then set to the
+    /// current file, and the next call resumes after it.
     pub async fn archive_preserved(
         &self,
         archiving: &Archiving,
+        refused_max: Duration,
+        last: &mut String,
+    ) -> Result<ArchiveOutcome, Problem> {
+        let command = match archiving {
+            Archiving::Command(command) => Some(command.as_str()),
+            Archiving::Off | Archiving::Waiting | Archiving::Library => None,
+        };
+        self.archive_preserved_with(command, refused_max, last).await
+    }
+
+    /// Like [`Server::archive_preserved`]. Without a `command`, the server's archiver does the work.
+    pub(crate) async fn archive_preserved_with(
+        &self,
+        command: Option<&str>,
         refused_max: Duration,
         last: &mut String,
     ) -> Result<ArchiveOutcome, Problem> {
@@ -165,29 +197,18 @@ impl Server {
         let first = preserved.iter().position(|name| *name == resume_after).map_or(0, |at| at + 1);
         preserved.rotate_left(first);
         let (step, total) = (RunningStep::begin_in_background(Step::Archiving), preserved.len());
-        let (mut preserved, mut refused) = (preserved.into_iter(), Duration::ZERO);
+        let (mut preserved, mut refused, mut failures) = (preserved.into_iter(), Duration::ZERO, 0);
         for name in preserved.by_ref() {
             step.observe(Measure::of_share(outcome.archived.len() as u64, total as u64));
             let (path, started) = (relative.join(&name).display().to_string(), Instant::now());
-            let archived = match archiving {
-                Archiving::Command(command) => {
-                    self.archive_patiently(command, (&path, &name), &step).await
-                }
-                _ => self.archive_preserved_by_server(&name, COMMAND_TIMEOUT_MAX).await,
+            let archived = match command {
+                Some(command) => self.archive_patiently(command, (&path, &name), &step).await,
+                None => self.archive_preserved_by_server(&name, ARCHIVER_TIMEOUT).await,
             };
             match archived {
                 Ok(()) => {
-                    let server = self.clone();
-                    // Remove the status file first, because the archiver would fail forever on a
-                    // status file without its WAL file.
-                    let paths = [
-                        self.wal().preserved_status_path(&name),
-                        self.wal().unarchived_dir().join(&name),
-                    ];
-                    let remove = move || {
-                        paths.iter().try_for_each(|path| server.files().remove_durably(path))
-                    };
-                    blocking(remove).await??;
+                    self.remove_preserved(&name).await?;
+                    failures = 0;
                     outcome.archived.push(name);
                 }
                 Err(problem) => {
@@ -196,7 +217,8 @@ impl Server {
                     }
                     outcome.left.push(name.clone());
                     refused += started.elapsed();
-                    if refused > refused_max {
+                    failures += 1;
+                    if failures >= FAILURES_MAX || refused > refused_max {
                         *last = name;
                         break;
                     }
@@ -212,6 +234,16 @@ impl Server {
             }
         }
         Ok(outcome)
+    }
+
+    async fn remove_preserved(&self, name: &str) -> Result<(), Problem> {
+        // Remove the status file first, because the archiver would fail forever on a status file
+        // without its WAL file.
+        let paths =
+            [self.wal().preserved_status_path(name), self.wal().unarchived_dir().join(name)];
+        let server = self.clone();
+        blocking(move || paths.iter().try_for_each(|path| server.files().remove_durably(path)))
+            .await?
     }
 }
 

@@ -14,12 +14,14 @@ use tokio::sync::Mutex;
 
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::literal;
+use crate::postgres::recovery::timelines;
 use crate::postgres::{Server, Wal};
+use surus_pure::postgres::wal;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Polling interval for a file that is waiting to be archived.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum wait for the end of the archiver's current command, or of its backlog.
+/// Maximum wait for the end of the archiver's current command.
 const ARCHIVER_WAIT: Duration = Duration::from_secs(10);
 /// Polling interval for a failure in `pg_stat_archiver`.
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,13 +29,16 @@ const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRIES_DURATION: Duration = Duration::from_secs(3);
 /// Contents of the `.ready` files that Surus writes. PostgreSQL's are empty.
 const OWN_STATUS_CONTENT: &str = "surus\n";
+/// Contents of the `.done` file of a leader's history once all earlier histories are archived too.
+const ALL_HISTORIES_CONTENT: &str = "surus\nall histories\n";
 /// Held while the archiver has a request from this daemon. Any other `.ready` file written by Surus
 /// is from an earlier run.
 static REQUEST_LOCK: Mutex<()> = Mutex::const_new(());
 /// Name of an incomplete copy. PostgreSQL removes such a file at startup.
 const TEMPORARY_SEGMENT: &str = "xlogtemp.surus";
-const CURRENT_SEGMENT_QUERY: &str =
-    "SELECT pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn())";
+/// Returns NULL on a standby.
+const CURRENT_SEGMENT_QUERY: &str = "SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() \
+    THEN pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()) END";
 
 /// The archiving state of a file, according to PostgreSQL's status files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,8 +62,7 @@ impl Server {
         at_most: Duration,
     ) -> Result<(), Problem> {
         let _request = REQUEST_LOCK.lock().await;
-        let (server, name) = (self.clone(), file.to_owned());
-        self.held.changing(move || server.wal().request_archiving(&name)).await??;
+        self.request_archiving(file).await?;
         let archived = tokio::select! {
             archived = self.wait_until_archived(file, at_most) => archived,
             () = self.wait_until_rejected(file) => {
@@ -75,14 +79,11 @@ impl Server {
         archived
     }
 
-    /// Runs archive_command for a history file while the file has a `.ready` file. An asynchronous
-    /// archiver, such as pgBackRest with archive-async, rejects a file that has none.
-    ///
-    /// The server's archiver may process the request too. This call waits for it, so that the
-    /// caller can replace the file afterward.
+    /// Runs archive_command for a file of a stopped server while the file has a `.ready` file. An
+    /// asynchronous archiver, such as pgBackRest with archive-async, rejects a file that has none.
     ///
     /// # Errors
-    /// Returns an error if neither the command nor the server's archiver archives the file.
+    /// Returns an error if the command fails.
     pub(crate) async fn archive_by_command(
         &self,
         command: &str,
@@ -94,40 +95,27 @@ impl Server {
             // The request is PostgreSQL's own, and must not be withdrawn.
             return self.archive(command, file, timeout).await;
         }
-        let (server, name) = (self.clone(), file.to_owned());
-        self.held.changing(move || server.wal().request_archiving(&name)).await??;
+        self.request_archiving(file).await?;
         let archived = self.archive(command, file, timeout).await;
-        if archived.is_err() {
-            // The archive may have rejected the file because the server is archiving it.
-            self.wait_for_archiver_command().await;
-        }
         let (server, name, is_archived) = (self.clone(), file.to_owned(), archived.is_ok());
         let finish = move || match is_archived {
             true => server.wal().mark_archived_blocking(&name),
             false => server.wal().withdraw(&name),
         };
         self.held.changing(finish).await??;
-        self.wait_for_archiver_command().await;
-        if self.archive_state(file).await? == ArchiveState::Archived { Ok(()) } else { archived }
+        archived
     }
 
-    /// Returns true unless the server is known to have no archiver process.
-    pub(super) async fn may_have_archiver(&self) -> bool {
+    /// Creates a `.ready` file, which the next start of the server withdraws.
+    pub(super) async fn request_archiving(&self, file: &str) -> Result<(), Problem> {
+        let (server, name) = (self.clone(), file.to_owned());
+        self.held.changing(move || server.wal().request_archiving(&name)).await?
+    }
+
+    /// Returns the PID of the server's archiver, if it has one.
+    pub(crate) async fn archiver_pid(&self) -> Result<Option<i32>, Problem> {
         let server = self.clone();
-        blocking(move || server.postmaster().process(is_archiver)).await != Ok(Ok(None))
-    }
-
-    /// Waits until no file is waiting to be archived. Returns false if that takes too long.
-    pub(super) async fn wait_for_idle_archiver(&self) -> Result<bool, Problem> {
-        let started = Instant::now();
-        while started.elapsed() < ARCHIVER_WAIT {
-            let server = self.clone();
-            if blocking(move || server.wal().waiting_for_archive()).await??.is_empty() {
-                return Ok(true);
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        Ok(false)
+        blocking(move || server.postmaster().process(is_archiver)).await?
     }
 
     /// Waits until the command that the server's archiver is running now, if any, has ended.
@@ -146,34 +134,69 @@ impl Server {
     /// Returns true if the file was archived at the request of Surus. An empty `.done` file proves
     /// nothing, because a standby creates one for each file that it receives.
     pub(crate) async fn is_archived_on_request(&self, file: &str) -> Result<bool, Problem> {
-        let (server, done) = (self.clone(), self.wal().status_path(file, "done"));
-        let content = blocking(move || server.files().read(&done)).await??;
-        Ok(content.as_deref() == Some(OWN_STATUS_CONTENT))
+        Ok(self.read_done_file(file).await?.is_some_and(|it| it.starts_with(OWN_STATUS_CONTENT)))
     }
 
-    /// Like [`Server::archive_by_server`], for a file that was preserved next to a primary's data.
+    /// Returns true if this server has archived all histories up to that of `timeline`.
+    pub(crate) async fn has_archived_all_histories(&self, timeline: u32) -> Result<bool, Problem> {
+        let content = self.read_done_file(&timelines::name(timeline)).await?;
+        Ok(content.as_deref() == Some(ALL_HISTORIES_CONTENT))
+    }
+
+    /// Records that the archive has all histories up to that of `timeline`.
+    pub(crate) async fn mark_all_histories_archived(&self, timeline: u32) -> Result<(), Problem> {
+        let (server, done) =
+            (self.clone(), self.wal().status_path(&timelines::name(timeline), "done"));
+        self.held.changing(move || server.files().write(&done, ALL_HISTORIES_CONTENT)).await?
+    }
+
+    async fn read_done_file(&self, file: &str) -> Result<Option<String>, Problem> {
+        let (server, done) = (self.clone(), self.wal().status_path(file, "done"));
+        blocking(move || server.files().read(&done)).await?
+    }
+
+    /// Like [`Server::archive_by_server`], for a file that was preserved next to the data directory.
     /// A segment that is no longer in pg_wal is copied back, and PostgreSQL's next checkpoints
     /// remove it again.
     ///
     /// # Errors
     /// Also returns an error if:
-    /// - the server is a standby or has not yet written that far;
+    /// - the server has not yet reached the end of the segment;
     /// - there is not enough free space;
     /// - pg_wal still contains a different file with that name;
-    /// - the file is a history file, whose timeline ID may collide with another.
+    /// - the file is a history file that pg_wal lacks, whose timeline ID may collide with another.
     pub(crate) async fn archive_preserved_by_server(
         &self,
         file: &str,
         at_most: Duration,
     ) -> Result<(), Problem> {
-        let written = self.session("Surus archive").await?.value(CURRENT_SEGMENT_QUERY).await?;
-        // PostgreSQL would mistake a later segment for one that it preallocated for future WAL.
-        if file.ends_with(".history") || written.is_none_or(|written| *file >= *written) {
+        if !self.may_restore_preserved(file).await? {
             return Err(problem!("{file} is not part of the WAL that this server has written"));
         }
         let (server, name) = (self.clone(), file.to_owned());
         self.held.changing(move || server.restore_preserved(&name)).await??;
         self.archive_by_server(file, at_most).await
+    }
+
+    /// Returns true if the running server neither writes nor replays a copy of this file in pg_wal.
+    async fn may_restore_preserved(&self, file: &str) -> Result<bool, Problem> {
+        let (server, path) = (self.clone(), self.wal().wal_dir().join(file));
+        let is_in_wal = blocking(move || server.files().exists(&path)).await??;
+        if file.ends_with(".history") {
+            return Ok(is_in_wal);
+        }
+        match self.session("Surus archive").await?.value(CURRENT_SEGMENT_QUERY).await? {
+            // PostgreSQL would mistake a later segment for one that it preallocated for future WAL.
+            Some(written) => Ok(*file < *written),
+            None if is_in_wal => Ok(true),
+            None => {
+                let control = self.control().await?;
+                let restartpoint =
+                    wal::file_name(control.timeline, control.checkpoint, control.wal_segment_bytes);
+                // The segment number follows the timeline ID.
+                Ok(*file < *restartpoint && file.get(8..) < restartpoint.get(8..))
+            }
+        }
     }
 
     /// Withdraws the requests that an earlier daemon run left for the running server's archiver.
@@ -207,13 +230,11 @@ impl Server {
 
     /// Makes the archiver look for `.ready` files now instead of within a minute.
     async fn wake_archiver(&self) -> Result<(), Problem> {
-        self.reload().await?;
-        // On PostgreSQL 13, the archiver does not look for files after a reload.
-        let (server, postmaster) = (self.clone(), self.running_postmaster().await?);
-        let pid = blocking(move || server.postmaster().process(is_archiver)).await??;
+        let (postmaster, pid) = (self.running_postmaster().await?, self.archiver_pid().await?);
         match pid.map(|pid| postmaster.child(pid)).transpose()?.flatten() {
             Some(archiver) => archiver.signal(Signal::USR1).context("could not wake the archiver"),
-            None => Ok(()),
+            // A reload wakes an archiver that was not recognized, except on PostgreSQL 13.
+            None => self.reload().await,
         }
     }
 

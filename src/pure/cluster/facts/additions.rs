@@ -81,6 +81,9 @@ pub struct FactAdditions {
     /// The first segment that a stopped or former primary has not archived, and their number.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unarchived_wal: Option<(String, usize)>,
+    /// The newest timeline whose leader is known to have archived all histories up to its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archived_histories: Option<u32>,
     /// True if a write to the Raft log has been pending for `ttl`. The member cannot apply a grant.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub raft_log_hangs: bool,

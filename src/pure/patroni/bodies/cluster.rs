@@ -205,6 +205,9 @@ pub struct MemberDetails {
     pub build: Option<BuildProgress>,
     #[serde(skip_serializing_if = "is_default")]
     pub step: Option<StepReport>,
+    /// The first segment that this former primary has not archived.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unarchived_wal: Option<String>,
 }
 
 /// The current step of a leader change.

@@ -1,7 +1,10 @@
 use super::*;
+use crate::node::archive::retained_wal::RetainedWal;
+use crate::node::task::Task;
 use crate::node::testing::FakeNode;
 use crate::operations::execute;
 use crate::postgres::testing::{Process, control_data, server_with_row, write_segment};
+use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::operation::{Operation, Source, StartAs, WipePermission};
 
@@ -109,17 +112,15 @@ async fn library_rejection_causes_backoff() {
     let node = FakeNode::new(&format!("  parameters: {{{archive}}}\n"));
     node.runs_at(server_with_row(|_| vec!["000000010000000000000001".into()]).await);
     let server = node.context.server().expect("the node has a server");
-    let name = segment(&server);
+    segment(&server);
     archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is retained");
     node.lease(1);
     node.set_sql_facts(SqlFacts::default());
     let mut task = RetainedWal::default();
-    let refused =
-        task.archive(&node.context, &server).await.expect_err("the segment is still being written");
+    let refused = task.run(&node.context).await.expect_err("the segment is still being written");
     assert!(refused.says("not part of the WAL"), "{refused}");
-    assert_eq!(task.refused_last, name, "the next attempt starts with other files");
     assert_eq!(
-        task.archive(&node.context, &server).await,
+        task.run(&node.context).await,
         Ok(()),
         "the library is not called during the backoff"
     );
@@ -211,5 +212,24 @@ async fn data_is_kept_if_wal_cannot_be_archived_or_retained() {
         let is_there = |path: &str| node.dir.path().join(path).exists();
         let seen = ["asked", "data/PG_VERSION", "data/postgresql.conf", "bin/delta.ran"];
         assert_eq!(seen.map(is_there), [true, true, false, false], "{shown}");
+    }
+}
+
+/// pgBackRest's asynchronous archiver rejects a segment without a `.ready` file.
+#[actix::test]
+async fn last_segment_is_archived_once_or_else_retained_and_reported() {
+    let asynchronous = "test -e pg_wal/archive_status/%f.ready && mkdir DIR/%f";
+    for (command, is_archived) in [(asynchronous, true), ("false", false)] {
+        let settings = format!("archive_mode: 'on', archive_command: '{command}'");
+        let node = FakeNode::new(&format!("  parameters: {{{settings}}}\n"));
+        let (context, name) = (&node.context, "000000010000000000000007");
+        let server = context.server().expect("the node has a server");
+        std::fs::write(server.data_dir.join("pg_wal").join(name), "").expect("written");
+        assert_eq!(archive_last_segment(context, &server, name).await.is_ok(), is_archived);
+        assert_eq!(archive_last_segment(context, &server, name).await, Ok(()), "after a resume");
+        assert_eq!(node.dir.path().join(name).exists(), is_archived);
+        assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+        let retained = (!is_archived).then(|| (name.to_owned(), 1));
+        assert_eq!(FactAdditions::of(&context.facts(0)).unarchived_wal, retained);
     }
 }

@@ -112,15 +112,15 @@ async fn before_stop_runs_before_requested_stop() {
 /// Otherwise a restore from the archive would end before this shutdown checkpoint.
 #[actix::test]
 async fn ship_wal_fails_if_archive_command_fails() {
-    let node = FakeNode::new("");
-    node.install_programs();
     let is_shipped = async |command: &str| {
+        let node = FakeNode::new("");
+        node.install_programs();
         let settings = format!("case $2 in archive_mode) echo on;; *) echo {command};; esac");
         node.install("postgres", &settings);
         ship_wal(&node.context, 1, Lsn(7)).await.is_ok()
     };
     assert!(is_shipped("true").await && !is_shipped("false").await);
-    assert!(is_shipped("").await, "archiving is suspended, so a switchover does not wait");
+    assert!(!is_shipped("").await, "archiving is suspended, so the segment is retained");
 }
 
 /// Starts a server that writes the file `stops` on a stop signal, and exits once `over` exists.

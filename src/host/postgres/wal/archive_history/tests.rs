@@ -196,7 +196,7 @@ async fn histories_are_written_under_the_data_lock() {
     );
     let marker = dir.path().join("asked");
     let command = by(&format!("touch {}", marker.display()));
-    let archives = server.archive_history(&command, (3, false), own, Offer::Missing);
+    let archives = server.archive_history(&command, (3, false), own);
     assert_eq!(appears_before_lock_release(&server, &marker, archives).await, (false, Ok(())));
     assert!(marker.exists() && file(&wal, 3).exists());
 }
@@ -239,8 +239,22 @@ async fn foreign_history_under_skipped_id_is_not_replaced() {
     std::fs::write(file(dir.path(), 2), foreign).expect("write");
     let archive = dir.path().display();
     let (archiving, restore) = (by(&format!("cp %p {archive}/%f")), format!("cp {archive}/%f %p"));
-    let outcome = server.archive_missing_histories(4, &archiving, Some(&restore)).await;
+    let outcome = server.archive_missing_histories(4, &archiving, Some(&restore), None).await;
     assert_eq!(outcome, Ok(HistoryArchiving::Whole));
     let text = |number| std::fs::read_to_string(file(dir.path(), number)).expect("archived");
     assert_eq!([2, 3, 4].map(text), [foreign, own, own]);
+}
+
+/// Otherwise the archive would get duplicates after every restart of the primary's daemon.
+#[tokio::test]
+async fn completion_is_recorded_for_one_timeline() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::example(dir.path());
+    std::fs::write(file(&server.wal().wal_dir(), 3), "1\t0/3\ta\n").expect("write");
+    assert_eq!(server.archive_histories_up_to(3, &by("true")).await, Ok(HistoryArchiving::Whole));
+    assert_eq!(server.has_archived_all_histories(3).await, Ok(false));
+    server.mark_all_histories_archived(3).await.expect("marked");
+    assert_eq!(server.has_archived_all_histories(3).await, Ok(true));
+    assert_eq!(server.has_archived_all_histories(2).await, Ok(false));
+    assert_eq!(server.is_archived_on_request(&name(3)).await, Ok(true));
 }
