@@ -17,6 +17,7 @@ use crate::os::clock;
 use crate::os::procfs::blocking_serialized;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
+use crate::postgres::replication::logical_slots::SlotSessions;
 use crate::state_files::LOGICAL_SLOTS;
 use promotion::evaluate_slots;
 use surus_pure::cluster::RaftId;
@@ -158,8 +159,10 @@ impl LogicalSlots {
         advances.sort_by_key(|(name, ..)| (name.as_str() < first, name.clone()));
         let (server, stale_at) = (context.server()?, clock::now() + context.dynamic().loop_wait_ms);
         let (mut advances, mut outcome) = (advances.into_iter(), Ok(()));
+        let mut sessions = SlotSessions::default();
         for (name, database, to) in advances.by_ref() {
-            let advanced = match server.advance_logical_slot(&name, &database, to).await {
+            let advanced = server.advance_in_sessions(&mut sessions, &name, &database, to).await;
+            let advanced = match advanced {
                 Err(problem) if is_unusable_error(&problem) => {
                     tracing::warn!(name, %problem, "dropping an unusable copy of a logical slot");
                     drop_copy(context, &server, &name).await

@@ -7,6 +7,7 @@
 //! The snapshot at the slot's restart LSN, in which PostgreSQL records the transactions in
 //! progress, is copied too. Without it, decoding from that LSN skips all commits until those
 //! transactions and all that overlap them have finished, and the consumer silently misses changes.
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -35,6 +36,10 @@ const FILE_BYTES_MAX: u32 = 16 << 20;
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
+
+/// The sessions of one round of advances, by database.
+#[derive(Default)]
+pub(crate) struct SlotSessions(BTreeMap<String, Session>);
 
 impl Server {
     /// Creates a logical slot. Waits without a timeout for all current transactions to finish.
@@ -69,7 +74,22 @@ impl Server {
         database: &str,
         to: Lsn,
     ) -> Result<(), Problem> {
-        let session = self.session_without_timeout(database).await?;
+        self.advance_in_sessions(&mut SlotSessions::default(), name, database, to).await
+    }
+
+    /// Like [`Server::advance_logical_slot`], but keeps the session for the database's next slot.
+    pub(crate) async fn advance_in_sessions(
+        &self,
+        sessions: &mut SlotSessions,
+        name: &str,
+        database: &str,
+        to: Lsn,
+    ) -> Result<(), Problem> {
+        let session = match sessions.0.remove(database) {
+            Some(session) if !session.is_closed() => session,
+            _ => self.session_without_timeout(database).await?,
+        };
+        let session = sessions.0.entry(database.to_owned()).or_insert(session);
         let advance = "pg_catalog.pg_replication_slot_advance";
         let name = literal(name);
         let Err(problem) = session.run(&format!("SELECT {advance}({name}, '{to}')")).await else {
