@@ -186,11 +186,29 @@ impl Node<'_> {
     fn steps_for_leader(self, kept: &[String]) -> Vec<(String, Step)> {
         let has = |name: &str| {
             let mut members = self.cluster.members.iter();
-            let (id, _) = members.find(|(_, member)| slot_name(&member.name) == *name)?;
-            flushed_position(self.heard.get(id)?.sql.as_ref(), self.sql)
+            match members.find(|(_, member)| slot_name(&member.name) == *name) {
+                Some((id, _)) => flushed_position(self.heard.get(id)?.sql.as_ref(), self.sql),
+                None => self.confirmed_on_replica(name),
+            }
         };
         let step = |name: &String| leaders_step(find_slot(&self.sql.slots, name), has(name));
         kept.iter().filter_map(|name| Some((name.clone(), step(name)?))).collect()
+    }
+
+    /// Returns the position of a permanent slot's client that streams from a replica. An active
+    /// copy alone does not show it, because the client may have asked for older WAL and failed.
+    fn confirmed_on_replica(self, name: &str) -> Option<Lsn> {
+        let confirmed = |facts: &&Facts| {
+            let sql = facts.sql.as_ref()?;
+            flushed_position(Some(sql), self.sql)?;
+            let copy = find_slot(&sql.slots, name).filter(|slot| slot.physical && slot.active)?;
+            let is_confirmed = sql.replication.iter().any(|sender| {
+                let is_member = self.cluster.member_named(&sender.application_name).is_some();
+                !is_member && sender.flush_lsn >= copy.restart_lsn
+            });
+            is_confirmed.then_some(copy.restart_lsn)
+        };
+        self.heard.values().filter_map(confirmed).min()
     }
 
     /// Returns the steps for a replica's slots. Without a responsive leader, no slot moves.

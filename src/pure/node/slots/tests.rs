@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::cluster::facts::sql::Walsender;
 use crate::cluster::state::{Lease, Pause, Purpose, Standby};
 use crate::config::Tags;
 
@@ -238,4 +239,25 @@ fn former_primary_keeps_physical_slots_until_it_has_a_successor() {
     };
     assert_eq!([changes(false, false), changes(false, true)], [(0, 0, true); 2]);
     assert_eq!([changes(true, false), changes(true, true)], [(2, 0, false), (0, 2, false)]);
+}
+
+/// Otherwise the leader would retain all WAL for a client that is up to date.
+#[test]
+fn permanent_slot_advances_with_its_client_on_a_replica() {
+    let steps = |active: bool, flushed: u64, timeline: u32| {
+        let copy = Slot { active, ..slot("site", 70) };
+        let replication = vec![Walsender { flush_lsn: Lsn(flushed), ..Walsender::default() }];
+        let theirs = Some(SqlFacts { replication, timeline, ..sql(true, &[copy]) });
+        let n2 = Facts { sql: theirs, ..Facts::default() };
+        let (heard, silent) = (&[(2, &n2)].into(), &BTreeSet::new());
+        let dynamic = &Dynamic::from_value(Some(&json!({"slots": {"site": 0}})));
+        let (cluster, sql) = (&ClusterState::default(), &sql(false, &[slot("site", 20)]));
+        let (own, holds_lease, never_leads) = (1, true, false);
+        let node = Node { own, cluster, heard, silent, holds_lease, dynamic, sql, never_leads };
+        node.slots().expect("the node is the leader").steps
+    };
+    assert_eq!(steps(true, 70, 0), [("site".to_owned(), Step::Advance(Lsn(70)))]);
+    assert_eq!(steps(false, 70, 0), [], "an idle copy may have been created later");
+    assert_eq!(steps(true, 0, 0), [], "the client has confirmed nothing");
+    assert_eq!(steps(true, 70, 1), [], "the replica is on another timeline");
 }
