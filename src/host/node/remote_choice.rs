@@ -1,5 +1,6 @@
 //! Polls the hosts of the other site and chooses one, by [`surus_pure::cluster::standby::choice`].
 //! Streaming, comparisons, rewinds and copies all use this choice.
+pub(crate) mod relay;
 pub(crate) mod unlisted;
 
 use std::time::Duration;
@@ -30,6 +31,22 @@ pub(crate) struct Choice {
     pub(crate) host: Option<String>,
     /// The hosts with which PostgreSQL streams from the chosen host.
     pub(crate) preference: Preference,
+    /// The facts of all hosts that responded.
+    pub(crate) answers: Vec<RemoteFacts>,
+}
+
+impl Choice {
+    fn of(
+        section: &StandbyCluster,
+        identity: Option<&str>,
+        answers: &[RemoteFacts],
+        chosen: &RemoteFacts,
+    ) -> Choice {
+        let facts = RemoteFacts { address: section.address(), ..chosen.clone() };
+        let host = chosen_host(section, &facts);
+        let preference = host.clone().map(|host| Preference::of(answers, identity, chosen, host));
+        Choice { host, facts, preference: preference.unwrap_or_default(), answers: answers.into() }
+    }
 }
 
 /// What a standby leader knows before a poll.
@@ -95,12 +112,9 @@ pub(crate) async fn poll_with(
         let problem = format!("the remote {address} does not respond: {}", errors.join("; "));
         let problems = Vec::from_iter((!errors.is_empty()).then_some(problem));
         let facts = RemoteFacts { address, problems, ..RemoteFacts::default() };
-        return Choice { facts, host: None, preference: Preference::Listed };
+        return Choice { facts, host: None, preference: Preference::Listed, answers };
     };
-    let facts = RemoteFacts { address, ..best.clone() };
-    let host = chosen_host(section, &facts);
-    let preference = host.clone().map(|host| Preference::of(&answers, identity, best, host));
-    Choice { host, facts, preference: preference.unwrap_or_default() }
+    Choice::of(section, identity, &answers, best)
 }
 
 async fn probe(
@@ -123,6 +137,12 @@ async fn probe(
 fn chosen_host(section: &StandbyCluster, facts: &RemoteFacts) -> Option<String> {
     let is_chosen = |at: &HostPort| Some(at.to_string()) == facts.answered_by;
     section.hosts().into_iter().find(is_chosen).map(|at| at.host)
+}
+
+/// Returns the host of `section` that has given this answer.
+pub(crate) fn source_of(section: &StandbyCluster, answer: &RemoteFacts) -> Source {
+    let hosts = section.host.as_deref().unwrap_or_default();
+    narrowed(Source::remote(hosts, section.port.unwrap_or(5432), None), answer)
 }
 
 fn section_of(source: &Source) -> StandbyCluster {

@@ -11,10 +11,13 @@ pub mod choice;
 pub mod handover;
 pub mod outage;
 pub mod peer;
+pub mod relay;
 pub mod remote;
+pub mod remote_slot;
 pub mod repair;
 pub mod slot_holder;
 pub mod standby_poll;
+pub mod unused_slots;
 
 use serde_json::{Value, json};
 

@@ -40,6 +40,8 @@ impl Feature {
     pub const DATABASE_COLLATION_VERSION: Feature = Feature(15);
     /// `postgres -C shared_memory_size` computes the size of the shared memory.
     pub const SHARED_MEMORY_SIZE: Feature = Feature(15);
+    /// The replication command `READ_REPLICATION_SLOT`.
+    pub(crate) const READ_REPLICATION_SLOT: Feature = Feature(15);
     /// Logical decoding on standbys.
     pub const DECODING_ON_STANDBYS: Feature = Feature(16);
     /// Include directives in pg_hba.conf. Earlier versions fail to start with them.

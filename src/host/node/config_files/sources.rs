@@ -90,7 +90,7 @@ impl Inputs<'_> {
             preference: &context.seen.borrow().remote_hosts.preference,
             dynamic: &dynamic,
             tags: &config.tags,
-            uses_slots: self.settings.use_slots != Some(false),
+            remote_slot: context.seen.borrow().remote_hosts.slot.verdict(),
             commands: RestoreCommands {
                 former_site: former_site.as_deref(),
                 configured: recovery.get(RESTORE_COMMAND).map(String::as_str),

@@ -9,6 +9,7 @@ use crate::node::testing::FakeNode;
 use crate::postgres::testing::Process;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::standby::remote_slot::SlotState;
 use surus_pure::flow::node::Node;
 use surus_pure::machine::Machine;
 use surus_pure::node::repair::Symptom;
@@ -425,7 +426,6 @@ async fn standby_leader_follows_standby_cluster_section() {
     node.lease(1);
     assert_eq!(of(None, "recovery_min_apply_delay").await.as_deref(), Some("1h"));
     let temporary = "wal_receiver_create_temp_slot";
-    assert_eq!(of(None, temporary).await.as_deref(), Some("on"));
     assert_eq!(of(Some("site"), temporary).await, None);
     assert_eq!(of(Some("site"), "primary_slot_name").await.as_deref(), Some("site"));
     // Source: patroni/patroni#3548.
@@ -434,7 +434,11 @@ async fn standby_leader_follows_standby_cluster_section() {
         conninfo.contains("application_name=demo/n1 "),
         "the remote cluster may also have an n1: {conninfo}"
     );
-    configure(json!({"use_slots": false}));
+    for now in [0, 60_000] {
+        let held = SlotState::Held("PID 1".into());
+        node.context.seen.borrow_mut().remote_hosts.slot.record(now, held);
+    }
+    assert_eq!(of(Some("site"), temporary).await.as_deref(), Some("on"));
     assert_eq!(of(None, temporary).await, None);
 }
 

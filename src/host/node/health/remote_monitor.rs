@@ -1,7 +1,9 @@
 //! Inspects the remote server of a standby cluster: periodically from the standby leader, before
 //! anything is copied from it, and before a change to the `standby_cluster` section is accepted.
 mod section;
+mod slot;
 
+use std::cell::RefMut;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,8 +11,9 @@ use tokio::sync::oneshot;
 
 use crate::consensus::Propose;
 use crate::log::warn_once::OrUnknown;
-use crate::node::remote_choice::{Known, POLL_TIMEOUT, narrowed, poll_with, unlisted};
-use crate::node::{NodeContext, source};
+use crate::node::NodeContext;
+use crate::node::remote_choice::{Choice, Known, POLL_TIMEOUT, poll_with, relay, unlisted};
+use crate::node::state::local::RemoteHosts;
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::facts::{FactAdditions, RemoteFacts};
@@ -23,11 +26,11 @@ use surus_pure::cluster::standby::repair::outdated_record;
 use surus_pure::cluster::standby::standby_poll::{StandbyPoll, conclude};
 use surus_pure::cluster::state::command::Command;
 use surus_pure::config::StandbyCluster;
-use surus_pure::operation::Source;
 use surus_pure::postgres::state::Role;
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::Problem;
 
 pub use section::check_section;
+use slot::SiteSlot;
 
 /// Interval between inspections while there is no problem. Otherwise the interval is `loop_wait`.
 const HEALTHY_INTERVAL: Duration = Duration::from_secs(10);
@@ -48,12 +51,17 @@ struct InspectionTarget {
 
 fn inspection_target(context: &NodeContext) -> Option<InspectionTarget> {
     let view = context.view();
-    let leads = context.standby_role() == Role::StandbyLeader;
-    let section = context.dynamic().standby_cluster.clone().filter(|_| leads)?;
+    let has_first_copy =
+        context.is_bootstrapping() && context.seen.borrow().server.postmaster_alive;
+    if context.standby_role() != Role::StandbyLeader && !has_first_copy {
+        return None;
+    }
+    let section = context.dynamic().standby_cluster.clone()?;
     Some(InspectionTarget { section, config_version: view.cluster.config_version })
 }
 
-/// Inspects the remote while this node is a standby leader. Runs until the daemon exits.
+/// Inspects the remote while this node is a standby leader, or runs the first copy of a new standby
+/// cluster. Runs until the daemon exits.
 pub async fn watch_remote(context: Rc<NodeContext>) {
     while context.view.has_changed().is_ok() {
         let target = inspection_target(&context);
@@ -61,7 +69,7 @@ pub async fn watch_remote(context: Rc<NodeContext>) {
         let changed = until(&context, || inspection_target(&context) != target);
         let Some(target) = &target else {
             context.seen.borrow_mut().remote = None;
-            context.seen.borrow_mut().remote_hosts = Default::default();
+            *remote_hosts(&context) = RemoteHosts::default();
             changed.await;
             continue;
         };
@@ -165,22 +173,22 @@ async fn inspect_remote(
     let identity = context.view().cluster.system_identifier().map(str::to_string);
     let (own, section) = (context.postgresql().ok()?, &inspection_target.section);
     let known = known_before_poll(context);
-    let choice =
+    let mut choice =
         poll_with((&own, &server), section, identity.as_deref(), POLL_TIMEOUT, &known).await;
+    let lacks_primary = section.hosts().len() > 1 && is_standby(&choice.facts, identity.as_deref());
+    let has_relay = lacks_primary && prefer_relay(context, section, &mut choice, &known).await;
     let mut facts = choice.facts;
     facts.config_version = inspection_target.config_version;
     add_remote_problems(&server, section, identity.as_deref(), &mut facts).await;
     let activity = find_activity(context, section, &facts, known.handover_timeline).await;
-    let lacks_primary = section.hosts().len() > 1 && is_standby(&facts, identity.as_deref());
-    if lacks_primary {
+    if lacks_primary && !has_relay {
         facts.problems.push(describe_standbys(&facts, activity.as_ref()));
     }
-    facts.slot_busy_looks = slot_busy_count(context, inspection_target.config_version);
     // A handover or a switchover has no primary for a moment, and its standbys have no new WAL.
     let is_brief = lacks_primary && (activity == Some(Activity::Unconfirmed) || writes(context));
     if !is_brief && !permits_promotion(context, section, &facts, activity.clone()) {
         prefer(context, &server, section, choice.preference);
-        add_streaming_problems(context, &server, section, &mut facts).await;
+        add_streaming_problems(context, section, choice.answers, &mut facts).await;
     }
     // The caller records the facts without yielding, so both are always from the same poll.
     let hosts = &mut context.seen.borrow_mut().remote_hosts;
@@ -189,6 +197,23 @@ async fn inspect_remote(
         context.wake.cycle.notify_one();
     }
     Some(facts)
+}
+
+/// Returns true if the listed standbys are a standby cluster, whose leader is then preferred. A
+/// handover or a promotion does not wait for these queries.
+async fn prefer_relay(
+    context: &NodeContext,
+    section: &StandbyCluster,
+    choice: &mut Choice,
+    known: &Known,
+) -> bool {
+    if known.handover_timeline.is_some() || context.dynamic().leaves_standby {
+        return false;
+    }
+    let previous = remote_hosts(context).relay.clone();
+    let found = Box::pin(relay::prefer(context, section, choice, previous.as_deref())).await;
+    remote_hosts(context).relay.clone_from(&found);
+    found.is_some()
 }
 
 fn known_before_poll(context: &NodeContext) -> Known {
@@ -251,47 +276,79 @@ fn permits_promotion(
         && check_promotion(&context.view().cluster, section, Some(&own)).is_ok()
 }
 
-/// Creates a missing slot, and adds the problems with the slot and with replay to `facts`.
+/// Adds the problems with the slot and with replay to `facts`. `answers` are those of all hosts.
 async fn add_streaming_problems(
     context: &Rc<NodeContext>,
-    server: &Server,
     section: &StandbyCluster,
+    mut answers: Vec<RemoteFacts>,
     facts: &mut RemoteFacts,
 ) {
     if context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.replay_paused) {
         facts.problems.push(String::from(REPLAY_PAUSED));
     }
-    if facts.relation(context.view().cluster.system_identifier()) == RemoteRelation::Same {
-        match ensure_slot(context, server, section, facts).await {
-            Ok(holder) => {
-                let slot = &mut context.seen.borrow_mut().remote_hosts.slot_holder;
-                facts.slot_busy_looks = slot.observe(clock::now(), facts.slot_busy_looks, holder);
-            }
-            Err(problem) => facts.problems.push(problem.into()),
-        }
+    let view = context.view();
+    let is_same =
+        |it: &RemoteFacts| it.relation(view.cluster.system_identifier()) == RemoteRelation::Same;
+    let Some(name) = section.primary_slot_name.as_deref() else { return };
+    if context.settings().use_slots == Some(false) || !is_same(facts) {
+        return;
     }
-    if facts.slot_is_taken() {
-        let slot = section.primary_slot_name.as_deref().unwrap_or_default();
-        facts.problems.push(format!(
-            "slot `{slot}` on the remote {} is in use by another server, possibly a former \
-             standby leader whose daemon is not running; streaming without the slot until it is \
-             free",
-            facts.address
-        ));
+    let slot = SiteSlot { context, section, name };
+    maintain_slot(&slot, facts).await;
+    answers.retain(|it| is_same(it) && it.answered_by != facts.answered_by);
+    facts.problems.extend(find_unused_slots(&slot, &answers).await);
+}
+
+/// Checks the slot on the chosen host, creates it if that is due, and describes it in `facts`.
+async fn maintain_slot(slot: &SiteSlot<'_>, facts: &mut RemoteFacts) {
+    let (context, dynamic, streams) = (slot.context, slot.context.dynamic(), streams(slot.context));
+    let check = remote_hosts(context).slot.plan(clock::now(), slot.name, facts, &dynamic, streams);
+    let before = remote_hosts(context).slot.verdict();
+    match slot.check(facts, check).await {
+        Ok(state) => remote_hosts(context).slot.record(clock::now(), state),
+        Err(problem) => facts.problems.push(problem.into()),
+    }
+    remote_hosts(context).slot.describe(facts);
+    if remote_hosts(context).slot.verdict() != before {
+        request_new_files(context);
     }
 }
 
-/// Records the hosts for `primary_conninfo`, and has housekeeping apply them if the file differs.
+/// Returns the problems with the slot on the `other` hosts.
+async fn find_unused_slots(slot: &SiteSlot<'_>, other: &[RemoteFacts]) -> Vec<String> {
+    let context = slot.context;
+    let own_end = context.seen.borrow().server.sql.as_ref().map(|sql| sql.position());
+    let is_due = remote_hosts(context).unused_slots.is_survey_due(clock::now());
+    // A site that is about to be promoted must not wait for the survey.
+    if let Some(own_end) = own_end
+        && is_due
+        && !context.dynamic().leaves_standby
+    {
+        let (began, found) = (clock::now(), Box::pin(slot.survey(other, own_end)).await);
+        remote_hosts(context).unused_slots.record(began, found);
+    }
+    remote_hosts(context).unused_slots.problems(slot.name)
+}
+
+/// Records the hosts for `primary_conninfo`, and has them applied if the file differs.
 fn prefer(context: &NodeContext, server: &Server, section: &StandbyCluster, polled: Preference) {
     let Some(list) = section.host.as_deref().filter(|list| list.contains(',')) else { return };
     let written = server.conf_text().ok().flatten().and_then(|it| unlisted::upstream_in(&it)?.host);
-    let mut seen = context.seen.borrow_mut();
-    seen.remote_hosts.preference.update(polled);
-    if written.is_some_and(|hosts| hosts != seen.remote_hosts.preference.hosts(list)) {
-        seen.versions.applied = None;
-        context.wake.housekeeping.set(true);
-        context.wake.cycle.notify_one();
+    remote_hosts(context).preference.update(polled);
+    if written.is_some_and(|hosts| hosts != remote_hosts(context).preference.hosts(list)) {
+        request_new_files(context);
     }
+}
+
+/// Has housekeeping write the standby's sources again.
+fn request_new_files(context: &NodeContext) {
+    context.seen.borrow_mut().versions.applied = None;
+    context.wake.housekeeping.set(true);
+    context.wake.cycle.notify_one();
+}
+
+fn remote_hosts(context: &NodeContext) -> RefMut<'_, RemoteHosts> {
+    RefMut::map(context.seen.borrow_mut(), |seen| &mut seen.remote_hosts)
 }
 
 /// Replaces a record that is outdated since the remote has taken over. A failure is retried after
@@ -310,7 +367,7 @@ fn outage_event(
 ) -> Option<Command> {
     let view = context.view();
     // An archive cannot be polled.
-    let is_due = view.raft.quorum && target.section.host.is_some();
+    let is_due = view.raft.quorum && target.section.host.is_some() && !context.is_bootstrapping();
     outage::note(&view.cluster, &view.own_name, facts, clock::wall()).filter(|_| is_due)
 }
 
@@ -320,13 +377,6 @@ async fn propose(context: &NodeContext, command: Option<Command>) {
         context.consensus.do_send(Propose(command, sender));
         tokio::time::timeout(HEALTHY_INTERVAL, outcome).await.ok();
     }
-}
-
-/// Returns `slot_busy_looks` of the last inspection, if that had the same configuration.
-fn slot_busy_count(context: &NodeContext, config_version: u64) -> u8 {
-    let seen = context.seen.borrow();
-    let last = seen.remote.as_ref().filter(|facts| facts.config_version == config_version);
-    last.map_or(0, |facts| facts.slot_busy_looks)
 }
 
 /// Adds the problems with the section and the remote to `facts`.
@@ -371,35 +421,6 @@ async fn add_remote_problems(
             "the remote {address} runs PostgreSQL {theirs}, but this node runs {ours}; only the \
              same major version can be followed"
         ));
-    }
-}
-
-/// Creates the slot on the remote if it is missing. Returns the connection that holds it, unless
-/// the local server is known to stream through it.
-async fn ensure_slot(
-    context: &Rc<NodeContext>,
-    server: &Server,
-    section: &StandbyCluster,
-    facts: &RemoteFacts,
-) -> Result<Option<String>, Problem> {
-    let slots = context.settings().use_slots != Some(false);
-    let Some(slot) = section.primary_slot_name.as_ref().filter(|_| slots) else { return Ok(None) };
-    if streams(context) && !facts.slot_is_taken() {
-        return Ok(None);
-    }
-    let hosts = section.host.as_deref().unwrap_or_default();
-    let source = narrowed(Source::remote(hosts, section.port.unwrap_or(5432), None), facts);
-    let from = source::replication_remote(context, &source).await?;
-    match server.ensure_remote_slot(&from, slot).await {
-        Ok(true) => {
-            tracing::info!(slot, remote = facts.address, "created the slot on the remote");
-            Ok(None)
-        }
-        Ok(false) => server.remote_slot_holder(&from, slot).await,
-        Err(problem) => Err(problem!(
-            "slot `{slot}` does not exist on the remote {} and could not be created: {problem}",
-            facts.address
-        )),
     }
 }
 

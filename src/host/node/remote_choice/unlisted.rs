@@ -14,7 +14,7 @@ use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
 /// The time for the query of the standby, and for each poll of a possible primary.
-const TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 const RECEIVER_QUERY: &str = "SELECT sender_host, sender_port FROM pg_catalog.pg_stat_wal_receiver";
 /// The rewind user sees nulls in that view, but can read the files in the data directory.
 const FILE_QUERY: &str =
@@ -71,7 +71,10 @@ async fn poll(
 }
 
 /// Returns the upstream of a standby, or `None` if the standby has no WAL receiver.
-async fn upstream(context: &NodeContext, at: &Source) -> Result<Option<StandbyCluster>, Problem> {
+pub(super) async fn upstream(
+    context: &NodeContext,
+    at: &Source,
+) -> Result<Option<StandbyCluster>, Problem> {
     let session = source::rewind_session(&context.postgresql()?, at).await?;
     let rows = session.rows(RECEIVER_QUERY).await?;
     let Some(row) = rows.first() else { return Ok(None) };

@@ -7,6 +7,7 @@ use crate::node::standby::check::Check;
 use crate::node::task::Scope;
 use crate::node::{NodeContext, remote_choice, source};
 use crate::os::clock;
+use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::contradiction::{Ahead, Stage, Stuck};
@@ -134,10 +135,10 @@ async fn diagnose(
     is_removed.as_ref().or_unknown(&action);
     match is_removed.map_err(|cause| problem!("could not {action}: {cause}"))? {
         true => Ok(Obstacle::Removed(segment)),
-        false => Err(problem!(
-            "recovery is waiting for WAL segment {segment}; see {}",
-            server.log().log_path().display()
-        )),
+        false => {
+            let reason = blocking(move || server.log().reason_of_stall()).await?;
+            Err(problem!("recovery is waiting for WAL segment {segment}{reason}"))
+        }
     }
 }
 

@@ -32,7 +32,8 @@ use surus_pure::cluster::slots::retention::Space;
 use surus_pure::cluster::standby::activity::{Activity, UnlistedPrimary, Watch};
 use surus_pure::cluster::standby::choice::Preference;
 use surus_pure::cluster::standby::peer::PeerState;
-use surus_pure::cluster::standby::slot_holder::SlotHolder;
+use surus_pure::cluster::standby::remote_slot::RemoteSlot;
+use surus_pure::cluster::standby::unused_slots::UnusedSlots;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::cluster::stop::StopSignals;
 use surus_pure::cluster::sync::stalled::Confirmations;
@@ -131,7 +132,10 @@ pub(crate) struct RemoteHosts {
     pub(crate) watch: Watch,
     pub(crate) unlisted: UnlistedPrimary,
     pub(crate) activity: Option<Activity>,
-    pub(crate) slot_holder: SlotHolder,
+    /// The standby leader of the other site, if that site is a standby cluster too.
+    pub(crate) relay: Option<String>,
+    pub(crate) slot: RemoteSlot,
+    pub(crate) unused_slots: UnusedSlots,
 }
 
 /// PostgreSQL and its data directory, as of the latest polls.

@@ -6,12 +6,14 @@ use crate::node::health::monitor;
 use crate::node::provision::progress;
 use crate::node::standby::repair;
 use crate::node::standby::stalled_replay::{self, Obstacle, ReplayWatch};
-use crate::node::{NodeContext, remote_choice, source};
+use crate::node::{NodeContext, config_files, remote_choice, source};
 use crate::os::clock;
 use crate::postgres::Server;
 use crate::progress::RunningStep;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::progress::{Measure, Step};
+use surus_pure::cluster::standby::choice::Preference;
+use surus_pure::cluster::standby::remote_slot::SlotVerdict;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::wal::build_stalled;
 use surus_pure::node::archive_bypass::RUNNING_RESTORE_MS_MAX;
@@ -128,8 +130,12 @@ async fn until_stranded(context: &Rc<NodeContext>, upstream: Option<&Source>) ->
     let Some(source) = upstream else { return std::future::pending().await };
     let patience = patience_ms(context.since_last_transition());
     let (mut watch, report) = (ReplayWatch::default(), StallReport(context));
+    let mut written = (Preference::default(), SlotVerdict::default());
     loop {
         tokio::time::sleep(stalled_replay::POLL_INTERVAL).await;
+        if let Err(problem) = update_first_copy(context, source, &mut written).await {
+            context.warn_once(&format!("could not update the new standby's upstream: {problem}"));
+        }
         let found = watch.poll(context, source).await;
         report.set(None);
         let stranded = match found {
@@ -144,6 +150,27 @@ async fn until_stranded(context: &Rc<NodeContext>, upstream: Option<&Source>) ->
         repair::report(context, Symptom::CopyStranded);
         return stranded;
     }
+}
+
+/// Reloads the first copy of a standby cluster if the remote's host or slot differs from the
+/// `written` one. Housekeeping changes no file while the cluster is being created.
+async fn update_first_copy(
+    context: &NodeContext,
+    source: &Source,
+    written: &mut (Preference, SlotVerdict),
+) -> Result<(), Problem> {
+    let current = {
+        let hosts = &context.seen.borrow().remote_hosts;
+        (hosts.preference.clone(), hosts.slot.verdict())
+    };
+    let server = context.server()?;
+    if context.is_bootstrapping() && current != *written && server.held.alive().is_some() {
+        let upstream = Some(source.clone());
+        let files = Box::pin(config_files::files(context, &server, Some(&upstream))).await?;
+        server.reload_with(&files).await?;
+        *written = current;
+    }
+    Ok(())
 }
 
 /// Waits until a new replica that accepts no connections yet proves to lack a WAL segment, and

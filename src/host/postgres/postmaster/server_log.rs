@@ -112,6 +112,12 @@ impl ServerLog<'_> {
         self.explanation(cause::of_restart(&lines), &log)
     }
 
+    /// Like [`Self::reason_since`], for a standby that does not stream.
+    pub(crate) fn reason_of_stall(&self) -> String {
+        let (log, lines) = self.running_lines(0, false);
+        self.explanation(cause::of_streaming(&lines), &log)
+    }
+
     /// Returns the log of a running server, all of whose output the logging collector receives.
     fn running_lines(&self, start: u64, needs_start: bool) -> (PathBuf, Vec<String>) {
         match self.collector_output(needs_start) {

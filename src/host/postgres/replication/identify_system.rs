@@ -15,6 +15,7 @@ use crate::postgres::provision::initdb::script_dsn;
 use crate::postgres::{Connection, Server};
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::failover::lost_wal::crashed_run;
+use surus_pure::cluster::standby::remote_slot::SlotState;
 use surus_pure::config::{HostPort, PgUser};
 use surus_pure::postgres::conninfo::pgpass;
 use surus_pure::postgres::wal::local::{LocalWal, last_run};
@@ -26,7 +27,9 @@ use surus_pure::problem::{Problem, problem};
 
 /// SQLSTATE for an object in use. Codes are matched because messages may be in any language.
 const OBJECT_IN_USE: &str = "55006:";
-/// SQLSTATE for a duplicate object. Both codes include the colon that follows them in a verbose
+/// SQLSTATE for a missing object.
+const UNDEFINED_OBJECT: &str = "42704:";
+/// SQLSTATE for a duplicate object. These codes include the colon that follows them in a verbose
 /// message, because a slot name may contain the same digits.
 const DUPLICATE_OBJECT: &str = "42710:";
 /// psql's exit code for a failed connection.
@@ -96,17 +99,31 @@ impl Server {
 
     /// Returns true if a client is streaming through this slot on the server at `from`.
     pub async fn remote_slot_is_busy(&self, from: &Remote, slot: &str) -> Result<bool, Problem> {
-        Ok(self.remote_slot_holder(from, slot).await?.is_some())
+        Ok(matches!(self.remote_slot_state(from, slot).await?, SlotState::Held(_)))
     }
 
-    /// Returns a text that identifies the connection that holds this slot on the server at `from`.
-    /// The text is the server's error, which names the PID in any language. The check tries to
-    /// acquire the slot at an LSN that no server reaches, so nothing is sent or changed.
-    pub(crate) async fn remote_slot_holder(
+    /// Returns the restart LSN of a physical slot on the server at `from`, if the slot exists and
+    /// retains WAL. This requires PostgreSQL 15.
+    pub(crate) async fn remote_slot_position(
         &self,
         from: &Remote,
         slot: &str,
-    ) -> Result<Option<String>, Problem> {
+    ) -> Result<Option<Lsn>, Problem> {
+        self.write_passfile(&from.passfile).await?;
+        let read = format!("READ_REPLICATION_SLOT {}", identifier(slot));
+        let output = self.psql_command(from, &read).run().await?.stdout;
+        let position = output.split('|').nth(1).filter(|text| !text.is_empty());
+        Ok(position.map(str::parse::<Lsn>).transpose()?)
+    }
+
+    /// Returns the state of this slot on the server at `from`. A holder is identified by the
+    /// server's error, which names the PID in any language. The check tries to acquire the slot at
+    /// an LSN that no server reaches, so nothing is sent or changed.
+    pub(crate) async fn remote_slot_state(
+        &self,
+        from: &Remote,
+        slot: &str,
+    ) -> Result<SlotState, Problem> {
         self.write_passfile(&from.passfile).await?;
         let take = format!("START_REPLICATION SLOT {} PHYSICAL FFFFFFFF/0", identifier(slot));
         let program = self.psql_command(from, &take).args(["-v", "VERBOSITY=verbose"]);
@@ -115,7 +132,11 @@ impl Server {
             let failure = output.failure("psql");
             return Err(problem!("could not determine whether slot `{slot}` is in use: {failure}"));
         }
-        Ok(output.tail.into_iter().find(|line| line.contains(OBJECT_IN_USE)))
+        if output.tail.iter().any(|line| line.contains(UNDEFINED_OBJECT)) {
+            return Ok(SlotState::Missing);
+        }
+        let holder = output.tail.into_iter().find(|line| line.contains(OBJECT_IN_USE));
+        Ok(holder.map_or(SlotState::Available, SlotState::Held))
     }
 
     /// Compares the stopped cluster's history with that of `leader`. `replayed` is the last known

@@ -41,9 +41,7 @@ pub(super) fn standby_status(s: &Sources, own: Option<&Facts>) -> StandbyStatus 
 
 fn remote(s: &Sources, section: &StandbyCluster) -> Remote {
     let port = section.port.unwrap_or(5432);
-    let polled = s.heard.get(&s.own).and_then(|facts| facts.remote.as_deref());
-    let taken = polled.is_some_and(RemoteFacts::slot_is_taken);
-    let slot = section.primary_slot_name.clone().filter(|_| s.uses_slots() && !taken);
+    let slot = section.primary_slot_name.clone().filter(|_| s.uses_slots());
     let source = section.host.as_deref().map(|host| Source::remote(host, port, slot));
     Remote { source, methods: s.methods.clone() }
 }

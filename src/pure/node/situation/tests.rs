@@ -105,16 +105,6 @@ fn only_standby_leader_follows_remote() {
     assert!(upstream.is_remote() && upstream.host == "r" && upstream.port == 5433);
     assert_eq!(upstream.slot.as_deref(), Some("my_slot"));
     assert_eq!(own.standby.relation, RemoteRelation::Unknown);
-    let slot = |slot_busy_looks| {
-        let polled = RemoteFacts { slot_busy_looks, ..RemoteFacts::default() };
-        let own = seen_by_a(&cluster(section.clone(), Some(1)), json!({}), Some(polled));
-        own.standby.remote.and_then(|remote| remote.source)?.slot
-    };
-    assert_eq!(
-        (slot(1).as_deref(), slot(2)),
-        (Some("my_slot"), None),
-        "another client is using the slot"
-    );
     let theirs = seen_by_a(&cluster(section.clone(), Some(2)), json!({}), None);
     assert_eq!(theirs.upstream.map(|u| u.member).as_deref(), Some("b"));
     let archive = json!({"standby_cluster": {"restore_command": "cp %f %p"}});

@@ -2,6 +2,7 @@
 //! configuration, and the simulated standby obeys it.
 use crate::cluster::Millis;
 use crate::cluster::standby::choice::Preference;
+use crate::cluster::standby::remote_slot::SlotVerdict;
 use crate::config::{Dynamic, Tags};
 use crate::operation::Source;
 use crate::postgres::guc::inherited::RESTORE_COMMAND;
@@ -76,8 +77,8 @@ pub struct SourceInputs<'a> {
     pub preference: &'a Preference,
     pub dynamic: &'a Dynamic,
     pub tags: &'a Tags,
-    /// False if `postgresql.use_slots` is off on this node.
-    pub uses_slots: bool,
+    /// The state of the slot on a standby cluster's remote.
+    pub remote_slot: SlotVerdict,
     pub commands: RestoreCommands<'a>,
     pub restrictions: Restrictions,
 }
@@ -132,15 +133,11 @@ fn upstream(inputs: SourceInputs) -> Option<Source> {
 
 fn slot(inputs: SourceInputs) -> Slot {
     let Some(upstream) = inputs.upstream else { return Slot::None };
-    if let Some(name) = &upstream.slot {
-        return Slot::Named(name.clone());
-    }
-    let section = inputs.dynamic.standby_cluster.as_ref();
-    let is_configured = section.is_some_and(|section| section.primary_slot_name.is_some());
-    if upstream.is_remote() && is_configured && inputs.uses_slots {
-        Slot::Temporary
-    } else {
-        Slot::None
+    let Some(name) = &upstream.slot else { return Slot::None };
+    match inputs.remote_slot {
+        SlotVerdict::Taken if upstream.is_remote() => Slot::Temporary,
+        SlotVerdict::Missing if upstream.is_remote() => Slot::None,
+        _ => Slot::Named(name.clone()),
     }
 }
 
@@ -183,7 +180,7 @@ mod tests {
             preference: &Preference::default(),
             dynamic: &Dynamic::from_value(Some(config)),
             tags: &Tags::default(),
-            uses_slots: true,
+            remote_slot: SlotVerdict::Usable,
             commands: RestoreCommands { configured: Some("get"), ..RestoreCommands::default() },
             restrictions: Restrictions::default(),
         };
@@ -222,13 +219,17 @@ mod tests {
     }
 
     #[test]
-    fn temporary_slot_replaces_unusable_remote_slot() {
+    fn remote_slot_follows_its_verdict() {
         let config = json!({"standby_cluster": {"host": "r", "primary_slot_name": "s"}});
-        let remote = Source::remote("r", 5432, None);
-        assert_eq!(decide(&config, Some(&remote), |_| ()).slot, Slot::Temporary);
-        assert_eq!(decide(&config, Some(&remote), |it| it.uses_slots = false).slot, Slot::None);
-        let without_slot = json!({"standby_cluster": {"host": "r"}});
-        assert_eq!(decide(&without_slot, Some(&remote), |_| ()).slot, Slot::None);
+        let slot = |upstream: &Source, verdict| {
+            decide(&config, Some(upstream), |it| it.remote_slot = verdict).slot
+        };
+        let remote = Source::remote("r", 5432, Some("s".into()));
+        assert_eq!(slot(&remote, SlotVerdict::Usable), Slot::Named("s".into()));
+        assert_eq!(slot(&remote, SlotVerdict::Taken), Slot::Temporary);
+        assert_eq!(slot(&remote, SlotVerdict::Missing), Slot::None);
+        assert_eq!(slot(&Source::remote("r", 5432, None), SlotVerdict::Taken), Slot::None);
+        assert_eq!(slot(&member(), SlotVerdict::Missing), Slot::Named("b".into()));
     }
 
     #[test]

@@ -10,11 +10,13 @@ use surus_pure::cluster::state::Initialize;
 
 const IDENTITY: &str = "7000000000000000007";
 
-/// A fake `psql` for remotes. No server responds at 10.1.0.1, and a standby responds at 10.1.0.2.
-/// While the file `taken` exists, the process that it names is streaming through the slot.
+/// A fake `psql` for remotes. No server responds at 10.1.0.1, and a standby without the slot
+/// responds at 10.1.0.2. While the file `taken` exists, the process that it names is streaming
+/// through the slot.
 const PSQL: &str = r#"echo "$*" >> DIR/asked
 case "$*" in
 *10.1.0.1*) exit 2;;
+*START_REPLICATION*10.1.0.2*) echo 'ERROR:  42704: it does not exist' >&2; exit 1;;
 *START_REPLICATION*) echo "ERROR:  55006: in use by $(cat DIR/taken)" >&2; exit 1;;
 *CREATE_REPLICATION*) test ! -e DIR/taken || { echo 'ERROR:  42710: it exists' >&2; exit 1; };;
 *) printf '7000000000000000007|3|0/3000148|\n160001\n'
@@ -51,12 +53,14 @@ async fn writable_remote_host_is_followed_with_slot() {
     assert_eq!(facts.config_version, 7, "the section may name another remote soon");
     assert_eq!((facts.problems.len(), query_count(&three, CREATE)), (0, 1), "{facts:?}");
 
-    for (hosts, problems) in [("10.1.0.1,10.1.0.2", 1), ("10.1.0.2", 0)] {
-        let facts = must_be_same_cluster(&node(hosts).context)
-            .await
-            .expect("the remote may be the same cluster");
+    // A list should contain the primary, and its standbys get no slot.
+    for (hosts, problems, creations) in [("10.1.0.1,10.1.0.2", 2, 0), ("10.1.0.2", 0, 1)] {
+        let node = node(hosts);
+        let facts =
+            must_be_same_cluster(&node.context).await.expect("the remote may be the same cluster");
         assert_eq!(facts.answered_by.as_deref(), Some("10.1.0.2:5432"));
-        assert_eq!(facts.problems.len(), problems, "a list should contain the primary: {facts:?}");
+        let found = (facts.problems.len(), query_count(&node, CREATE));
+        assert_eq!(found, (problems, creations), "{facts:?}");
     }
 }
 

@@ -1,8 +1,10 @@
 use serde_json::json;
 
 use super::*;
+use crate::node::remote_choice::narrowed;
 use crate::node::testing::FakeNode;
 use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::operation::Source;
 
 /// Otherwise a base backup would start without a source, or from a different cluster.
 #[actix::test]
@@ -13,16 +15,6 @@ async fn unreachable_remote_is_not_accepted_as_same_cluster() {
     node.configure(&json!({"standby_cluster": {"host": "127.0.0.1", "port": 1}}));
     let unreachable = must_be_same_cluster(&node.context).await.expect_err("nothing listens");
     assert!(unreachable.says("127.0.0.1:1 does not respond"), "{unreachable}");
-}
-
-#[actix::test]
-async fn busy_slot_count_is_per_configuration_version() {
-    let node = FakeNode::new("");
-    let busy = RemoteFacts { config_version: 3, slot_busy_looks: 2, ..RemoteFacts::default() };
-    record_remote_facts(&node.context, Some(busy));
-    assert_eq!([3, 4].map(|version| slot_busy_count(&node.context, version)), [2, 0]);
-    record_remote_facts(&node.context, None);
-    assert_eq!(slot_busy_count(&node.context, 3), 0);
 }
 
 /// Spec: SL-13.

@@ -11,6 +11,9 @@ const MESSAGE_CHARS_MAX: usize = 240;
 const UNIDENTIFIED_MAX: usize = 6;
 /// The beginnings of the usual fatal messages of recovery.
 const OF_RECOVERY: [&str; 4] = ["could not ", "recovery ", "hot standby ", "invalid page "];
+/// The beginnings of the WAL receiver's fatal messages that contain no connection parameters.
+const OF_STREAMING: [&str; 2] =
+    ["could not start WAL streaming", "could not receive data from WAL stream"];
 /// Part of the message with which a primary or standby begins to accept connections.
 const READY: &str = "database system is ready to accept";
 /// The postmaster's reaction to the crash of a child.
@@ -40,6 +43,13 @@ pub(super) fn of_restart(lines: &[String]) -> Option<String> {
     let end = lines.iter().rposition(is_end).filter(|end| lines[*end].ends_with(TERMINATING))?;
     let exit = || text_of(lines[..end].last()?, "LOG").filter(|text| is_child_exit(text));
     of_crash(&lines[..end]).or_else(|| exit().map(shortened))
+}
+
+/// Returns the WAL receiver's last error, unless it has streamed since.
+pub(super) fn of_streaming(lines: &[String]) -> Option<String> {
+    let is_error = |text: &&str| OF_STREAMING.iter().any(|it| text.starts_with(it));
+    let mut recent = lines.iter().rev().take_while(|line| !line.contains("started streaming WAL"));
+    recent.find_map(|line| text_of(line, "FATAL").filter(is_error)).map(shortened)
 }
 
 /// Returns true for the postmaster's report that a child of any kind has failed or was killed.
@@ -139,6 +149,15 @@ fn shortened(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn streaming_error_is_reported_until_streaming_starts() {
+        let error = "could not start WAL streaming: ERROR:  replication slot \"a\" is active";
+        let mut lines = vec![format!("FATAL:  {error}"), "FATAL:  role \"x\" is unknown".into()];
+        assert_eq!(of_streaming(&lines).as_deref(), Some(error));
+        lines.push("LOG:  started streaming WAL from primary at 0/3000000 on timeline 1".into());
+        assert_eq!(of_streaming(&lines), None);
+    }
 
     fn lines(log: &str) -> Vec<String> {
         log.lines().map(|line| format!("2026-12-01 10:00:00 UTC {}", line.trim())).collect()
