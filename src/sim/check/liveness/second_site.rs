@@ -2,13 +2,12 @@
 //! cluster follows the other site, and a planned handover ends with every commit. The other site's
 //! slot exists for as long as that site needs it. `single_writer` detects two writable sites.
 use super::recovery::{RECOVERY_MS_MAX, streams};
-use crate::engine::world::{World, newest};
+use crate::engine::world::World;
 use crate::model::handover::FOREVER;
 use crate::model::host::Host;
 use crate::model::remote_site::{REMOTE, RoleSwap};
 use crate::plan::PEER_SLOT;
 use crate::postgres::slots::Slot;
-use crate::postgres::wal::{RECORD_BYTES, lsn_of};
 
 /// Returns true until the last handover of the run has ended.
 pub(crate) fn is_pending(world: &World) -> bool {
@@ -51,20 +50,13 @@ pub(crate) fn overdue(world: &World) -> Option<String> {
     Some(format!("{RECOVERY_MS_MAX} ms after the last fault, {what}"))
 }
 
-/// Checks the first primary after a handover to this site. If it has failed before the operator saw
-/// it, its recorded switch point is checked, and `primary` is the result of an ordinary failover.
+/// Checks the first primary after a handover to this site.
 pub(crate) fn this_site_lacks_commits(world: &World, primary: &Host) -> Option<String> {
     let (checks, theirs) = (&world.checks, &world.remote.wal);
     let promoted_in = world.ctx.handover.standby_epoch;
     let is_forced = checks.failovers.iter().any(|(after, _)| *after >= promoted_in);
-    let ours = &primary.postgres.cluster()?.wal;
-    let first = newest(&world.hosts).map(|core| core.cluster()).and_then(|cluster| {
-        (cluster.binds_from..ours.timeline()).find_map(|it| cluster.timelines.began(it))
-    });
-    let first = first.filter(|switch| switch.timeline == theirs.timeline());
-    let shared = first.map_or(lsn_of(theirs.common(ours)), |switch| switch.at);
     // The last record is the shutdown checkpoint.
-    let missing = lsn_of(theirs.len().saturating_sub(1)).since(shared) / RECORD_BYTES;
+    let missing = theirs.len().saturating_sub(1 + theirs.common(&primary.postgres.cluster()?.wal));
     (missing > 0 && !is_forced).then(|| {
         format!("{} takes over without the last {missing} commits of the other site", primary.name)
     })
